@@ -4,7 +4,7 @@ list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
 shoal_pkg(EDIT libedit)
 shoal_pkg(YAML yaml-0.1)
 shoal_room(cli SOURCES ${cli_sources}
-    LIBS shoal_router shoal_optimise shoal_bench shoal_sim shoal_engine shoal_kinds shoal_text shoal_hub shoal_model shoal_net shoal_fabric shoal_proto shoal_sched shoal_base
+    LIBS shoal_router shoal_optimise shoal_bench shoal_sim shoal_engine shoal_kinds shoal_text shoal_hub shoal_model shoal_net shoal_fabric shoal_problems shoal_proto shoal_sched shoal_base
     PRIVATE_LIBS PkgConfig::EDIT PkgConfig::YAML)
 set_source_files_properties(version.c inspect/debug.c preflight/preflight.c PROPERTIES COMPILE_DEFINITIONS SHOAL_VERSION="${SHOAL_VERSION}")
 shoal_program(shoal SOURCES main.c LIBS shoal_cli)

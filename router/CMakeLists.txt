@@ -23,5 +23,5 @@ endforeach()
 file(CONFIGURE OUTPUT console_files.c CONTENT "#include \"router/console/console_files.h\"\n${files}")
 
 shoal_room(router SOURCES ${router_sources} ${CMAKE_CURRENT_BINARY_DIR}/console_files.c
-    LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_proto shoal_sched)
+    LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_problems shoal_proto shoal_sched)
 add_subdirectory(shell)

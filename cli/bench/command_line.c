@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "cli/common/quote.h"
+#include "base/os/quote.h"
 
 enum { LINE_BYTES_MAX = 1 << 20 };
 

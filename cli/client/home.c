@@ -11,9 +11,9 @@
 #include "base/input/input.h"
 #include "base/json/json.h"
 #include "base/mem.h"
+#include "base/os/quote.h"
 #include "cli/common/context.h"
 #include "cli/common/json_output.h"
-#include "cli/common/quote.h"
 #include "net/proc.h"
 
 enum { HOME_FILE_MAX = 128 << 10 };

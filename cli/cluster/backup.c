@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
@@ -14,7 +15,6 @@
 #include "base/os/module.h"
 #include "base/utc.h"
 #include "cli/client/manage.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "proto/backup.h"
 

@@ -13,6 +13,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/quote.h"
 #include "cli/client/home.h"
 #include "cli/client/manage.h"
 #include "cli/client/operator.h"
@@ -20,7 +21,6 @@
 #include "cli/cluster/ticket.h"
 #include "cli/common/command.h"
 #include "cli/common/piped.h"
-#include "cli/common/quote.h"
 #include "net/address.h"
 
 enum { HOST_BYTES = 256, LINE_MAX_BYTES = 16384, TICKET_ARENA_BYTES = 64 << 10, CHECK_MS = 5000 };

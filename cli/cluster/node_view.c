@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 
+#include "base/amounts.h"
 #include "base/buf.h"
 #include "base/os/terminal.h"
-#include "cli/common/amounts.h"
 #include "cli/common/json_output.h"
 #include "cli/common/money.h"
 #include "cli/common/table.h"

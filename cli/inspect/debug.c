@@ -9,17 +9,17 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/input/gzip.h"
 #include "base/os/progress.h"
 #include "cli/client/manage.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/inspect/log_files.h"
 #include "cli/inspect/redact.h"
-#include "cli/inspect/status_problems.h"
+#include "problems/status_problems.h"
 #include "proto/json.h"
 
 enum { DEBUG_LOGS_MAX = 64, DEBUG_FILE_BYTES_MAX = 16 << 20, DEBUG_BYTES_MAX = 128 << 20 };
@@ -164,7 +164,7 @@ static void want_log(struct debug *debug, struct bytes name, bool has_crashed)
 /* In a large cluster, half of the logs may be those of members and replicas with problems. */
 static void want_logs_of_problems(struct debug *debug, const struct proto_status *status)
 {
-    struct status_problems problems = status_problems_of(status, "");
+    struct status_problems problems = status_problems_of(status, (struct problem_rules){0});
     want_log(debug, status->leader, false);
     for (size_t i = 0; i < problems.count && debug->logs_count < DEBUG_LOGS_MAX / 2; i++) {
         const struct status_problem *one = problems.items[i];

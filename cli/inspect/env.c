@@ -5,9 +5,9 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/os/quote.h"
 #include "cli/client/api_access.h"
 #include "cli/common/command.h"
-#include "cli/common/quote.h"
 
 enum { ENV_MAX = 4096 };
 

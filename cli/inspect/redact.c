@@ -3,41 +3,28 @@
 
 #include <fnmatch.h>
 
-#include "proto/settings.h"
+#include "base/input/value.h"
+#include "proto/quotation.h"
 
 #define REDACTED "(redacted)"
-
-/* Whether the text ends with one of "a|b|c". */
-static bool ends_with_any(struct bytes text, const char *choices)
-{
-    for (size_t length; *choices != '\0'; choices += length + (choices[length] == '|')) {
-        length = strcspn(choices, "|");
-        if (bytes_ends_with(text, bytes_of(choices, length))) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* The bytes at which a secret ends that follows `before`; NULL: none follows. */
 static const char *secret_ends(struct bytes before, enum redact_form form)
 {
     const char *rest = form == REDACT_JSON ? "\"" : "";
-    if (bytes_ends_with(before, BYTES_LITERAL(": "))) {
-        const struct bytes who = bytes_of(before.data, before.length - 2);
-        const bool quotes = ends_with_any(who, "its log says|one token failed|the LoRA adapter|" SETTING_ENGINES) &&
-                            !ends_with_any(who, "shoal");
-        return quotes ? rest : NULL;
+    if (quotation_follows(before)) {
+        return rest;
     }
     switch (before.data[before.length - 1]) {
     case '=': /* a server's command line; a webhook, and the error that names its host */
-        return (ends_with_any(before, " command=") && bytes_contains(before, " room=engine ")) ||
-                       (ends_with_any(before, " to=") && bytes_contains(before, " room=budgets "))
+        return (value_ends_with_any(before, " command=") && bytes_contains(before, " room=engine ")) ||
+                       (value_ends_with_any(before, " to=") && bytes_contains(before, " room=budgets "))
                    ? rest
                    : NULL;
     case '/':
     case '-':
-        return ends_with_any(before, "://|sk-shoal-") && !ends_with_any(before, "tcp://|ipc://") ? " \"" : NULL;
+        return value_ends_with_any(before, "://|sk-shoal-") && !value_ends_with_any(before, "tcp://|ipc://") ? " \""
+                                                                                                             : NULL;
     default:
         return NULL;
     }

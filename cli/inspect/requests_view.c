@@ -7,11 +7,11 @@
 #include "base/format.h"
 #include "base/input/money.h"
 #include "base/mem.h"
+#include "base/os/quote.h"
 #include "base/os/terminal.h"
 #include "base/utc.h"
 #include "cli/client/home.h"
 #include "cli/common/json_output.h"
-#include "cli/common/quote.h"
 #include "cli/common/table.h"
 
 enum { TEXT_BYTES = 1024, NOTABLE_US = 500 };

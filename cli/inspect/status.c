@@ -17,12 +17,12 @@
 #include "cli/common/table.h"
 #include "cli/inspect/show.h"
 #include "cli/inspect/status_adapters.h"
-#include "cli/inspect/status_models.h"
-#include "cli/inspect/status_problems.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/inspect/status_view.h"
 #include "cli/models/rollout_view.h"
+#include "problems/status_models.h"
+#include "problems/status_problems.h"
 
 enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
 
@@ -190,7 +190,7 @@ static void write_row(struct json_writer *json, const struct proto_status_row *r
 
 static void write_problems(struct json_writer *json, const struct proto_status *status, const char *flags)
 {
-    struct status_problems problems = status_problems_of(status, flags);
+    struct status_problems problems = status_problems_of(status, (struct problem_rules){.flags = flags});
     json_begin_array(json, "problems");
     for (size_t i = 0; i < problems.count; i++) {
         const struct status_problem *one = problems.items[i];

@@ -1,16 +1,6 @@
 /* cli/inspect/status_rest.c: see status_rest.h. */
 #include "cli/inspect/status_rest.h"
 
-const struct proto_resting *status_rest_find(const struct proto_status *status, struct bytes model)
-{
-    for (size_t i = 0; i < status->restings_count; i++) {
-        if (bytes_equal(status->restings[i].model, model)) {
-            return &status->restings[i];
-        }
-    }
-    return NULL;
-}
-
 const char *status_rest_name(uint64_t rest)
 {
     return rest == PROTO_REST_RESTING ? "resting" : rest == PROTO_REST_WAKING ? "waking" : "awake";

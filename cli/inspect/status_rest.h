@@ -6,8 +6,6 @@
 #include "base/json/writer.h"
 #include "proto/proto.h"
 
-/* NULL: the model is awake, and has not given way. */
-const struct proto_resting *status_rest_find(const struct proto_status *status, struct bytes model);
 /* "awake", "resting" or "waking". */
 const char *status_rest_name(uint64_t rest);
 /* Appends a sentence or two. */

@@ -5,19 +5,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/fill.h"
 #include "base/os/terminal.h"
 #include "cli/cluster/node_view.h"
-#include "cli/common/amounts.h"
 #include "cli/common/table.h"
 #include "cli/inspect/status_adapters.h"
-#include "cli/inspect/status_models.h"
-#include "cli/inspect/status_problems.h"
 #include "cli/inspect/status_rest.h"
 #include "cli/inspect/status_scaling.h"
 #include "cli/models/rollout_view.h"
+#include "problems/status_models.h"
+#include "problems/status_problems.h"
 
 enum { TEXT_BYTES = 512, PROGRAMS_INDENT = 14, NAMED_MAX = 12, ANY_COLUMNS = 1 << 20, STATE_COLUMN = 2 };
 enum { AGE_BYTES = 32, OF_A_KIND_MAX = 3 };
@@ -62,7 +62,7 @@ static void say(const char *text, size_t indent, const struct status_look *look,
 static void show_problems(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     const char *flags = look->flags != NULL ? look->flags : "";
-    struct status_problems problems = status_problems_of(status, flags);
+    struct status_problems problems = status_problems_of(status, (struct problem_rules){.flags = flags});
     size_t hidden = 0;
     for (size_t i = 0; i < problems.count; i++) {
         const struct status_problem *problem = problems.items[i];

@@ -3,13 +3,13 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/amounts.h"
 #include "base/buf.h"
 #include "base/file.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/context.h"
 #include "cli/common/table.h"

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/os/progress.h"
-#include "cli/common/amounts.h"
 
 enum { STILL_US = 300000, RATE_US = 3000000 };
 

@@ -2,13 +2,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amounts.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/table.h"
 #include "cli/local/model_facts.h"

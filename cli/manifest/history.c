@@ -3,10 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/os/terminal.h"
 #include "base/utc.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/manifest/manifest_apply.h"

@@ -1,8 +1,8 @@
 /* cli/manifest/manifest_capacity.c: see manifest_capacity.h. */
 #include "cli/manifest/manifest_capacity.h"
 
+#include "base/amounts.h"
 #include "base/check.h"
-#include "cli/common/amounts.h"
 #include "proto/capacity.h"
 #include "proto/levels.h"
 

@@ -3,9 +3,9 @@
 
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/os/terminal.h"
-#include "cli/common/amounts.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/models/chat_template.h"

@@ -5,13 +5,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "base/utc.h"
-#include "cli/common/amounts.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/models/chat_template.h"

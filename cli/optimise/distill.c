@@ -5,12 +5,12 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/home.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
 #include "cli/optimise/meter.h"

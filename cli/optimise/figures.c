@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
+#include "base/amounts.h"
 #include "base/os/terminal.h"
-#include "cli/common/amounts.h"
 #include "cli/common/table.h"
 
 enum { COLUMNS = 7, CELL_BYTES = 64 };

@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/input/value.h"
@@ -12,7 +13,6 @@
 #include "base/mem.h"
 #include "base/os/host_memory.h"
 #include "base/os/terminal.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
 #include "cli/local/reviewing.h"

@@ -11,10 +11,10 @@
 #include "cli/client/operator.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
-#include "cli/common/disk_space.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "cli/preflight/preflight.h"
+#include "problems/disk_space.h"
 
 struct doctor_options {
     const char *dir;

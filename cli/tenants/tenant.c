@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
@@ -12,7 +13,6 @@
 #include "base/mem.h"
 #include "base/utc.h"
 #include "cli/client/manage.h"
-#include "cli/common/amounts.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"

@@ -33,7 +33,7 @@ function signInPage() {
 function frame() {
   const { page: name, find, sort, from } = route(), page = PAGES[name], thing = page.by && route()[page.by];
   const trouble = seesFleet() && useFleet(page.asks?.(thing, { find, sort, from })), { me } = state, fleet = seesFleet() ? state.fleet : null;
-  const parts = [page.asks && fleet?.place !== place() ? waiting() : thing ? page.showOne(fleet, thing) : page.show(fleet)].flat(Infinity);
+  const parts = [page.asks && fleet?.place !== place() ? (state.lastKnown ? lastKnownCard(state.lastKnown) : waiting()) : thing ? page.showOne(fleet, thing) : page.show(fleet)].flat(Infinity);
   const badge = parts[0]?.badge && parts.shift().badge, problems = fleet ? problemsOf(fleet) : [];
   const live = fleet && (trouble ? pill(`As of ${ago(fleet.now_s - fleet.age_ms / 1000)}`, "warn") : pill(`Live · leader ${fleet.leader}`, "plain"));
   document.title = `${thing || titleOf(name)} · shoal`;

@@ -42,20 +42,14 @@ static const struct proto_node_report *report_of(const struct console_fleet *fle
 static bool has_crashed(const struct console_fleet *fleet, const struct proto_status_row *row)
 {
     const uint64_t now_s = fleet->status->wall_s != 0 ? fleet->status->wall_s : fleet->now_s;
-    return row->life.restarts > 0 && row->life.last_exit_s + CONSOLE_CRASH_S > now_s;
+    return row->life.restarts > 0 && row->life.last_exit_s + STATUS_CRASH_S > now_s;
 }
 
 /* Serving, idle, out of service on purpose, or faulty. */
 static char health_of(const struct proto_status_row *row, const struct proto_node_report *node)
 {
-    static const char *const resting[] = {"cordoned", "draining", "drained", "stopped", "resting", "asleep", "waking"};
-    for (size_t i = 0; i < COUNT_OF(resting); i++) {
-        if (bytes_is(row->state, resting[i])) {
-            return 'o';
-        }
-    }
     if (!bytes_is(row->state, "up")) {
-        return 'f';
+        return status_problems_is_bad(row->state) ? 'f' : 'o';
     }
     return node->replicas > 0 ? 's' : 'i';
 }
@@ -212,15 +206,8 @@ static bool is_member(const struct console_fleet *fleet, const struct console_qu
 static bool is_problem(const struct console_fleet *fleet, const struct console_query *query,
                        const struct proto_status_row *row)
 {
-    if (is_member(fleet, query, row)) {
-        return bytes_is(row->state, "silent") || row->reason.length > 0;
-    }
-    if (bytes_is(row->role, "node")) {
-        return health_of(row, report_of(fleet, row->name)) == 'f' || row->reason.length > 0;
-    }
-    return bytes_is(row->role, "replica") &&
-           (bytes_is(row->state, "pending") || bytes_is(row->state, "failed") || bytes_is(row->state, "lost") ||
-            has_crashed(fleet, row) || row->pull_trouble.length > 0);
+    (void)query;
+    return fleet->problems->is_row_named[row - fleet->status->rows];
 }
 
 static bool is_listed_node(const struct console_fleet *fleet, const struct console_query *query,
@@ -359,11 +346,44 @@ static void write_placements(const struct proto_placements *all, const char *nam
     json_end(json);
 }
 
+static void write_attention(const struct status_problems *problems, struct json_writer *json)
+{
+    json_begin_array(json, "attention");
+    for (size_t i = 0; i < problems->count; i++) {
+        const struct status_problem *one = problems->items[i];
+        if (i < CONSOLE_PROBLEMS_MAX || problems->items[i - CONSOLE_PROBLEMS_MAX]->kind != one->kind) {
+            json_begin_object(json, NULL);
+            json_add_text(json, "kind", one->kind->name);
+            json_add_optional(json, "name", one->names.count == 1 ? one->names.items[0].name : (struct bytes){0});
+            json_add_bytes(json, "subject", bytes_trim_end(bytes_of(one->text.data, one->subject_length), ": "));
+            json_add_text(json, "text", buf_text(&one->text) + one->subject_length);
+            json_add_text(json, "next", buf_text(&one->next));
+            json_add_bool(json, "is_critical", one->is_critical);
+            json_end(json);
+        }
+    }
+    json_end(json);
+}
+
+void console_fleet_write_last_known(const struct view *view, struct json_writer *json)
+{
+    json_begin_array(json, "last_known");
+    for (size_t i = 0; i < view->now.replicas_count; i++) {
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "name", view->now.replicas[i].name);
+        json_add_bytes(json, "node", view->now.replicas[i].node);
+        json_add_text(json, "state", view->now.replicas[i].state == PROTO_REPLICA_READY ? "ready" : "not ready");
+        json_end(json);
+    }
+    json_end(json);
+}
+
 void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query, struct json_writer *json)
 {
     const struct proto_status *status = fleet->status;
     json_add_bytes(json, "leader", status->leader);
     json_add_bytes(json, "lacks_spare", status->lacks_spare);
+    write_attention(fleet->problems, json);
     write_node_sums(fleet, json);
     write_models(fleet, json);
     write_latency(fleet->latency, query->model, json);

@@ -6,15 +6,16 @@
 #define SHOAL_ROUTER_CONSOLE_CONSOLE_FLEET_H
 
 #include "base/json/writer.h"
+#include "problems/status_problems.h"
 #include "router/fleet/view.h"
 
-enum { CONSOLE_PAGE_ROWS = 50, CONSOLE_PROBLEMS_MAX = 200 };
-enum { CONSOLE_CRASH_S = 600 }; /* for so long after a crash, a replica needs attention */
+enum { CONSOLE_PAGE_ROWS = 50, CONSOLE_PROBLEMS_MAX = 200 /* of a kind */ };
 
 /* An answer that the leader has not given yet is all zero. */
 struct console_fleet {
     const struct view *view;
     const struct proto_status *status;
+    const struct status_problems *problems; /* of that status */
     const struct proto_nodes *nodes;
     const struct proto_latency *latency;
     const struct proto_changes *changes;
@@ -36,5 +37,7 @@ bool console_has(struct bytes text, const char *part); /* in any case */
 /* Adds members to the open object. */
 void console_fleet_write(const struct console_fleet *fleet, const struct console_query *query,
                          struct json_writer *json);
+/* Adds what the router's own view says, for a page that is opened while no leader answers. */
+void console_fleet_write_last_known(const struct view *view, struct json_writer *json);
 
 #endif

@@ -4,6 +4,7 @@
 #include <ctype.h>
 
 #include "base/check.h"
+#include "proto/quotation.h"
 
 enum { SECRET_BYTES_MIN = 8, REASON_BYTES_MAX = 4096 };
 
@@ -51,8 +52,8 @@ struct bytes console_reason(const struct proto_view_model *model, struct bytes r
     buf_init(&out, REASON_BYTES_MAX);
     for (size_t at = 0; at < reason.length;) {
         const struct bytes rest = bytes_of(reason.data + at, reason.length - at);
-        if (bytes_starts_with(rest, BYTES_LITERAL("; its log says:"))) { /* worker/engine/shell/foreign.c */
-            buf_append_text(&out, "; its log says why");
+        if (quotation_follows(bytes_of(reason.data, at))) {
+            buf_append_text(&out, "[hidden]");
             break;
         }
         const bool begins_word = at == 0 || !isalnum(reason.data[at - 1]);

@@ -1,6 +1,6 @@
 /* router/console/console_reasons: takes out of the reasons for failures what only operators may see.
  *
- * A reason loses the line of a server's log that it quotes, absolute paths, URLs, and its model's engine arguments and
+ * A reason loses the words of another server that it quotes, absolute paths, URLs, and its model's engine arguments and
  * environment values of 8 bytes or more. The names of flags and variables stay. Pure. */
 #ifndef SHOAL_ROUTER_CONSOLE_CONSOLE_REASONS_H
 #define SHOAL_ROUTER_CONSOLE_CONSOLE_REASONS_H

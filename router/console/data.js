@@ -7,6 +7,7 @@ const state = {
   refusal: "", // why the last key was not accepted
   me: null, // of ui/key
   fleet: null, // the last of ui/fleet, with the `place` that asked for it
+  lastKnown: null, // the replicas in the router's own view, if no leader has answered it
 };
 const seesFleet = () => state.me?.scope === "view";
 const withQuery = (path, query = {}) => `${path}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`.replace(/\?$/, "");
@@ -93,9 +94,10 @@ function useFleet(query) {
   const load = async (old) => ({ ...(await get("ui/fleet", query)), since: old?.since ?? Date.now() });
   const source = use("ui/fleet", query, { load }), { data, error } = source;
   const isKnown = data && "age_ms" in data, age_ms = data ? data.age_ms ?? Date.now() - data.since : 0;
-  if (isKnown && !data.counts) return `The router ${data.router} runs an older release than this page.`;
+  if (isKnown && !data.attention) return `The router ${data.router} runs an older release than this page.`;
+  state.lastKnown = age_ms >= STALE_MS && data.last_known;
   if (isKnown) state.fleet = { ...data, place: place() };
   else if (age_ms < POLL_MS) source.every = FIRST_POLL_MS; // the router has only just asked the leader
   return error || (age_ms >= STALE_MS
-    && `No leader has answered the router ${data.router}. ${state.fleet ? "This is the last known state. " : ""}Running replicas keep serving.`);
+    && `No leader has answered the router ${data.router}. ${state.fleet || state.lastKnown ? "This is the last known state. " : ""}Running replicas keep serving.`);
 }

@@ -29,6 +29,7 @@ struct report {
     struct buf frame;
     struct arena arena;
     struct proto_message message;
+    struct status_problems problems; /* of a status, found after its reasons were redacted */
 };
 
 struct console {
@@ -45,6 +46,7 @@ void console_open(struct router *router)
 static void drop(struct report *kept)
 {
     if (kept != NULL) {
+        status_problems_free(&kept->problems);
         buf_free(&kept->frame);
         arena_free(&kept->arena);
         mem_free(kept);
@@ -128,7 +130,11 @@ void console_take(struct router *router, struct bytes frame)
     }
     drop(console->kept[at]);
     console->kept[at] = kept;
-    console->answered_us = at == STATUS ? router->now_us : console->answered_us;
+    if (at == STATUS) {
+        const struct problem_rules rules = {.tolerated_percent = 1, .ignores_keyless = true};
+        kept->problems = status_problems_of(&kept->message.any.status, rules);
+        console->answered_us = router->now_us;
+    }
 }
 
 /* ---- browsers */
@@ -250,14 +256,14 @@ void console_fleet(struct router *router, const struct router_event *event, cons
         return;
     }
     watch(router);
-    const struct console_fleet fleet = {.view = &router->view,
-                                        .status = &answer_of(console, STATUS)->status,
-                                        .nodes = &answer_of(console, NODES)->nodes,
-                                        .latency = &answer_of(console, LATENCY)->latency,
-                                        .budgets = &answer_of(console, BUDGETS)->budgets,
-                                        .now_s = event->wall_s,
-                                        .placements = &answer_of(console, PLACEMENTS)->placements,
-                                        .changes = &answer_of(console, CHANGES)->changes};
+    struct console_fleet fleet = {.view = &router->view,
+                                  .status = &answer_of(console, STATUS)->status,
+                                  .nodes = &answer_of(console, NODES)->nodes,
+                                  .latency = &answer_of(console, LATENCY)->latency,
+                                  .budgets = &answer_of(console, BUDGETS)->budgets,
+                                  .now_s = event->wall_s,
+                                  .placements = &answer_of(console, PLACEMENTS)->placements,
+                                  .changes = &answer_of(console, CHANGES)->changes};
     struct buf body;
     buf_init(&body, BODY_BYTES_MAX);
     struct json_writer json = json_writer_of(&body, JSON_COMPACT);
@@ -266,7 +272,10 @@ void console_fleet(struct router *router, const struct router_event *event, cons
     json_add_text(&json, "router", router->config.name);
     if (console->kept[STATUS] != NULL) {
         json_add_count(&json, "age_ms", (router->now_us - console->answered_us) / 1000);
+        fleet.problems = &console->kept[STATUS]->problems;
         console_fleet_write(&fleet, &query, &json);
+    } else {
+        console_fleet_write_last_known(&router->view, &json);
     }
     json_end(&json);
     reply(router, event, "application/json", &body);

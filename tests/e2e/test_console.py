@@ -183,6 +183,19 @@ def test_reasons_have_no_paths(cluster, tmp_path):
     assert all("[hidden]" in text and "private" not in text for text in map(json.dumps, seen))
 
 
+def test_the_problems_are_those_of_status_without_keyless_requests(cluster):
+    assert ask(f"{cluster.url}/completions", "wrong", {"model": "tiny"})[0] == 401
+    cluster.shoal("model add", cluster.model, "--name", "nowhere", "--on", "rack=none", "--detach")
+
+    def agree():
+        seen = fleet(cluster, until=lambda answer: any(one["status"] == 401 for one in answer["counts"]))
+        shown = [(f"{one['subject']}: {one['text']}".removeprefix(": "), one["next"]) for one in seen["attention"]]
+        told = json.loads(cluster.shoal("status", "-o", "json", check=False).stdout)["problems"]
+        return len(shown) >= 2 and [text for text, _ in shown] == [one["text"] for one in told if one["names"]] and shown
+    assert ("Model nowhere: no replica is ready", "shoal events nowhere") in wait_for("the same problems", agree)
+    cluster.shoal("model remove", "nowhere", "--yes")
+
+
 def test_the_scope_is_in_lists_and_fleet_files(cluster, tmp_path):
     assert [key["label"] for key in json.loads(cluster.shoal("key ls", "-o", "json").stdout) if key["scope"] == "view"] == ["wall"]
     assert "scope view" in cluster.shoal("key ls").stdout
@@ -351,7 +364,7 @@ def test_refusals_and_crashes_lead_from_the_overview_to_their_cause(tab, cluster
     key = cluster.shoal("key create", "--tenant", "spent").stdout.strip()
     assert ask(f"{cluster.url}/completions", key, {"model": "tiny", "prompt": "one fish, two fish"})[0] == 429
     sign_in(tab, cluster)
-    tab.shows("1 of 1 failed", "429 insufficient_quota")
+    tab.shows("1 of 1 requests failed", "429 insufficient_quota")
     assert "problem" in tab.text(".title .bad")
     click(tab, "Requests of spent")
     click(tab, "req_")
@@ -400,7 +413,7 @@ def test_a_lost_leader(tab, cluster):
         stopped.append(cluster.child(first))
         cluster.kill(stopped[-1], signal.SIGSTOP)
         second = wait_for("another leader", lambda: (leader := cluster.leader()) != first and leader)
-        tab.shows(f"leader {second}", f"Coordinator {first}", "silent")
+        tab.shows(f"leader {second}", f"Coordinator {first}", "Silent")
         stopped.append(cluster.child(second))
         cluster.kill(stopped[-1], signal.SIGSTOP)
         tab.shows("No leader has answered", "last known state", cluster.model_name)
@@ -409,3 +422,21 @@ def test_a_lost_leader(tab, cluster):
             cluster.kill(pid, signal.SIGCONT)
     tab.shows("Live")
     assert "No leader" not in tab.text()
+
+
+@pytest.mark.long
+def test_opened_without_a_quorum(browser, tmp_path, tiny_model):
+    cluster, tab = Cluster(tmp_path, tiny_model, "--nodes", 1, "--replicas", 1).up(), Tab(browser)
+    stopped = [cluster.child(name) for name in cluster.rows("coordinator")]
+    try:
+        key = cluster.shoal("key create", "--tenant", "default", "--scope", "view").stdout.strip()
+        for pid in stopped:
+            cluster.kill(pid, signal.SIGSTOP)
+        tab.open(f"{cluster.url.removesuffix('/v1')}/ui#key={key}")
+        tab.shows("last known state", "tiny/1", "ready", "n1")
+        assert "Loading" not in tab.text() and not tab.faults()
+    finally:
+        for pid in stopped:
+            cluster.kill(pid, signal.SIGCONT)
+        tab.close()
+        cluster.down()

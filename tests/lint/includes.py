@@ -28,6 +28,7 @@ ROOMS = {
     "grammar": {"base", "model"},
     "eval": {"base", "text/unicode", "text/tokenizer"},
     "proto": {"base"},
+    "problems": {"base", "proto"},
     "sched": {"base"},
     "net": {"base"},
     "fabric": {"base"},
@@ -36,7 +37,7 @@ ROOMS = {
     "coordinator": {"base", "proto", "sched", "worker/kinds"},
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "coordinator", "coordinator/consensus"},
-    "router": {"base", "proto", "sched", "grammar", "eval", "model"} | TEXT,
+    "router": {"base", "proto", "sched", "grammar", "eval", "model", "problems"} | TEXT,
     "router/shell": {"base", "eval", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base", "proto"},
     "worker/agent": {"base", "proto", "sched"},
@@ -56,7 +57,7 @@ ROOMS = {
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
     "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
-            "optimise", "worker/kinds"} | TEXT | ENGINE,
+            "optimise", "problems", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic", "kserve"]

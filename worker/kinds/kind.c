@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "proto/quotation.h"
 #include "worker/kinds/parts.h"
 
 enum { WORD_BYTES_MAX = 1 << 20 };
@@ -251,7 +252,7 @@ enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct 
     const char *message = is_json ? json_text(json_get(json, "error_message")) : NULL;
     message = message == NULL && is_json ? json_text(json_get(json_get(json, "error"), "message")) : message;
     if (message != NULL) {
-        (void)error_set(error, STATUS_UNSUPPORTED, "it can't load the LoRA adapter: %.300s", message);
+        (void)error_set(error, STATUS_UNSUPPORTED, QUOTATION_OF_ADAPTER "%.300s", message);
     } else {
         (void)error_set(error, STATUS_UNSUPPORTED,
                         "it answers the load of a LoRA adapter with status %u; it needs --enable-lora, and vLLM also "

@@ -313,3 +313,14 @@ bool value_duration(const char *text, uint64_t unit_us, uint64_t *out)
     *out = (uint64_t)round(seconds / unit_s);
     return true;
 }
+
+bool value_ends_with_any(struct bytes text, const char *choices)
+{
+    for (size_t length; *choices != '\0'; choices += length + (choices[length] == '|')) {
+        length = strcspn(choices, "|");
+        if (bytes_ends_with(text, bytes_of(choices, length))) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -9,6 +9,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
+
 #define VALUE_COUNT_MAX UINT64_C(1000000000000000)
 #define VALUE_SECOND_US UINT64_C(1000000)
 
@@ -16,6 +18,8 @@
 bool value_switch(const char *text, bool *out);
 /* The position of a word in "a|b|c"; -1: it is not there. Every spelling of a switch stands for the words on and off. */
 int value_choice(const char *words, const char *text);
+/* Whether the text ends with one of "a|b|c". */
+bool value_ends_with_any(struct bytes text, const char *choices);
 
 /* A whole number up to VALUE_COUNT_MAX: 5000, 5_000, 5000.0, 5e3, 5k, 1.5M or 2B. */
 bool value_count(const char *text, uint64_t *out);

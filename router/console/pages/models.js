@@ -80,8 +80,8 @@ function decisions(fleet, name) {
   const isRecent = (s) => now() - s < 3600;
   const list = [
     ...of(fleet.rollouts, ({ steps, at = 0 }) => !(steps[at].outcome > 1) || isRecent(steps[at].began_s)).sort((a, b) => b.version - a.version).map(rolloutItem),
-    ...of(fleet.withdrawals, Boolean).filter((record) => record.is_latest && !isRolledBack(record)).map(note("withdrawn")),
-    ...of(fleet.demotions, Boolean).map(note("demoted")),
+    ...of(fleet.withdrawals).filter((record) => record.is_latest && !isRolledBack(record)).map(note("withdrawn")),
+    ...of(fleet.demotions).map(note("demoted")),
     ...of(fleet.adapters).filter((adapter) => adapter.reason).map(note("degraded")),
     ...of(fleet.restings, (resting) => resting.rest !== 1).map(restingItem),
     ...of(fleet.scalings, ({ replicas, held, scaled_s }) => replicas && (held || !scaled_s || isRecent(scaled_s))).map(scalingItem)];
@@ -111,7 +111,7 @@ function modelPage(fleet, name) {
     stats(["Replicas", model.base ? "–" : `${readyOf(model)}/${model.wanted}`, model.base ? "those of its base" : surplusOf(model) || `${percent(model.kv_permille / 1000)} of KV cache in use`, model.ready < model.wanted ? "warn" : ""],
       ...requestStats(model.counts, { model: name }),
       ["Tokens per second", count(model.tokens_per_s), plural(model.requests, "open request")], latencyStat(model.minute)),
-    problemsCard(failureProblems(model.counts, { model: name })),
+    problemsCard(failureProblems(fleet, model.counts)),
     decisions(fleet, name),
     !model.base && replicasCard(fleet.replicas),
     latencyCharts(fleet),

@@ -1,6 +1,6 @@
 // All replicas, and one.
 
-const CRASH_S = 600; // CONSOLE_CRASH_S
+const CRASH_S = 600; // STATUS_CRASH_S
 
 const crashOf = ({ life }) => life?.restarts && now() - life.last_exit_s < CRASH_S && (life.restarts > 1 ? "crashing" : "crashed");
 const lastExit = ({ life }) => life?.restarts && sentence(`${plural(life.restarts, "restart")}, the last ${ago(life.last_exit_s)}: ${life.last_exit ?? "no reason is known"}`);
@@ -20,6 +20,9 @@ const REPLICA_COLUMNS = [
   ["#Age", ({ life }) => life?.created_s && span(now() - life.created_s), "age"]];
 
 const replicasCard = (page) => listCard("Replicas", REPLICA_COLUMNS, { page, hint: "Filter by name, node or state" });
+// In place of a page that was opened while no leader answers.
+const lastKnownCard = (rows) => listCard("Replicas", [["Replica", (row) => row.name], ["State", replicaPill], ["Node", (row) => row.node]],
+  { rows, hint: "Filter by name, node or state", text: Object.values, note: "From this router's view of the cluster. Everything else needs a leader." });
 
 function replicaPage(fleet, name) {
   const [row, ...stages] = fleet.replicas.rows;

@@ -47,7 +47,7 @@ function tenantPage(fleet, name) {
     : use("ui/budgets", { only: 1 }, { ...slowly, name: "own budgets" }).data;
   const counts = fleet?.counts.filter((one) => one.tenant === name), day = seesFleet() ? "in 24 hours" : "by this key in 24 hours";
   return [stats(...(counts ? requestStats(counts, { tenant: name }) : []), ["Tokens", costs ? short(tokens(used)) : "–", day], ["Spent", costs ? money(cost(used)) : "–", day]),
-    counts && problemsCard(failureProblems(counts)),
+    counts && problemsCard(failureProblems(fleet, counts)),
     budgets.data && !budgets.error ? budgetsCard([...budgets.data, ...(ofKeys ?? [])]) : waiting(budgets),
     keysCard(source.data, Map.groupBy(used, (row) => (seesFleet() ? row.key : state.me.id))),
     card("Settings", more("Batches", link("batches", { tenant: name })), facts(["Rate limits", [limitsOf(tenant) || "none", allowancesOf(source.data, `tenant/${tenant.name}`)]],

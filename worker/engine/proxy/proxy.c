@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "proto/quotation.h"
 #include "worker/engine/proxy/proxy_state.h"
 
 enum {
@@ -132,7 +133,7 @@ static void report_error(struct proxy *proxy, struct entry *entry, const struct 
 
 void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
 {
-    (void)error_set(&entry->fault, error->status, "%s: %.400s", proxy->target->kind->name, error->text);
+    (void)error_set(&entry->fault, error->status, QUOTATION_OF_ENGINE "%.400s", proxy->target->kind->name, error->text);
     if (entry->stream.request.adapter_path != NULL) { /* a server that was restarted has lost it */
         proxy_adapters_forget(&proxy->adapters, entry->stream.request.adapter);
     }
@@ -404,7 +405,7 @@ static void take_canary(struct proxy *proxy, const struct proxy_result *result)
 {
     struct error error = {0};
     if (result->error != NULL && (result->error->status != STATUS_FULL || proxy->phase == PROXY_WARMING)) {
-        (void)error_set(&error, STATUS_IO, "a request for one token failed: %.400s", result->error->text);
+        (void)error_set(&error, STATUS_IO, QUOTATION_OF_PROBE "%.400s", result->error->text);
         if (!fall_back(proxy, result->error->status)) {
             break_down(proxy, &error);
         }

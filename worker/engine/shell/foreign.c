@@ -17,6 +17,7 @@
 #include "net/child.h"
 #include "net/http/http1_pool.h"
 #include "net/proc.h"
+#include "proto/quotation.h"
 #include "worker/engine/proxy/last_line.h"
 #include "worker/engine/proxy/proxy.h"
 #include "worker/engine/shell/foreign_launch.h"
@@ -126,7 +127,7 @@ static void fail_quoting(struct foreign *foreign, const struct error *error)
 {
     const char *line = last_line_text(&foreign->last_line, now_us(foreign));
     struct error quoting;
-    (void)error_set(&quoting, error->status, "%s%s%s", error->text, line[0] != '\0' ? "; its log says: " : "", line);
+    (void)error_set(&quoting, error->status, "%s%s%s", error->text, line[0] != '\0' ? "; " QUOTATION_OF_LOG : "", line);
     end(foreign, &quoting);
 }
 
@@ -286,7 +287,8 @@ static void on_line(void *context, struct bytes line)
     if (foreign->shell->peers != NULL && foreign->target.kind->read_lost_peer(line, &address, &why)) {
         peers_lose(&foreign->peers, address, why, now_us(foreign));
     }
-    fprintf(stderr, "%s: %.*s\n", foreign->target.kind->name, (int)line.length, (const char *)line.data);
+    fprintf(stderr, QUOTATION_OF_ENGINE "%.*s\n", foreign->target.kind->name, (int)line.length,
+            (const char *)line.data);
 }
 
 static void on_exited(void *context, int exit_status, int signal_number)

@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/fill.h"
 #include "cli/inspect/status_view.h"
+#include "problems/status_problems.h"
 
 enum { ROWS_MAX = 2100 };
 
@@ -293,9 +294,40 @@ static void test_only_our_own_escapes_get_out(void **state)
     free(coloured);
 }
 
+static void test_tolerated_failures_hide_no_failing_model(void **state)
+{
+    (void)state;
+    add_programs();
+    (void)add_replica("big", "big/1", "n1", "ready");
+    (void)add_replica("small", "small/1", "n1", "ready");
+    static const struct {
+        const char *model, *tenant;
+        uint64_t status, count, problems;
+    } cases[] = {{"big", "t", 429, 10, 0},
+                 {"big", "t", 429, 11, 1},
+                 {"small", "t", 503, 1, 1},
+                 {"", "", 401, 3, 0},
+                 {"", "", 503, 3, 1}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct proto_request_count both[] = {
+            {.model = BYTES_LITERAL("big"), .tenant = BYTES_LITERAL("t"), .status = 200, .count = 990},
+            {.model = bytes_of_text(cases[i].model),
+             .tenant = bytes_of_text(cases[i].tenant),
+             .status = cases[i].status,
+             .count = cases[i].count}};
+        const struct proto_status status = {
+            .rows = rows, .rows_count = rows_count, .request_counts = both, .request_counts_count = 2};
+        struct status_problems found =
+            status_problems_of(&status, (struct problem_rules){.tolerated_percent = 1, .ignores_keyless = true});
+        assert_int_equal(found.count, cases[i].problems);
+        status_problems_free(&found);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_tolerated_failures_hide_no_failing_model),
         cmocka_unit_test(test_a_crash_is_a_problem_for_a_while),
         cmocka_unit_test(test_requests_add_up_by_tenant_and_model),
         cmocka_unit_test(test_a_large_outage_fits_a_screen),

@@ -6,7 +6,11 @@ static void reasons_lose_paths_arguments_and_logs(void **state)
 {
     static const char *const cases[][2] = {
         {"chat/1 ended by signal 9", "chat/1 ended by signal 9"},
-        {"exited with status 1; its log says: bad key abc", "exited with status 1; its log says why"},
+        {"exited with status 1; its log says: bad key abc", "exited with status 1; its log says: [hidden]"},
+        {"a request for one token failed: bad key abc", "a request for one token failed: [hidden]"},
+        {"it can't load the LoRA adapter: abc", "it can't load the LoRA adapter: [hidden]"},
+        {"refused: vllm: the prompt 'abc' is bad", "refused: vllm: [hidden]"},
+        {"/srv/model.onnx: no such file", "[hidden]: no such file"},
         {"can't open /srv/other.gguf: no such file", "can't open [hidden]: no such file"},
         {"can't open '/my models/chat v2/config.json'.", "can't open '[hidden]'."},
         {"can't open /my models/cha", "can't open [hidden]"},

@@ -1,22 +1,22 @@
-/* cli/inspect/status_problems.c: see status_problems.h. */
-#include "cli/inspect/status_problems.h"
+/* problems/status_problems.c: see status_problems.h. */
+#include "problems/status_problems.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/input/value.h"
 #include "base/map.h"
+#include "base/os/quote.h"
 #include "base/os/terminal.h"
 #include "base/utc.h"
-#include "cli/common/amounts.h"
-#include "cli/common/disk_space.h"
-#include "cli/common/quote.h"
-#include "cli/inspect/status_models.h"
-#include "cli/inspect/status_rest.h"
+#include "problems/disk_space.h"
+#include "problems/status_models.h"
 #include "proto/capacity.h"
 
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
+enum { CRITICAL_ONE_IN = 10 }; /* a tenant or a model with more failed requests is failing */
 
 #define TEXT(bytes)  bytes_to_text((char[TEXT_BYTES]){0}, TEXT_BYTES, bytes)
 #define COUNT(count) amounts_count(count, (char[AMOUNTS_COUNT_BYTES]){0})
@@ -57,6 +57,8 @@ struct search {
     struct status_models models;
     struct status_problems found;
     struct map groups;
+    struct problem_rules rules;
+    size_t findings;
 };
 
 struct finding {
@@ -65,6 +67,7 @@ struct finding {
     const char *next;  /* a last @ stands for the name */
     const char *group; /* findings of one kind and group are one problem; NULL: those with the same text */
     uint64_t weight;
+    bool is_critical;
 };
 
 PRINTF_LIKE(3, 4) static void add(struct search *search, struct finding finding, const char *format, ...)
@@ -90,6 +93,8 @@ PRINTF_LIKE(3, 4) static void add(struct search *search, struct finding finding,
     }
     ARRAY_PUSH(&problem->names)->name = finding.name;
     problem->weight += 1 + finding.weight;
+    problem->is_critical |= finding.is_critical;
+    search->findings++;
     problem->differs |= strcmp(buf_text(&problem->text), text) != 0;
 }
 
@@ -114,20 +119,21 @@ static void check_member(struct search *search, const struct proto_status_row *r
                            : kind == ROUTER                ? "status -o wide"
                            : bytes_is(row->state, "unfit") ? "doctor"
                                                            : "events @";
-        add(search, ABOUT(kind, row->name, next, TEXT(row->state), UINT32_MAX), "%s%s%s", TEXT(row->state),
-            colon(row->reason), TEXT(row->reason));
+        add(search, ABOUT(kind, row->name, next, TEXT(row->state), UINT32_MAX, !bytes_is(row->state, "suspect")),
+            "%s%s%s", TEXT(row->state), colon(row->reason), TEXT(row->reason));
     } else if (row->reason.length > 0) {
         add(search, ABOUT(kind, row->name, kind == NODE ? "node show @" : "logs -n 50 @"), "%s", TEXT(row->reason));
     }
     if (space.level >= DISK_SPACE_LOW) {
-        add(search, ABOUT(kind, row->name, "doctor"), "%s; %s", space.found, space.advice);
+        add(search, ABOUT(kind, row->name, "doctor", .is_critical = space.level == DISK_SPACE_FULL), "%s; %s",
+            space.found, space.advice);
     }
 }
 
 static void check_replica(struct search *search, const struct proto_status_row *row)
 {
     const struct status_model *model = status_models_find(&search->models, row->model);
-    const struct proto_resting *resting = status_rest_find(search->status, row->model);
+    const struct proto_resting *resting = status_models_resting(search->status, row->model);
     const struct proto_replica_life *life = &row->life;
     const uint64_t now_s = search->status->wall_s, weight = model != NULL && model->is_down ? UINT32_MAX : 0;
     const bool has_failed = bytes_is(row->state, "failed"), is_lost = bytes_is(row->state, "lost");
@@ -137,12 +143,13 @@ static void check_replica(struct search *search, const struct proto_status_row *
     char group[2 * TEXT_BYTES], age[32];
     snprintf(group, sizeof(group), "%s %s", TEXT(row->state), is_lost ? "" : TEXT(row->model));
     if (has_crashed) {
-        add(search, ABOUT(CRASH, row->name, "logs --previous @", TEXT(row->model), weight + life->restarts),
+        add(search,
+            ABOUT(CRASH, row->name, "logs --previous @", TEXT(row->model), weight + life->restarts, life->restarts > 1),
             "crashed %s time%s, last %s ago: %s", COUNT(life->restarts), life->restarts == 1 ? "" : "s",
             amounts_age(life->last_exit_s, now_s, age), TEXT(has_failed ? row->reason : life->last_exit));
     }
     if (is_lost || (has_failed && !has_crashed)) {
-        add(search, ABOUT(REPLICA, row->name, "events @", group, weight), "%s%s%s", TEXT(row->state),
+        add(search, ABOUT(REPLICA, row->name, "events @", group, weight, true), "%s%s%s", TEXT(row->state),
             colon(row->reason), TEXT(row->reason));
     } else if (is_pending && row->reason.length > 0 && (resting == NULL || !resting->is_background)) {
         add(search, ABOUT(REPLICA, row->name, "node ls", NULL, weight), "pending: %s", TEXT(row->reason));
@@ -164,15 +171,29 @@ static int by_tenant_and_end(const void *left, const void *right)
                                     : bytes_compare(a->code, b->code);
 }
 
+static bool is_failure(const struct search *search, const struct proto_request_count *count)
+{
+    return status_models_class(count) == REQUESTS_5XX ||
+           (status_models_class(count) == REQUESTS_4XX && (count->tenant.length > 0 || !search->rules.ignores_keyless));
+}
+
+static bool is_failing(const struct status_model *model)
+{
+    const uint64_t failed = model != NULL ? model->ended[REQUESTS_4XX] + model->ended[REQUESTS_5XX] : 0;
+    return failed > 0 && failed > (failed + model->ended[REQUESTS_OK] + model->ended[REQUESTS_LATE]) / CRITICAL_ONE_IN;
+}
+
 static void check_tenant(struct search *search, struct proto_request_count *counts, size_t count)
 {
     const struct bytes tenant = counts[0].tenant;
     uint64_t all = 0, failed = 0, named = 0;
+    bool has_failing_model = false;
     struct buf ends;
     buf_init(&ends, LINE_BYTES);
     qsort(counts, count, sizeof(*counts), status_models_by_count);
     for (const struct proto_request_count *one = counts; one < counts + count; one++) {
-        const bool has_failed = status_models_class(one) == REQUESTS_4XX || status_models_class(one) == REQUESTS_5XX;
+        const bool has_failed = is_failure(search, one);
+        has_failing_model |= has_failed && is_failing(status_models_find(&search->models, one->model));
         all += one->count;
         failed += has_failed ? one->count : 0;
         if (has_failed && one->count > 0 && named++ < NAMED_MAX) {
@@ -180,10 +201,10 @@ static void check_tenant(struct search *search, struct proto_request_count *coun
                        one->code.length > 0 ? " " : "", TEXT(one->code), COUNT(one->count));
         }
     }
-    if (failed > 0) {
+    if (has_failing_model || failed > all * search->rules.tolerated_percent / 100) {
         add(search,
             ABOUT(FAILED, tenant, tenant.length > 0 ? "requests --failed --tenant @" : "requests --failed", NULL,
-                  failed),
+                  failed, has_failing_model || failed > all / CRITICAL_ONE_IN),
             "%s%s: %s of %s requests failed in the last 5 min: %s%s", tenant.length > 0 ? "Tenant " : "Unknown tenants",
             TEXT(tenant), COUNT(failed), COUNT(all), buf_text(&ends), named > NAMED_MAX ? " and others" : "");
     }
@@ -206,7 +227,7 @@ static void check_requests(struct search *search)
     mem_free(counts);
     for (size_t i = 0; i < search->status->unserved_count; i++) {
         const struct proto_unserved *one = &search->status->unserved[i];
-        add(search, ABOUT(UNSERVED, one->tenant, "node ls", NULL, !one->is_idle),
+        add(search, ABOUT(UNSERVED, one->tenant, "node ls", NULL, !one->is_idle, !one->is_idle),
             "Tenant %s can't use %s within %s: %s", TEXT(one->tenant),
             one->model.length > 0 ? TEXT(one->model) : "any model", TEXT(one->within), TEXT(one->reason));
     }
@@ -224,7 +245,7 @@ static void check_models(struct search *search, const struct proto_status *statu
         const struct status_model *model = &search->models.items[i];
         const uint64_t late = model->ended[REQUESTS_LATE], served = late + model->ended[REQUESTS_OK];
         if (model->is_down && model->base.length == 0) {
-            add(search, ABOUT(OUTAGE, model->name, "events @"), "no replica is ready");
+            add(search, ABOUT(OUTAGE, model->name, "events @", .is_critical = true), "no replica is ready");
         }
         if (late > served / LATE_ONE_IN) {
             add(search, ABOUT(LATE, model->name, "requests --slow --model @", TEXT(model->name), late),
@@ -270,7 +291,7 @@ static void check_models(struct search *search, const struct proto_status *statu
 static void check_cluster(struct search *search, const struct proto_status *status, size_t replicas)
 {
     for (size_t i = 0; i < status->awaited_count; i++) {
-        add(search, ABOUT(ROUTER, status->awaited[i].name, "budget show", NULL, UINT32_MAX),
+        add(search, ABOUT(ROUTER, status->awaited[i].name, "budget show", NULL, UINT32_MAX, true),
             "no usage reported since the restore, so requests under a budget get 503. If the usage journal is lost, "
             "`shoal budget release --awaited` serves without knowing what was spent since the backup");
     }
@@ -306,6 +327,7 @@ static void finish(struct status_problem *problem, const char *flags)
         }
         buf_append_text(&line, ": ");
     }
+    problem->subject_length = line.length;
     buf_append_text(&line, buf_text(&problem->text));
     if (problem->differs) {
         buf_printf(&line, " (details are of %s)", TEXT(problem->names.items[0].name));
@@ -324,24 +346,27 @@ static int by_urgency(const void *left, const void *right)
                                     : strcmp(buf_text(&a->text), buf_text(&b->text));
 }
 
-struct status_problems status_problems_of(const struct proto_status *status, const char *flags)
+struct status_problems status_problems_of(const struct proto_status *status, struct problem_rules rules)
 {
-    struct search search = {.status = status, .models = status_models_of(status)};
+    struct search search = {.status = status, .models = status_models_of(status), .rules = rules};
+    search.found.is_row_named = mem_new_array(bool, status->rows_count + 1);
     size_t replicas = 0;
     map_init(&search.groups, UINT32_MAX); /* the status's own limits bound it */
     for (size_t i = 0; i < status->rows_count; i++) {
+        const size_t findings = search.findings;
         if (bytes_is(status->rows[i].role, "replica")) {
             check_replica(&search, &status->rows[i]);
             replicas++;
         } else if (!bytes_is(status->rows[i].role, "stage")) {
             check_member(&search, &status->rows[i]);
         }
+        search.found.is_row_named[i] = search.findings > findings;
     }
     check_requests(&search);
     check_models(&search, status);
     check_cluster(&search, status, replicas);
     for (size_t i = 0; i < search.found.count; i++) {
-        finish(search.found.items[i], flags);
+        finish(search.found.items[i], rules.flags != NULL ? rules.flags : "");
     }
     if (search.found.count > 0) {
         qsort(search.found.items, search.found.count, sizeof(void *), by_urgency);
@@ -359,5 +384,6 @@ void status_problems_free(struct status_problems *problems)
         buf_free(&problems->items[i]->next);
         mem_free(problems->items[i]);
     }
+    mem_free(problems->is_row_named);
     ARRAY_FREE(problems);
 }

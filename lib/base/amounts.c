@@ -1,5 +1,5 @@
 /* amounts: see amounts.h. */
-#include "cli/common/amounts.h"
+#include "base/amounts.h"
 
 #include <stdio.h>
 

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/check.h"
-#include "cli/common/quote.h"
+#include "base/os/quote.h"
 
 static void test_words_are_quoted_as_far_as_needed(void **state)
 {

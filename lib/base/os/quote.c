@@ -1,5 +1,5 @@
-/* cli/common/quote.c: see quote.h. */
-#include "cli/common/quote.h"
+/* base/os/quote.c: see quote.h. */
+#include "base/os/quote.h"
 
 #include <string.h>
 

@@ -1,11 +1,20 @@
-/* cli/inspect/status_models.c: see status_models.h. */
-#include "cli/inspect/status_models.h"
+/* problems/status_models.c: see status_models.h. */
+#include "problems/status_models.h"
 
 #include <stdlib.h>
 
 #include "base/array.h"
 #include "base/check.h"
-#include "cli/inspect/status_rest.h"
+
+const struct proto_resting *status_models_resting(const struct proto_status *status, struct bytes model)
+{
+    for (size_t i = 0; i < status->restings_count; i++) {
+        if (bytes_equal(status->restings[i].model, model)) {
+            return &status->restings[i];
+        }
+    }
+    return NULL;
+}
 
 enum request_class status_models_class(const struct proto_request_count *count)
 {
@@ -89,7 +98,7 @@ struct status_models status_models_of(const struct proto_status *status)
     }
     for (model = models.items; model < models.items + models.count; model++) {
         const struct status_model *base = status_models_find(&models, model->base), *host = base != NULL ? base : model;
-        const struct proto_resting *resting = status_rest_find(status, host->name);
+        const struct proto_resting *resting = status_models_resting(status, host->name);
         const bool is_at_zero =
             resting != NULL && resting->rest != PROTO_REST_AWAKE && (!resting->lacks_room || resting->is_background);
         model->is_down = !is_at_zero && host->ready == 0;

@@ -1,9 +1,9 @@
-/* cli/common/disk_space.c: see disk_space.h. */
-#include "cli/common/disk_space.h"
+/* problems/disk_space.c: see disk_space.h. */
+#include "problems/disk_space.h"
 
 #include <stdio.h>
 
-#include "cli/common/amounts.h"
+#include "base/amounts.h"
 
 enum { FULL_BYTES = 64 << 20, LOW_SHARE = 20 };
 static const uint64_t low_bytes = 5000000000;

@@ -1,8 +1,8 @@
-/* cli/inspect/status_models: a status by model: what each one's replicas and requests add up to, and the part about one. Pure.
+/* problems/status_models: a status by model: what each one's replicas and requests add up to, and the part about one. Pure.
  *
  * Results point into the status. */
-#ifndef SHOAL_CLI_INSPECT_STATUS_MODELS_H
-#define SHOAL_CLI_INSPECT_STATUS_MODELS_H
+#ifndef SHOAL_PROBLEMS_STATUS_MODELS_H
+#define SHOAL_PROBLEMS_STATUS_MODELS_H
 
 #include "base/arena.h"
 #include "proto/proto.h"
@@ -25,6 +25,8 @@ struct status_models {
 
 struct status_models status_models_of(const struct proto_status *status);
 struct status_model *status_models_find(const struct status_models *models, struct bytes name); /* or NULL */
+/* NULL: the model is awake, and has not been preempted. */
+const struct proto_resting *status_models_resting(const struct proto_status *status, struct bytes model);
 enum request_class status_models_class(const struct proto_request_count *count);
 /* A sorted copy of its request counts: mem_free. */
 struct proto_request_count *status_models_sort_counts(const struct proto_status *status,

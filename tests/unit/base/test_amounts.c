@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "cli/common/amounts.h"
+#include "base/amounts.h"
 
 static void sizes_are_rounded_and_counts_grouped(void **state)
 {

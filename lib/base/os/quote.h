@@ -1,8 +1,8 @@
-/* cli/common/quote: words of command lines that people copy from a terminal and shells read back.
+/* base/os/quote: words of command lines that people copy from a terminal and shells read back.
  *
  * What is printed holds no control characters: a word that has some is written with escapes. */
-#ifndef SHOAL_CLI_COMMON_QUOTE_H
-#define SHOAL_CLI_COMMON_QUOTE_H
+#ifndef SHOAL_BASE_OS_QUOTE_H
+#define SHOAL_BASE_OS_QUOTE_H
 
 #include "base/buf.h"
 

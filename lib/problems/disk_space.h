@@ -1,6 +1,6 @@
-/* cli/common/disk_space: whether the disk under a coordinator or router needs attention, for `status` and `doctor`. Pure. */
-#ifndef SHOAL_CLI_COMMON_DISK_SPACE_H
-#define SHOAL_CLI_COMMON_DISK_SPACE_H
+/* problems/disk_space: whether the disk under a coordinator or router needs attention, for `status` and `doctor`. Pure. */
+#ifndef SHOAL_PROBLEMS_DISK_SPACE_H
+#define SHOAL_PROBLEMS_DISK_SPACE_H
 
 #include "proto/proto.h"
 

@@ -1,6 +1,6 @@
-/* cli/common/amounts: numbers as people read them. */
-#ifndef SHOAL_CLI_COMMON_AMOUNTS_H
-#define SHOAL_CLI_COMMON_AMOUNTS_H
+/* base/amounts: numbers as people read them. */
+#ifndef SHOAL_BASE_AMOUNTS_H
+#define SHOAL_BASE_AMOUNTS_H
 
 #include <stdint.h>
 
