@@ -31,6 +31,9 @@ void anthropic_write_error(struct buf *out, const struct openai_error *error, co
     json_write_text(out, type_of(anthropic_status(error)));
     buf_append_text(out, ",\"message\":");
     json_write_text(out, error->message);
+    if (error->code != NULL && strcmp(error->code, ANTHROPIC_NO_THREAD) == 0) {
+        buf_append_text(out, ",\"details\":{\"error_code\":\"" ANTHROPIC_NO_THREAD "\"}");
+    }
     buf_append_text(out, "},\"request_id\":");
     json_write_text(out, request_id);
     buf_append_u8(out, '}');

@@ -8,6 +8,8 @@
 #include "base/buf.h"
 #include "router/openai/openai_error.h"
 
+#define ANTHROPIC_NO_THREAD "thread_not_found" /* the only error code that clients are told */
+
 unsigned anthropic_status(const struct openai_error *error);
 void anthropic_write_error(struct buf *out, const struct openai_error *error, const char *request_id);
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "router/anthropic/anthropic_error.h"
 #include "router/anthropic/anthropic_messages.h"
 #include "router/anthropic/anthropic_tools.h"
 #include "router/openai/openai_values.h"
@@ -173,15 +174,17 @@ static bool write_tier(struct openai_request *request, const char *name, const s
     return true;
 }
 
-/* The request that creates a thread has the whole conversation, so its answer is right. */
+/* The request that creates a thread has the whole conversation, so its answer is right. When the SDK is told
+ * thread_not_found, it sends the whole conversation again. */
 static bool write_thread(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
                          struct openai_error *error)
 {
     (void)chat;
     openai_ignore(&request->ignored, "", bytes_of_text(name));
     return json_is_string(json_get(value, "type"), "create") ||
-           openai_unsupported(error, name,
-                              "can't be continued, because conversations are not stored: send all messages");
+           openai_fail(error, 400, ANTHROPIC_NO_THREAD, name,
+                       "Unsupported parameter: 'thread' can't be continued, because conversations are not stored: send "
+                       "all messages.");
 }
 
 static bool write_resumption(struct openai_request *request, const char *name, const struct json *value,

@@ -93,6 +93,25 @@ def test_messages(scripted):
         assert (message.stop_reason, thought.thinking, call.name, call.input) == ("tool_use", "Hm.", "tide", ARGUMENTS)
 
 
+def test_the_tool_runner_of_anthropics_sdk_continues_without_threads(tmp_path):
+    @anthropic.beta_tool
+    def tide(zip: str, days: int, note: str, at: list[str]) -> str:
+        """Tells the tide."""
+        return "B" if {"zip": zip, "days": days, "note": note, "at": at} == ARGUMENTS else "C"
+
+    template = "{# <tool_call> #}{{ tools | tojson }}{{ messages | tojson }}{{ messages[-1].content }}"
+    call = f"<tool_call>{json.dumps({'name': 'tide', 'arguments': ARGUMENTS})}</tool_call>"
+    fleet = serve(tmp_path, ScriptModel({"A": call, "B": "It ebbs."}, template))
+    try:
+        client = anthropic.Anthropic(base_url=fleet.url, api_key=KEYS["default"], max_retries=0, timeout=90)
+        for stream in (False, True):
+            runner = client.beta.messages.tool_runner(model="tiny", messages=[{"role": "user", "content": "A"}], max_tokens=200,
+                                                      tools=[tide], stream=stream, max_iterations=3, extra_body={"temperature": 0})
+            assert runner.until_done().content[0].text == "It ebbs."
+    finally:
+        fleet.stop()
+
+
 @pytest.fixture(scope="module")
 def random_weights(tmp_path_factory):
     """Its vocabulary has some formats' marks as control tokens, as the real ones do."""
