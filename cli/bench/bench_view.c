@@ -10,16 +10,6 @@
 enum { OUTPUT_BYTES_MAX = 64 << 20 };
 
 /* All columns but the first and the last `texts` have numbers. */
-static struct table *begin_table(const char *const *headings, size_t columns, size_t texts)
-{
-    struct table *table = table_new(columns);
-    for (size_t i = 1; i + texts < columns; i++) {
-        table->is_number[i] = true;
-    }
-    table_add(table, headings);
-    return table;
-}
-
 static void end_table(struct table *table)
 {
     putchar('\n');
@@ -29,13 +19,12 @@ static void end_table(struct table *table)
 
 static void print_times(const struct summary *summary)
 {
-    struct table *table = begin_table((const char *[]){"", "P50", "P90", "P99", "MEAN", "MAX"}, 6, 0);
+    struct table *table = table_headed("|#P50|#P90|#P99|#MEAN|#MAX");
     for (int time = 0; time < SUMMARY_TIMES; time++) {
         const struct summary_spread *spread = &summary->all.times[time];
-        table_add(table,
-                  (const char *[]){summary_time_name(time), UNITS(spread->at[SUMMARY_P50], UNIT_MS),
-                                   UNITS(spread->at[SUMMARY_P90], UNIT_MS), UNITS(spread->at[SUMMARY_P99], UNIT_MS),
-                                   UNITS(spread->mean, UNIT_MS), UNITS(spread->max, UNIT_MS)});
+        TABLE_ROW(table, summary_time_name(time), UNITS(spread->at[SUMMARY_P50], UNIT_MS),
+                  UNITS(spread->at[SUMMARY_P90], UNIT_MS), UNITS(spread->at[SUMMARY_P99], UNIT_MS),
+                  UNITS(spread->mean, UNIT_MS), UNITS(spread->max, UNIT_MS));
     }
     end_table(table);
 }
@@ -75,15 +64,13 @@ static void print_run(const struct report *report)
 static void print_search(const struct report *report)
 {
     const struct search *search = report->search;
-    struct table *table =
-        begin_table((const char *[]){"STEP", "RATE", "REQUESTS", "TTFT P99", "TPOT P99", "SLO MET", "RESULT"}, 7, 1);
+    struct table *table = table_headed("STEP|#RATE|#REQUESTS|#TTFT P99|#TPOT P99|#SLO MET|RESULT");
     for (const struct search_step *step = search->steps; step < search->steps + search->count; step++) {
         const struct summary *summary = &step->summary;
-        table_add(table, (const char *[]){search_phase_name(step->phase), UNITS(step->rate, UNIT_NUMBER),
-                                          UNITS(summary->sent, UNIT_NUMBER),
-                                          UNITS(summary->all.times[SUMMARY_TTFT].at[SUMMARY_P99], UNIT_MS),
-                                          UNITS(summary->all.times[SUMMARY_TPOT].at[SUMMARY_P99], UNIT_MS),
-                                          UNITS(summary->in_time, UNIT_PERCENT), search_verdict(step)});
+        TABLE_ROW(table, search_phase_name(step->phase), UNITS(step->rate, UNIT_NUMBER),
+                  UNITS(summary->sent, UNIT_NUMBER), UNITS(summary->all.times[SUMMARY_TTFT].at[SUMMARY_P99], UNIT_MS),
+                  UNITS(summary->all.times[SUMMARY_TPOT].at[SUMMARY_P99], UNIT_MS),
+                  UNITS(summary->in_time, UNIT_PERCENT), search_verdict(step));
     }
     end_table(table);
     printf("\n%s:\n", report_step_title(report).text);
@@ -91,12 +78,10 @@ static void print_search(const struct report *report)
 
 static void print_comparison(const struct comparison *comparison)
 {
-    struct table *table =
-        begin_table((const char *[]){"", "BEFORE", "AFTER", "RATIO", "99% INTERVAL", "VERDICT"}, 6, 1);
+    struct table *table = table_headed("|#BEFORE|#AFTER|#RATIO|#99% INTERVAL|VERDICT");
     for (const struct compare_row *row = comparison->rows; row < comparison->rows + comparison->count; row++) {
-        table_add(table, (const char *[]){row->name, UNITS(row->before, row->unit), UNITS(row->after, row->unit),
-                                          report_ratio(row->ratio).text, report_interval(row->ratio).text,
-                                          compare_verdict_name(row->verdict)});
+        TABLE_ROW(table, row->name, UNITS(row->before, row->unit), UNITS(row->after, row->unit),
+                  report_ratio(row->ratio).text, report_interval(row->ratio).text, compare_verdict_name(row->verdict));
     }
     end_table(table);
 }

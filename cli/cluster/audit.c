@@ -15,7 +15,7 @@
 #include "cli/common/since.h"
 #include "cli/common/table.h"
 
-enum { WHO_MAX = 80, CELL_BYTES = 256, NOTE_BYTES = AUDIT_DETAIL_MAX + AUDIT_REASON_MAX + 16 };
+enum { WHO_MAX = 80 };
 
 struct audit_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -70,22 +70,14 @@ static enum status add_row(void *context, const struct proto_audit_entry *entry,
 {
     (void)error;
     const struct proto_audit_note *note = &entry->note;
-    char texts[6][CELL_BYTES], below[NOTE_BYTES];
-    snprintf(texts[0], CELL_BYTES, "%" PRIu64, entry->sequence);
-    const char *const cells[] = {texts[0],
-                                 entry->wall_s != 0 ? utc_text(entry->wall_s, texts[1]) : "-",
-                                 bytes_to_text(texts[2], CELL_BYTES, entry->who),
-                                 bytes_to_text(texts[3], CELL_BYTES, note->action),
-                                 bytes_to_text(texts[4], CELL_BYTES, note->target),
-                                 bytes_to_text(texts[5], CELL_BYTES, note->status)};
-    table_add(context, cells);
-    size_t length = strlen(bytes_to_text(below, sizeof(below), note->detail));
-    length += (size_t)snprintf(below + length, sizeof(below) - length, "%s",
-                               length > 0 && note->reason.length > 0 ? ": " : "");
-    (void)bytes_to_text(below + length, sizeof(below) - length, note->reason);
-    if (below[0] != '\0') {
-        table_note(context, below);
-    }
+    struct table *table = context;
+    TABLE_ROW(table, table_cell(table, "%" PRIu64, entry->sequence),
+              entry->wall_s != 0 ? utc_text(entry->wall_s, (char[UTC_BYTES]){0}) : "-",
+              table_bytes(table, entry->who, ""), table_bytes(table, note->action, ""),
+              table_bytes(table, note->target, ""), table_bytes(table, note->status, ""));
+    table_note(table, table_cell(table, "%s%s%s", table_bytes(table, note->detail, ""),
+                                 note->detail.length > 0 && note->reason.length > 0 ? ": " : "",
+                                 table_bytes(table, note->reason, "")));
     return STATUS_OK;
 }
 
@@ -100,10 +92,8 @@ static enum status show_json(struct manage *manage, struct error *error)
 
 static enum status show_table(struct manage *manage, struct error *error)
 {
-    const char *const head[] = {"ENTRY", "TIME", "WHO", "ACTION", "TARGET", "STATUS"};
-    struct table *table = table_new(COUNT_OF(head));
+    struct table *table = table_headed("ENTRY|TIME|WHO|ACTION|TARGET|STATUS");
     uint64_t last;
-    table_add(table, head);
     const enum status status = fetch(manage, add_row, table, &last, error);
     if (status == STATUS_OK) {
         table_print(table, stdout);

@@ -63,13 +63,11 @@ static void add_row(struct table *table, struct json_writer *json, const char *n
 
 static enum status list(struct manage *manage, struct error *error)
 {
-    const char *const head[] = {"", "CONTEXT", "STATE", "URL", "TENANT", "MODEL", "FOLDER"};
-    struct table *table = table_new(COUNT_OF(head));
+    struct table *table = table_headed("|CONTEXT|STATE|URL|TENANT|MODEL|FOLDER");
     struct json_writer *json = json_output_list();
     struct file_names names = context_list();
     const bool is_chosen = context_check(NULL, false, error) == STATUS_OK;
     char *current = is_chosen ? context_name_of(manage->dir) : NULL;
-    table_add(table, head);
     for (size_t i = 0; i < names.count; i++) {
         char *dir = context_folder(names.items[i]);
         add_row(table, json, names.items[i], dir, current != NULL && strcmp(current, names.items[i]) == 0);

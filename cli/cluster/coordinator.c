@@ -10,8 +10,6 @@
 #include "cli/common/table.h"
 #include "net/address.h"
 
-enum { TEXT_BYTES = 160 };
-
 struct coordinator_options {
     struct manage_options manage; /* the first, as its rows want it */
     const char *name, *endpoint, *key;
@@ -34,20 +32,14 @@ static const char *state_text(const struct proto_seat_report *seat)
 
 static void show(const struct proto_members *members, bool is_json)
 {
-    const char *const head[] = {"NAME", "ENDPOINT", "RAFT ID", "ROLE", "STATE"};
-    struct table *table = table_new(COUNT_OF(head));
+    struct table *table = table_headed("NAME|ENDPOINT|RAFT ID|ROLE|STATE");
     struct json_writer *json = json_output_list();
-    table_add(table, head);
     for (size_t i = 0; i < members->coordinators_count; i++) {
         const struct proto_view_coordinator *one = &members->coordinators[i];
         const struct proto_seat_report seat =
             i < members->seats_count ? members->seats[i] : (struct proto_seat_report){0};
-        char name[TEXT_BYTES], endpoint[TEXT_BYTES], raft_id[32];
-        snprintf(name, sizeof(name), "%.*s", (int)one->name.length, (const char *)one->name.data);
-        snprintf(endpoint, sizeof(endpoint), "%.*s", (int)one->endpoint.length, (const char *)one->endpoint.data);
-        snprintf(raft_id, sizeof(raft_id), "%" PRIu64, one->raft_id);
-        const char *const cells[] = {name, endpoint, raft_id, role_text(&seat), state_text(&seat)};
-        table_add(table, cells);
+        TABLE_ROW(table, table_bytes(table, one->name, ""), table_bytes(table, one->endpoint, ""),
+                  table_cell(table, "%" PRIu64, one->raft_id), role_text(&seat), state_text(&seat));
         json_output_line(json);
         json_begin_object(json, NULL);
         json_add_optional(json, "name", one->name);

@@ -57,14 +57,12 @@ static void add_row(struct list *list, const char *role, struct bytes name, stru
         json_end(json);
         return;
     }
-    char name_text[NAME_BYTES], key_text[CURVE_TEXT_BYTES], more[NAME_BYTES];
-    snprintf(more, sizeof(more), "%s%s%.*s%s%s", is_rotated ? "and its previous key" : "",
-             is_rotated && access.length > 0 ? "; " : "", (int)access.length, (const char *)access.data,
-             is_ephemeral && (is_rotated || access.length > 0) ? "; " : "", is_ephemeral ? "ephemeral" : "");
-    snprintf(name_text, sizeof(name_text), "%s/%.*s", role, (int)name.length, (const char *)name.data);
-    snprintf(key_text, sizeof(key_text), "%.*s", (int)key.length, (const char *)key.data);
-    const char *const cells[] = {name_text, key_text, more};
-    table_add(list->table, cells);
+    struct table *table = list->table;
+    TABLE_ROW(table, table_cell(table, "%s/%s", role, table_bytes(table, name, "")), table_bytes(table, key, ""),
+              table_cell(table, "%s%s%s%s%s", is_rotated ? "and its previous key" : "",
+                         is_rotated && access.length > 0 ? "; " : "", table_bytes(table, access, ""),
+                         is_ephemeral && (is_rotated || access.length > 0) ? "; " : "",
+                         is_ephemeral ? "ephemeral" : ""));
 }
 
 static void add_members(struct list *list, const struct proto_members *members)
@@ -95,9 +93,7 @@ static enum status list_members(struct manage *manage, struct error *error)
         return status;
     }
     struct list list = {.json = manage->options->output == MANAGE_JSON ? json_output_list() : NULL,
-                        .table = table_new(3)};
-    const char *const head[] = {"MEMBER", "PUBLIC KEY", "ACCESS"};
-    table_add(list.table, head);
+                        .table = table_headed("MEMBER|PUBLIC KEY|ACCESS")};
     add_members(&list, members);
     if (list.json != NULL) {
         json_output_print(list.json, stdout);

@@ -50,14 +50,11 @@ static enum status show_replicas(struct manage *manage, struct error *error)
 {
     const struct proto_status *answer;
     const enum status status = manage_status(manage, &answer, error);
-    struct table *table = table_new(2);
-    table_add(table, (const char *[]){"REPLICA", "STATE"});
+    struct table *table = table_headed("REPLICA|STATE");
     for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
-        char name[129], state[33];
         if (bytes_equal(answer->rows[i].node, bytes_of_text(manage->words[0]))) {
-            bytes_to_text(name, sizeof(name), answer->rows[i].name);
-            bytes_to_text(state, sizeof(state), answer->rows[i].state);
-            table_add(table, (const char *[]){name, state});
+            TABLE_ROW(table, table_bytes(table, answer->rows[i].name, ""),
+                      table_bytes(table, answer->rows[i].state, ""));
         }
     }
     if (table->rows > 1) {

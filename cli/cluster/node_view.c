@@ -10,7 +10,7 @@
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 
-enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129, NUMBER_BYTES = 24, FIXED_COLUMNS = 7, COLUMNS = 11 };
+enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129 };
 
 /* Up to its "=". */
 static size_t label_key_length(struct bytes label)
@@ -118,20 +118,8 @@ static void describe_devices(const struct proto_node_report *node, char out[TEXT
 static void add_node(struct table *table, const struct proto_node_report *node, bool with_devices, bool with_engines,
                      bool with_power)
 {
-    char devices[TEXT_BYTES];
-    char name[TEXT_BYTES], state[TEXT_BYTES], host[TEXT_BYTES];
-    char cores[NUMBER_BYTES] = "-", memory[32] = "-", replicas[NUMBER_BYTES], price[MONEY_BYTES] = "-";
-    snprintf(name, sizeof(name), "%.*s", (int)node->name.length, (const char *)node->name.data);
-    bytes_to_text(state, sizeof(state), node_view_state(node->state));
-    snprintf(host, sizeof(host), "%.*s", (int)node->host.length, (const char *)node->host.data);
-    snprintf(replicas, sizeof(replicas), "%" PRIu64, node->replicas);
-    if (node->inventory.cores > 0) {
-        snprintf(cores, sizeof(cores), "%" PRIu64, node->inventory.cores);
-        (void)amounts_memory(node->inventory.memory_bytes, memory);
-    }
-    if (node->price_hour > 0) {
-        (void)money_write(node->price_hour, 4, price);
-    }
+    char devices[TEXT_BYTES], memory[32], price[MONEY_BYTES];
+    const bool is_known = node->inventory.cores > 0;
     struct buf labels, engines;
     buf_init(&engines, OUTPUT_MAX);
     buf_init(&labels, OUTPUT_MAX);
@@ -140,26 +128,15 @@ static void add_node(struct table *table, const struct proto_node_report *node, 
         buf_append_bytes(&labels, node->labels[i].name);
     }
     describe_devices(node, devices);
-    const char *cells[COLUMNS] = {name, state, host, cores, memory, replicas, price};
-    size_t count = FIXED_COLUMNS;
-    if (with_power) {
-        cells[count++] = node->power == PROTO_POWER_AUTO ? "auto" : "manual";
-    }
-    if (with_devices) {
-        cells[count++] = devices;
-    }
-    if (with_engines) {
-        describe_engines(&node->inventory, &engines);
-        cells[count++] = buf_text(&engines);
-    }
-    cells[count] = labels.length > 0 ? buf_text(&labels) : "";
-    table_add(table, cells);
-    if (node->gpu_trouble.length > 0) {
-        char trouble[ERROR_TEXT_MAX];
-        bytes_to_text(trouble, sizeof(trouble), node->gpu_trouble);
-        terminal_clean_line(trouble);
-        table_note(table, trouble);
-    }
+    describe_engines(&node->inventory, &engines);
+    const char *power = node->power == PROTO_POWER_AUTO ? "auto" : "manual";
+    TABLE_ROW(table, table_bytes(table, node->name, ""), table_bytes(table, node_view_state(node->state), ""),
+              table_bytes(table, node->host, ""), is_known ? table_cell(table, "%" PRIu64, node->inventory.cores) : "-",
+              is_known ? amounts_memory(node->inventory.memory_bytes, memory) : "-",
+              table_cell(table, "%" PRIu64, node->replicas),
+              node->price_hour > 0 ? money_write(node->price_hour, 4, price) : "-", with_power ? power : "",
+              with_devices ? devices : "", with_engines ? buf_text(&engines) : "", buf_text(&labels));
+    table_note(table, table_bytes(table, node->gpu_trouble, ""));
     buf_free(&labels);
     buf_free(&engines);
 }
@@ -185,7 +162,6 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         json_output_print(json, to);
         return;
     }
-    const char *head[COLUMNS] = {"NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR"};
     bool any_labels = false, any_devices = false, any_engines = false, any_power = false;
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         any_power = any_power || nodes->nodes[i].power == PROTO_POWER_AUTO;
@@ -193,20 +169,10 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
         any_engines = any_engines || nodes->nodes[i].inventory.kinds_count > 0;
     }
-    size_t count = FIXED_COLUMNS;
-    if (any_power) {
-        head[count++] = "POWER";
-    }
-    if (any_devices) {
-        head[count++] = "GPUS";
-    }
-    if (any_engines) {
-        head[count++] = "ENGINES";
-    }
-    head[count] = "LABELS";
-    struct table *table = table_new(count + any_labels);
+    struct table *table = table_new(11); /* empty columns take no room */
     table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;
-    table_add(table, head);
+    TABLE_ROW(table, "NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR", any_power ? "POWER" : "",
+              any_devices ? "GPUS" : "", any_engines ? "ENGINES" : "", any_labels ? "LABELS" : "");
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         add_node(table, &nodes->nodes[i], any_devices, any_engines, any_power);
     }
@@ -225,16 +191,12 @@ void node_view_one(const struct proto_node_report *node, bool as_json, size_t co
     }
     struct proto_node_report copy = *node;
     node_view_list(&(struct proto_nodes){.nodes = &copy, .nodes_count = 1}, false, columns, to);
-    struct table *table = table_new(5);
-    table_add(table, (const char *[]){"GPU", "KIND", "MEMORY", "STATE", "UUID"});
+    struct table *table = table_headed("GPU|KIND|MEMORY|STATE|UUID");
     for (size_t i = 0; i < node->inventory.devices_count; i++) {
         const struct proto_device *device = &node->inventory.devices[i];
-        char number[NUMBER_BYTES], kind[TEXT_BYTES], uuid[TEXT_BYTES], memory[32];
-        snprintf(number, sizeof(number), "%zu", i);
-        bytes_to_text(kind, sizeof(kind), device->kind);
-        bytes_to_text(uuid, sizeof(uuid), device->uuid);
-        table_add(table,
-                  (const char *[]){number, kind, amounts_memory(device->memory_bytes, memory), state_of(device), uuid});
+        TABLE_ROW(table, table_cell(table, "%zu", i), table_bytes(table, device->kind, ""),
+                  amounts_memory(device->memory_bytes, (char[32]){0}), state_of(device),
+                  table_bytes(table, device->uuid, ""));
     }
     if (table->rows > 1) {
         fputc('\n', to);

@@ -270,27 +270,19 @@ static void show_json(const struct proto_members *members)
 
 static void show_table(const struct proto_members *members)
 {
-    const char *const head[] = {"TOKEN", "FOR", "EXPIRES", "USED BY", "USES"};
-    struct table *table = table_new(COUNT_OF(head));
-    table_add(table, head);
+    struct table *table = table_headed("TOKEN|FOR|EXPIRES|USED BY|USES");
     for (size_t i = 0; i < members->tokens_count; i++) {
         const struct proto_token *token = &members->tokens[i];
-        char id[ID_BYTES], role[TEXT_BYTES], expires[UTC_BYTES], used_by[TEXT_BYTES], uses[TEXT_BYTES];
+        char id[ID_BYTES], expires[UTC_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
         const struct bytes access = access_name(token->role, token->access);
-        snprintf(role, sizeof(role), "%s%s%.*s%s%.*s%s", role_name(token->role), token->name.length > 0 ? "/" : "",
-                 (int)token->name.length, (const char *)token->name.data, access.length > 0 ? ", " : "",
-                 (int)access.length, (const char *)access.data, token->ephemeral_s != 0 ? ", ephemeral" : "");
-        snprintf(used_by, sizeof(used_by), "%.*s", (int)token->used_by.length, (const char *)token->used_by.data);
-        if (token->uses_max == USES_UNLIMITED) {
-            snprintf(uses, sizeof(uses), "%" PRIu64 " of unlimited", token->uses);
-        } else {
-            snprintf(uses, sizeof(uses), "%" PRIu64 " of %" PRIu64, uses_of(token),
-                     MAX_OF(token->uses_max, (uint64_t)1));
-        }
-        const char *const cells[] = {id, role, utc_text(token->expires_s, expires), used_by[0] != '\0' ? used_by : "-",
-                                     uses};
-        table_add(table, cells);
+        const char *role = table_cell(table, "%s%s%s%s%s%s", role_name(token->role), token->name.length > 0 ? "/" : "",
+                                      table_bytes(table, token->name, ""), access.length > 0 ? ", " : "",
+                                      table_bytes(table, access, ""), token->ephemeral_s != 0 ? ", ephemeral" : "");
+        TABLE_ROW(table, id, role, utc_text(token->expires_s, expires), table_bytes(table, token->used_by, "-"),
+                  token->uses_max == USES_UNLIMITED ? table_cell(table, "%" PRIu64 " of unlimited", token->uses)
+                                                    : table_cell(table, "%" PRIu64 " of %" PRIu64, uses_of(token),
+                                                                 MAX_OF(token->uses_max, (uint64_t)1)));
     }
     table_print(table, stdout);
     table_free(table);

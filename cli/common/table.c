@@ -1,6 +1,7 @@
 /* cli/common/table.c: see table.h. Widths count UTF-8 characters; no line ends in spaces. */
 #include "cli/common/table.h"
 
+#include <stdarg.h>
 #include <string.h>
 
 #include "base/array.h"
@@ -9,7 +10,7 @@
 #include "base/mem.h"
 #include "base/os/terminal.h"
 
-enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, COLUMN_MIN = 8, ANY_WIDTH = 1 << 20 };
+enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, COLUMN_MIN = 8, ANY_WIDTH = 1 << 20, CELL_BYTES = 8192 };
 
 struct table *table_new(size_t columns)
 {
@@ -17,6 +18,35 @@ struct table *table_new(size_t columns)
     struct table *table = mem_new(struct table);
     table->columns = columns;
     return table;
+}
+
+struct table *table_headed(const char *headings)
+{
+    struct table *table = table_new(1);
+    const char *cells[TABLE_COLUMNS_MAX];
+    char *rest = *ARRAY_PUSH(&table->texts) = mem_strdup(headings);
+    for (table->columns = 0; rest != NULL; table->columns++) {
+        CHECK(table->columns < TABLE_COLUMNS_MAX);
+        table->is_number[table->columns] = rest[0] == '#';
+        cells[table->columns] = strsep(&rest, "|") + table->is_number[table->columns];
+    }
+    table_add(table, cells);
+    return table;
+}
+
+const char *table_cell(struct table *table, const char *format, ...)
+{
+    char text[CELL_BYTES];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    return *ARRAY_PUSH(&table->texts) = mem_strdup(text);
+}
+
+const char *table_bytes(struct table *table, struct bytes text, const char *if_empty)
+{
+    return text.length > 0 ? table_cell(table, "%.*s", (int)text.length, (const char *)text.data) : if_empty;
 }
 
 void table_free(struct table *table)
@@ -27,6 +57,10 @@ void table_free(struct table *table)
         }
         mem_free(table->notes[row]);
     }
+    for (size_t i = 0; i < table->texts.count; i++) {
+        mem_free(table->texts.items[i]);
+    }
+    ARRAY_FREE(&table->texts);
     mem_free(table->cells);
     mem_free(table->notes);
     mem_free(table);

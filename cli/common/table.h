@@ -6,6 +6,10 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "base/array.h"
+#include "base/bytes.h"
+#include "base/status.h"
+
 enum { TABLE_COLUMNS_MAX = 12 };
 
 struct table {
@@ -13,6 +17,7 @@ struct table {
     size_t rows, capacity, notes_capacity;
     char *(*cells)[TABLE_COLUMNS_MAX]; /* by row; owned */
     char **notes;                      /* owned; NULL: none */
+    ARRAY(char *) texts;               /* of table_cell; owned */
     /* To be set by the owner. */
     bool is_number[TABLE_COLUMNS_MAX]; /* this column is aligned at its right, and stays whole */
     bool is_whole[TABLE_COLUMNS_MAX];  /* it stays whole where columns of texts give way */
@@ -27,9 +32,15 @@ struct table_look {
 };
 
 struct table *table_new(size_t columns);
+/* With a first row of headings, such as "MODEL|#READY|PATH"; # marks a column of numbers. */
+struct table *table_headed(const char *headings);
 void table_free(struct table *table);
 /* Copies `columns` texts, with '?' for control characters (texts come from other machines, and go to a terminal). */
 void table_add(struct table *table, const char *const *cells);
+#define TABLE_ROW(table, ...) table_add(table, (const char *[]){__VA_ARGS__})
+/* Each returns a text that lives as long as the table. */
+const char *table_cell(struct table *table, const char *format, ...) PRINTF_LIKE(2, 3);
+const char *table_bytes(struct table *table, struct bytes text, const char *if_empty);
 /* A text below the last row, on lines of its own; likewise copied. */
 void table_note(struct table *table, const char *text);
 void table_print(const struct table *table, FILE *to);

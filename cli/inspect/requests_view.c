@@ -78,10 +78,7 @@ static const char *status_of(const struct proto_request_record *one, char out[TE
 
 void requests_view_table(const struct proto_request_record *records, size_t count)
 {
-    static const char *const head[] = {"TIME", "ID", "TENANT", "MODEL", "STATUS", "TTFT", "TOTAL", "REASON"};
-    struct table *table = table_new(COUNT_OF(head));
-    table->is_number[5] = table->is_number[6] = true;
-    table_add(table, head);
+    struct table *table = table_headed("TIME|ID|TENANT|MODEL|STATUS|#TTFT|#TOTAL|REASON");
     for (size_t i = 0; i < count; i++) {
         const struct proto_request_record *one = &records[i];
         const struct proto_request_wait wait = longest_wait(one);
@@ -90,9 +87,8 @@ void requests_view_table(const struct proto_request_record *records, size_t coun
                                                       TEXT(wait.at), one->reason.length > 0 ? " " : "")
                                         : 0;
         (void)bytes_to_text(reason + length, sizeof(reason) - (size_t)length, one->reason);
-        table_add(table, (const char *[]){utc_text(one->came_us / 1000000, ROOM), TEXT(one->id), TEXT(one->tenant),
-                                          TEXT(one->model), status_of(one, ROOM),
-                                          one->ttft_us > 0 ? TIME(one->ttft_us) : "-", TIME(one->total_us), reason});
+        TABLE_ROW(table, utc_text(one->came_us / 1000000, ROOM), TEXT(one->id), TEXT(one->tenant), TEXT(one->model),
+                  status_of(one, ROOM), one->ttft_us > 0 ? TIME(one->ttft_us) : "-", TIME(one->total_us), reason);
     }
     table->is_whole[0] = table->is_whole[1] = table->is_whole[4] = true;
     table_print_as(

@@ -35,18 +35,11 @@ struct status_options {
 
 static void show_status_wide(const struct proto_status *status, FILE *to)
 {
-    struct table *table = table_new(9);
-    const char *const head[] = {"ROLE", "NAME", "ADDR", "STATE", "MODEL", "KV%", "REQS", "TOK/S", ""};
-    table_add(table, head);
+    struct table *table = table_headed("ROLE|NAME|ADDR|STATE|MODEL|KV%|REQS|TOK/S|");
     for (size_t i = 0; i < status->rows_count; i++) {
         const struct proto_status_row *row = &status->rows[i];
-        char role[20], name[132], address[132], state[36], model[100], reason[488] = "", kv[16] = "-",
-                                                                       requests[24] = "-", tokens[24] = "-";
-        bytes_to_text(role, sizeof(role), row->role);
-        bytes_to_text(name, sizeof(name), row->name);
-        bytes_to_text(address, sizeof(address), row->address);
-        bytes_to_text(state, sizeof(state), row->state);
-        bytes_to_text(model, sizeof(model), row->model);
+        const bool has_pool = row->has_load && bytes_is(row->role, "replica");
+        char reason[488];
         bytes_to_text(reason, sizeof(reason), row->reason.length > 0 ? row->reason : row->detail);
         if (row->reason.length == 0 && row->fabric.length > 0) {
             const size_t length = strlen(reason);
@@ -58,18 +51,12 @@ static void show_status_wide(const struct proto_status *status, FILE *to)
             snprintf(reason + length, sizeof(reason) - length, "%s%.*s", length > 0 ? ", " : "",
                      (int)row->labels[j].name.length, (const char *)row->labels[j].name.data);
         }
-        if (row->has_load) {
-            bool has_pool = bytes_equal(row->role, bytes_of_text("replica"));
-            if (has_pool) {
-                snprintf(kv, sizeof(kv), "%.1f", (double)row->kv_permille / 10);
-                snprintf(tokens, sizeof(tokens), "%.0f", row->tokens_per_s);
-            }
-            snprintf(requests, sizeof(requests), "%" PRIu64, row->requests);
-        }
-        const char *const cells[] = {
-            role,   name,  address[0] != '\0' ? address : "-", state, model[0] != '\0' ? model : "-", kv, requests,
-            tokens, reason};
-        table_add(table, cells);
+        TABLE_ROW(table, table_bytes(table, row->role, ""), table_bytes(table, row->name, ""),
+                  table_bytes(table, row->address, "-"), table_bytes(table, row->state, ""),
+                  table_bytes(table, row->model, "-"),
+                  has_pool ? table_cell(table, "%.1f", (double)row->kv_permille / 10) : "-",
+                  row->has_load ? table_cell(table, "%" PRIu64, row->requests) : "-",
+                  has_pool ? table_cell(table, "%.0f", row->tokens_per_s) : "-", reason);
     }
     table_print(table, to);
     table_free(table);

@@ -86,22 +86,18 @@ static void show_problems(const struct proto_status *status, const struct status
 static void add_model(struct table *table, const struct proto_status *status, const struct status_model *model)
 {
     const struct proto_rollout *rollout = rollout_view_find(status, TEXT(model->name));
-    char ready[48], tokens[24], kv[24], note[TEXT_BYTES + 16] = "";
-    snprintf(ready, sizeof(ready), "%" PRIu64 "/%" PRIu64, model->ready, model->replicas);
-    snprintf(tokens, sizeof(tokens), "%.0f", model->tokens_per_s);
-    snprintf(kv, sizeof(kv), "%.1f", (double)model->kv_permille / 10);
-    if (rollout != NULL && rollout_view_is_judging(rollout)) {
-        snprintf(note, sizeof(note), "rollout %s", rollout_view_state(rollout));
-    } else if (model->outdated > 0) {
-        snprintf(note, sizeof(note), "changing, %" PRIu64 " old", model->outdated);
-    } else if (model->base.length > 0) {
-        snprintf(note, sizeof(note), "on %s", TEXT(model->base));
-    }
+    const char *ready = table_cell(table, "%" PRIu64 "/%" PRIu64, model->ready, model->replicas);
+    const char *note = rollout != NULL && rollout_view_is_judging(rollout)
+                           ? table_cell(table, "rollout %s", rollout_view_state(rollout))
+                       : model->outdated > 0    ? table_cell(table, "changing, %" PRIu64 " old", model->outdated)
+                       : model->base.length > 0 ? table_cell(table, "on %s", TEXT(model->base))
+                                                : "";
     const bool runs = model->ready > 0;
-    table_add(table, (const char *[]){TEXT(model->name), model->state, model->replicas > 0 ? ready : "-",
-                                      runs ? COUNT(model->requests) : "-", runs ? tokens : "-", runs ? kv : "-",
-                                      COUNT(model->ended[REQUESTS_OK]), COUNT(model->ended[REQUESTS_LATE]),
-                                      COUNT(model->ended[REQUESTS_4XX]), COUNT(model->ended[REQUESTS_5XX]), note});
+    TABLE_ROW(table, TEXT(model->name), model->state, model->replicas > 0 ? ready : "-",
+              runs ? COUNT(model->requests) : "-", runs ? table_cell(table, "%.0f", model->tokens_per_s) : "-",
+              runs ? table_cell(table, "%.1f", (double)model->kv_permille / 10) : "-", COUNT(model->ended[REQUESTS_OK]),
+              COUNT(model->ended[REQUESTS_LATE]), COUNT(model->ended[REQUESTS_4XX]), COUNT(model->ended[REQUESTS_5XX]),
+              note);
 }
 
 /* Those that are down, then those that lack replicas, then the busiest. */
@@ -129,14 +125,11 @@ static const char *colour_of_model(size_t row, size_t column, const char *cell)
 
 static void show_models(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
-    const char *const head[] = {"MODEL", "STATE", "READY", "REQS", "TOK/S", "KV%", "OK", "LATE", "4XX", "5XX", ""};
     const struct status_models models = status_models_of(status);
     const bool is_capped =
         models.count > STATUS_MODELS_MAX && look->columns > 0 && !look->shows_all && look->model == NULL;
-    struct table *table = table_new(COUNT_OF(head));
+    struct table *table = table_headed("MODEL|STATE|#READY|#REQS|#TOK/S|#KV%|#OK|#LATE|#4XX|#5XX|");
     size_t unwell = 0;
-    memset(table->is_number + 2, true, COUNT_OF(head) - 3);
-    table_add(table, head);
     qsort(models.items, is_capped ? models.count : 0, sizeof(*models.items), by_interest);
     for (size_t i = 0; i < models.count; i++) {
         if (is_capped && i >= STATUS_MODELS_MAX / 2) {
@@ -164,18 +157,15 @@ static void show_models(const struct proto_status *status, const struct status_l
 static void show_requests(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
     struct proto_request_count *counts = status_models_sort_counts(status, status_models_by_count);
-    struct table *table = table_new(5);
-    table->is_number[2] = true;
-    table_add(table, (const char *[]){"MODEL", "TENANT", "LAST 5 MIN", "STATUS", ""});
+    struct table *table = table_headed("MODEL|TENANT|#LAST 5 MIN|STATUS|");
     for (size_t i = 0; i < status->request_counts_count; i++) {
         const struct proto_request_count *one = &counts[i];
         if (i == NAMED_MAX && !look->shows_all) {
             table_note(table, "--all adds the smaller counts");
             break;
         }
-        table_add(table, (const char *[]){one->model.length > 0 ? TEXT(one->model) : "-",
-                                          one->tenant.length > 0 ? TEXT(one->tenant) : "-", COUNT(one->count),
-                                          COUNT(one->status), TEXT(one->code)});
+        TABLE_ROW(table, table_bytes(table, one->model, "-"), table_bytes(table, one->tenant, "-"), COUNT(one->count),
+                  COUNT(one->status), TEXT(one->code));
     }
     if (table->rows > 1) {
         fputc('\n', to);
@@ -212,9 +202,7 @@ static void add_note(struct table *table, const struct proto_status_row *row, ui
 
 static void add_replica(struct table *table, const struct proto_status_row *row, uint64_t now_s)
 {
-    char name[TEXT_BYTES], node[TEXT_BYTES], state[TEXT_BYTES], detail[TEXT_BYTES], reason[TEXT_BYTES];
-    char requests[24] = "-", tokens[24] = "-", kv[16] = "-", age[AGE_BYTES], restarts[24];
-    snprintf(restarts, sizeof(restarts), "%" PRIu64, row->life.restarts);
+    char name[TEXT_BYTES], detail[TEXT_BYTES], reason[TEXT_BYTES], age[AGE_BYTES];
     const bool is_stage = bytes_is(row->role, "stage");
     const uint8_t *stage = is_stage ? memmem(row->name.data, row->name.length, " stage ", 7) : NULL;
     copy(name, stage != NULL ? bytes_of(stage, row->name.length - (size_t)(stage - row->name.data)) : row->name);
@@ -224,30 +212,22 @@ static void add_replica(struct table *table, const struct proto_status_row *row,
         snprintf(detail + used, sizeof(detail) - used, "%sfrom %.128s", used > 0 ? ", " : "",
                  copy(reason, row->files_from));
     }
-    if (row->has_load) {
-        snprintf(requests, sizeof(requests), "%" PRIu64, row->requests);
-        snprintf(tokens, sizeof(tokens), "%.0f", row->tokens_per_s);
-        snprintf(kv, sizeof(kv), "%.1f", (double)row->kv_permille / 10);
+    const char *node = table_bytes(table, row->node, "-"), *state = TEXT(node_view_state(row->state));
+    if (is_stage) {
+        TABLE_ROW(table, name, node, state, "", "", "", "", "", detail);
+    } else {
+        TABLE_ROW(table, name, node, state, row->has_load ? table_cell(table, "%" PRIu64, row->requests) : "-",
+                  row->has_load ? table_cell(table, "%.0f", row->tokens_per_s) : "-",
+                  row->has_load ? table_cell(table, "%.1f", (double)row->kv_permille / 10) : "-",
+                  amounts_age(row->life.created_s, now_s, age), table_cell(table, "%" PRIu64, row->life.restarts),
+                  detail);
     }
-    const char *const cells[] = {name,
-                                 row->node.length > 0 ? copy(node, row->node) : "-",
-                                 copy(state, node_view_state(row->state)),
-                                 is_stage ? "" : requests,
-                                 is_stage ? "" : tokens,
-                                 is_stage ? "" : kv,
-                                 is_stage ? "" : amounts_age(row->life.created_s, now_s, age),
-                                 is_stage ? "" : restarts,
-                                 detail};
-    table_add(table, cells);
     add_note(table, row, now_s);
 }
 
 static void show_replicas(const struct proto_status *status, const struct status_look *look, FILE *to)
 {
-    const char *const head[] = {"REPLICA", "NODE", "STATE", "REQS", "TOK/S", "KV%", "AGE", "RESTARTS", ""};
-    struct table *table = table_new(COUNT_OF(head));
-    table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = table->is_number[7] = true;
-    table_add(table, head);
+    struct table *table = table_headed("REPLICA|NODE|STATE|#REQS|#TOK/S|#KV%|#AGE|#RESTARTS|");
     for (size_t i = 0; i < status->rows_count; i++) {
         if (bytes_is(status->rows[i].role, "replica") || bytes_is(status->rows[i].role, "stage")) {
             add_replica(table, &status->rows[i], status->wall_s);

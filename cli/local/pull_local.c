@@ -22,9 +22,7 @@ enum { ANSWER_MS = 3000 };
 
 static void print_table(const struct hub_shelf *shelf)
 {
-    struct table *table = table_new(5);
-    const char *const head[] = {"MODEL", "FAMILY", "TYPE", "SIZE", "LAST USED"};
-    table_add(table, head);
+    struct table *table = table_headed("MODEL|FAMILY|TYPE|SIZE|LAST USED");
     for (size_t i = 0; i < shelf->count; i++) {
         const struct hub_item *item = &shelf->list[i];
         const time_t used = (time_t)item->used_s;
@@ -32,9 +30,8 @@ static void print_table(const struct hub_shelf *shelf)
         char size[32], when[32] = "-";
         if (localtime_r(&used, &parts) != NULL)
             (void)strftime(when, sizeof when, "%Y-%m-%d", &parts);
-        const char *const cells[] = {item->name, item->family[0] != '\0' ? item->family : "-",
-                                     item->type[0] != '\0' ? item->type : "-", amounts_bytes(item->bytes, size), when};
-        table_add(table, cells);
+        TABLE_ROW(table, item->name, item->family[0] != '\0' ? item->family : "-",
+                  item->type[0] != '\0' ? item->type : "-", amounts_bytes(item->bytes, size), when);
     }
     table_print(table, stdout);
     table_free(table);

@@ -18,7 +18,7 @@
 #include "hub/listing.h"
 #include "proto/settings.h"
 
-enum { PATH_BYTES = 4097, OUTPUT_MAX = 16 << 20, LAYOUT_BYTES = 48 };
+enum { OUTPUT_MAX = 16 << 20, LAYOUT_BYTES = 48 };
 
 /* An unknown model gets the empty entry after the last. */
 static struct model_ready_count *entry_of(const struct model_ready *ready, struct bytes model)
@@ -181,31 +181,22 @@ static const char *describe_memory(const struct proto_view_model *model, char ou
 
 static void show_table(const struct proto_wanted *wanted, const struct model_ready *ready)
 {
-    const char *const head[] = {"MODEL", "READY", "REPLICAS", "LAYOUT", "MEMORY", "PATH"};
-    struct table *table = table_new(COUNT_OF(head));
-    table->is_number[1] = table->is_number[2] = true;
-    table_add(table, head);
+    struct table *table = table_headed("MODEL|#READY|#REPLICAS|LAYOUT|MEMORY|PATH");
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        char name[97], path[PATH_BYTES], is_ready[24], replicas[104], layout[LAYOUT_BYTES], memory[32];
-        bytes_to_text(name, sizeof(name), model->name);
-        bytes_to_text(path, sizeof(path), model->path);
-        snprintf(is_ready, sizeof(is_ready), "%" PRIu64, ready_of(ready, model));
+        char layout[LAYOUT_BYTES], memory[32];
+        const char *replicas = table_cell(table, "%" PRIu64, model->replicas);
         if (settings_are_of_adapter(model)) {
-            snprintf(replicas, sizeof(replicas), "on %.*s", (int)model->base.length, (const char *)model->base.data);
+            replicas = table_cell(table, "on %s", table_bytes(table, model->base, ""));
         } else if (settings_scale(model)) {
-            snprintf(replicas, sizeof(replicas), "%" PRIu64 " (%" PRIu64 "..%" PRIu64 ")",
-                     settings_replicas_wanted(model), model->replicas_min, model->replicas_max);
-        } else {
-            snprintf(replicas, sizeof(replicas), "%" PRIu64, model->replicas);
+            replicas = table_cell(table, "%" PRIu64 " (%" PRIu64 "..%" PRIu64 ")", settings_replicas_wanted(model),
+                                  model->replicas_min, model->replicas_max);
         }
-        const char *const cells[] = {name,
-                                     model->rest != PROTO_REST_AWAKE ? rest_label(model) : is_ready,
-                                     replicas,
-                                     settings_are_of_adapter(model) ? "adapter" : describe_layout(model, layout),
-                                     describe_memory(model, memory),
-                                     path};
-        table_add(table, cells);
+        TABLE_ROW(table, table_bytes(table, model->name, ""),
+                  model->rest != PROTO_REST_AWAKE ? rest_label(model)
+                                                  : table_cell(table, "%" PRIu64, ready_of(ready, model)),
+                  replicas, settings_are_of_adapter(model) ? "adapter" : describe_layout(model, layout),
+                  describe_memory(model, memory), table_bytes(table, model->path, ""));
     }
     const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
     table_print_as(table, &look, stdout);
@@ -226,12 +217,6 @@ void model_view_list(const struct proto_wanted *wanted, const struct model_ready
     json_output_print(json, stdout);
 }
 
-static void add_line(struct table *table, const char *what, const char *value)
-{
-    const char *const cells[] = {what, value};
-    table_add(table, cells);
-}
-
 /* Only what is set: "shadow=5% canary=10%,50%". */
 static void add_policy(struct table *table, size_t row, const struct proto_view_model *model, struct buf *line)
 {
@@ -240,7 +225,7 @@ static void add_policy(struct table *table, size_t row, const struct proto_view_
         write_value(line, &settings[row], model);
     }
     if (!setting_continues_group(row + 1)) {
-        add_line(table, settings[row].group, line->length > 0 ? buf_text(line) : "-");
+        TABLE_ROW(table, settings[row].group, line->length > 0 ? buf_text(line) : "-");
         buf_clear(line);
     }
 }
@@ -270,7 +255,7 @@ static void add_settings(struct table *table, const struct proto_view_model *mod
         }
         if (!setting_continues_group(i + 1)) {
             const char *label = setting->label != NULL ? setting->label : setting->name;
-            add_line(table, setting->group != NULL ? setting->group : label, buf_text(&line));
+            TABLE_ROW(table, setting->group != NULL ? setting->group : label, buf_text(&line));
             buf_clear(&line);
         }
     }
@@ -283,11 +268,11 @@ static void add_files(struct table *table, const struct proto_view_model *model)
     struct hub_listing listing = {0};
     char text[64], bytes[32];
     if (model->files.length == 0 || hub_listing_read(model->files, false, &listing, NULL) != STATUS_OK) {
-        add_line(table, "files", "no checksums recorded");
+        TABLE_ROW(table, "files", "no checksums recorded");
         return;
     }
     snprintf(text, sizeof(text), "%zu, %s", listing.count, amounts_bytes(listing.bytes, bytes));
-    add_line(table, "files", text);
+    TABLE_ROW(table, "files", text);
     hub_listing_free(&listing);
 }
 
@@ -296,7 +281,7 @@ static void show_lines(const struct proto_view_model *model, const struct model_
     char text[160], memory[32], created[UTC_BYTES];
     struct table *table = table_new(2);
     bytes_to_text(text, sizeof(text), model->name);
-    add_line(table, "model", text);
+    TABLE_ROW(table, "model", text);
     add_settings(table, model);
     add_files(table, model);
     const struct model_ready_count *entry = entry_of(ready, model->name);
@@ -304,13 +289,13 @@ static void show_lines(const struct proto_view_model *model, const struct model_
              entry->ready > model->replicas ? "%" PRIu64 " (%" PRIu64 " wanted)" : "%" PRIu64 " of %" PRIu64,
              entry->ready, model->replicas);
     if (!settings_are_of_adapter(model)) {
-        add_line(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_label(model) : text);
-        add_line(table, "memory", describe_memory(model, memory));
+        TABLE_ROW(table, "ready", model->rest != PROTO_REST_AWAKE ? rest_label(model) : text);
+        TABLE_ROW(table, "memory", describe_memory(model, memory));
     }
     if (entry->reason[0] != '\0') {
-        add_line(table, "reason", entry->reason);
+        TABLE_ROW(table, "reason", entry->reason);
     }
-    add_line(table, "created", model->created_s > 0 ? utc_text(model->created_s, created) : "-");
+    TABLE_ROW(table, "created", model->created_s > 0 ? utc_text(model->created_s, created) : "-");
     table_print(table, stdout);
     table_free(table);
 }

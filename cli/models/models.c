@@ -63,16 +63,11 @@ static void count_replicas(const struct proto_status *status, struct model_lines
 
 static void show_table(const struct model_lines *lines)
 {
-    struct table *table = table_new(3);
-    const char *const head[] = {"MODEL", "READY", "REPLICAS"};
-    table_add(table, head);
+    struct table *table = table_headed("MODEL|READY|REPLICAS");
     for (size_t i = 0; i < lines->count; i++) {
-        char name[100], ready[24], replicas[24];
-        snprintf(name, sizeof(name), "%.*s", (int)lines->list[i].name.length, (const char *)lines->list[i].name.data);
-        snprintf(ready, sizeof(ready), "%" PRIu64, lines->list[i].ready);
-        snprintf(replicas, sizeof(replicas), "%" PRIu64, lines->list[i].replicas);
-        const char *const cells[] = {name, ready, replicas};
-        table_add(table, cells);
+        TABLE_ROW(table, table_bytes(table, lines->list[i].name, ""),
+                  table_cell(table, "%" PRIu64, lines->list[i].ready),
+                  table_cell(table, "%" PRIu64, lines->list[i].replicas));
     }
     table_print(table, stdout);
     table_free(table);

@@ -16,8 +16,8 @@ static void print_perplexity(char out[CELL_BYTES], struct compare_mean mean)
 
 void figures_print(const struct figures_row *rows, size_t count, bool has_reference)
 {
-    struct table *table = table_new(has_reference ? COLUMNS : 3);
-    table_add(table, (const char *[]){"TEXT", "TOKENS", "PERPLEXITY", "REFERENCE", "KL", "KL P99", "TOP-1"});
+    struct table *table = table_headed(has_reference ? "TEXT|#TOKENS|#PERPLEXITY|#REFERENCE|#KL|#KL P99|#TOP-1"
+                                                     : "TEXT|#TOKENS|#PERPLEXITY");
     for (size_t i = 0; i < count; i++) {
         const struct compare_figures *figures = &rows[i].figures;
         char cells[COLUMNS][CELL_BYTES];
@@ -28,10 +28,7 @@ void figures_print(const struct figures_row *rows, size_t count, bool has_refere
         (void)snprintf(cells[4], CELL_BYTES, "%.*f ± %.*f", digits, figures->kl.value, digits, figures->kl.error);
         (void)snprintf(cells[5], CELL_BYTES, "%.*f", digits - 1, figures->kl_p99);
         (void)snprintf(cells[6], CELL_BYTES, "%.1f ± %.1f %%", 100 * figures->top1.value, 100 * figures->top1.error);
-        table_add(table, (const char *[]){rows[i].name, cells[1], cells[2], cells[3], cells[4], cells[5], cells[6]});
-    }
-    for (size_t column = 1; column < COLUMNS; column++) {
-        table->is_number[column] = true;
+        TABLE_ROW(table, rows[i].name, cells[1], cells[2], cells[3], cells[4], cells[5], cells[6]);
     }
     table_print_as(table, &(struct table_look){.width = terminal_columns(stdout, 0)}, stdout);
     table_free(table);

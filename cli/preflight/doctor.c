@@ -25,13 +25,6 @@ struct doctor_options {
 
 enum { COLUMNS = 5, CELL_BYTES = 224 };
 
-static void add_row(struct table *table, const char *node, const char *result, const char *check, const char *found,
-                    const char *advice)
-{
-    const char *const cells[COLUMNS] = {node, result, check, found, advice};
-    table_add(table, cells);
-}
-
 /* "up, not examined": what there is to say of the node as a whole. */
 static void add_summary(struct table *table, const char *name, const struct proto_node_report *node)
 {
@@ -43,21 +36,21 @@ static void add_summary(struct table *table, const char *name, const struct prot
     bytes_to_text(state, CELL_BYTES, node_view_state(node->state));
     bytes_to_text(cpu, CELL_BYTES, inventory->cpu);
     if (strcmp(state, "asleep") == 0 || strcmp(state, "waking") == 0) {
-        add_row(table, name, "ok", "node", state, "");
+        TABLE_ROW(table, name, "ok", "node", state, "");
         return;
     }
     if (strcmp(state, "stuck") == 0) {
-        add_row(table, name, "warn", "node", "did not wake", "`shoal status` says why");
+        TABLE_ROW(table, name, "warn", "node", "did not wake", "`shoal status` says why");
         return;
     }
     if (inventory->cores == 0 && inventory->memory_bytes == 0) {
         snprintf(found, sizeof(found), "%.32s", state);
-        add_row(table, name, "unknown", "node", found, "it has not reported to this leader yet");
+        TABLE_ROW(table, name, "unknown", "node", found, "it has not reported to this leader yet");
         return;
     }
     snprintf(found, sizeof(found), "%.32s, %" PRIu64 " core%s, %.1f GiB, %.60s", state, inventory->cores,
              inventory->cores == 1 ? "" : "s", (double)inventory->memory_bytes / (double)(1 << 30), cpu);
-    add_row(table, name, results[inventory->fitness], "node", found, advice[inventory->fitness]);
+    TABLE_ROW(table, name, results[inventory->fitness], "node", found, advice[inventory->fitness]);
 }
 
 static void add_checks(struct table *table, const char *name, const struct proto_inventory *inventory, bool all)
@@ -69,12 +62,12 @@ static void add_checks(struct table *table, const char *name, const struct proto
         bytes_to_text(found, CELL_BYTES, check->found);
         bytes_to_text(advice, CELL_BYTES, check->advice);
         if (all || check->level != PREFLIGHT_OK)
-            add_row(table, name, preflight_level_name((enum preflight_level)check->level), what, found, advice);
+            TABLE_ROW(table, name, preflight_level_name((enum preflight_level)check->level), what, found, advice);
     }
     struct preflight_row clock;
     preflight_judge_clock(inventory->clock_offset_s, &clock);
     if (inventory->clock_known && (all || clock.level != PREFLIGHT_OK))
-        add_row(table, name, preflight_level_name(clock.level), clock.check, clock.found, clock.advice);
+        TABLE_ROW(table, name, preflight_level_name(clock.level), clock.check, clock.found, clock.advice);
 }
 
 static void add_gpus(struct table *table, const char *name, const struct proto_node_report *node)
@@ -86,7 +79,7 @@ static void add_gpus(struct table *table, const char *name, const struct proto_n
         is_unhealthy |= node->inventory.devices[i].fault.length > 0;
     bytes_to_text(found, sizeof(found), node->gpu_trouble);
     if (found[0] != '\0')
-        add_row(table, name, is_driver ? "fail" : "warn", "gpu", found, is_unhealthy ? PREFLIGHT_RESET_GPU : "");
+        TABLE_ROW(table, name, is_driver ? "fail" : "warn", "gpu", found, is_unhealthy ? PREFLIGHT_RESET_GPU : "");
 }
 
 /* A coordinator or a router, by its row of the status. True: its disk is full. */
@@ -104,13 +97,13 @@ static bool add_program(struct table *table, const struct proto_status_row *row)
     snprintf(found, sizeof(found), "%.*s, %s%s", (int)row->state.length, (const char *)row->state.data,
              space.level == DISK_SPACE_UNKNOWN ? "disk " : "", space.found);
     if (is_silent && space.level < DISK_SPACE_LOW) {
-        add_row(table, name, "warn", role, found, "see its log");
+        TABLE_ROW(table, name, "warn", role, found, "see its log");
     } else {
-        add_row(table, name, results[space.level], role, found, space.advice);
+        TABLE_ROW(table, name, results[space.level], role, found, space.advice);
     }
     if (row->reason.length > 0) {
         snprintf(reason, sizeof(reason), "%.*s", (int)row->reason.length, (const char *)row->reason.data);
-        add_row(table, name, "warn", role, "", reason);
+        TABLE_ROW(table, name, "warn", role, "", reason);
     }
     return space.level == DISK_SPACE_FULL;
 }
@@ -210,7 +203,7 @@ static int show(const struct doctor_options *options)
     struct table *table = table_new(COLUMNS);
     const uint64_t timeout_ms = (uint64_t)(options->timeout_s * 1000);
     bool is_full = false;
-    add_row(table, "NODE", "RESULT", "CHECK", "FOUND", "WHAT TO DO");
+    TABLE_ROW(table, "NODE", "RESULT", "CHECK", "FOUND", "WHAT TO DO");
     if (status == STATUS_OK && options->output != 1) /* the JSON is an array of nodes */
         status = add_programs(channel, timeout_ms, table, &is_full, &error);
     if (status == STATUS_OK)

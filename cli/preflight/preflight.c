@@ -98,14 +98,10 @@ static enum preflight_level print_result(struct bytes text, int output)
     if (output == 1) {
         fwrite(text.data, 1, text.length, stdout);
     } else {
-        struct table *table = table_new(4);
-        const char *const head[] = {"RESULT", "CHECK", "FOUND", "WHAT TO DO"};
-        table_add(table, head);
+        struct table *table = table_headed("RESULT|CHECK|FOUND|WHAT TO DO");
         for (size_t i = 0; i < json_count(rows); i++) {
             const struct json *row = json_at(rows, i);
-            const char *const cells[] = {member(row, "result"), member(row, "check"), member(row, "found"),
-                                         member(row, "advice")};
-            table_add(table, cells);
+            TABLE_ROW(table, member(row, "result"), member(row, "check"), member(row, "found"), member(row, "advice"));
         }
         const struct table_look look = {.width = terminal_columns(stdout, 0), .folds = true};
         table_print_as(table, &look, stdout);

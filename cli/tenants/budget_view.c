@@ -12,7 +12,6 @@
 #include "sched/quota/purse.h"
 
 enum {
-    OWNER_BYTES = 81,
     LEDGER_BYTES = 16,
     NOTE_BYTES = 1000,
     DATE_LENGTH = 10,
@@ -145,16 +144,15 @@ static void add_budget(struct table *table, const struct proto_budget_report *bu
     const uint64_t spent = round_up(budget->kind, budget->spent);
     const uint64_t amounts[] = {budget->limit, spent, budget->limit > spent ? budget->limit - spent : 0,
                                 round_up(budget->kind, budget->held)};
-    char owner[OWNER_BYTES], texts[COUNT_OF(amounts)][MONEY_BYTES], renews[UTC_BYTES] = "never";
-    snprintf(owner, sizeof(owner), "%.*s", (int)budget->owner.length, (const char *)budget->owner.data);
+    char texts[COUNT_OF(amounts)][MONEY_BYTES], renews[UTC_BYTES] = "never";
     for (size_t i = 0; i < COUNT_OF(amounts); i++)
         (void)write_amount(budget->kind, amounts[i], TABLE_DECIMALS, texts[i]);
     if (renews_s(budget) != 0) {
         (void)utc_text(renews_s(budget), renews);
         renews[DATE_LENGTH] = '\0';
     }
-    const char *const cells[] = {owner, budget_name(budget->kind), texts[0], texts[1], texts[2], texts[3], renews};
-    table_add(table, cells);
+    TABLE_ROW(table, table_bytes(table, budget->owner, ""), budget_name(budget->kind), texts[0], texts[1], texts[2],
+              texts[3], renews);
 }
 
 /* Its grace, and what nobody else can use until its router is back, or an operator says that it won't be. */
@@ -197,11 +195,7 @@ static void list_awaited(const struct proto_budgets *budgets, FILE *to)
 
 static void list_table(const struct proto_budgets *budgets, size_t columns, FILE *to)
 {
-    const char *const head[] = {"OWNER", "BUDGET", "LIMIT", "SPENT", "LEFT", "HELD", "RENEWS"};
-    struct table *table = table_new(COUNT_OF(head));
-    for (size_t i = 2; i < 6; i++)
-        table->is_number[i] = true;
-    table_add(table, head);
+    struct table *table = table_headed("OWNER|BUDGET|#LIMIT|#SPENT|#LEFT|#HELD|RENEWS");
     for (size_t i = 0; i < budgets->budgets_count; i++) {
         add_budget(table, &budgets->budgets[i]);
         add_note(table, &budgets->budgets[i]);

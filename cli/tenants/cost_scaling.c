@@ -58,28 +58,14 @@ static const char *write_saved(const struct cost_size *size, char out[MONEY_BYTE
 
 void cost_scaling_print(const struct cost_scaling *scaling, size_t columns, FILE *to)
 {
-    const char *const head[] = {"MODEL", "PEAK", "MEAN", "REPLICA HOURS", "AT PEAK SIZE", "SAVED", "AMOUNT SAVED"};
-    struct table *table = table_new(COUNT_OF(head));
-    table_add(table, head);
-    for (size_t i = 1; i < COUNT_OF(head); i++) {
-        table->is_number[i] = true;
-    }
+    struct table *table = table_headed("MODEL|#PEAK|#MEAN|#REPLICA HOURS|#AT PEAK SIZE|#SAVED|#AMOUNT SAVED");
     for (size_t n = 0; n < scaling->count; n++) {
         const struct cost_size *size = &scaling->models[n];
-        char texts[6][MONEY_BYTES];
-        (void)format_into(texts[0], MONEY_BYTES, "%" PRIu64, size->peak);
-        (void)format_into(texts[1], MONEY_BYTES, "%.1f", size->replica_s / size->seconds);
-        (void)format_into(texts[2], MONEY_BYTES, "%.3f", size->replica_s / 3600);
-        (void)format_into(texts[3], MONEY_BYTES, "%.3f", at_peak_s(size) / 3600);
-        (void)format_into(texts[4], MONEY_BYTES, "%.0f%%", 100 * saved_share(size));
-        const char *const cells[] = {size->model,
-                                     texts[0],
-                                     texts[1],
-                                     texts[2],
-                                     texts[3],
-                                     texts[4],
-                                     size->amount > 0 ? write_saved(size, texts[5]) : "-"};
-        table_add(table, cells);
+        TABLE_ROW(table, size->model, table_cell(table, "%" PRIu64, size->peak),
+                  table_cell(table, "%.1f", size->replica_s / size->seconds),
+                  table_cell(table, "%.3f", size->replica_s / 3600), table_cell(table, "%.3f", at_peak_s(size) / 3600),
+                  table_cell(table, "%.0f%%", 100 * saved_share(size)),
+                  size->amount > 0 ? write_saved(size, (char[MONEY_BYTES]){0}) : "-");
     }
     fputs("\nSaved by scaling, against each model's peak size:\n", to);
     table_print_as(table, &(struct table_look){.width = columns, .all_give_way = true}, to);

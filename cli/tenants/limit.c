@@ -218,16 +218,12 @@ static void show_json(const struct limit_row *rows, size_t count)
 
 static void show_table(const struct limit_row *rows, size_t count)
 {
-    const char *const head[] = {"OWNER", "REQUESTS/MIN", "TOKENS/MIN", "STREAMS"};
-    struct table *table = table_new(COUNT_OF(head));
-    table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
-    table_add(table, head);
+    struct table *table = table_headed("OWNER|#REQUESTS/MIN|#TOKENS/MIN|#STREAMS");
     for (size_t i = 0; i < count; i++) {
         char texts[LIMIT_KINDS][NUMBER_BYTES];
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++)
             snprintf(texts[kind], NUMBER_BYTES, rows[i].limits[kind] != 0 ? "%" PRIu64 : "-", rows[i].limits[kind]);
-        const char *const cells[] = {rows[i].owner, texts[LIMIT_REQUESTS], texts[LIMIT_TOKENS], texts[LIMIT_STREAMS]};
-        table_add(table, cells);
+        TABLE_ROW(table, rows[i].owner, texts[LIMIT_REQUESTS], texts[LIMIT_TOKENS], texts[LIMIT_STREAMS]);
     }
     table_print(table, stdout);
     table_free(table);

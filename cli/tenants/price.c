@@ -14,7 +14,7 @@
 #include "cli/tenants/price.h"
 #include "proto/settings.h"
 
-enum { PRICES_OUTPUT_MAX = 1 << 20, NAME_BYTES = 97 };
+enum { PRICES_OUTPUT_MAX = 1 << 20 };
 
 struct prices {
     uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is */
@@ -252,22 +252,19 @@ static void show_table(const struct proto_wanted *wanted)
     table_add(table, head);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        char name[NAME_BYTES], input[MONEY_BYTES] = "-", cached[MONEY_BYTES] = "-", output[MONEY_BYTES] = "-";
-        snprintf(name, sizeof(name), "%.*s", (int)model->name.length, (const char *)model->name.data);
+        char input[MONEY_BYTES] = "-", cached[MONEY_BYTES] = "-", output[MONEY_BYTES] = "-";
         if (settings_have_price(model)) {
             (void)money_write(model->price_input * MONEY_PRICED_TOKENS, 4, input);
             (void)money_write(model->price_cached * MONEY_PRICED_TOKENS, 4, cached);
             (void)money_write(model->price_output * MONEY_PRICED_TOKENS, 4, output);
         }
-        char pinned[MONEY_BYTES] = "-", batch[16] = "-";
+        char pinned[MONEY_BYTES] = "-";
         if (model->price_pinned != 0) {
             (void)money_write(model->price_pinned * MONEY_PRICED_TOKENS, 4, pinned);
         }
-        if (model->batch_discount != 0) {
-            snprintf(batch, sizeof(batch), "-%u%%", (unsigned)model->batch_discount);
-        }
-        const char *const cells[] = {name, input, cached, output, has_pins ? pinned : batch, batch};
-        table_add(table, cells);
+        const char *batch =
+            model->batch_discount != 0 ? table_cell(table, "-%u%%", (unsigned)model->batch_discount) : "-";
+        TABLE_ROW(table, table_bytes(table, model->name, ""), input, cached, output, has_pins ? pinned : batch, batch);
     }
     const struct table_look look = {.width = terminal_columns(stdout, 0)};
     table_print_as(table, &look, stdout);
