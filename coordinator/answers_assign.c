@@ -70,7 +70,7 @@ static void add_siblings(const struct fsm *fsm, const struct fsm_replica *replic
 static uint64_t start_limit_s(const struct fsm *fsm, const struct fsm_replica *replica)
 {
     const uint64_t set_s = fsm_model(fsm, replica->model)->spec->start_limit_s;
-    return set_s != 0 || fsm->level < proto_level_of_field("view_model", 108) ? set_s : SETTING_START_LIMIT_S;
+    return set_s != 0 || fsm->level < PROTO_FIELD_LEVEL(view_model, start_limit_s) ? set_s : SETTING_START_LIMIT_S;
 }
 
 /* The stages of one replica that the node shall run. */

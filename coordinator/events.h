@@ -15,7 +15,7 @@ struct events {
     const char *who; /* the operator; NULL: the leader */
     uint64_t wall_s;
     size_t room_bytes; /* in the log's entry; events beyond it are left out */
-    /* The result, which is empty below FSM_EVENTS_LEVEL. It points into the state and the command. */
+    /* The result, which is empty while the log has no events. It points into the state and the command. */
     struct proto_event *items;
     size_t count, capacity;
 };

@@ -4,9 +4,8 @@
  * A setting is a field of struct proto_view_model. The state machine stores that record whole, so snapshots, backups and
  * history need no code per setting. To add one:
  *
- *   1. proto/messages.def      a field of view_model, with a new tag
- *   2. proto/levels.c          that tag, under the next format level
- *   3. proto/settings_table.c  its row
+ *   1. proto/messages.def      a field of view_model, with a new tag and its format level
+ *   2. proto/settings_table.c  its row
  *
  * Models stored earlier have zero in the new field, so zero (or empty) must be its default. Pure. */
 #ifndef SHOAL_PROTO_SETTINGS_H

@@ -20,7 +20,7 @@
 #include "proto/messages.def"
 
 #define MESSAGE_BEGIN(name, NAME, opcode, from, to, doc) struct proto_##name {
-#define COMMAND_BEGIN(name, NAME, opcode, doc)           struct proto_##name {
+#define COMMAND_BEGIN(name, NAME, opcode, level, doc)    struct proto_##name {
 #define RECORD_BEGIN(name, doc)                          struct proto_##name {
 #define MESSAGE_END(name)                                                                                              \
     }                                                                                                                  \
@@ -43,13 +43,13 @@
 
 enum proto_opcode {
 #define MESSAGE_BEGIN(name, NAME, opcode, from, to, doc) PROTO_##NAME = (opcode),
-#define COMMAND_BEGIN(name, NAME, opcode, doc)           PROTO_##NAME = (opcode),
+#define COMMAND_BEGIN(name, NAME, opcode, level, doc)    PROTO_##NAME = (opcode),
 #include "proto/messages.def"
 };
 
 union proto_any {
 #define MESSAGE_BEGIN(name, NAME, opcode, from, to, doc) struct proto_##name name;
-#define COMMAND_BEGIN(name, NAME, opcode, doc)           struct proto_##name name;
+#define COMMAND_BEGIN(name, NAME, opcode, level, doc)    struct proto_##name name;
 #include "proto/messages.def"
 };
 

@@ -34,7 +34,7 @@
     static const char name##_doc[] = doc_, name##_from[] = from_, name##_to[] = to_;                                   \
     TABLE_BEGIN(name)
 #define MESSAGE_END(name) TABLE_END(#name, name##_doc, name##_from, name##_to, PROTO_TABLE_MESSAGE, name##_opcode)
-#define COMMAND_BEGIN(name, NAME, opcode_, doc_)                                                                       \
+#define COMMAND_BEGIN(name, NAME, opcode_, level, doc_)                                                                \
     enum { name##_opcode = (opcode_) };                                                                                \
     static const char name##_doc[] = doc_;                                                                             \
     TABLE_BEGIN(name)
@@ -44,8 +44,9 @@
     TABLE_BEGIN(name)
 #define RECORD_END(name) TABLE_END(#name, name##_doc, NULL, NULL, PROTO_TABLE_RECORD, 0)
 
+#define TAG(tag_) .tag = (tag_) % LEVEL(1), .level = (tag_) / LEVEL(1)
 #define PLAIN(tag_, name_, kind_, max_, doc_)                                                                          \
-    {.name = #name_, .doc = doc_, .max = (max_), .offset = offsetof(self, name_), .kind = kind_, .tag = (tag_)},
+    {.name = #name_, .doc = doc_, .max = (max_), .offset = offsetof(self, name_), .kind = kind_, TAG(tag_)},
 #define COUNTED(tag_, name_, kind_, max_, record_, doc_)                                                               \
     {.name = #name_,                                                                                                   \
      .doc = doc_,                                                                                                      \
@@ -54,7 +55,7 @@
      .offset = offsetof(self, name_),                                                                                  \
      .count_offset = offsetof(self, name_##_count),                                                                    \
      .kind = kind_,                                                                                                    \
-     .tag = (tag_)},
+     TAG(tag_)},
 #define FIELD_U64(tag, name, max, doc)  PLAIN(tag, name, PROTO_KIND_U64, max, doc)
 #define FIELD_F64(tag, name, doc)       PLAIN(tag, name, PROTO_KIND_F64, 0, doc)
 #define FIELD_F64_ANY(tag, name, doc)   PLAIN(tag, name, PROTO_KIND_F64, UINT64_MAX, doc)
@@ -68,7 +69,7 @@
      .record = table_##record_,                                                                                        \
      .offset = offsetof(self, name_),                                                                                  \
      .kind = PROTO_KIND_ONE,                                                                                           \
-     .tag = (tag_)},
+     TAG(tag_)},
 #define FIELD_LIST(tag, name, record, max, doc) COUNTED(tag, name, PROTO_KIND_LIST, max, table_##record, doc)
 
 #define ENUM_BEGIN(name, doc_)                                                                                         \
@@ -89,7 +90,7 @@
 #define SECTION(title)                                   {.section = title},
 #define ENUM_BEGIN(name, doc)                            {.enumeration = enum_##name},
 #define MESSAGE_BEGIN(name, NAME, opcode, from, to, doc) {.table = table_##name},
-#define COMMAND_BEGIN(name, NAME, opcode, doc)           {.table = table_##name},
+#define COMMAND_BEGIN(name, NAME, opcode, level, doc)    {.table = table_##name},
 #define RECORD_BEGIN(name, doc)                          {.table = table_##name},
 const struct proto_declaration proto_declarations[] = {
 #include "proto/messages.def"
@@ -102,7 +103,7 @@ const struct proto_table *proto_table_of_opcode(uint64_t opcode)
 #define MESSAGE_BEGIN(name, NAME, opcode, from, to, doc)                                                               \
     case PROTO_##NAME:                                                                                                 \
         return table_##name();
-#define COMMAND_BEGIN(name, NAME, opcode, doc) MESSAGE_BEGIN(name, NAME, opcode, , , doc)
+#define COMMAND_BEGIN(name, NAME, opcode, level, doc) MESSAGE_BEGIN(name, NAME, opcode, , , doc)
 #include "proto/messages.def"
     default:
         return NULL;

@@ -30,6 +30,7 @@ struct proto_field {
     size_t count_offset;                       /* IDS, LIST: of the size_t count */
     enum proto_kind kind;
     uint8_t tag;
+    uint8_t level; /* the format level that added it; 0: it is as old as what holds it */
 };
 
 enum proto_table_kind { PROTO_TABLE_RECORD, PROTO_TABLE_MESSAGE, PROTO_TABLE_COMMAND };

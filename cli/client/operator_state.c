@@ -179,7 +179,7 @@ enum status operator_audit(struct operator_channel *channel, const struct proto_
                            const struct proto_audit **out, struct error *error)
 {
     const enum status status = OPERATOR_ASK(channel, asked, timeout_ms, out, error);
-    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && (*out)->level < 2)) {
+    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && (*out)->level < PROTO_FIELD_LEVEL(cmd_once, note))) {
         (void)error_set(error, STATUS_UNSUPPORTED, "the audit log begins once all members run shoal 0.3.0");
         return STATUS_UNSUPPORTED;
     }

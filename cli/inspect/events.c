@@ -93,7 +93,7 @@ static enum status check_level(struct manage *manage, struct error *error)
     const struct proto_status *answer;
     char text[TEXT_BYTES];
     const enum status status = manage_status(manage, &answer, error);
-    if (status != STATUS_OK || answer->level >= proto_level_of_field("cmd_replica_exit", 0) ||
+    if (status != STATUS_OK || answer->level >= PROTO_COMMAND_LEVEL(cmd_replica_exit) ||
         (answer->relays && answer->level_held_by.length == 0)) {
         return status;
     }

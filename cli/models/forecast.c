@@ -257,7 +257,7 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
     const bool restarts = (effects & SETTING_RESTARTS_ENGINES) != 0;
     const char *name = copy(world->arena, after->name);
     const bool serves = restarts && is_served(world, name, NULL);
-    const bool rolls = serves && state->level >= proto_level_of_field("cmd_model_promote", 0);
+    const bool rolls = serves && state->level >= PROTO_COMMAND_LEVEL(cmd_model_promote);
     struct error error;
     if ((before == NULL || restarts) && forecast_check_allowed(world->disks, after, &error) != STATUS_OK) {
         error_prefix(&error, "model %s", name);

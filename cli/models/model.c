@@ -127,7 +127,7 @@ static enum status check_adapters(struct manage *manage, const struct proto_view
 {
     const struct proto_wanted *wanted;
     const enum status status = manage_wanted_without_keys(manage, &wanted, error);
-    const unsigned level = proto_level_of_field("view_model", 125);
+    const unsigned level = PROTO_FIELD_LEVEL(view_model, base);
     if (status == STATUS_OK && settings_are_of_adapter(model) && wanted->level < level) {
         return error_set(error, STATUS_UNSUPPORTED, "adapters need every member to run shoal %s or newer",
                          proto_level_version(level));
@@ -392,9 +392,9 @@ static enum status check_deploy(struct manage *manage, uint64_t level, const str
     const char *name = manage->words[0];
     const struct proto_status *answer;
     struct readiness state;
-    if (level < proto_level_of_field("cmd_rollout_step", 0)) {
+    if (level < PROTO_COMMAND_LEVEL(cmd_rollout_step)) {
         return error_set(error, STATUS_UNSUPPORTED, "rollouts need every member to run shoal %s or newer",
-                         proto_level_version(proto_level_of_field("cmd_rollout_step", 0)));
+                         proto_level_version(PROTO_COMMAND_LEVEL(cmd_rollout_step)));
     }
     if (!restarts) {
         return error_set(error, STATUS_INVALID,

@@ -74,7 +74,7 @@ static enum status restart_model(struct manage *manage, uint64_t level, struct p
 static enum status restart(struct manage *manage, struct error *error)
 {
     const char *name = manage->words[0], *slash = strrchr(name, '/');
-    const unsigned level = proto_level_of_field("cmd_model_restart", 0);
+    const unsigned level = PROTO_COMMAND_LEVEL(cmd_model_restart);
     const struct proto_wanted *wanted;
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
     if (status != STATUS_OK) {

@@ -75,7 +75,7 @@ static enum status confirm_in(struct manage *manage, const struct proto_fleet *s
 enum status rolling_confirm_model(struct manage *manage, uint64_t level, const struct proto_view_model *after,
                                   bool has_new_files, struct error *error)
 {
-    if (level < proto_level_of_field("cmd_model_promote", 0)) { /* and its leader may not know what a forecast needs */
+    if (level < PROTO_COMMAND_LEVEL(cmd_model_promote)) { /* and its leader may not know what a forecast needs */
         fprintf(stderr, "Warning: " FORECAST_NO_VERSIONS "\n", (const char *)after->name.data);
         return rolling_confirm_pause(manage, error);
     }

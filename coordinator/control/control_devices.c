@@ -23,13 +23,13 @@ void control_take_devices(struct control_node *node, const struct proto_inventor
 /* Whether the log has them as the agent tells: not before all can read that, and not while it can't list them. */
 static bool is_news(const struct fsm *fsm, const struct control_node *heard)
 {
-    return fsm->level >= proto_level_of_field("view_node", 17) && !heard->seeks_devices &&
+    return fsm->level >= PROTO_FIELD_LEVEL(view_node, devices) && !heard->seeks_devices &&
            (heard->devices_count > 0 || heard->driver_fault[0] == '\0');
 }
 
 static bool logs_health(const struct fsm *fsm)
 {
-    return fsm->level >= proto_level_of_field("cmd_gpu_cordon", 0);
+    return fsm->level >= PROTO_COMMAND_LEVEL(cmd_gpu_cordon);
 }
 
 /* Until the log can say more, an unhealthy GPU is one without memory. */

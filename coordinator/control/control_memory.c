@@ -103,8 +103,7 @@ static uint64_t better_number(const struct finding *finding, bool any_lacks_room
 
 bool control_step_memory(struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
-    if (fsm->level < proto_level_of_field("cmd_model_memory", 0) ||
-        control_has_seen(control, fsm, control->needs_index)) {
+    if (fsm->level < PROTO_COMMAND_LEVEL(cmd_model_memory) || control_has_seen(control, fsm, control->needs_index)) {
         return false;
     }
     struct finding *findings = find_needs(control, fsm);

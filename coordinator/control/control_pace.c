@@ -30,7 +30,7 @@ bool control_may_return(struct control *control, const struct fsm *fsm, const st
                         uint64_t now_us)
 {
     bool may = replica->state == PROTO_REPLICA_LOST && replica->endpoint[0] != '\0' && replica->url[0] == '\0' &&
-               replica->retired_index == 0 && fsm->level >= proto_level_of_field("cmd_replica_leave", 0);
+               replica->retired_index == 0 && fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave);
     for (size_t i = 0; i < replica->stages_count && may; i++) {
         const char *node = replica->stages[i].node;
         const struct control_engine *engine = control_engine(control, replica, i);

@@ -165,7 +165,7 @@ static void fill_replica(const struct control *control, const struct fsm *fsm, c
                                  .instead_of = replica->instead_of,
                                  .url = replica->url,
                                  .serves = replica->state == PROTO_REPLICA_READY &&
-                                           fsm->level >= proto_level_of_field("cmd_replica_leave", 0),
+                                           fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave),
                                  .is_lost = replica->state == PROTO_REPLICA_LOST,
                                  .is_starting = replica->state == PROTO_REPLICA_PLACED,
                                  .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica),

@@ -90,7 +90,7 @@ static void propose(const struct fsm_node *node, uint64_t devices, enum proto_co
 static void hold_out(const struct fsm *fsm, const struct place_suspect *suspect, struct control_commands *commands)
 {
     const struct fsm_node *node = fsm_node(fsm, suspect->node);
-    if (node == NULL || node->unfit || fsm->level < proto_level_of_field("cmd_gpu_cordon", 0)) {
+    if (node == NULL || node->unfit || fsm->level < PROTO_COMMAND_LEVEL(cmd_gpu_cordon)) {
         return;
     }
     for (size_t i = 0; i < node->devices_count; i++) {

@@ -8,7 +8,7 @@
 /* One node in a step, so that two do not each count on the other's replicas. */
 void control_step_stops(const struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
-    if (fsm->level < proto_level_of_field("cmd_node_stop", 0) || control->time_s == 0) {
+    if (fsm->level < PROTO_COMMAND_LEVEL(cmd_node_stop) || control->time_s == 0) {
         return;
     }
     for (size_t i = 0; i < control->nodes.count; i++) {

@@ -88,7 +88,7 @@ void scaling_free(struct scaling *scaling)
 
 static bool is_enabled(const struct fsm *fsm)
 {
-    return fsm->level >= proto_level_of_field("cmd_model_scale", 0);
+    return fsm->level >= PROTO_COMMAND_LEVEL(cmd_model_scale);
 }
 
 static bool is_older(uint64_t then_us, uint64_t now_us, uint64_t age_us)

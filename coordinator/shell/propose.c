@@ -118,7 +118,8 @@ static void open_note(const struct shell *shell, struct bytes command, struct no
     struct arena arena;
     struct proto_message message;
     arena_init(&arena, COMMAND_ARENA_BYTES);
-    if (shell->fsm.level < 2 || proto_decode(command, &arena, &message, NULL) != STATUS_OK) {
+    if (shell->fsm.level < PROTO_FIELD_LEVEL(cmd_once, note) ||
+        proto_decode(command, &arena, &message, NULL) != STATUS_OK) {
         message.opcode = PROTO_PROPOSE;
     }
     note_open(note, &shell->fsm, &message);
@@ -196,7 +197,7 @@ static enum status check_level(struct shell *shell, unsigned level, bool *once, 
         return error_set(error, STATUS_UNREACHABLE,
                          "the coordinators have not agreed on the time yet: try again in a moment");
     }
-    if (shell->fsm.level >= 1 && shell->fsm.level >= level) {
+    if (shell->fsm.level >= PROTO_COMMAND_LEVEL(cmd_once) && shell->fsm.level >= level) {
         return STATUS_OK;
     }
     struct upkeep_obstacle obstacle;
@@ -349,7 +350,7 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     if (is_under_way(shell, &pending)) {
         return STATUS_OK;
     }
-    const bool audits = shell->fsm.level >= 2;
+    const bool audits = shell->fsm.level >= PROTO_FIELD_LEVEL(cmd_once, note);
     bool once = asked->seen_index != 0 || audits;
     struct error error = {0};
     struct note note;
@@ -379,7 +380,7 @@ bool shell_audit(struct shell *shell, const char *who, const struct proto_messag
 {
     const struct proto_propose asked = {.client = client, .sequence = sequence};
     struct note note;
-    if (shell->fsm.level < 2) {
+    if (shell->fsm.level < PROTO_FIELD_LEVEL(cmd_once, note)) {
         return true;
     }
     note_open(&note, &shell->fsm, deed);

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
+#include "proto/levels.h"
 
 enum { COMMAND_BYTES_MAX = 256 << 10, ANSWER_BYTES_MAX = 4 << 20 };
 
@@ -37,7 +38,8 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
         shell_tell_taken(shell, channel, report->ledger);
         return;
     }
-    for (size_t i = 0; shell->fsm.level < 2 && i < report->rows_count; i++) {
+    for (size_t i = 0; shell->fsm.level < PROTO_FIELD_LEVEL(usage_row, pinned_token_hours) && i < report->rows_count;
+         i++) {
         report->rows[i].pinned_token_hours = 0; /* the log has no field for them yet, and no price */
     }
     const struct proto_cmd_usage command = {.ledger = report->ledger,

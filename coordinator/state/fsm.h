@@ -59,7 +59,7 @@ enum { FSM_THING_KINDS = PROTO_THING_ALLOWANCE + 1 };
 enum { FSM_AUDIT_MAX = 65536, FSM_AUDIT_BYTES_MAX = 16 << 20 };
 
 /* Events: the oldest go, first those of a replica, model or node that has too many. */
-enum { FSM_EVENTS_LEVEL = 3, FSM_EVENTS_MAX = 4096, FSM_SUBJECT_EVENTS_MAX = 100, FSM_LAST_EXIT_MAX = 200 };
+enum { FSM_EVENTS_MAX = 4096, FSM_SUBJECT_EVENTS_MAX = 100, FSM_LAST_EXIT_MAX = 200 };
 
 enum { FSM_SNAPSHOT_BYTES_MAX = 256 << 20 };
 

@@ -216,7 +216,7 @@ static unsigned effects_of(const struct fsm_model *model, const struct proto_vie
 static bool begins_version(const struct fsm *fsm, const struct fsm_model *model, const struct proto_view_model *after,
                            const struct proto_cmd_model_put *command)
 {
-    return fsm->level >= proto_level_of_field("cmd_model_promote", 0) && model != NULL && model->spec != NULL &&
+    return fsm->level >= PROTO_COMMAND_LEVEL(cmd_model_promote) && model != NULL && model->spec != NULL &&
            model->spec->version != fsm->index && (effects_of(model, after, command) & SETTING_RESTARTS_ENGINES) != 0;
 }
 
@@ -320,7 +320,7 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     const struct fsm_model *known = fsm_model(fsm, name);
     struct proto_view_model after = normalised(from);
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
-    after.defaults_to_full |= known == NULL && fsm->level >= proto_level_of_field("view_model", 22);
+    after.defaults_to_full |= known == NULL && fsm->level >= PROTO_FIELD_LEVEL(view_model, defaults_to_full);
     const bool goes_back = fsm_version_goes_back(fsm, known, &after, command);
     const bool begins = !goes_back && begins_version(fsm, known, &after, command),
                rolls = begins && fsm_version_rolls(fsm, known);

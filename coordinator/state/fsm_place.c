@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/levels.h"
 #include "proto/settings.h"
 
 bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node)
@@ -476,7 +477,7 @@ void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_sta
     }
     const enum proto_replica_state was = replica->state;
     replica->state = (enum proto_replica_state)command->state;
-    replica->life.was_ready |= fsm->level >= FSM_EVENTS_LEVEL && was == PROTO_REPLICA_READY;
+    replica->life.was_ready |= fsm->level >= PROTO_FIELD_LEVEL(view_replica, life) && was == PROTO_REPLICA_READY;
     bool differs = was != replica->state;
     differs |= FSM_TAKE_TEXT(replica->endpoint, command->endpoint);
     differs |= FSM_TAKE_TEXT(replica->reason, command->reason);

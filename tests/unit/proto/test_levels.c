@@ -1,67 +1,101 @@
-/* Promises of the format levels: whatever a command can say that release 44adf0e could not read has a level, so that no
- * leader proposes it before all coordinators know it; what that release said stays at level 0. */
+/* Promises of the format levels: each released level admits exactly what its release could read, so that coordinators of two
+ * releases accept and refuse the same commands. With a level as its argument, this program prints that level's schema. */
+#include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "proto/levels.h"
 #include "proto/table.h"
 
-/* The commands of release 44adf0e and the records in them; their tags were 1 to `tags`. Never changes. */
-static const struct {
-    const char *name;
-    unsigned tags;
-} first_release[] = {
-    {"cmd_cluster", 2}, {"cmd_node", 1},       {"cmd_model_put", 1},      {"cmd_model_remove", 1},
-    {"cmd_place", 7},   {"cmd_unplace", 2},    {"cmd_replica_state", 10}, {"cmd_tenant_put", 1},
-    {"cmd_key_put", 1}, {"cmd_key_remove", 1}, {"view_coordinator", 4},   {"view_node", 9},
-    {"view_model", 15}, {"view_stage", 3},     {"view_tenant", 2},        {"view_key", 3},
-};
+enum { SCHEMA_BYTES_MAX = 1 << 20 };
 
-static unsigned tags_of_first_release(const char *name)
+/* One line for each field: the opcode and the tags that lead to it, its type, its maximum, and after "#" its name. */
+static void write_fields(const struct proto_table *table, const char *path, unsigned level, struct buf *out)
 {
-    for (size_t i = 0; i < COUNT_OF(first_release); i++) {
-        if (strcmp(first_release[i].name, name) == 0) {
-            return first_release[i].tags;
-        }
-    }
-    return 0;
-}
-
-static void check_fields(const struct proto_table *table)
-{
-    const unsigned known = tags_of_first_release(table->name);
-    for (size_t i = 0; i < table->fields_count; i++) {
-        const struct proto_field *field = &table->fields[i];
-        const unsigned level = proto_level_of_field(table->name, field->tag);
-        if ((level == 0) != (field->tag <= known) || level > PROTO_LEVEL) {
-            fail_msg("%s.%s needs a level in proto/levels.c", table->name, field->name);
-        }
-        if (field->record != NULL && tags_of_first_release(field->record()->name) > 0) {
-            check_fields(field->record());
-        }
-    }
-}
-
-static void test_everything_new_has_a_level(void **state)
-{
-    (void)state;
-    for (size_t i = 0; i < proto_declarations_count; i++) {
-        const struct proto_table *table = proto_declarations[i].table != NULL ? proto_declarations[i].table() : NULL;
-        if (table == NULL || table->kind != PROTO_TABLE_COMMAND) {
+    static const char *const kinds[] = {"u64", "f64", "bool", "text", "blob", "ids", "record", "list"};
+    for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
+        char own[64];
+        assert_true(field->level <= PROTO_LEVEL);
+        if (field->level > level) {
             continue;
         }
-        if (tags_of_first_release(table->name) > 0) {
-            check_fields(table);
-        } else if (proto_level_of_field(table->name, 0) == 0) {
-            fail_msg("%s needs a level in proto/levels.c", table->name);
+        CHECK(snprintf(own, sizeof(own), "%s.%u", path, field->tag) < (int)sizeof(own));
+        buf_printf(out, "%s %s %" PRIu64 " # %s.%s\n", own, kinds[field->kind], field->max, table->name, field->name);
+        if (field->record != NULL) {
+            write_fields(field->record(), own, level, out);
         }
     }
 }
+
+static void write_schema(unsigned level, struct buf *out)
+{
+    buf_init(out, SCHEMA_BYTES_MAX);
+    for (unsigned opcode = 0; opcode <= UINT8_MAX; opcode++) {
+        static struct proto_message empty;
+        char path[8];
+        empty.opcode = (enum proto_opcode)opcode;
+        if (proto_opcode_is_command(empty.opcode) && proto_level_of(&empty) <= level) {
+            (void)snprintf(path, sizeof(path), "0x%02x", opcode);
+            write_fields(proto_table_of_opcode(opcode), path, level, out);
+        }
+    }
+}
+
+/* Names are not stored in the log, so they may differ. */
+static void check_release(const char *release, unsigned level)
+{
+    char path[128];
+    struct buf recorded, admitted;
+    struct error error;
+    (void)snprintf(path, sizeof(path), "tests/releases/%s/log.schema", release);
+    buf_init(&recorded, SCHEMA_BYTES_MAX);
+    if (file_read(path, SCHEMA_BYTES_MAX, &recorded, &error) != STATUS_OK) {
+        fail_msg("%s", error.text);
+    }
+    write_schema(level, &admitted);
+    for (const char *was = buf_text(&recorded), *is = buf_text(&admitted); *was != '\0' || *is != '\0';) {
+        const int was_length = (int)strcspn(was, "\n"), is_length = (int)strcspn(is, "\n");
+        if (strncmp(was, is, strcspn(was, "#") + 1) != 0) {
+            fail_msg("level %u admits \"%.*s\" where %s has \"%.*s\". In proto/messages.def, give what is new "
+                     "LEVEL(%d); another type or maximum needs a new field",
+                     level, is_length, is, path, was_length, was, PROTO_LEVEL);
+        }
+        was += was_length + 1;
+        is += is_length + 1;
+    }
+    buf_free(&recorded);
+    buf_free(&admitted);
+}
+
+static void test_each_released_level_has_its_recorded_schema(void **state)
+{
+    (void)state;
+    char line[128];
+    unsigned level = 0;
+    FILE *releases = fopen("tests/releases/commits.txt", "r");
+    assert_non_null(releases);
+    while (fgets(line, sizeof(line), releases) != NULL) {
+        line[strcspn(line, " ")] = '\0';
+        if (line[0] != '#') {
+            level += level < PROTO_LEVEL && strcmp(line, proto_level_version(level + 1)) == 0;
+            check_release(line, level);
+        }
+    }
+    assert_int_equal(fclose(releases), 0);
+    assert_in_range(PROTO_LEVEL, level, level + 1);
+}
+
+_Static_assert(PROTO_COMMAND_LEVEL(cmd_node) == 0 && PROTO_COMMAND_LEVEL(cmd_node_stop) == 2, "as in their rows");
+_Static_assert(PROTO_FIELD_LEVEL(view_model, aliases) == 1 && PROTO_FIELD_LEVEL(cmd_once, events) == 3,
+               "as in their rows");
 
 static void test_the_level_follows_from_what_is_set(void **state)
 {
@@ -94,20 +128,6 @@ static struct bytes encoded(struct buf *frame, const struct proto_message *messa
     return buf_bytes(frame);
 }
 
-/* Release 0.2.0 knows these tags of view_model. */
-static void test_what_0_2_0_cannot_read_has_level_2(void **state)
-{
-    (void)state;
-    const struct proto_table *model = proto_table_of_opcode(PROTO_CMD_MODEL_PUT)->fields[0].record();
-    for (size_t i = 0; i < model->fields_count; i++) {
-        const unsigned tag = model->fields[i].tag;
-        const bool is_known = tag <= 20 || (tag >= 24 && tag <= 27) || tag == 30 || tag == 31 || tag == 36 || tag == 40;
-        assert_int_equal(proto_level_of_field("view_model", tag) < 2, is_known);
-    }
-    assert_string_equal(proto_level_version(1), "0.2.0");
-    assert_string_equal(proto_level_version(PROTO_LEVEL), PROTO_LEVEL_VERSION);
-}
-
 static void test_a_fleet_file_has_the_level_of_its_changes(void **state)
 {
     (void)state;
@@ -124,12 +144,18 @@ static void test_a_fleet_file_has_the_level_of_its_changes(void **state)
     buf_free(&frame);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
+    if (argc == 2) {
+        struct buf schema;
+        write_schema((unsigned)strtoul(argv[1], NULL, 10), &schema);
+        printf("%s", buf_text(&schema));
+        buf_free(&schema);
+        return 0;
+    }
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_everything_new_has_a_level),
+        cmocka_unit_test(test_each_released_level_has_its_recorded_schema),
         cmocka_unit_test(test_the_level_follows_from_what_is_set),
-        cmocka_unit_test(test_what_0_2_0_cannot_read_has_level_2),
         cmocka_unit_test(test_a_fleet_file_has_the_level_of_its_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
