@@ -7,12 +7,18 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/input/money.h"
+#include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
 #include "proto/settings.h"
 
 enum { TEXT_BYTES_MAX = 1 << 20, CHANGE_ARENA_BYTES = 1 << 20, VALUE_BYTES_MAX = 256, ACTIONS_MAX = 32 };
 enum { PRICED_TOKENS = 1000000 }; /* operators write the price of so many */
+
+#define SCOPE_WORDS         "models|view"
+#define TIER_WORDS          "default|flex|priority"
+#define ROLLOUT_EVENT_WORDS "stay|pass|fail|advance|assign|pause|resume|skip|promote|abort"
+static const char *const wish_actions[] = {"node.uncordon", "node.cordon", "node.drain", "node.maintain"};
 
 /* ---- words ------------------------------------------------------------------------------------------------------- */
 
@@ -99,11 +105,11 @@ static void add_setting(struct note *note, const struct setting *setting, const 
     }
 }
 
-static void describe_model_put(struct note *note, const struct fsm *fsm, const struct proto_cmd_model_put *command)
+static void describe_model_put(struct note *note, const struct proto_cmd_model_put *command)
 {
     char name[FSM_NAME_MAX + 1];
     FSM_SET(name, command->model.name);
-    const struct fsm_model *known = command->is_new ? NULL : fsm_model(fsm, name);
+    const struct fsm_model *known = command->is_new ? NULL : fsm_model(note->fsm, name);
     struct proto_view_model before = known != NULL ? *known->spec : (struct proto_view_model){0},
                             after = command->model;
     for (size_t i = 0; known == NULL && i < settings_count; i++) {
@@ -124,60 +130,6 @@ static void describe_model_put(struct note *note, const struct fsm *fsm, const s
     add_if_any(note, "gates", bytes_of_text(command->skips_gates ? "skipped" : ""));
 }
 
-static void describe_model(struct note *note, const struct fsm *fsm, const struct proto_message *command)
-{
-    static const char events[] =
-        "stay|pass|fail|advance|assign|pause|resume|skip|promote|abort"; /* enum rollout_event */
-    const union proto_any *any = &command->any;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_MODEL_PUT:
-        describe_model_put(note, fsm, &any->cmd_model_put);
-        break;
-    case PROTO_CMD_MODEL_REMOVE:
-        begin(note, "model.remove", "model/", any->cmd_model_remove.name);
-        break;
-    case PROTO_CMD_MODEL_PROMOTE:
-        begin(note, "model.promote", "model/", any->cmd_model_promote.name);
-        add_number(note, "version", any->cmd_model_promote.version);
-        break;
-    case PROTO_CMD_MODEL_WITHDRAW:
-        begin(note, "model.withdraw", "model/", any->cmd_model_withdraw.name);
-        add_number(note, "version", any->cmd_model_withdraw.version); /* the reason may quote an engine */
-        break;
-    case PROTO_CMD_MODEL_DEMOTE:
-        begin(note, any->cmd_model_demote.alias.length > 0 ? "model.demote" : "model.reinstate", "model/",
-              any->cmd_model_demote.name);
-        add_if_any(note, "alias", any->cmd_model_demote.alias);
-        add_if_any(note, "reason", any->cmd_model_demote.reason);
-        break;
-    case PROTO_CMD_MODEL_SCALE: /* without a reason, its size stays */
-        begin(note, any->cmd_model_scale.reason.length > 0 ? "model.scale" : "", "model/", any->cmd_model_scale.name);
-        add_number(note, "replicas", any->cmd_model_scale.replicas);
-        add_text(note, "reason", any->cmd_model_scale.reason);
-        break;
-    case PROTO_CMD_MODEL_RESTART:
-        begin(note, "model.restart", "model/", any->cmd_model_restart.name);
-        add_if_any(note, "replica", any->cmd_model_restart.replica);
-        break;
-    case PROTO_CMD_MODEL_REST:
-        begin(note, "model.rest", "model/", any->cmd_model_rest.name);
-        add_word(note, "state", "awake|resting|waking", any->cmd_model_rest.rest);
-        add_if_any(note, "gave_way_to", any->cmd_model_rest.gave_way_to);
-        break;
-    case PROTO_CMD_ROLLOUT_STEP:
-        begin(note, "rollout.step", "model/", any->cmd_rollout_step.model);
-        add_word(note, "event", events, any->cmd_rollout_step.event);
-        add_if_any(note, "signal", any->cmd_rollout_step.result.signal);
-        break;
-    case PROTO_CMD_ROLLOUT_STEER:
-        begin(note, "rollout.steer", "model/", any->cmd_rollout_steer.model);
-        add_word(note, "event", events, any->cmd_rollout_steer.event);
-        break;
-    default:
-        break;
-    }
-}
-
 /* ---- tenants and keys -------------------------------------------------------------------------------------------- */
 
 static void describe_key_put(struct note *note, const struct proto_cmd_key_put *command)
@@ -188,8 +140,8 @@ static void describe_key_put(struct note *note, const struct proto_cmd_key_put *
           key->id.length > 0 ? key->id : id_of(key->hash, id));
     add_text(note, "tenant", key->tenant);
     add_if_any(note, "label", key->label);
-    add_word(note, "scope", "models|view", key->scope);
-    add_word(note, "tier", "default|flex|priority", key->tier);
+    add_word(note, "scope", SCOPE_WORDS, key->scope);
+    add_word(note, "tier", TIER_WORDS, key->tier);
     if (key->expires_s != 0) {
         add_number(note, "expires_s", key->expires_s);
     }
@@ -215,46 +167,12 @@ static void describe_tenant_target(struct note *note, const struct proto_cmd_ten
     }
 }
 
-static void describe_tenant(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+static void describe_key_remove(struct note *note, const struct proto_cmd_key_remove *command)
 {
-    const union proto_any *any = &command->any;
-    const struct fsm_key *key;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_TENANT_PUT:
-        begin(note, "tenant.add", "tenant/", any->cmd_tenant_put.tenant.name);
-        break;
-    case PROTO_CMD_TENANT_TARGET:
-        describe_tenant_target(note, &any->cmd_tenant_target);
-        break;
-    case PROTO_CMD_TENANT_REMOVE:
-        begin(note, "tenant.remove", "tenant/", any->cmd_tenant_remove.name);
-        break;
-    case PROTO_CMD_KEY_PUT:
-        describe_key_put(note, &any->cmd_key_put);
-        break;
-    case PROTO_CMD_KEY_REMOVE:
-        key = fsm_keys_find(&fsm->keys, any->cmd_key_remove.hash);
-        begin(note, any->cmd_key_remove.expires_s != 0 ? "key.expire" : "key.remove", "key/",
-              bytes_of_text(key != NULL ? key->id : ""));
-        add_if_any(note, "hash", bytes_of_text(key != NULL && key->replaced ? "previous" : ""));
-        break;
-    case PROTO_CMD_KEY_ROTATE:
-        begin(note, "key.rotate", "key/", any->cmd_key_rotate.id);
-        break;
-    case PROTO_CMD_KEY_REVOKE:
-        begin(note, "key.revoke", "key/", any->cmd_key_revoke.id);
-        break;
-    case PROTO_CMD_KEY_TIER:
-        begin(note, "key.set", "key/", any->cmd_key_tier.id);
-        add_word(note, "tier", "default|flex|priority", any->cmd_key_tier.tier);
-        break;
-    case PROTO_CMD_KEY_SCOPE:
-        begin(note, "key.set", "key/", any->cmd_key_scope.id);
-        add_word(note, "scope", "models|view", any->cmd_key_scope.scope);
-        break;
-    default:
-        break;
-    }
+    const struct fsm_key *key = fsm_keys_find(&note->fsm->keys, command->hash);
+    begin(note, command->expires_s != 0 ? "key.expire" : "key.remove", "key/",
+          bytes_of_text(key != NULL ? key->id : ""));
+    add_if_any(note, "hash", bytes_of_text(key != NULL && key->replaced ? "previous" : ""));
 }
 
 static void describe_limit_put(struct note *note, const struct proto_cmd_limit_put *command)
@@ -270,95 +188,49 @@ static void describe_limit_put(struct note *note, const struct proto_cmd_limit_p
     }
 }
 
-static void describe_budget(struct note *note, const struct proto_message *command)
+static void describe_budget_put(struct note *note, const struct proto_cmd_budget_put *command)
 {
-    const union proto_any *any = &command->any;
+    const enum purse_kind kind = (enum purse_kind)command->kind;
+    begin(note, "budget.set", "", command->owner);
+    add_if_any(note, "model", command->model);
+    (purse_is_of_tokens(kind) ? add_number : add_money)(note, purse_kind_name(kind), command->limit);
+}
+
+static void describe_budget_remove(struct note *note, const struct proto_cmd_budget_remove *command)
+{
+    begin(note, "budget.remove", "", command->owner);
+    add_if_any(note, "model", command->model);
+    add_text(note, "budget", bytes_of_text(purse_kind_name((enum purse_kind)command->kind)));
+}
+
+static void describe_grace_put(struct note *note, const struct proto_cmd_grace_put *command)
+{
+    begin(note, "budget.set", "", command->owner);
+    add_if_any(note, "model", command->model);
+    (command->of_tokens ? add_number : add_money)(note, command->of_tokens ? "tokens-grace" : "grace", command->amount);
+}
+
+static void describe_alert_put(struct note *note, const struct proto_cmd_alert_put *command)
+{
+    begin(note, "budget.set", command->alert.owner.length > 0 ? "" : "defaults", command->alert.owner);
+    add_word(note, "alert-url", "none|(changed)", command->alert.url.length > 0);
+}
+
+static void describe_ledger_release(struct note *note, const struct proto_cmd_ledger_release *command)
+{
     char ledger[33];
-    switch ((int)command->opcode) {
-    case PROTO_CMD_LIMIT_PUT:
-        describe_limit_put(note, &any->cmd_limit_put);
-        break;
-    case PROTO_CMD_BUDGET_PUT: {
-        const enum purse_kind kind = (enum purse_kind)any->cmd_budget_put.kind;
-        begin(note, "budget.set", "", any->cmd_budget_put.owner);
-        add_if_any(note, "model", any->cmd_budget_put.model);
-        (purse_is_of_tokens(kind) ? add_number : add_money)(note, purse_kind_name(kind), any->cmd_budget_put.limit);
-        break;
-    }
-    case PROTO_CMD_BUDGET_REMOVE:
-        begin(note, "budget.remove", "", any->cmd_budget_remove.owner);
-        add_if_any(note, "model", any->cmd_budget_remove.model);
-        add_text(note, "budget", bytes_of_text(purse_kind_name((enum purse_kind)any->cmd_budget_remove.kind)));
-        break;
-    case PROTO_CMD_GRACE_PUT:
-        begin(note, "budget.set", "", any->cmd_grace_put.owner);
-        add_if_any(note, "model", any->cmd_grace_put.model);
-        (any->cmd_grace_put.of_tokens ? add_number : add_money)(
-            note, any->cmd_grace_put.of_tokens ? "tokens-grace" : "grace", any->cmd_grace_put.amount);
-        break;
-    case PROTO_CMD_ALERT_PUT:
-        begin(note, "budget.set", any->cmd_alert_put.alert.owner.length > 0 ? "" : "defaults",
-              any->cmd_alert_put.alert.owner);
-        add_word(note, "alert-url", "none|(changed)", any->cmd_alert_put.alert.url.length > 0);
-        break;
-    case PROTO_CMD_LEDGER_RELEASE:
-        crypto_hex(ledger, any->cmd_ledger_release.ledger.data, any->cmd_ledger_release.ledger.length);
-        begin(note, "budget.release", "ledger/", bytes_of_text(ledger));
-        add_money(note, "accept", any->cmd_ledger_release.accepted);
-        break;
-    default:
-        break;
-    }
+    crypto_hex(ledger, command->ledger.data, command->ledger.length);
+    begin(note, "budget.release", "ledger/", bytes_of_text(ledger));
+    add_money(note, "accept", command->accepted);
 }
 
 /* ---- nodes and members ------------------------------------------------------------------------------------------- */
 
-static void describe_node(struct note *note, const struct proto_message *command)
+static void describe_gpu_cordon(struct note *note, const struct proto_cmd_gpu_cordon *command)
 {
-    static const char *const wishes[] = {"node.uncordon", "node.cordon", "node.drain", "node.maintain"};
-    const union proto_any *any = &command->any;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_NODE_WISH:
-        begin(note, wishes[any->cmd_node_wish.wish], "node/", any->cmd_node_wish.name);
-        add_if_any(note, "accepts_loss", bytes_of_text(any->cmd_node_wish.accepts_loss ? "yes" : ""));
-        break;
-    case PROTO_CMD_NODE_STOP:
-        begin(note, "node.stop", "node/", any->cmd_node_stop.name);
-        add_if_any(note, "accepts_loss", bytes_of_text(any->cmd_node_stop.accepts_loss ? "yes" : ""));
-        break;
-    case PROTO_CMD_NODE_REMOVE:
-        begin(note, "node.remove", "node/", any->cmd_node_remove.name);
-        add_word(note, "dead", "no|yes", any->cmd_node_remove.is_dead);
-        break;
-    case PROTO_CMD_NODE_PRICE:
-        begin(note, "node.set", "node/", any->cmd_node_price.name);
-        add_money(note, "price", any->cmd_node_price.price_hour);
-        break;
-    case PROTO_CMD_NODE_LABELS:
-        begin(note, "node.set", "node/", any->cmd_node_labels.name);
-        add_names(note, "labels", any->cmd_node_labels.labels, any->cmd_node_labels.labels_count);
-        break;
-    case PROTO_CMD_GPU_CORDON:
-        begin(note, any->cmd_gpu_cordon.cordon != PROTO_CORDON_NONE ? "gpu.cordon" : "gpu.uncordon", "node/",
-              any->cmd_gpu_cordon.name);
-        for (uint64_t left = any->cmd_gpu_cordon.devices; left != 0; left &= left - 1) {
-            add_number(note, "gpu", (uint64_t)__builtin_ctzll(left));
-        }
-        break;
-    case PROTO_CMD_NODE_COPIES:
-        begin(note, "node.set", "node/", any->cmd_node_copies.name);
-        add_number(note, "copies", any->cmd_node_copies.copies);
-        break;
-    case PROTO_CMD_NODE_POWER:
-        begin(note, "node.set", "node/", any->cmd_node_power.name);
-        add_word(note, "power", "manual|auto", any->cmd_node_power.power);
-        break;
-    case PROTO_CMD_NODE_SLEEP:
-        begin(note, "node.power", "node/", any->cmd_node_sleep.name);
-        add_word(note, "state", "awake|asleep|waking|stuck", any->cmd_node_sleep.sleep);
-        break;
-    default:
-        break;
+    begin(note, command->cordon != PROTO_CORDON_NONE ? "gpu.cordon" : "gpu.uncordon", "node/", command->name);
+    for (uint64_t left = command->devices; left != 0; left &= left - 1) {
+        add_number(note, "gpu", (uint64_t)__builtin_ctzll(left));
     }
 }
 
@@ -376,19 +248,19 @@ static void add_access(struct note *note, uint64_t role, uint64_t access)
 }
 
 /* Names the journals whose leases stay held, for `shoal budget release`. */
-static void describe_expiry(struct note *note, const struct fsm *fsm, const struct proto_cmd_member_expire *command)
+static void describe_expiry(struct note *note, const struct proto_cmd_member_expire *command)
 {
     const struct bytes key = command->key;
-    const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, key.data) : NULL;
+    const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(note->fsm, key.data) : NULL;
     begin(note, "member.expire", "", bytes_of_text(member != NULL ? member->name : ""));
     if (command->has_left) {
         add_text(note, "reason", BYTES_LITERAL("stopped"));
     } else {
         add_number(note, "silent_s", member != NULL ? member->ephemeral_s : 0);
     }
-    for (size_t i = 0; member != NULL && member->role == PROTO_MEMBER_ROUTER && i < fsm->ledgers.count; i++) {
-        const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
-        if (strcmp(ledger->router, fsm_member_name(member)) == 0 && fsm_ledger_holds(fsm, ledger)) {
+    for (size_t i = 0; member != NULL && member->role == PROTO_MEMBER_ROUTER && i < note->fsm->ledgers.count; i++) {
+        const struct fsm_ledger *ledger = FSM_AT(note->fsm->ledgers, fsm_ledger, i);
+        if (strcmp(ledger->router, fsm_member_name(member)) == 0 && fsm_ledger_holds(note->fsm, ledger)) {
             add_text(note, "leases_held", bytes_of_text(ledger->name));
         }
     }
@@ -412,95 +284,53 @@ static void describe_token_put(struct note *note, const struct proto_cmd_token_p
     }
 }
 
-static void describe_member(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+static void describe_member_put(struct note *note, const struct proto_cmd_member_put *command)
 {
-    const union proto_any *any = &command->any;
-    char id[FSM_KEY_ID_MAX + 1];
-    switch ((int)command->opcode) {
-    case PROTO_CMD_MEMBER_PUT: {
-        const struct proto_member *member = &any->cmd_member_put.member;
-        const struct fsm_member *known =
-            member->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, member->key.data) : NULL;
-        begin_member(note, "member.add", member->role, member->name);
-        add_access(note, member->role, known != NULL ? known->access : member->access);
-        add_if_any(note, "from", bytes_of_text(member->from_file ? "members.json" : ""));
-        break;
-    }
-    case PROTO_CMD_MEMBER_ACCESS:
-        begin(note, "member.set", "operator/", any->cmd_member_access.name);
-        add_access(note, PROTO_MEMBER_OPERATOR, any->cmd_member_access.access);
-        break;
-    case PROTO_CMD_MEMBER_REMOVE:
-        begin_member(note, "member.remove", any->cmd_member_remove.role, any->cmd_member_remove.name);
-        break;
-    case PROTO_CMD_MEMBER_ROTATE: {
-        const struct bytes key = any->cmd_member_rotate.from;
-        const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(fsm, key.data) : NULL;
-        begin(note, "member.rotate", "", bytes_of_text(member != NULL ? member->name : ""));
-        break;
-    }
-    case PROTO_CMD_JOIN: {
-        const struct bytes key = any->cmd_join.token;
-        const struct fsm_token *token = key.length == FSM_CURVE_KEY_BYTES ? fsm_token_of_key(fsm, key.data) : NULL;
-        const struct fsm_token *known = token != NULL ? token : &(struct fsm_token){0};
-        begin_member(note, "member.join", known->role, any->cmd_join.name);
-        add_text(note, "token", id_of(key, id));
-        add_access(note, known->role, known->access);
-        break;
-    }
-    case PROTO_CMD_MEMBER_EXPIRE:
-        describe_expiry(note, fsm, &any->cmd_member_expire);
-        break;
-    case PROTO_CMD_TOKEN_PUT:
-        describe_token_put(note, &any->cmd_token_put);
-        break;
-    case PROTO_CMD_TOKEN_REMOVE:
-        begin(note, "token.remove", "token/", any->cmd_token_remove.id);
-        break;
-    default:
-        break;
-    }
+    const struct proto_member *member = &command->member;
+    const struct fsm_member *known =
+        member->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(note->fsm, member->key.data) : NULL;
+    begin_member(note, "member.add", member->role, member->name);
+    add_access(note, member->role, known != NULL ? known->access : member->access);
+    add_if_any(note, "from", bytes_of_text(member->from_file ? "members.json" : ""));
 }
 
-static void describe_cluster(struct note *note, const struct proto_message *command)
+static void describe_member_access(struct note *note, const struct proto_cmd_member_access *command)
 {
-    const union proto_any *any = &command->any;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_COORDINATOR_PUT:
-        begin(note, "coordinator.add", "coordinator/", any->cmd_coordinator_put.name);
-        add_text(note, "endpoint", any->cmd_coordinator_put.endpoint);
-        break;
-    case PROTO_CMD_COORDINATOR_REMOVE:
-        begin(note, "coordinator.remove", "coordinator/", any->cmd_coordinator_remove.name);
-        break;
-    case PROTO_HAND_ON:
-        begin(note, "coordinator.transfer", "coordinator/", any->hand_on.to);
-        break;
-    case PROTO_BACKUP_ASK:
-        note->action = "backup";
-        break;
-    case PROTO_CMD_CLUSTER: /* a new cluster has no audit log yet */
-        note->action = "restore";
-        break;
-    default:
-        break;
-    }
+    begin(note, "member.set", "operator/", command->name);
+    add_access(note, PROTO_MEMBER_OPERATOR, command->access);
+}
+
+static void describe_member_remove(struct note *note, const struct proto_cmd_member_remove *command)
+{
+    begin_member(note, "member.remove", command->role, command->name);
+}
+
+static void describe_member_rotate(struct note *note, const struct proto_cmd_member_rotate *command)
+{
+    const struct bytes key = command->from;
+    const struct fsm_member *member = key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(note->fsm, key.data) : NULL;
+    begin(note, "member.rotate", "", bytes_of_text(member != NULL ? member->name : ""));
+}
+
+static void describe_join(struct note *note, const struct proto_cmd_join *command)
+{
+    char id[FSM_KEY_ID_MAX + 1];
+    const struct bytes key = command->token;
+    const struct fsm_token *token = key.length == FSM_CURVE_KEY_BYTES ? fsm_token_of_key(note->fsm, key.data) : NULL;
+    const struct fsm_token *known = token != NULL ? token : &(struct fsm_token){0};
+    begin_member(note, "member.join", known->role, command->name);
+    add_text(note, "token", id_of(key, id));
+    add_access(note, known->role, known->access);
+}
+
+/* A new cluster has no audit log yet, so this is a restore. */
+static void describe_cluster(struct note *note, const struct proto_cmd_cluster *command)
+{
+    (void)command;
+    note->action = "restore";
 }
 
 /* ---- any command ------------------------------------------------------------------------------------------------- */
-
-static void open_one(struct note *note, const struct fsm *fsm, const struct proto_message *command)
-{
-    note->action = "";
-    buf_init(&note->target, TEXT_BYTES_MAX);
-    buf_init(&note->detail, TEXT_BYTES_MAX);
-    describe_model(note, fsm, command);
-    describe_tenant(note, fsm, command);
-    describe_budget(note, command);
-    describe_node(note, command);
-    describe_member(note, fsm, command);
-    describe_cluster(note, command);
-}
 
 /* The changes of a cmd_apply that its note has no room for. */
 struct unlisted {
@@ -519,7 +349,7 @@ static void count_unlisted(struct unlisted *unlisted, const char *action)
 }
 
 /* "key.revoke key/9f2c41d07ab3; tenant.add tenant/search; 8000 more key.create" */
-static void describe_apply(struct note *note, const struct fsm *fsm, const struct proto_cmd_apply *apply)
+static void describe_apply(struct note *note, const struct proto_cmd_apply *apply)
 {
     struct unlisted unlisted = {0};
     note->action = "apply";
@@ -528,8 +358,9 @@ static void describe_apply(struct note *note, const struct fsm *fsm, const struc
         struct proto_message change;
         struct note one;
         arena_init(&arena, CHANGE_ARENA_BYTES);
-        if (proto_decode(apply->changes[i].command, &arena, &change, NULL) == STATUS_OK) {
-            open_one(&one, fsm, &change);
+        if (proto_decode(apply->changes[i].command, &arena, &change, NULL) == STATUS_OK &&
+            change.opcode != PROTO_CMD_APPLY) {
+            note_open(&one, note->fsm, &change);
             if (note->detail.length + one.target.length + one.detail.length < (size_t)AUDIT_DETAIL_MAX * 3 / 4) {
                 buf_printf(&note->detail, "%s%s %s%s%s", note->detail.length > 0 ? "; " : "", one.action,
                            buf_text(&one.target), one.detail.length > 0 ? " " : "", buf_text(&one.detail));
@@ -546,12 +377,35 @@ static void describe_apply(struct note *note, const struct fsm *fsm, const struc
     }
 }
 
-void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *command)
+/* The audit column of commands.def. */
+#define NOTE(action, kind, field, details)                                                                             \
+    begin(note, action, kind, command->field);                                                                         \
+    details
+#define NOTE_BY(function) function(note, command);
+#define NO_NOTE           (void)command;
+#define NO_DETAILS
+#define TEXT(name, field)        add_text(note, name, command->field);
+#define IF_ANY(name, field)      add_if_any(note, name, command->field);
+#define IF_SET(name, field)      add_if_any(note, name, bytes_of_text(command->field ? "yes" : ""));
+#define WORD(name, words, field) add_word(note, name, words, command->field);
+#define NUMBER(name, field)      add_number(note, name, command->field);
+#define MONEY(name, field)       add_money(note, name, command->field);
+#define NAMES(name, field)       add_names(note, name, command->field, command->field##_count);
+
+void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *message)
 {
-    open_one(note, fsm, command);
-    if (command->opcode == PROTO_CMD_APPLY) {
-        describe_apply(note, fsm, &command->any.cmd_apply);
+    *note = (struct note){.fsm = fsm, .action = message->opcode == PROTO_BACKUP_ASK ? "backup" : ""};
+    buf_init(&note->target, TEXT_BYTES_MAX);
+    buf_init(&note->detail, TEXT_BYTES_MAX);
+    if (message->opcode == PROTO_HAND_ON) {
+        begin(note, "coordinator.transfer", "coordinator/", message->any.hand_on.to);
     }
+#define COMMAND(name, who, handler, call, audit)                                                                       \
+    if ((int)message->opcode == COMMAND_OPCODE(name)) {                                                                \
+        const struct proto_##name *command = &message->any.name;                                                       \
+        audit                                                                                                          \
+    }
+#include "coordinator/state/commands.def"
 }
 
 void note_close(struct note *note)

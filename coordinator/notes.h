@@ -8,12 +8,13 @@
 #include "coordinator/state/fsm.h"
 
 struct note {
+    const struct fsm *fsm;
     const char *action; /* "": the leader's routine, such as placements and usage, which is not audited */
     struct buf target, detail;
 };
 
 /* Of a command that is about to be proposed, a hand_on or a backup_ask. A model is compared with what the state has. */
-void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *command);
+void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *message);
 void note_close(struct note *note);
 struct proto_audit_note note_told(const struct note *note); /* its texts are the note's own */
 

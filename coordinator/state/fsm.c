@@ -1,14 +1,11 @@
-/* coordinator/state/fsm.c: takes the log's commands and gives each to its function: nodes and replicas are in fsm_place.c
- * and fsm_rest.c, models in fsm_models.c, tenants and keys in fsm_access.c, what they used in fsm_usage.c and fsm_hours.c,
- * what they may use in fsm_budgets.c, who hears of that in fsm_alerts.c, many changes as one in fsm_changes.c, who may speak
- * in fsm_members.c and fsm_tokens.c, who the coordinators are in fsm_coordinators.c, what operators may do in
- * fsm_rights.c, what they did in fsm_audit.c. The codec
- * has already refused malformed frames, unknown fields and values out of range; what is left to check are the rules. */
+/* coordinator/state/fsm.c: decodes the log's commands, and passes each to the handler that commands.def names. The codec refuses
+ * malformed frames, unknown fields and values out of range, so handlers only check their rules. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 
@@ -86,7 +83,7 @@ void *fsm_put(struct fsm_table *table, const char *name, size_t size, size_t cou
 
 /* A process that is too old for the level changes nothing and has to end. What the states of level 0 can't be expected to
  * agree on, since their snapshots don't hold it, begins at the same index everywhere. */
-static void apply_level(struct fsm *fsm, const struct proto_cmd_level *command, struct fsm_outcome *outcome)
+void fsm_apply_level(struct fsm *fsm, const struct proto_cmd_level *command, struct fsm_outcome *outcome)
 {
     if (command->level <= fsm->level) {
         fsm_refuse(outcome, STATUS_CONFLICT, "the log has format level %u already", fsm->level);
@@ -116,248 +113,26 @@ static void apply_level(struct fsm *fsm, const struct proto_cmd_level *command, 
     fsm_touch(fsm);
 }
 
-/* What tenants used, and what they may use. */
-static void apply_money(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome)
-{
-    const union proto_any *any = &message->any;
-    switch ((int)message->opcode) {
-    case PROTO_CMD_USAGE:
-        fsm_apply_usage(fsm, &any->cmd_usage, outcome);
-        break;
-    case PROTO_CMD_SIZES:
-        fsm_apply_sizes(fsm, &any->cmd_sizes, outcome);
-        break;
-    case PROTO_CMD_HOUR:
-        fsm_apply_hour(fsm, &any->cmd_hour, outcome);
-        break;
-    case PROTO_CMD_ALERT_PUT:
-        fsm_apply_alert_put(fsm, &any->cmd_alert_put, outcome);
-        break;
-    case PROTO_CMD_BUDGET_TOLD:
-        fsm_apply_budget_told(fsm, &any->cmd_budget_told, outcome);
-        break;
-    case PROTO_CMD_TENANT_TARGET:
-        fsm_apply_tenant_target(fsm, &any->cmd_tenant_target, outcome);
-        break;
-    case PROTO_CMD_PURSES:
-        fsm_apply_purses(fsm, &any->cmd_purses, outcome);
-        break;
-    case PROTO_CMD_LEDGER_RELEASE:
-        fsm_apply_ledger_release(fsm, &any->cmd_ledger_release, outcome);
-        break;
-    default:
-        if (!fsm_apply_bounds(fsm, message, outcome)) {
-            fsm_refuse(outcome, STATUS_UNSUPPORTED, "%s is not a command", proto_opcode_name(message->opcode));
-        }
-        break;
+#define CALL_PLAIN(name, handler)      handler(fsm, &message->any.name, outcome);
+#define CALL_WITH_ENTRY(name, handler) handler(fsm, &message->any.name, entry, outcome);
+#define CALL_PER_MODEL(name, handler)                                                                                  \
+    if (fsm_allowance_open(fsm, &message->any.name.owner, message->any.name.model, outcome)) {                         \
+        handler(fsm, &message->any.name, outcome);                                                                     \
+        fsm_allowance_close(fsm, message->any.name.owner, message->any.name.model);                                    \
     }
-}
 
-/* Models that rest, and nodes that sleep. */
-static void apply_idle(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome)
-{
-    switch ((int)message->opcode) {
-    case PROTO_CMD_MODEL_REST:
-        fsm_apply_model_rest(fsm, &message->any.cmd_model_rest, outcome);
-        break;
-    case PROTO_CMD_NODE_POWER:
-        fsm_apply_node_power(fsm, &message->any.cmd_node_power, outcome);
-        break;
-    case PROTO_CMD_NODE_SLEEP:
-        fsm_apply_node_sleep(fsm, &message->any.cmd_node_sleep, outcome);
-        break;
-    default:
-        apply_money(fsm, message, outcome);
-        break;
-    }
-}
-
-/* Nodes, and what runs where. */
-static void apply_place(struct fsm *fsm, const struct proto_message *message, uint64_t wall_s,
-                        struct fsm_outcome *outcome)
-{
-    const union proto_any *any = &message->any;
-    const uint64_t index = fsm->index;
-    switch ((int)message->opcode) {
-    case PROTO_CMD_NODE:
-        fsm_apply_node(fsm, &any->cmd_node, outcome);
-        break;
-    case PROTO_CMD_PLACE:
-        fsm_apply_place(fsm, index, &any->cmd_place, outcome);
-        break;
-    case PROTO_CMD_UNPLACE:
-        fsm_apply_unplace(fsm, index, &any->cmd_unplace, outcome);
-        break;
-    case PROTO_CMD_REPLICA_STATE:
-        fsm_apply_replica_state(fsm, &any->cmd_replica_state, outcome);
-        break;
-    case PROTO_CMD_REPLICA_EXIT:
-        fsm_apply_replica_exit(fsm, &any->cmd_replica_exit, outcome);
-        break;
-    case PROTO_CMD_INCARNATION:
-        fsm_apply_incarnation(fsm, &any->cmd_incarnation, outcome);
-        break;
-    case PROTO_CMD_NODE_PRICE:
-        fsm_apply_node_price(fsm, &any->cmd_node_price, outcome);
-        break;
-    case PROTO_CMD_NODE_LABELS:
-        fsm_apply_node_labels(fsm, &any->cmd_node_labels, outcome);
-        break;
-    case PROTO_CMD_GPU_CORDON:
-        fsm_apply_gpu_cordon(fsm, &any->cmd_gpu_cordon, outcome);
-        break;
-    case PROTO_CMD_NODE_COPIES:
-        fsm_apply_node_copies(fsm, &any->cmd_node_copies, outcome);
-        break;
-    case PROTO_CMD_NODE_WISH:
-        fsm_apply_node_wish(fsm, &any->cmd_node_wish, wall_s, outcome);
-        break;
-    case PROTO_CMD_NODE_STOP:
-        fsm_apply_node_stop(fsm, &any->cmd_node_stop, outcome);
-        break;
-    case PROTO_CMD_NODE_REMOVE:
-        fsm_apply_node_remove(fsm, &any->cmd_node_remove, outcome);
-        break;
-    case PROTO_CMD_REPLICA_RETIRE:
-        fsm_apply_replica_retire(fsm, &any->cmd_replica_retire, outcome);
-        break;
-    case PROTO_CMD_MODEL_PROMOTE:
-        fsm_apply_model_promote(fsm, &any->cmd_model_promote, outcome);
-        break;
-    case PROTO_CMD_MODEL_RESTART:
-        fsm_apply_model_restart(fsm, &message->any.cmd_model_restart, outcome);
-        break;
-    case PROTO_CMD_MODEL_WITHDRAW:
-        fsm_apply_model_withdraw(fsm, &any->cmd_model_withdraw, outcome);
-        break;
-    case PROTO_CMD_ROLLOUT_STEP:
-        fsm_apply_rollout_step(fsm, &any->cmd_rollout_step, outcome);
-        break;
-    case PROTO_CMD_MODEL_DEMOTE:
-        fsm_apply_model_demote(fsm, &any->cmd_model_demote, outcome);
-        break;
-    case PROTO_CMD_REPLICA_LEAVE:
-        fsm_apply_replica_leave(fsm, &any->cmd_replica_leave, outcome);
-        break;
-    default:
-        apply_idle(fsm, message, outcome);
-        break;
-    }
-}
-
-/* Who may speak. False: it is about something else. */
-static bool apply_member(struct fsm *fsm, const struct proto_message *message, const struct fsm_entry *entry,
-                         struct fsm_outcome *outcome)
-{
-    const union proto_any *any = &message->any;
-    switch ((int)message->opcode) {
-    case PROTO_CMD_MEMBER_PUT:
-        fsm_put_member(fsm, &any->cmd_member_put.member, outcome);
-        return true;
-    case PROTO_CMD_MEMBER_REMOVE:
-        fsm_apply_member_remove(fsm, &any->cmd_member_remove, entry->who, outcome);
-        return true;
-    case PROTO_CMD_MEMBER_EXPIRE:
-        fsm_apply_member_expire(fsm, &any->cmd_member_expire, outcome);
-        return true;
-    case PROTO_CMD_MEMBER_ACCESS:
-        fsm_apply_member_access(fsm, &any->cmd_member_access, entry->who, outcome);
-        return true;
-    case PROTO_CMD_MEMBER_ROTATE:
-        fsm_apply_member_rotate(fsm, &any->cmd_member_rotate, outcome);
-        return true;
-    case PROTO_CMD_MEMBER_SETTLE:
-        fsm_apply_member_settle(fsm, &any->cmd_member_settle, outcome);
-        return true;
-    case PROTO_CMD_TOKEN_PUT:
-        fsm_apply_token_put(fsm, &any->cmd_token_put, entry->wall_s, outcome);
-        return true;
-    case PROTO_CMD_TOKEN_REMOVE:
-        fsm_apply_token_remove(fsm, &any->cmd_token_remove, outcome);
-        return true;
-    case PROTO_CMD_JOIN:
-        fsm_apply_join(fsm, &any->cmd_join, outcome);
-        return true;
-    case PROTO_CMD_COORDINATOR_PUT:
-        fsm_apply_coordinator_put(fsm, &any->cmd_coordinator_put, outcome);
-        return true;
-    case PROTO_CMD_COORDINATOR_REMOVE:
-        fsm_apply_coordinator_remove(fsm, &any->cmd_coordinator_remove, outcome);
-        return true;
-    case PROTO_CMD_COORDINATOR_SEAT:
-        fsm_apply_coordinator_seat(fsm, &any->cmd_coordinator_seat, outcome);
-        return true;
-    default:
-        return false;
-    }
-}
-
-static void apply_message(struct fsm *fsm, const struct proto_message *message, const struct fsm_entry *entry,
+/* The message is not valid afterwards. */
+static void apply_message(struct fsm *fsm, struct proto_message *message, const struct fsm_entry *entry,
                           struct fsm_outcome *outcome)
 {
-    const union proto_any *any = &message->any;
-    const uint64_t index = fsm->index, wall_s = entry->wall_s;
-    switch ((int)message->opcode) {
-    case PROTO_CMD_CLUSTER:
-        fsm_apply_cluster(fsm, &any->cmd_cluster, outcome);
-        break;
-    case PROTO_CMD_MODEL_PUT:
-        fsm_apply_model_put(fsm, index, &any->cmd_model_put, outcome);
-        break;
-    case PROTO_CMD_MODEL_REMOVE:
-        fsm_apply_model_remove(fsm, index, &any->cmd_model_remove, outcome);
-        break;
-    case PROTO_CMD_MODEL_MEMORY:
-        fsm_apply_model_memory(fsm, &any->cmd_model_memory, outcome);
-        break;
-    case PROTO_CMD_MODEL_SCALE:
-        fsm_apply_model_scale(fsm, &any->cmd_model_scale, outcome);
-        break;
-    case PROTO_CMD_ROLLOUT_STEER:
-        fsm_apply_rollout_steer(fsm, &any->cmd_rollout_steer, entry, outcome);
-        break;
-    case PROTO_CMD_TENANT_PUT:
-        fsm_apply_tenant_put(fsm, &any->cmd_tenant_put, wall_s, outcome);
-        break;
-    case PROTO_CMD_TENANT_REMOVE:
-        fsm_apply_tenant_remove(fsm, &any->cmd_tenant_remove, outcome);
-        break;
-    case PROTO_CMD_KEY_PUT:
-        fsm_apply_key_put(fsm, &any->cmd_key_put, wall_s, outcome);
-        break;
-    case PROTO_CMD_KEY_REMOVE:
-        fsm_apply_key_remove(fsm, &any->cmd_key_remove, outcome);
-        break;
-    case PROTO_CMD_KEY_ROTATE:
-        fsm_apply_key_rotate(fsm, &any->cmd_key_rotate, wall_s, outcome);
-        break;
-    case PROTO_CMD_KEY_REVOKE:
-        fsm_apply_key_revoke(fsm, &any->cmd_key_revoke, outcome);
-        break;
-    case PROTO_CMD_KEY_TIER:
-        fsm_apply_key_tier(fsm, &any->cmd_key_tier, outcome);
-        break;
-    case PROTO_CMD_KEY_SCOPE:
-        fsm_apply_key_scope(fsm, &any->cmd_key_scope, outcome);
-        break;
-    case PROTO_CMD_LEADER:
-        fsm_apply_leader(fsm, &any->cmd_leader, entry->arena, outcome);
-        break;
-    case PROTO_CMD_ONCE:
-        fsm_apply_once(fsm, &any->cmd_once, entry->arena, outcome);
-        break;
-    case PROTO_CMD_APPLY:
-        fsm_apply_changes(fsm, &any->cmd_apply, wall_s, outcome);
-        break;
-    case PROTO_CMD_LEVEL:
-        apply_level(fsm, &any->cmd_level, outcome);
-        break;
-    default:
-        if (!apply_member(fsm, message, entry, outcome)) {
-            apply_place(fsm, message, wall_s, outcome);
-        }
-        break;
+#pragma GCC diagnostic error "-Wswitch"
+    switch ((enum command_opcode)message->opcode) {
+#define COMMAND(name, who, handler, call, audit)                                                                       \
+    case COMMAND_OPCODE(name):                                                                                         \
+        CALL_##call(name, handler) return;
+#include "coordinator/state/commands.def"
     }
+    fsm_refuse(outcome, STATUS_UNSUPPORTED, "%s is not a command", proto_opcode_name(message->opcode));
 }
 
 void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry *entry, struct fsm_outcome *outcome)

@@ -36,7 +36,7 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
 
 /* ---- tenants ----------------------------------------------------------------------------------------------------- */
 
-void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, uint64_t wall_s,
+void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, const struct fsm_entry *entry,
                           struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
@@ -54,7 +54,7 @@ void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *co
         return;
     }
     if (!is_there) {
-        tenant->created_s = command->tenant.created_s != 0 ? command->tenant.created_s : wall_s;
+        tenant->created_s = command->tenant.created_s != 0 ? command->tenant.created_s : entry->wall_s;
     }
     if (!is_there || memcmp(tenant->secret, command->tenant.secret.data, SECRET_BYTES) != 0) {
         memcpy(tenant->secret, command->tenant.secret.data, SECRET_BYTES);
@@ -176,7 +176,7 @@ static bool key_is_sound(const struct fsm *fsm, const struct proto_cmd_key_put *
            (known != NULL || key_fits(fsm, from->hash, outcome));
 }
 
-void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, uint64_t wall_s,
+void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, const struct fsm_entry *entry,
                        struct fsm_outcome *outcome)
 {
     const struct proto_view_key *from = &command->key;
@@ -184,7 +184,7 @@ void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command,
         fsm_refuse(outcome, STATUS_INVALID, "a key needs a hash of 32 bytes and a tenant");
         return;
     }
-    struct fsm_key key = {.created_s = from->created_s != 0 ? from->created_s : wall_s};
+    struct fsm_key key = {.created_s = from->created_s != 0 ? from->created_s : entry->wall_s};
     memcpy(key.hash, from->hash.data, HASH_BYTES);
     crypto_hex(key.id, key.hash, FSM_KEY_ID_MAX / 2);
     const struct fsm_key *known = fsm_keys_find(&fsm->keys, from->hash);
@@ -242,7 +242,7 @@ static void replace_others(struct fsm *fsm, const struct fsm_key *newest, uint64
     }
 }
 
-void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *command, uint64_t wall_s,
+void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *command, const struct fsm_entry *entry,
                           struct fsm_outcome *outcome)
 {
     char id[FSM_NAME_MAX + 1];
@@ -264,7 +264,7 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
         key_fits(fsm, command->hash, outcome)) {
         struct fsm_key key = *present;
         memcpy(key.hash, command->hash.data, HASH_BYTES);
-        key.created_s = wall_s;
+        key.created_s = entry->wall_s;
         put_key(fsm, &key);
         replace_others(fsm, &key, command->overlap_end_s);
     }

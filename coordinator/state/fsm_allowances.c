@@ -33,55 +33,20 @@ static struct fsm_allowance *open_allowance(struct fsm *fsm, struct bytes owner,
     return allowance;
 }
 
-static void apply_to_owner(struct fsm *fsm, const struct proto_message *command, struct fsm_outcome *outcome)
-{
-    if (command->opcode == PROTO_CMD_BUDGET_PUT) {
-        fsm_apply_budget_put(fsm, &command->any.cmd_budget_put, outcome);
-    } else if (command->opcode == PROTO_CMD_BUDGET_REMOVE) {
-        fsm_apply_budget_remove(fsm, &command->any.cmd_budget_remove, outcome);
-    } else if (command->opcode == PROTO_CMD_LIMIT_PUT) {
-        fsm_apply_limit_put(fsm, &command->any.cmd_limit_put, outcome);
-    } else {
-        fsm_apply_grace_put(fsm, &command->any.cmd_grace_put, outcome);
-    }
-}
-
-/* `owner` points to the command's owner field, which is redirected to the allowance. */
-static void apply_to_model(struct fsm *fsm, struct proto_message *command, struct bytes *owner, struct bytes model,
-                           struct fsm_outcome *outcome)
+bool fsm_allowance_open(struct fsm *fsm, struct bytes *owner, struct bytes model, struct fsm_outcome *outcome)
 {
     const struct fsm_allowance *allowance = model.length > 0 ? open_allowance(fsm, *owner, model, outcome) : NULL;
-    if (model.length == 0) {
-        apply_to_owner(fsm, command, outcome);
-    } else if (allowance != NULL) {
-        *owner = bytes_of_text(allowance->name);
-        apply_to_owner(fsm, command, outcome);
-        if ((allowance->budgets | allowance->limits[LIMIT_REQUESTS] | allowance->limits[LIMIT_TOKENS] |
-             allowance->limits[LIMIT_STREAMS] | allowance->grace.money | allowance->grace.tokens) == 0) {
-            fsm_table_remove(&fsm->allowances, allowance->name);
-        }
-    }
+    *owner = allowance != NULL ? bytes_of_text(allowance->name) : *owner;
+    return model.length == 0 || allowance != NULL;
 }
 
-bool fsm_apply_bounds(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome)
+void fsm_allowance_close(struct fsm *fsm, struct bytes owner, struct bytes model)
 {
-    struct proto_message command = *message;
-    union proto_any *any = &command.any;
-    switch ((int)command.opcode) {
-    case PROTO_CMD_BUDGET_PUT:
-        apply_to_model(fsm, &command, &any->cmd_budget_put.owner, any->cmd_budget_put.model, outcome);
-        return true;
-    case PROTO_CMD_BUDGET_REMOVE:
-        apply_to_model(fsm, &command, &any->cmd_budget_remove.owner, any->cmd_budget_remove.model, outcome);
-        return true;
-    case PROTO_CMD_LIMIT_PUT:
-        apply_to_model(fsm, &command, &any->cmd_limit_put.owner, any->cmd_limit_put.model, outcome);
-        return true;
-    case PROTO_CMD_GRACE_PUT:
-        apply_to_model(fsm, &command, &any->cmd_grace_put.owner, any->cmd_grace_put.model, outcome);
-        return true;
-    default:
-        return false;
+    const struct fsm_allowance *allowance = model.length > 0 ? fsm_allowance(fsm, (const char *)owner.data) : NULL;
+    if (allowance != NULL &&
+        (allowance->budgets | allowance->limits[LIMIT_REQUESTS] | allowance->limits[LIMIT_TOKENS] |
+         allowance->limits[LIMIT_STREAMS] | allowance->grace.money | allowance->grace.tokens) == 0) {
+        fsm_table_remove(&fsm->allowances, allowance->name);
     }
 }
 

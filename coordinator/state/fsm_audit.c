@@ -106,10 +106,11 @@ void fsm_audit_free(struct fsm *fsm)
 /* ---- commands ---------------------------------------------------------------------------------------------------- */
 
 /* A leader's command that has no effect is merely an outdated decision. */
-void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, struct arena *arena,
+void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, const struct fsm_entry *entry,
                       struct fsm_outcome *outcome)
 {
-    fsm_apply_frame(fsm, command->command, &(struct fsm_entry){.arena = arena, .is_inner = true, .who = ""}, outcome);
+    fsm_apply_frame(fsm, command->command, &(struct fsm_entry){.arena = entry->arena, .is_inner = true, .who = ""},
+                    outcome);
     if (outcome->status == STATUS_OK) {
         fsm_audit_add(fsm, PROTO_MEMBER_COORDINATOR, command->who, command->wall_s, &command->note, outcome);
         fsm_events_add(fsm, command->events, command->events_count);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/settings.h"
 
@@ -15,27 +16,8 @@ enum { CHANGE_ARENA_BYTES = 1 << 20, CHANGE_BYTES_MIN = 32 };
 bool fsm_is_wish(enum proto_opcode opcode)
 {
     switch ((int)opcode) {
-    case PROTO_CMD_MODEL_PUT:
-    case PROTO_CMD_MODEL_REMOVE:
-    case PROTO_CMD_MODEL_WITHDRAW:
-    case PROTO_CMD_TENANT_PUT:
-    case PROTO_CMD_TENANT_REMOVE:
-    case PROTO_CMD_TENANT_TARGET:
-    case PROTO_CMD_KEY_PUT:
-    case PROTO_CMD_KEY_REMOVE:
-    case PROTO_CMD_KEY_ROTATE:
-    case PROTO_CMD_KEY_REVOKE:
-    case PROTO_CMD_KEY_TIER:
-    case PROTO_CMD_KEY_SCOPE:
-    case PROTO_CMD_NODE_PRICE:
-    case PROTO_CMD_NODE_LABELS:
-    case PROTO_CMD_NODE_COPIES:
-    case PROTO_CMD_NODE_POWER:
-    case PROTO_CMD_BUDGET_PUT:
-    case PROTO_CMD_BUDGET_REMOVE:
-    case PROTO_CMD_GRACE_PUT:
-    case PROTO_CMD_LIMIT_PUT:
-    case PROTO_CMD_ALERT_PUT:
+#define DESIRED(name, ...) case COMMAND_OPCODE(name):
+#include "coordinator/state/commands.def"
         return true;
     default:
         return false;
@@ -134,7 +116,7 @@ static void apply_one(struct fsm *fsm, struct bytes frame, uint64_t wall_s, stru
     arena_free(&arena);
 }
 
-void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, uint64_t wall_s,
+void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, const struct fsm_entry *entry,
                        struct fsm_outcome *outcome)
 {
     if (command->check_index != 0 && command->check_index < fsm->wanted_index) {
@@ -146,7 +128,7 @@ void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, u
     copy_tables(&copy, fsm);
     fsm_keys_begin(&copy.keys);
     for (size_t i = 0; i < command->changes_count && outcome->status == STATUS_OK; i++) {
-        apply_one(&copy, command->changes[i].command, wall_s, outcome);
+        apply_one(&copy, command->changes[i].command, entry->wall_s, outcome);
     }
     fsm_keys_end(&copy.keys, outcome->status == STATUS_OK);
     fsm->keys = copy.keys;

@@ -10,6 +10,7 @@
 #include "base/crypto.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 #include "proto/allowance.h"
@@ -173,8 +174,10 @@ static void touch_hash(struct looking *looking, struct bytes hash, struct bytes 
     }
 }
 
-static void touch_tenant_with_keys(struct looking *looking, struct bytes name)
+static void touch_tenant_remove(struct looking *looking, const struct proto_cmd_tenant_remove *command)
 {
+    const struct bytes name = command->name;
+    looking->removes = true;
     touch(looking, PROTO_THING_TENANT, name);
     touch_allowances(looking, PROTO_THING_TENANT, name);
     size_t count;
@@ -186,94 +189,52 @@ static void touch_tenant_with_keys(struct looking *looking, struct bytes name)
     mem_free(keys);
 }
 
-/* Budgets, limits and their alerts. */
-static void look_at_bounds(struct looking *looking, const struct proto_message *command)
+static void touch_model_remove(struct looking *looking, const struct proto_cmd_model_remove *command)
 {
-    const union proto_any *any = &command->any;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_BUDGET_PUT:
-        touch_owner(looking, any->cmd_budget_put.owner, any->cmd_budget_put.model);
-        break;
-    case PROTO_CMD_BUDGET_REMOVE:
-        touch_owner(looking, any->cmd_budget_remove.owner, any->cmd_budget_remove.model);
-        break;
-    case PROTO_CMD_GRACE_PUT:
-        touch_owner(looking, any->cmd_grace_put.owner, any->cmd_grace_put.model);
-        break;
-    case PROTO_CMD_LIMIT_PUT:
-        touch_owner(looking, any->cmd_limit_put.owner, any->cmd_limit_put.model);
-        break;
-    case PROTO_CMD_ALERT_PUT:
-        if (any->cmd_alert_put.alert.owner.length > 0) {
-            touch_owner(looking, any->cmd_alert_put.alert.owner, (struct bytes){0});
-        } else {
-            touch(looking, PROTO_THING_DEFAULTS, bytes_of_text(FSM_EVERYBODY));
-        }
-        break;
-    default:
-        break;
+    looking->removes = true;
+    touch(looking, PROTO_THING_MODEL, command->name);
+}
+
+static void touch_key_put(struct looking *looking, const struct proto_cmd_key_put *command)
+{
+    touch_hash(looking, command->key.hash, command->key.id);
+}
+
+static void touch_key_remove(struct looking *looking, const struct proto_cmd_key_remove *command)
+{
+    looking->removes = true;
+    touch_hash(looking, command->hash, (struct bytes){0});
+}
+
+static void touch_key_revoke(struct looking *looking, const struct proto_cmd_key_revoke *command)
+{
+    looking->removes = true;
+    touch(looking, PROTO_THING_KEY, command->id);
+    touch_allowances(looking, PROTO_THING_KEY, command->id);
+}
+
+static void touch_alert_put(struct looking *looking, const struct proto_cmd_alert_put *command)
+{
+    if (command->alert.owner.length > 0) {
+        touch_owner(looking, command->alert.owner, (struct bytes){0});
+    } else {
+        touch(looking, PROTO_THING_DEFAULTS, bytes_of_text(FSM_EVERYBODY));
     }
 }
 
-static void look_at(struct looking *looking, const struct proto_message *command)
+#define CHANGES(kind, field) touch(looking, PROTO_THING_##kind, command->field)
+#define CHANGES_OWNER        touch_owner(looking, command->owner, command->model)
+#define TOUCHES(function)    function(looking, command)
+
+static void look_at(struct looking *looking, const struct proto_message *message)
 {
-    const union proto_any *any = &command->any;
-    looking->removes = command->opcode == PROTO_CMD_MODEL_REMOVE || command->opcode == PROTO_CMD_TENANT_REMOVE ||
-                       command->opcode == PROTO_CMD_KEY_REMOVE || command->opcode == PROTO_CMD_KEY_REVOKE;
-    switch ((int)command->opcode) {
-    case PROTO_CMD_MODEL_PUT:
-        touch(looking, PROTO_THING_MODEL, any->cmd_model_put.model.name);
-        break;
-    case PROTO_CMD_MODEL_REMOVE:
-        touch(looking, PROTO_THING_MODEL, any->cmd_model_remove.name);
-        break;
-    case PROTO_CMD_MODEL_WITHDRAW:
-        touch(looking, PROTO_THING_MODEL, any->cmd_model_withdraw.name);
-        break;
-    case PROTO_CMD_TENANT_PUT:
-        touch(looking, PROTO_THING_TENANT, any->cmd_tenant_put.tenant.name);
-        break;
-    case PROTO_CMD_TENANT_REMOVE:
-        touch_tenant_with_keys(looking, any->cmd_tenant_remove.name);
-        break;
-    case PROTO_CMD_KEY_PUT:
-        touch_hash(looking, any->cmd_key_put.key.hash, any->cmd_key_put.key.id);
-        break;
-    case PROTO_CMD_KEY_REMOVE:
-        touch_hash(looking, any->cmd_key_remove.hash, (struct bytes){0});
-        break;
-    case PROTO_CMD_KEY_ROTATE:
-        touch(looking, PROTO_THING_KEY, any->cmd_key_rotate.id);
-        break;
-    case PROTO_CMD_KEY_REVOKE:
-        touch(looking, PROTO_THING_KEY, any->cmd_key_revoke.id);
-        touch_allowances(looking, PROTO_THING_KEY, any->cmd_key_revoke.id);
-        break;
-    case PROTO_CMD_TENANT_TARGET:
-        touch(looking, PROTO_THING_TENANT, any->cmd_tenant_target.name);
-        break;
-    case PROTO_CMD_KEY_TIER:
-        touch(looking, PROTO_THING_KEY, any->cmd_key_tier.id);
-        break;
-    case PROTO_CMD_KEY_SCOPE:
-        touch(looking, PROTO_THING_KEY, any->cmd_key_scope.id);
-        break;
-    case PROTO_CMD_NODE_PRICE:
-        touch(looking, PROTO_THING_NODE, any->cmd_node_price.name);
-        break;
-    case PROTO_CMD_NODE_LABELS:
-        touch(looking, PROTO_THING_NODE, any->cmd_node_labels.name);
-        break;
-    case PROTO_CMD_NODE_POWER:
-        touch(looking, PROTO_THING_NODE, any->cmd_node_power.name);
-        break;
-    case PROTO_CMD_NODE_COPIES:
-        touch(looking, PROTO_THING_NODE, any->cmd_node_copies.name);
-        break;
-    default:
-        look_at_bounds(looking, command);
-        break;
+    looking->removes = false;
+#define DESIRED(name, handler, call, history, audit)                                                                   \
+    if ((int)message->opcode == COMMAND_OPCODE(name)) {                                                                \
+        const struct proto_##name *command = &message->any.name;                                                       \
+        history;                                                                                                       \
     }
+#include "coordinator/state/commands.def"
 }
 
 static void look_at_all(struct looking *looking, const struct proto_cmd_apply *apply)

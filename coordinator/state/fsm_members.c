@@ -196,6 +196,11 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm
     touch_members(fsm, member->role);
 }
 
+void fsm_apply_member_put(struct fsm *fsm, const struct proto_cmd_member_put *command, struct fsm_outcome *outcome)
+{
+    fsm_put_member(fsm, &command->member, outcome);
+}
+
 static bool is_last_admin(const struct fsm *fsm, const struct fsm_member *member)
 {
     bool is = member->role == PROTO_MEMBER_OPERATOR && member->access == PROTO_ACCESS_ADMIN;
@@ -207,8 +212,8 @@ static bool is_last_admin(const struct fsm *fsm, const struct fsm_member *member
 }
 
 /* The requesting admin stays an admin, which proves that somebody still has an admin's key. */
-void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
-                             struct fsm_outcome *outcome)
+void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command,
+                             const struct fsm_entry *entry, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     struct fsm_member *member =
@@ -218,7 +223,7 @@ void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_acce
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such operator");
     } else if (demotes && is_last_admin(fsm, member)) {
         fsm_refuse(outcome, STATUS_DENIED, "%s is the last admin: nobody could manage members any more", name);
-    } else if (demotes && who != NULL && strcmp(who, fsm_member_name(member)) == 0) {
+    } else if (demotes && entry->who != NULL && strcmp(entry->who, fsm_member_name(member)) == 0) {
         fsm_refuse(outcome, STATUS_DENIED, "%s can't lower its own access: let another admin do it", name);
     } else {
         member->access = (enum proto_access)command->access;
@@ -255,8 +260,8 @@ static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, c
     return true;
 }
 
-void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
-                             struct fsm_outcome *outcome)
+void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command,
+                             const struct fsm_entry *entry, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     const struct fsm_member *member =
@@ -265,7 +270,7 @@ void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remo
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such member");
         return;
     }
-    if (!may_remove(fsm, member, who, outcome)) {
+    if (!may_remove(fsm, member, entry->who, outcome)) {
         return;
     }
     const enum proto_member_role role = member->role;

@@ -287,8 +287,7 @@ static bool counts_fit(const struct fsm *fsm, const char *name, const struct pro
     return outcome->status == STATUS_OK;
 }
 
-void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_put *command,
-                         struct fsm_outcome *outcome)
+void fsm_apply_model_put(struct fsm *fsm, const struct proto_cmd_model_put *command, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     const struct proto_view_model *from = &command->model;
@@ -335,7 +334,7 @@ void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd
     }
     struct fsm_model *model = fsm_put(&fsm->models, name, sizeof(*model), capacity_fleet(fsm->level).models, outcome);
     if (model != NULL) {
-        change(fsm, index, model, &after, &on, command);
+        change(fsm, fsm->index, model, &after, &on, command);
         fsm_group_model(fsm, model, true);
     }
 }
@@ -456,8 +455,7 @@ void fsm_apply_model_demote(struct fsm *fsm, const struct proto_cmd_model_demote
 }
 
 /* A model's replicas go with it, so that none is ever routed to without its model. */
-void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_remove *command,
-                            struct fsm_outcome *outcome)
+void fsm_apply_model_remove(struct fsm *fsm, const struct proto_cmd_model_remove *command, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     if (!fsm_name_of(command->name, name) || fsm_model(fsm, name) == NULL) {
@@ -468,7 +466,7 @@ void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_
         fsm_reassign_all(fsm); /* any node may be keeping its files */
     }
     if (runs_somewhere(fsm, name)) {
-        fsm_reassign(fsm, index, name);
+        fsm_reassign(fsm, fsm->index, name);
     }
     fsm_group_model(fsm, fsm_table_find(&fsm->models, name), false);
     mem_free(fsm_model(fsm, name)->spec);

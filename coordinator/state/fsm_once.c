@@ -79,7 +79,7 @@ static void perform(struct fsm *fsm, const struct proto_cmd_once *command, struc
     }
 }
 
-void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, const struct fsm_entry *entry,
                     struct fsm_outcome *outcome)
 {
     const struct fsm_recorded *before = find(fsm, command->client, command->sequence);
@@ -100,7 +100,7 @@ void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struc
                    "what there is, then give the command once more",
                    FSM_OUTCOMES_MAX);
     } else {
-        perform(fsm, command, arena, outcome);
+        perform(fsm, command, entry->arena, outcome);
         const struct fsm_recorded recorded = {
             .client = command->client, .sequence = command->sequence, .index = fsm->index, .status = outcome->status};
         fsm_record(fsm, &recorded, outcome->detail);

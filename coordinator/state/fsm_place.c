@@ -340,8 +340,7 @@ static const struct fsm_model *find_version(const struct fsm *fsm, const char *n
     return found;
 }
 
-void fsm_apply_place(struct fsm *fsm, uint64_t index, const struct proto_cmd_place *command,
-                     struct fsm_outcome *outcome)
+void fsm_apply_place(struct fsm *fsm, const struct proto_cmd_place *command, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1], model[FSM_NAME_MAX + 1];
     if (!fsm_name_of(command->replica, name) || !fsm_name_of(command->model, model)) {
@@ -360,9 +359,9 @@ void fsm_apply_place(struct fsm *fsm, uint64_t index, const struct proto_cmd_pla
     }
     fsm_touch(fsm);
     const bool ran = replica->stages_count > 0, runs = placed_stages(command) > 0;
-    fsm->placement_index = index;
+    fsm->placement_index = fsm->index;
     if (ran) {
-        fsm_reassign(fsm, index, model);
+        fsm_reassign(fsm, fsm->index, model);
     }
     const bool is_new = replica->epoch == 0;
     const struct fsm_replica was = *replica;
@@ -391,18 +390,17 @@ void fsm_apply_place(struct fsm *fsm, uint64_t index, const struct proto_cmd_pla
     if (command->secret.length == sizeof(replica->secret)) {
         memcpy(replica->secret, command->secret.data, sizeof(replica->secret));
     }
-    replica->epoch = index;
+    replica->epoch = fsm->index;
     replica->state = replica->stages_count > 0 ? PROTO_REPLICA_PLACED : PROTO_REPLICA_PENDING;
     if (is_new) {
         fsm_deal_roles(fsm, model, false);
     }
     if (runs) {
-        fsm_reassign(fsm, index, model);
+        fsm_reassign(fsm, fsm->index, model);
     }
 }
 
-void fsm_apply_unplace(struct fsm *fsm, uint64_t index, const struct proto_cmd_unplace *command,
-                       struct fsm_outcome *outcome)
+void fsm_apply_unplace(struct fsm *fsm, const struct proto_cmd_unplace *command, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     if (!fsm_name_of(command->replica, name) || fsm_replica(fsm, name) == NULL) {
@@ -410,7 +408,7 @@ void fsm_apply_unplace(struct fsm *fsm, uint64_t index, const struct proto_cmd_u
         return;
     }
     if (fsm_epoch_holds(fsm, name, command->expected_epoch, outcome)) {
-        fsm_reassign(fsm, index, fsm_replica(fsm, name)->model);
+        fsm_reassign(fsm, fsm->index, fsm_replica(fsm, name)->model);
         fsm_forget_replica(fsm, name);
         fsm_touch(fsm);
     }

@@ -75,7 +75,7 @@ void fsm_end_rest(struct fsm *fsm, struct fsm_node *node)
     fsm_touch(fsm);
 }
 
-void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
+void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, const struct fsm_entry *entry,
                          struct fsm_outcome *outcome)
 {
     struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
@@ -88,7 +88,7 @@ void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *comm
         fsm_refuse(outcome, STATUS_INVALID, "a rest needs a deadline");
         return;
     }
-    if (has_end && wall_s == 0) {
+    if (has_end && entry->wall_s == 0) {
         fsm_refuse(outcome, STATUS_BUSY, "the coordinators have not agreed on the time yet: try again in a moment");
         return;
     }
@@ -100,7 +100,7 @@ void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *comm
     node->stopping = false; /* an agent that is still about to exit asks again */
     node->wish_after = PROTO_WISH_OPEN;
     node->wish = (enum proto_node_wish)command->wish;
-    differs |= fsm_take(&node->drain_end_s, has_end ? wall_s + command->deadline_s : 0);
+    differs |= fsm_take(&node->drain_end_s, has_end ? entry->wall_s + command->deadline_s : 0);
     differs |= fsm_take_flag(&node->accepts_loss, drains && command->accepts_loss);
     differs |= fsm_take_flag(&node->deadline_is_soft, drains && command->deadline_is_soft);
     if (rested != rests) {

@@ -2,42 +2,29 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_rules.h"
 
-/* Operators set the desired state. Commands about observed state and placement are the leader's, and have no row. Every
- * operator may send the queries that are not listed. */
+/* Every operator may ask the questions that are not listed. A command that needs only `read` is the leader's own. */
+#define PROTO_ACCESS_LEADER PROTO_ACCESS_READ
 static const struct {
-    enum proto_opcode opcode;
+    int opcode;
     enum proto_access needs;
 } rights[] = {
-    {PROTO_CMD_APPLY, PROTO_ACCESS_OPERATE}, /* and each change that it can hold: fsm_is_wish */
-    {PROTO_CMD_ROLLOUT_STEER, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_MODEL_REST, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_MODEL_RESTART, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_NODE_WISH, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_GPU_CORDON, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_NODE_REMOVE, PROTO_ACCESS_OPERATE},
-    {PROTO_CMD_LEDGER_RELEASE, PROTO_ACCESS_OPERATE},
+#define COMMAND(name, who, ...) {COMMAND_OPCODE(name), PROTO_ACCESS_##who},
+#include "coordinator/state/commands.def"
     {PROTO_HAND_ON, PROTO_ACCESS_OPERATE},
     {PROTO_OFFER, PROTO_ACCESS_OPERATE},
     {PROTO_FILE_PART, PROTO_ACCESS_OPERATE},
-    {PROTO_LOG_ASK, PROTO_ACCESS_OPERATE}, /* another inference server may print prompts */
-    {PROTO_CMD_MEMBER_PUT, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_MEMBER_ACCESS, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_MEMBER_REMOVE, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_TOKEN_PUT, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_TOKEN_REMOVE, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_COORDINATOR_PUT, PROTO_ACCESS_ADMIN},
-    {PROTO_CMD_COORDINATOR_REMOVE, PROTO_ACCESS_ADMIN},
+    {PROTO_LOG_ASK, PROTO_ACCESS_OPERATE},  /* another inference server may print prompts */
     {PROTO_BACKUP_ASK, PROTO_ACCESS_ADMIN}, /* it holds the tenants' secrets */
 };
 
 /* An opcode without a row needs read access. */
 static enum proto_access access_needed(enum proto_opcode opcode)
 {
-    const enum proto_opcode sought = fsm_is_wish(opcode) ? PROTO_CMD_APPLY : opcode;
     for (size_t i = 0; i < COUNT_OF(rights); i++) {
-        if (rights[i].opcode == sought) {
+        if (rights[i].opcode == (int)opcode) {
             return rights[i].needs;
         }
     }

@@ -65,9 +65,15 @@ struct fsm_entry {
 };
 void fsm_apply_frame(struct fsm *fsm, struct bytes frame, const struct fsm_entry *entry, struct fsm_outcome *outcome);
 
+/* The handlers of all commands. */
+#define FSM_TAKES_PLAIN
+#define FSM_TAKES_PER_MODEL
+#define FSM_TAKES_WITH_ENTRY const struct fsm_entry *entry,
+#define COMMAND(name, who, handler, call, audit)                                                                       \
+    void handler(struct fsm *fsm, const struct proto_##name *command, FSM_TAKES_##call struct fsm_outcome *outcome);
+#include "coordinator/state/commands.def"
+
 /* fsm_once.c */
-void fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
-                    struct fsm_outcome *outcome);
 const struct fsm_recorded *fsm_recorded(const struct fsm *fsm, size_t position); /* oldest first */
 /* Remembers it with a copy of `detail`, and forgets the oldest one where there are too many. */
 void fsm_record(struct fsm *fsm, const struct fsm_recorded *outcome, const char *detail);
@@ -77,8 +83,6 @@ enum status fsm_status_of_name(struct bytes name); /* STATUS_COUNT: there is non
 /* fsm_audit.c. A note without an action adds nothing. */
 void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes name, uint64_t wall_s,
                    const struct proto_audit_note *note, const struct fsm_outcome *outcome);
-void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, struct arena *arena,
-                      struct fsm_outcome *outcome);
 void fsm_audit_take(struct fsm *fsm, const struct proto_audit_entry *from); /* as it is: operators check the chain */
 struct proto_audit_entry *fsm_audit_told(const struct fsm *fsm, struct arena *arena);
 void fsm_audit_free(struct fsm *fsm);
@@ -88,16 +92,8 @@ void fsm_events_add(struct fsm *fsm, const struct proto_event *events, size_t co
 void fsm_event_take(struct fsm *fsm, const struct proto_event *from);
 void fsm_events_free(struct fsm *fsm);
 void fsm_life_take(struct fsm_life *life, const struct proto_replica_life *from);
-void fsm_apply_replica_exit(struct fsm *fsm, const struct proto_cmd_replica_exit *command, struct fsm_outcome *outcome);
 
 /* fsm_place.c */
-void fsm_apply_node(struct fsm *fsm, const struct proto_cmd_node *command, struct fsm_outcome *outcome);
-void fsm_apply_place(struct fsm *fsm, uint64_t index, const struct proto_cmd_place *command,
-                     struct fsm_outcome *outcome);
-void fsm_apply_unplace(struct fsm *fsm, uint64_t index, const struct proto_cmd_unplace *command,
-                       struct fsm_outcome *outcome);
-void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_state *command,
-                             struct fsm_outcome *outcome);
 
 /* fsm_labels.c. False: refused, with what is wrong. */
 bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome);
@@ -108,18 +104,14 @@ void fsm_model_asks(struct fsm *fsm, const struct fsm_model *model, const struct
 /* The node that the command removes along with its settings, or brings back without them: the history shows both, from format
  * level 3 on. Empty: it does neither. */
 struct bytes fsm_node_of_event(const struct fsm *fsm, const struct proto_message *command);
-void fsm_apply_node_labels(struct fsm *fsm, const struct proto_cmd_node_labels *command, struct fsm_outcome *outcome);
 
 /* fsm_devices.c */
 struct proto_device *fsm_devices_told(const struct fsm_node *node, struct arena *arena);     /* devices_count of them */
 bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, size_t count); /* true: they differed */
-void fsm_apply_gpu_cordon(struct fsm *fsm, const struct proto_cmd_gpu_cordon *command, struct fsm_outcome *outcome);
-void fsm_apply_node_copies(struct fsm *fsm, const struct proto_cmd_node_copies *command, struct fsm_outcome *outcome);
 /* Whether the replica's stage may use these devices of the node. False: refused, since other replicas are in the
  * way. */
 bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *replica,
                         const struct fsm_model *model, uint64_t devices, struct fsm_outcome *outcome);
-void fsm_apply_node_price(struct fsm *fsm, const struct proto_cmd_node_price *command, struct fsm_outcome *outcome);
 /* False, and refused: the replica has another epoch than the proposer saw. */
 bool fsm_epoch_holds(const struct fsm *fsm, const char *name, uint64_t expected, struct fsm_outcome *outcome);
 /* Marks every replica with a stage on the node as lost. `why` completes the reason, as in "is down". */
@@ -133,21 +125,11 @@ void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew);
 void fsm_forget_replica(struct fsm *fsm, const char *name);
 
 /* fsm_rest.c. wall_s: what a majority of clocks says; 0: not known. */
-void fsm_apply_node_wish(struct fsm *fsm, const struct proto_cmd_node_wish *command, uint64_t wall_s,
-                         struct fsm_outcome *outcome);
-void fsm_apply_node_stop(struct fsm *fsm, const struct proto_cmd_node_stop *command, struct fsm_outcome *outcome);
 void fsm_end_stop(struct fsm *fsm, struct fsm_node *node);
-void fsm_apply_node_remove(struct fsm *fsm, const struct proto_cmd_node_remove *command, struct fsm_outcome *outcome);
-void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_leave *command,
-                             struct fsm_outcome *outcome);
 
 /* fsm_idle.c */
-void fsm_apply_model_rest(struct fsm *fsm, const struct proto_cmd_model_rest *command, struct fsm_outcome *outcome);
-void fsm_apply_node_power(struct fsm *fsm, const struct proto_cmd_node_power *command, struct fsm_outcome *outcome);
-void fsm_apply_node_sleep(struct fsm *fsm, const struct proto_cmd_node_sleep *command, struct fsm_outcome *outcome);
 
 /* fsm_usage.c */
-void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome);
 /* Loads a row from a snapshot. False: the row is invalid. */
 bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from);
 struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage); /* its texts are the row's own */
@@ -157,12 +139,6 @@ struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
 struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome);
 
 /* fsm_budgets.c */
-void fsm_apply_budget_put(struct fsm *fsm, const struct proto_cmd_budget_put *command, struct fsm_outcome *outcome);
-void fsm_apply_budget_remove(struct fsm *fsm, const struct proto_cmd_budget_remove *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, struct fsm_outcome *outcome);
-void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_release *command,
-                              struct fsm_outcome *outcome);
 struct fsm_window *fsm_window_find(const struct fsm *fsm, struct bytes owner, enum purse_kind kind, uint64_t window);
 /* "tenant/NAME" or "key/ID". */
 struct fsm_owner {
@@ -180,8 +156,10 @@ bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from);
 bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from);
 void fsm_budgets_free(struct fsm *fsm);
 
-/* fsm_allowances.c. The commands about limits and budgets, with or without a model. False: it is another one. */
-bool fsm_apply_bounds(struct fsm *fsm, const struct proto_message *message, struct fsm_outcome *outcome);
+/* fsm_allowances.c. If a command about limits or budgets names a model, fsm_allowance_open replaces *owner by the name of that
+ * pair's allowance, which it creates if need be. False: refused. fsm_allowance_close removes an allowance that is left empty. */
+bool fsm_allowance_open(struct fsm *fsm, struct bytes *owner, struct bytes model, struct fsm_outcome *outcome);
+void fsm_allowance_close(struct fsm *fsm, struct bytes owner, struct bytes model);
 /* The position of the owner's next allowance, from `position` on; SIZE_MAX: it has no more. */
 size_t fsm_allowances_next(const struct fsm *fsm, struct fsm_owner owner, size_t position);
 void fsm_allowances_remove(struct fsm *fsm, struct fsm_owner owner); /* after the owner's removal */
@@ -197,12 +175,8 @@ void fsm_await_no_more(struct fsm *fsm, struct fsm_ledger *ledger);
 /* fsm_changes.c */
 /* Whether the command removes an expired hash of a rotated key, which does not change the desired state. */
 bool fsm_ends_former_key(const struct fsm *fsm, const struct proto_message *command);
-void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, uint64_t wall_s,
-                       struct fsm_outcome *outcome);
 
 /* fsm_alerts.c */
-void fsm_apply_alert_put(struct fsm *fsm, const struct proto_cmd_alert_put *command, struct fsm_outcome *outcome);
-void fsm_apply_budget_told(struct fsm *fsm, const struct proto_cmd_budget_told *command, struct fsm_outcome *outcome);
 /* Updates a current window's alerts after its spending or its limit has changed. `is_used_up`: as in purse_marks. */
 void fsm_mark(struct fsm *fsm, struct fsm_window *window, uint64_t limit, bool is_used_up);
 void fsm_set_untold(struct fsm *fsm, struct fsm_window *window, unsigned marks);
@@ -221,17 +195,7 @@ bool fsm_history_take(struct fsm *fsm,
 void fsm_history_free(struct fsm *fsm);
 
 /* fsm_members.c. who: gives the command, as in fsm_entry. */
-void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remove *command, const char *who,
-                             struct fsm_outcome *outcome);
-void fsm_apply_member_expire(struct fsm *fsm, const struct proto_cmd_member_expire *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_access *command, const char *who,
-                             struct fsm_outcome *outcome);
 /* Key rotation, and the validation and storing of a member. */
-void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rotate *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_member_settle(struct fsm *fsm, const struct proto_cmd_member_settle *command,
-                             struct fsm_outcome *outcome);
 bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
 void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
 void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
@@ -244,44 +208,21 @@ struct proto_removed_key *fsm_removed_keys_told(const struct fsm *fsm, struct ar
 void fsm_members_free(struct fsm *fsm);
 
 /* fsm_coordinators.c */
-void fsm_apply_cluster(struct fsm *fsm, const struct proto_cmd_cluster *command, struct fsm_outcome *outcome);
-void fsm_apply_incarnation(struct fsm *fsm, const struct proto_cmd_incarnation *command, struct fsm_outcome *outcome);
 bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coordinator_put *command,
                              struct fsm_outcome *outcome);
-void fsm_apply_coordinator_put(struct fsm *fsm, const struct proto_cmd_coordinator_put *command,
-                               struct fsm_outcome *outcome);
-void fsm_apply_coordinator_remove(struct fsm *fsm, const struct proto_cmd_coordinator_remove *command,
-                                  struct fsm_outcome *outcome);
-void fsm_apply_coordinator_seat(struct fsm *fsm, const struct proto_cmd_coordinator_seat *command,
-                                struct fsm_outcome *outcome);
 bool fsm_take_coordinators(struct fsm *fsm, const struct proto_view_coordinator *list,
                            size_t count); /* false: too many */
 
 /* fsm_tokens.c. wall_s: what a majority of clocks says; 0: not known. */
-void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *command, uint64_t wall_s,
-                         struct fsm_outcome *outcome);
-void fsm_apply_token_remove(struct fsm *fsm, const struct proto_cmd_token_remove *command, struct fsm_outcome *outcome);
-void fsm_apply_join(struct fsm *fsm, const struct proto_cmd_join *command, struct fsm_outcome *outcome);
 bool fsm_token_take(struct fsm *fsm, const struct proto_token *from); /* from a snapshot, as above */
 
 /* fsm_limits.c */
-void fsm_apply_grace_put(struct fsm *fsm, const struct proto_cmd_grace_put *command, struct fsm_outcome *outcome);
-void fsm_apply_limit_put(struct fsm *fsm, const struct proto_cmd_limit_put *command, struct fsm_outcome *outcome);
 
 /* fsm_hours.c */
-void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struct fsm_outcome *outcome);
 struct fsm_segment *fsm_segment_add(struct fsm *fsm); /* the next one, empty; below FSM_SEGMENTS_MAX only */
 void fsm_hours_free(struct fsm *fsm);
 
 /* fsm_models.c */
-void fsm_apply_model_put(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_put *command,
-                         struct fsm_outcome *outcome);
-void fsm_apply_model_remove(struct fsm *fsm, uint64_t index, const struct proto_cmd_model_remove *command,
-                            struct fsm_outcome *outcome);
-void fsm_apply_model_demote(struct fsm *fsm, const struct proto_cmd_model_demote *command, struct fsm_outcome *outcome);
-void fsm_apply_model_restart(struct fsm *fsm, const struct proto_cmd_model_restart *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_model_memory(struct fsm *fsm, const struct proto_cmd_model_memory *command, struct fsm_outcome *outcome);
 
 bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
                         struct fsm_outcome *outcome);
@@ -302,14 +243,6 @@ bool fsm_version_goes_back(const struct fsm *fsm, const struct fsm_model *model,
 void fsm_version_go_back(struct fsm *fsm, const struct fsm_model *model, struct proto_view_model *after);
 void fsm_formers_sweep(struct fsm *fsm);                                    /* removes those that nothing needs */
 bool fsm_former_take(struct fsm *fsm, const struct proto_view_model *from); /* from a snapshot; false: invalid */
-void fsm_apply_model_scale(struct fsm *fsm, const struct proto_cmd_model_scale *command, struct fsm_outcome *outcome);
-void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome);
-void fsm_apply_model_promote(struct fsm *fsm, const struct proto_cmd_model_promote *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_withdraw *command,
-                              struct fsm_outcome *outcome);
-void fsm_apply_replica_retire(struct fsm *fsm, const struct proto_cmd_replica_retire *command,
-                              struct fsm_outcome *outcome);
 
 /* fsm_rollouts.c */
 /* Whether the command may begin a new version of the model. */
@@ -322,25 +255,8 @@ void fsm_rollout_abort(struct fsm *fsm, const struct fsm_model *model, const cha
 void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version, struct bytes reason);
 bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: invalid */
 void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_view *view);
-void fsm_apply_rollout_step(struct fsm *fsm, const struct proto_cmd_rollout_step *command, struct fsm_outcome *outcome);
-void fsm_apply_rollout_steer(struct fsm *fsm, const struct proto_cmd_rollout_steer *command,
-                             const struct fsm_entry *entry, struct fsm_outcome *outcome);
 
 /* fsm_access.c. wall_s: what a majority of clocks says; 0: not known. */
-void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, uint64_t wall_s,
-                          struct fsm_outcome *outcome);
-void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_target *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,
-                             struct fsm_outcome *outcome);
-void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, uint64_t wall_s,
-                       struct fsm_outcome *outcome);
-void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *command, struct fsm_outcome *outcome);
-void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *command, uint64_t wall_s,
-                          struct fsm_outcome *outcome);
-void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *command, struct fsm_outcome *outcome);
-void fsm_apply_key_tier(struct fsm *fsm, const struct proto_cmd_key_tier *command, struct fsm_outcome *outcome);
-void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *command, struct fsm_outcome *outcome);
 
 /* NULL: the command is refused. */
 struct fsm_node *fsm_need_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome);

@@ -42,7 +42,7 @@ static void forget_old(struct fsm *fsm, uint64_t wall_s)
     }
 }
 
-void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *command, uint64_t wall_s,
+void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *command, const struct fsm_entry *entry,
                          struct fsm_outcome *outcome)
 {
     char id[FSM_NAME_MAX + 1];
@@ -56,11 +56,11 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
         fsm_refuse(outcome, STATUS_INVALID, "a token for a coordinator or an admin can't be reusable or ephemeral");
         return;
     }
-    if (wall_s == 0) {
+    if (entry->wall_s == 0) {
         fsm_refuse(outcome, STATUS_BUSY, "the coordinators have not agreed on the time yet: try again in a moment");
         return;
     }
-    forget_old(fsm, wall_s);
+    forget_old(fsm, entry->wall_s);
     crypto_hex(id, command->key.data, FSM_TOKEN_ID_BYTES);
     if (fsm_table_find(&fsm->tokens, id) != NULL || fsm_member_of_key(fsm, command->key.data) != NULL) {
         fsm_refuse(outcome, STATUS_EXISTS, "there is a token or a member with that key already");
@@ -72,8 +72,8 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
         token->role = (enum proto_member_role)command->role;
         token->access = (enum proto_access)command->access;
         FSM_SET(token->member, command->name);
-        token->created_s = wall_s;
-        token->expires_s = wall_s + command->length_s;
+        token->created_s = entry->wall_s;
+        token->expires_s = entry->wall_s + command->length_s;
         token->uses_max = command->uses_max;
         token->ephemeral_s = command->ephemeral_s;
         fsm->members_index = fsm->index;

@@ -152,9 +152,9 @@ int __real_outbox_add(struct outbox *outbox, enum replog_channel channel, const 
                       uint64_t ticket, struct raft_io_send *request, raft_io_send_cb cb);
 int __wrap_outbox_add(struct outbox *outbox, enum replog_channel channel, const struct raft_message *message,
                       uint64_t ticket, struct raft_io_send *request, raft_io_send_cb cb);
-void __real_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+void __real_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, const struct fsm_entry *outer,
                            struct fsm_outcome *outcome);
-void __wrap_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+void __wrap_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, const struct fsm_entry *outer,
                            struct fsm_outcome *outcome);
 
 bool __real_shell_delay_read(struct shell *shell, const struct bus_peer *from, struct bytes question);
@@ -192,14 +192,14 @@ int __wrap_outbox_add(struct outbox *outbox, enum replog_channel channel, const 
     return __real_outbox_add(outbox, channel, message, world.without.hard_state ? 0 : ticket, request, cb);
 }
 
-void __wrap_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, struct arena *arena,
+void __wrap_fsm_apply_once(struct fsm *fsm, const struct proto_cmd_once *command, const struct fsm_entry *outer,
                            struct fsm_outcome *outcome)
 {
     if (!world.without.once) {
-        __real_fsm_apply_once(fsm, command, arena, outcome);
+        __real_fsm_apply_once(fsm, command, outer, outcome);
         return;
     }
-    const struct fsm_entry entry = {.wall_s = command->wall_s, .arena = arena, .is_inner = true, .who = ""};
+    const struct fsm_entry entry = {.wall_s = command->wall_s, .arena = outer->arena, .is_inner = true, .who = ""};
     fsm_apply_frame(fsm, command->command, &entry, outcome);
 }
 
