@@ -11,6 +11,7 @@
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
 #include "proto/settings.h"
+#include "proto/tenant_settings.h"
 
 enum { TEXT_BYTES_MAX = 1 << 20, CHANGE_ARENA_BYTES = 1 << 20, VALUE_BYTES_MAX = 256, ACTIONS_MAX = 32 };
 enum { PRICED_TOKENS = 1000000 }; /* operators write the price of so many */
@@ -86,20 +87,20 @@ static struct bytes id_of(struct bytes key, char out[FSM_KEY_ID_MAX + 1])
 
 /* ---- models ------------------------------------------------------------------------------------------------------ */
 
-static void add_setting(struct note *note, const struct setting *setting, const struct proto_view_model *model)
+static void add_setting(struct note *note, const struct setting *setting, const void *record)
 {
-    const bool is_harmless = (setting->syntax != SETTING_ANY && setting->syntax != SETTING_SOURCE) ||
-                             setting->offset == offsetof(struct proto_view_model, path);
+    const bool is_harmless =
+        (setting->syntax != SETTING_ANY && setting->syntax != SETTING_SOURCE) || strcmp(setting->name, "path") == 0;
     size_t count;
     if (setting->type == SETTING_NUMBER) {
-        add_number(note, setting->name, setting_number(setting, model));
+        add_number(note, setting->name, setting_number(setting, record));
     } else if (setting->type == SETTING_PRICE) {
-        add_money(note, setting->name, setting_number(setting, model) * PRICED_TOKENS);
+        add_money(note, setting->name, setting_number(setting, record) * PRICED_TOKENS);
     } else if (setting->type == SETTING_LIST && is_harmless) {
-        const struct proto_name *names = setting_list(setting, model, &count);
+        const struct proto_name *names = setting_list(setting, record, &count);
         add_names(note, setting->name, names, count);
     } else if (setting->type == SETTING_WORD || setting->type == SETTING_SWITCH || is_harmless) {
-        add_text(note, setting->name, setting_text(setting, model));
+        add_text(note, setting->name, setting_text(setting, record));
     } else {
         add_text(note, setting->name, BYTES_LITERAL("(changed)"));
     }
@@ -153,17 +154,11 @@ static void describe_key_put(struct note *note, const struct proto_cmd_key_put *
 static void describe_tenant_target(struct note *note, const struct proto_cmd_tenant_target *command)
 {
     begin(note, "tenant.set", "tenant/", command->name);
-    if (command->sets_ttft) {
-        add_number(note, "ttft_ms", command->ttft_ms);
-    }
-    if (command->sets_fallback) {
-        add_word(note, "fallback", SETTING_OFF_ON, command->takes_fallback);
-    }
-    if (command->sets_record) {
-        add_number(note, "record_s", command->record_s);
-    }
-    if (command->sets_within) {
-        add_text(note, "within", command->within);
+    for (size_t i = 0; i < tenant_settings_count; i++) {
+        struct proto_view_tenant tenant;
+        if (tenant_setting_take(&tenant_settings[i], command, &tenant)) {
+            add_setting(note, &tenant_settings[i].field, &tenant);
+        }
     }
 }
 

@@ -52,7 +52,7 @@ bool setting_is_text(const struct setting *setting)
            setting->type == SETTING_HASH;
 }
 
-static size_t field_bytes(const struct setting *setting)
+size_t setting_bytes(const struct setting *setting)
 {
     return setting_is_text(setting)          ? sizeof(struct bytes)
            : setting->type == SETTING_LIST   ? sizeof(struct items)
@@ -90,7 +90,7 @@ void setting_set_list(const struct setting *setting, void *record, struct proto_
 
 void setting_reset(const struct setting *setting, void *record)
 {
-    memset(setting_field(setting, record), 0, field_bytes(setting));
+    memset(setting_field(setting, record), 0, setting_bytes(setting));
     if (setting->type == SETTING_NUMBER) {
         *(uint64_t *)setting_field(setting, record) = setting->otherwise;
     }
@@ -107,7 +107,7 @@ bool setting_equal(const struct setting *setting, const void *a, const void *b)
 
 void setting_copy(const struct setting *setting, void *to, const void *from)
 {
-    memmove(setting_field(setting, to), (const char *)from + setting->offset, field_bytes(setting));
+    memmove(setting_field(setting, to), (const char *)from + setting->offset, setting_bytes(setting));
 }
 
 bool setting_write_default(const struct setting *setting, struct buf *out)
@@ -420,18 +420,19 @@ static void *append(char *block, size_t *used, const void *data, size_t size)
 }
 
 /* Returns the bytes that the copy takes. */
-static size_t copy_into(char *block, const struct proto_view_model *model)
+static size_t copy_into(char *block, const struct proto_table *table, const void *record)
 {
-    const struct proto_table *table = model_table();
-    struct proto_view_model copy = *model;
-    size_t used = sizeof(copy);
+    size_t used = 0;
+    (void)append(block, &used, record, table->bytes);
     for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
-        void *at = (char *)&copy + field->offset;
-        if (field->kind == PROTO_KIND_TEXT) {
-            struct bytes *text = at;
-            text->data = append(block, &used, text->data, text->length);
+        if (field->kind == PROTO_KIND_TEXT || field->kind == PROTO_KIND_BLOB) {
+            struct bytes text = text_at(record, field->offset);
+            text.data = append(block, &used, text.data, text.length);
+            if (block != NULL) {
+                memcpy(block + field->offset, &text, sizeof(text));
+            }
         } else if (field->kind == PROTO_KIND_LIST) {
-            const struct items from = items_at(model, field->offset);
+            const struct items from = items_at(record, field->offset);
             const struct items to = {append(block, &used, from.list, from.count * sizeof(*from.list)), from.count};
             for (size_t i = 0; i < from.count; i++) {
                 const void *text = append(block, &used, from.list[i].name.data, from.list[i].name.length);
@@ -439,18 +440,27 @@ static size_t copy_into(char *block, const struct proto_view_model *model)
                     to.list[i].name.data = text;
                 }
             }
-            memcpy(at, &to, sizeof(to));
+            if (block != NULL) {
+                memcpy(block + field->offset, &to, sizeof(to));
+            }
         }
-    }
-    if (block != NULL) {
-        memcpy(block, &copy, sizeof(copy));
     }
     return used;
 }
 
+static void *clone_record(const struct proto_table *table, const void *record)
+{
+    void *block = mem_alloc(copy_into(NULL, table, record));
+    (void)copy_into(block, table, record);
+    return block;
+}
+
 struct proto_view_model *settings_clone(const struct proto_view_model *model)
 {
-    void *block = mem_alloc(copy_into(NULL, model));
-    (void)copy_into(block, model);
-    return block;
+    return clone_record(model_table(), model);
+}
+
+struct proto_view_tenant *settings_clone_tenant(const struct proto_view_tenant *tenant)
+{
+    return clone_record(proto_table_of_opcode(PROTO_CMD_TENANT_PUT)->fields[0].record(), tenant);
 }

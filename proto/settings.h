@@ -129,6 +129,7 @@ extern const size_t settings_count;
 
 /* The field, of the C type that enum setting_type names. */
 void *setting_field(const struct setting *setting, void *record);
+size_t setting_bytes(const struct setting *setting); /* the size of that type */
 bool setting_is_text(const struct setting *setting); /* its field is a struct bytes */
 /* Of a uint64_t or a switch. */
 uint64_t setting_number(const struct setting *setting, const void *record);
@@ -224,5 +225,6 @@ void settings_clear_demotion(struct proto_view_model *model);
 bool settings_equal(const struct proto_view_model *a, const struct proto_view_model *b);
 /* A deep copy in one allocation, for mem_free. Its texts are zero-terminated. */
 struct proto_view_model *settings_clone(const struct proto_view_model *model);
+struct proto_view_tenant *settings_clone_tenant(const struct proto_view_tenant *tenant);
 
 #endif

@@ -154,10 +154,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         struct manifest_record *record = &add(manifest, MANIFEST_TENANT, copy(manifest, tenant->name))->record;
         take_limits(record, tenant->limit_requests, tenant->limit_tokens, tenant->limit_streams);
         record->grace = (struct purse_grace){tenant->grace_money, tenant->grace_tokens};
-        record->ttft_ms = tenant->ttft_ms;
-        record->takes_fallback = tenant->takes_fallback;
-        record->record_s = tenant->record_s;
-        record->within = tenant->within.length > 0 ? copy(manifest, tenant->within) : (struct bytes){0};
+        record->tenant = *tenant;
     }
     for (size_t i = 0; i < state->keys_count; i++) {
         const struct proto_view_key *key = &state->keys[i];

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
 #include "cli/manifest/manifest_changes.h"
+#include "proto/tenant_settings.h"
 
 /* An operator's command has 1,044,480 bytes at most, and each that stands in a cmd_apply takes a few besides its own. */
 enum { FRAMES_BYTES_MAX = 1 << 30 }; /* more than it takes to replace all that a cluster can hold */
@@ -249,17 +250,14 @@ static void put_target(struct writing *writing, const struct manifest_change *ch
 {
     static const struct manifest_record none;
     const struct manifest_record *before = change->present != NULL ? &change->present->record : &none;
-    const struct proto_cmd_tenant_target target = {.name = name_of(change),
-                                                   .sets_ttft = change->record.ttft_ms != before->ttft_ms,
-                                                   .ttft_ms = change->record.ttft_ms,
-                                                   .sets_fallback =
-                                                       change->record.takes_fallback != before->takes_fallback,
-                                                   .takes_fallback = change->record.takes_fallback,
-                                                   .sets_record = change->record.record_s != before->record_s,
-                                                   .record_s = change->record.record_s,
-                                                   .sets_within = !bytes_equal(change->record.within, before->within),
-                                                   .within = change->record.within};
-    if (target.sets_ttft || target.sets_fallback || target.sets_record || target.sets_within) {
+    struct proto_cmd_tenant_target target = {0};
+    for (size_t i = 0; i < tenant_settings_count; i++) {
+        if (!setting_equal(&tenant_settings[i].field, &change->record.tenant, &before->tenant)) {
+            tenant_setting_put(&tenant_settings[i], &change->record.tenant, &target);
+            target.name = name_of(change);
+        }
+    }
+    if (target.name.length > 0) {
         put(writing, PROTO_CMD_TENANT_TARGET, &target);
     }
 }

@@ -13,6 +13,7 @@
 #include "cli/common/json_output.h"
 #include "cli/models/served.h"
 #include "hub/supply.h"
+#include "proto/tenant_settings.h"
 #include "sched/labels.h"
 
 enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_BYTES = 1024 };
@@ -45,16 +46,7 @@ enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_
     LIMIT(LIMIT_TOKENS, "tokens", PER_MINUTE, "tokens per minute, input plus output"), \
     LIMIT(LIMIT_STREAMS, "streams", NULL, "concurrent responses")
 
-static const struct setting tenant_fields[] = {
-    {.name = "ttft_ms", .type = SETTING_NUMBER, .offset = AT(ttft_ms), .most = 3600000,
-     .help = "TTFT target in milliseconds, for routing, load shedding and scaling; 0: each model's own"},
-    {.name = "fallback", .type = SETTING_SWITCH, .offset = AT(takes_fallback), .words = SETTING_OFF_ON,
-     .help = "whether a model's fallback may answer the requests that would miss their TTFT target"},
-    {.name = "record_s", .type = SETTING_NUMBER, .offset = AT(record_s), .most = 7776000,
-     .help = "seconds for which routers keep its prompts on their disks, for `shoal distill`; 0: they are not recorded"},
-    {.name = "within", .type = SETTING_TEXT, .offset = AT(within), .most = LABEL_BYTES - 1, .syntax = SETTING_LABEL,
-     .help = "label that the nodes and routers which serve it must have, such as region=eu; none: any may"},
-    BUDGETS, ALERT_URL, LIMITS};
+static const struct setting tenant_bounds[] = {BUDGETS, ALERT_URL, LIMITS};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
     {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},
@@ -80,15 +72,24 @@ static const struct setting allowance_fields[] = {BUDGETS, LIMITS};
 
 const struct manifest_fields *manifest_fields(enum manifest_kind kind)
 {
+    static struct setting tenant_fields[TENANT_SETTINGS_MAX + COUNT_OF(tenant_bounds)];
     static struct manifest_fields all[MANIFEST_KINDS] = {
         [MANIFEST_MODEL] = {"model", "models", settings, 0},
-        [MANIFEST_TENANT] = {"tenant", "tenants", tenant_fields, COUNT_OF(tenant_fields)},
+        [MANIFEST_TENANT] = {"tenant", "tenants", tenant_fields, 0},
         [MANIFEST_KEY] = {"key", "keys", key_fields, COUNT_OF(key_fields)},
         [MANIFEST_NODE] = {"node", "nodes", node_fields, COUNT_OF(node_fields)},
         [MANIFEST_DEFAULTS] = {"defaults", "defaults", defaults_fields, COUNT_OF(defaults_fields)},
         [MANIFEST_ALLOWANCE] = {"allowance", "per_model", allowance_fields, COUNT_OF(allowance_fields)},
     };
-    all[MANIFEST_MODEL].count = settings_count;
+    if (all[MANIFEST_MODEL].count == 0) {
+        for (size_t i = 0; i < tenant_settings_count; i++) {
+            tenant_fields[i] = tenant_settings[i].field;
+            tenant_fields[i].offset += AT(tenant);
+        }
+        memcpy(tenant_fields + tenant_settings_count, tenant_bounds, sizeof(tenant_bounds));
+        all[MANIFEST_TENANT].count = tenant_settings_count + COUNT_OF(tenant_bounds);
+        all[MANIFEST_MODEL].count = settings_count;
+    }
     return &all[kind];
 }
 

@@ -36,14 +36,11 @@ enum manifest_kind {
 struct manifest_record {
     struct proto_view_model model;
     struct proto_view_key key;
-    uint64_t ttft_ms; /* of a tenant, like the next three */
-    bool takes_fallback;
-    uint64_t record_s;
-    struct bytes within;
-    uint64_t budgets[BUDGET_KINDS]; /* the limit + 1; 0: none */
-    uint64_t limits[LIMIT_KINDS];   /* 0: none */
-    struct purse_grace grace;       /* of its budgets */
-    struct bytes alert_url;         /* of its budgets */
+    struct proto_view_tenant tenant; /* only its rows of proto/tenant_settings count */
+    uint64_t budgets[BUDGET_KINDS];  /* the limit + 1; 0: none */
+    uint64_t limits[LIMIT_KINDS];    /* 0: none */
+    struct purse_grace grace;        /* of its budgets */
+    struct bytes alert_url;          /* of its budgets */
     uint64_t price_hour;
     struct proto_name *labels; /* of a node */
     size_t labels_count;

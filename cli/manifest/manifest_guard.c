@@ -129,8 +129,9 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
 /* A line that went missing from a file must not let a tenant's prompts out. */
 static void add_unconfined(const struct manifest_change *change, char what[WHAT_BYTES])
 {
-    const struct bytes before = change->action == MANIFEST_CHANGE ? change->present->record.within : (struct bytes){0};
-    if (before.length > 0 && !bytes_equal(before, change->record.within)) {
+    const struct bytes before =
+        change->action == MANIFEST_CHANGE ? change->present->record.tenant.within : (struct bytes){0};
+    if (before.length > 0 && !bytes_equal(before, change->record.tenant.within)) {
         const size_t length = strlen(what);
         snprintf(what + length, WHAT_BYTES - length, "%sTenant %s will no longer stay within %.*s.",
                  length > 0 ? " " : "", (const char *)change->present->name.data, (int)before.length,

@@ -316,7 +316,7 @@ void manifest_foresee(const struct proto_fleet *state, const struct forecast_dis
             change_node(change, nodes, state->nodes_count);
         } else if (change->present != NULL && change->present->kind == MANIFEST_TENANT &&
                    (change->action == MANIFEST_REMOVE ||
-                    !bytes_equal(change->present->record.within, change->record.within))) {
+                    !bytes_equal(change->present->record.tenant.within, change->record.tenant.within))) {
             released[wish.released_count++] = change->present->name;
         }
     }

@@ -18,10 +18,10 @@
 #include "cli/common/table.h"
 #include "cli/tenants/key_list.h"
 #include "cli/tenants/tenant_within.h"
-#include "proto/settings.h"
+#include "proto/tenant_settings.h"
 #include "sched/labels.h"
 
-enum { TENANT_NAME_MAX = 64, TTFT_S_MAX = 3600, RECORD_S_MAX = 90 * 86400 };
+enum { TENANT_NAME_MAX = 64, FIXED_COLUMNS = 3 };
 
 static int compare_name(const void *name, const void *tenant)
 {
@@ -86,9 +86,9 @@ static int tenant_add(int argc, char **argv)
 
 struct set_options {
     struct manage_options manage;
-    const char *ttft, *record, *within;
-    int fallback; /* -1: not given */
-    uint64_t ttft_ms, record_s;
+    const char *texts[TENANT_SETTINGS_MAX]; /* by row; NULL: not given */
+    int switches[TENANT_SETTINGS_MAX];      /* -1: not given */
+    struct proto_cmd_tenant_target command;
 };
 
 static enum status set(struct manage *manage, struct error *error)
@@ -101,18 +101,9 @@ static enum status set(struct manage *manage, struct error *error)
         return manage_unknown("tenant", name, wanted->tenants, sizeof(wanted->tenants[0]), wanted->tenants_count,
                               error);
     }
-    const char *within = options->within != NULL ? options->within : "";
-    const struct proto_cmd_tenant_target command = {.name = bytes_of_text(name),
-                                                    .sets_ttft = options->ttft != NULL,
-                                                    .ttft_ms = options->ttft_ms,
-                                                    .sets_fallback = options->fallback >= 0,
-                                                    .takes_fallback = options->fallback > 0,
-                                                    .sets_record = options->record != NULL,
-                                                    .record_s = options->record_s,
-                                                    .sets_within = options->within != NULL,
-                                                    .within = bytes_of_text(within)};
+    const char *within = options->command.within.length > 0 ? (const char *)options->command.within.data : "";
     if (status != STATUS_OK ||
-        (status = manage_propose(manage, PROTO_CMD_TENANT_TARGET, &command, error)) != STATUS_OK) {
+        (status = manage_propose(manage, PROTO_CMD_TENANT_TARGET, &options->command, error)) != STATUS_OK) {
         return status;
     }
     status = manage_tell_routers(manage, error);
@@ -127,50 +118,50 @@ static enum status set(struct manage *manage, struct error *error)
     return status;
 }
 
-static enum status read_target(struct set_options *options, struct error *error)
+/* Reads a text or a duration into the tenant, which has the default so far. */
+static bool read_value(const struct setting *field, const char *text, struct proto_view_tenant *tenant)
 {
     double seconds = 0;
-    if (options->ttft == NULL && options->fallback < 0 && options->record == NULL && options->within == NULL) {
-        return error_set(error, STATUS_INVALID, "nothing to change: give --ttft, --fallback, --record or --within");
+    if (strcmp(text, field->unset != NULL ? field->unset : "") == 0) {
+        return true;
     }
-    const char *fault =
-        options->within != NULL && options->within[0] != '\0' ? labels_fault(bytes_of_text(options->within)) : NULL;
-    if (fault != NULL) {
-        return error_set(error, STATUS_INVALID,
-                         "--within must be one label, such as region=eu, or '' for anywhere; not '%s'",
-                         options->within);
+    if (setting_is_text(field)) {
+        *(struct bytes *)setting_field(field, tenant) = bytes_of_text(text);
+        return field->syntax != SETTING_LABEL || labels_fault(bytes_of_text(text)) == NULL;
     }
-    if (options->record != NULL && strcmp(options->record, "off") != 0 &&
-        (!value_duration(options->record, VALUE_SECOND_US, &options->record_s) || options->record_s > RECORD_S_MAX)) {
-        return error_set(error, STATUS_INVALID,
-                         "--record must be how long prompts are kept, such as 7d and at most 90d, or off; not '%s'",
-                         options->record);
+    const bool is_time = value_seconds(text, &seconds);
+    const double units = seconds * 1e6 / (double)value_unit_us(field->name);
+    *(uint64_t *)setting_field(field, tenant) = (uint64_t)llround(units);
+    return is_time && (seconds == 0 ? !field->flag_refuses_0 : units >= 1 && units <= (double)field->most);
+}
+
+static enum status read_target(struct set_options *options, const char *name, struct error *error)
+{
+    bool is_any = false;
+    options->command.name = bytes_of_text(name);
+    for (size_t i = 0; i < tenant_settings_count; i++) {
+        const struct tenant_setting *row = &tenant_settings[i];
+        struct proto_view_tenant tenant = {0};
+        if (options->switches[i] >= 0) {
+            *(bool *)setting_field(&row->field, &tenant) = options->switches[i] > 0;
+        } else if (options->texts[i] == NULL) {
+            continue;
+        } else if (!read_value(&row->field, options->texts[i], &tenant)) {
+            return error_set(error, STATUS_INVALID, "--%s must be %s; not '%s'", row->field.flag, row->must_be,
+                             options->texts[i]);
+        }
+        tenant_setting_put(row, &tenant, &options->command);
+        is_any = true;
     }
-    if (options->ttft != NULL && options->ttft[0] != '\0' &&
-        (!value_seconds(options->ttft, &seconds) || seconds < 0.001 || seconds > TTFT_S_MAX)) {
-        return error_set(error, STATUS_INVALID,
-                         "--ttft must be a time from 1ms to 1h, such as 500ms, or '' for none; not '%s'",
-                         options->ttft);
-    }
-    options->ttft_ms = (uint64_t)lround(seconds * 1000);
-    return STATUS_OK;
+    return is_any ? STATUS_OK
+                  : error_set(error, STATUS_INVALID, "nothing to change: `shoal tenant set --help` lists the settings");
 }
 
 static int tenant_set(int argc, char **argv)
 {
-    static const struct opts_entry entries[] = {
-        {"ttft", 0, OPTS_TEXT, offsetof(struct set_options, ttft), NULL, 0, 0, NULL, "TIME",
-         "Target for the time to first token, in place of each model's own; '' removes it"},
-        {"fallback", 0, OPTS_CHOICE, offsetof(struct set_options, fallback), NULL, 0, 0, "off|on", "HOW",
-         "Let a model's fallback answer the requests that would miss the target"},
-        {"record", 0, OPTS_TEXT, offsetof(struct set_options, record), NULL, 0, 0, NULL, "TIME",
-         "Keep the tenant's prompts on the routers' disks for this long, for `shoal distill`; off deletes them"},
-        {"within", 0, OPTS_TEXT, offsetof(struct set_options, within), NULL, 0, 0, NULL, "KEY=VALUE",
-         "Serve the tenant only on nodes and routers with this label, such as region=eu; '' lifts the rule"},
-        MANAGE_DIR,
-        MANAGE_TOLD_TIMEOUT,
-    };
-    static const struct opts opts = {
+    static const struct opts_entry common[] = {MANAGE_DIR, MANAGE_TOLD_TIMEOUT};
+    static struct opts_entry entries[TENANT_SETTINGS_MAX + COUNT_OF(common)];
+    static struct opts opts = {
         .usage = "shoal tenant set [options] NAME",
         .summary = "Changes a tenant's TTFT target, fallback, recording and region.",
         .details =
@@ -184,18 +175,36 @@ static int tenant_set(int argc, char **argv)
                     "  shoal tenant set support --record 7d\n"
                     "  shoal tenant set clinic --within region=eu",
         .entries = entries,
-        .entries_count = COUNT_OF(entries),
         .positional_min = 1,
         .positional_max = 1};
-    struct set_options options = {.fallback = -1};
+    struct set_options options = {0};
+    for (size_t i = 0; i < tenant_settings_count; i++) {
+        const struct setting *field = &tenant_settings[i].field;
+        const bool is_switch = field->type == SETTING_SWITCH;
+        const char *into = is_switch ? (char *)&options.switches[i] : (char *)&options.texts[i];
+        entries[i] = (struct opts_entry){.name = field->flag,
+                                         .kind = is_switch ? OPTS_CHOICE : OPTS_TEXT,
+                                         .offset = (size_t)(into - (char *)&options),
+                                         .choices = field->words,
+                                         .value = field->value,
+                                         .help = tenant_settings[i].flag_help};
+        options.switches[i] = -1;
+    }
+    memcpy(entries + tenant_settings_count, common, sizeof(common));
+    opts.entries_count = tenant_settings_count + COUNT_OF(common);
     struct manage manage;
     struct error error = {0};
     int exit_code;
     if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
         return exit_code;
     }
-    const enum status status = read_target(&options, &error);
+    const enum status status = read_target(&options, manage.words[0], &error);
     return status == STATUS_OK ? manage_perform(&manage, set) : command_fail(manage.command, status, &error);
+}
+
+static bool is_set(const struct setting *field, const struct proto_view_tenant *tenant)
+{
+    return !setting_equal(field, tenant, &(struct proto_view_tenant){0});
 }
 
 static void show_json(const struct proto_wanted *wanted, const size_t *counts, struct json_writer *json)
@@ -206,50 +215,60 @@ static void show_json(const struct proto_wanted *wanted, const size_t *counts, s
         json_add_optional(json, "name", wanted->tenants[i].name);
         json_add_count(json, "keys", counts[i]);
         json_add_time(json, "created", wanted->tenants[i].created_s);
-        if (wanted->tenants[i].ttft_ms > 0) {
-            json_add_count(json, "ttft_ms", wanted->tenants[i].ttft_ms);
-        }
-        if (wanted->tenants[i].record_s > 0) {
-            json_add_count(json, "record_s", wanted->tenants[i].record_s);
-        }
-        json_output_if_any(json, "within", wanted->tenants[i].within);
-        if (wanted->tenants[i].takes_fallback) {
-            json_add_bool(json, "fallback", true);
+        for (size_t row = 0; row < tenant_settings_count; row++) {
+            const struct setting *field = &tenant_settings[row].field;
+            if (setting_is_text(field)) {
+                json_output_if_any(json, field->name, setting_text(field, &wanted->tenants[i]));
+            } else if (is_set(field, &wanted->tenants[i]) && field->type == SETTING_SWITCH) {
+                json_add_bool(json, field->name, true);
+            } else if (is_set(field, &wanted->tenants[i])) {
+                json_add_count(json, field->name, setting_number(field, &wanted->tenants[i]));
+            }
         }
         json_end(json);
     }
     json_output_print(json, stdout);
 }
 
+static const char *cell_of(const struct setting *field, const struct proto_view_tenant *tenant, char out[LABEL_BYTES])
+{
+    if (field->type != SETTING_SWITCH && !is_set(field, tenant)) {
+        return field->unset != NULL ? field->unset : "-";
+    }
+    if (field->type != SETTING_NUMBER) {
+        return bytes_to_text(out, LABEL_BYTES, setting_text(field, tenant));
+    }
+    if (field->unit == NULL) {
+        return amounts_duration(setting_number(field, tenant) * value_unit_us(field->name) / 1000, out);
+    }
+    snprintf(out, LABEL_BYTES, "%" PRIu64 "%s", setting_number(field, tenant), field->unit);
+    return out;
+}
+
+/* The columns end with the last setting that any tenant has. The TTFT target and the fallback are shown together. */
 static void show_table(const struct proto_wanted *wanted, const size_t *counts)
 {
-    bool has_targets = false, has_recording = false, has_regions = false;
-    for (size_t i = 0; i < wanted->tenants_count; i++) {
-        has_targets |= wanted->tenants[i].ttft_ms > 0 || wanted->tenants[i].takes_fallback;
-        has_recording |= wanted->tenants[i].record_s > 0;
-        has_regions |= wanted->tenants[i].within.length > 0;
+    const char *cells[FIXED_COLUMNS + TENANT_SETTINGS_MAX] = {"TENANT", "KEYS", "CREATED"};
+    size_t shown = 0;
+    for (size_t row = 0; row < tenant_settings_count; row++) {
+        cells[FIXED_COLUMNS + row] = tenant_settings[row].field.label;
+        for (size_t i = 0; i < wanted->tenants_count; i++) {
+            shown = is_set(&tenant_settings[row].field, &wanted->tenants[i]) ? MAX_OF(row + 1, (size_t)2) : shown;
+        }
     }
-    struct table *table = table_new(has_regions ? 7 : has_recording ? 6 : has_targets ? 5 : 3);
-    const char *const head[] = {"TENANT", "KEYS", "CREATED", "TTFT", "FALLBACK", "RECORD", "WITHIN"};
+    struct table *table = table_new(FIXED_COLUMNS + shown);
     table->is_number[1] = true;
-    table_add(table, head);
+    table_add(table, cells);
     for (size_t i = 0; i < wanted->tenants_count; i++) {
         const struct proto_view_tenant *tenant = &wanted->tenants[i];
-        char name[TENANT_NAME_MAX + 1], keys[24], ttft[24], record[32], within[LABEL_BYTES] = "-",
-                                                                        created[UTC_BYTES] = "-";
-        snprintf(name, sizeof(name), "%.*s", (int)tenant->name.length, (const char *)tenant->name.data);
+        char name[TENANT_NAME_MAX + 1], keys[24], created[UTC_BYTES], values[TENANT_SETTINGS_MAX][LABEL_BYTES];
         snprintf(keys, sizeof(keys), "%zu", counts[i]);
-        snprintf(ttft, sizeof(ttft), "%" PRIu64 "ms", tenant->ttft_ms);
-        if (tenant->within.length > 0) {
-            snprintf(within, sizeof(within), "%.*s", (int)tenant->within.length, (const char *)tenant->within.data);
+        cells[0] = bytes_to_text(name, sizeof(name), tenant->name);
+        cells[1] = keys;
+        cells[2] = tenant->created_s != 0 ? utc_text(tenant->created_s, created) : "-";
+        for (size_t row = 0; row < shown; row++) {
+            cells[FIXED_COLUMNS + row] = cell_of(&tenant_settings[row].field, tenant, values[row]);
         }
-        const char *const cells[] = {name,
-                                     keys,
-                                     tenant->created_s != 0 ? utc_text(tenant->created_s, created) : created,
-                                     tenant->ttft_ms > 0 ? ttft : "-",
-                                     tenant->takes_fallback ? "on" : "off",
-                                     tenant->record_s > 0 ? amounts_duration(tenant->record_s * 1000, record) : "off",
-                                     within};
         table_add(table, cells);
     }
     table_print(table, stdout);

@@ -28,7 +28,7 @@ static const char *rule_of(const struct fsm *fsm, const struct demand *demand, u
 {
     const struct fsm_tenant *tenant = fsm_tenant(fsm, demand->tenant);
     const bool lasts = now_us < demand->until_us && tenant != NULL && fsm_model(fsm, demand->model) != NULL;
-    return lasts && tenant->within[0] != '\0' ? tenant->within : NULL;
+    return lasts && tenant->spec->within.length > 0 ? fsm_tenant_within(tenant) : NULL;
 }
 
 void control_demand_step(struct control *control, const struct fsm *fsm, uint64_t now_us)
@@ -53,7 +53,7 @@ bool control_demand_is_awaited(const struct control *control, const struct fsm *
             member->role == PROTO_MEMBER_ROUTER && fsm_table_find(&control->routers, fsm_member_name(member)) == NULL;
     }
     for (size_t i = 0; any_unheard && i < fsm->tenants.count; i++) {
-        any_confined |= FSM_AT(fsm->tenants, fsm_tenant, i)->within[0] != '\0';
+        any_confined |= FSM_AT(fsm->tenants, fsm_tenant, i)->spec->within.length > 0;
     }
     return any_confined;
 }
@@ -220,7 +220,7 @@ static void tell_stranded(const struct control *control, const struct fsm *fsm, 
     }
     for (size_t i = 0; i < fsm->tenants.count && status->unserved_count < UNSERVED_MAX; i++) {
         const struct fsm_tenant *tenant = FSM_AT(fsm->tenants, fsm_tenant, i);
-        const struct bytes within = bytes_of_text(tenant->within);
+        const struct bytes within = tenant->spec->within;
         const bool lacks_node = map_get(&of_nodes, within) == NULL;
         if (within.length > 0 && (lacks_node || (knows_routers && map_get(&of_routers, within) == NULL))) {
             status->unserved[status->unserved_count++] = (struct proto_unserved){

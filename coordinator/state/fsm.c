@@ -22,7 +22,7 @@ void fsm_free(struct fsm *fsm)
     fsm_models_free(fsm);
     fsm_table_free(&fsm->replicas);
     fsm_groups_free(fsm);
-    fsm_table_free(&fsm->tenants);
+    fsm_tenants_free(fsm);
     fsm_keys_free(&fsm->keys);
     fsm_outcomes_free(fsm);
     fsm_usage_free(fsm);

@@ -193,16 +193,14 @@ struct fsm_replica {
 
 struct fsm_tenant {
     char name[FSM_NAME_MAX + 1];
-    uint8_t secret[32];
-    uint64_t created_s;           /* 0: not known */
-    uint64_t budgets;             /* 1 << purse_kind of each that it has */
-    uint64_t limits[LIMIT_KINDS]; /* 0: none */
-    struct purse_grace grace;
-    uint64_t ttft_ms; /* 0: each model's own */
-    bool takes_fallback;
-    uint64_t record_s;        /* 0: its prompts are not recorded */
-    char within[LABEL_BYTES]; /* the label of the nodes and routers that may serve it; "": all may */
+    struct proto_view_tenant *spec; /* the whole record, from settings_clone_tenant: its texts are zero-terminated */
 };
+
+/* The label of the nodes and routers that may serve the tenant; "": all may. */
+static inline const char *fsm_tenant_within(const struct fsm_tenant *tenant)
+{
+    return (const char *)tenant->spec->within.data;
+}
 
 /* What became of an operator's command. */
 struct fsm_recorded {
@@ -229,7 +227,7 @@ struct fsm_ledger {
 struct fsm_allowance {
     char name[FSM_NAME_MAX + 1]; /* proto/allowance.h: the owner of its budgets */
     char owner[FSM_OWNER_MAX + 1], model[97];
-    uint64_t budgets; /* as in fsm_tenant, like the next two */
+    uint64_t budgets; /* 1 << purse_kind for each budget that it has */
     uint64_t limits[LIMIT_KINDS];
     struct purse_grace grace;
 };

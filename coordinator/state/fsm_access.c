@@ -8,6 +8,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/tenant_settings.h"
 
 enum { HASH_BYTES = FSM_KEY_HASH_BYTES, SECRET_BYTES = 32, MODEL_NAME_MAX = 96 };
 
@@ -36,6 +37,23 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
 
 /* ---- tenants ----------------------------------------------------------------------------------------------------- */
 
+void fsm_tenants_free(struct fsm *fsm)
+{
+    for (size_t i = 0; i < fsm->tenants.count; i++) {
+        mem_free(FSM_AT(fsm->tenants, fsm_tenant, i)->spec);
+    }
+    fsm_table_free(&fsm->tenants);
+}
+
+/* The texts of `after` may be those of the record that it replaces. */
+static void change_tenant(struct fsm *fsm, struct fsm_tenant *tenant, const struct proto_view_tenant *after)
+{
+    struct proto_view_tenant *before = tenant->spec;
+    tenant->spec = settings_clone_tenant(after);
+    mem_free(before);
+    fsm_touch(fsm);
+}
+
 void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *command, const struct fsm_entry *entry,
                           struct fsm_outcome *outcome)
 {
@@ -53,12 +71,12 @@ void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *co
     if (tenant == NULL) {
         return;
     }
-    if (!is_there) {
-        tenant->created_s = command->tenant.created_s != 0 ? command->tenant.created_s : entry->wall_s;
-    }
-    if (!is_there || memcmp(tenant->secret, command->tenant.secret.data, SECRET_BYTES) != 0) {
-        memcpy(tenant->secret, command->tenant.secret.data, SECRET_BYTES);
-        fsm_touch(fsm);
+    const uint64_t created_s = command->tenant.created_s != 0 ? command->tenant.created_s : entry->wall_s;
+    struct proto_view_tenant after =
+        is_there ? *tenant->spec : (struct proto_view_tenant){.name = command->tenant.name, .created_s = created_s};
+    if (!bytes_equal(after.secret, command->tenant.secret)) {
+        after.secret = command->tenant.secret;
+        change_tenant(fsm, tenant, &after);
     }
 }
 
@@ -77,19 +95,11 @@ void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_targ
                    fault);
         return;
     }
-    if (command->sets_within && !bytes_equal(bytes_of_text(tenant->within), command->within)) {
-        FSM_SET(tenant->within, command->within);
-        fsm_touch(fsm);
-    }
-    if (command->sets_ttft && fsm_take(&tenant->ttft_ms, command->ttft_ms)) {
-        fsm_touch(fsm);
-    }
-    if (command->sets_fallback && tenant->takes_fallback != command->takes_fallback) {
-        tenant->takes_fallback = command->takes_fallback;
-        fsm_touch(fsm);
-    }
-    if (command->sets_record && fsm_take(&tenant->record_s, command->record_s)) {
-        fsm_touch(fsm);
+    for (const struct tenant_setting *row = tenant_settings; row < tenant_settings + tenant_settings_count; row++) {
+        struct proto_view_tenant after = *tenant->spec;
+        if (tenant_setting_take(row, command, &after) && !setting_equal(&row->field, &after, tenant->spec)) {
+            change_tenant(fsm, tenant, &after);
+        }
     }
 }
 
@@ -107,6 +117,7 @@ void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remo
         remove_key(fsm, keys[--count]);
     }
     mem_free(keys);
+    mem_free(fsm_tenant(fsm, name)->spec);
     fsm_table_remove(&fsm->tenants, name);
     fsm_budgets_remove(fsm, fsm_owner_of_tenant(name));
     fsm_allowances_remove(fsm, fsm_owner_of_tenant(name));

@@ -40,7 +40,7 @@ static bool tell_owner(struct fsm *fsm, const char *owner, uint64_t budgets)
     }
     struct fsm_tenant *tenant = strncmp(owner, "tenant/", 7) == 0 ? fsm_table_find(&fsm->tenants, owner + 7) : NULL;
     if (tenant != NULL) {
-        tenant->budgets = budgets;
+        tenant->spec->budgets = budgets;
         return true;
     }
     const struct fsm_key *key;

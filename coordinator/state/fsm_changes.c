@@ -84,6 +84,10 @@ static void copy_tables(struct fsm *copy, const struct fsm *fsm)
     copy->replicas = copy_table(&fsm->replicas, sizeof(struct fsm_replica));
     fsm_groups_build(copy);
     copy->tenants = copy_table(&fsm->tenants, sizeof(struct fsm_tenant));
+    for (size_t i = 0; i < copy->tenants.count; i++) {
+        struct fsm_tenant *tenant = FSM_AT(copy->tenants, fsm_tenant, i);
+        tenant->spec = settings_clone_tenant(tenant->spec);
+    }
     copy->budgets = copy_table(&fsm->budgets, sizeof(struct fsm_budget));
     copy->windows = copy_table(&fsm->windows, sizeof(struct fsm_window)); /* their purses stay where they are */
     copy->alerts = copy_table(&fsm->alerts, sizeof(struct fsm_alert));
@@ -96,7 +100,7 @@ static void free_tables(struct fsm *fsm)
     fsm_models_free(fsm);
     fsm_table_free(&fsm->replicas);
     fsm_groups_free(fsm);
-    fsm_table_free(&fsm->tenants);
+    fsm_tenants_free(fsm);
     fsm_table_free(&fsm->budgets);
     fsm_table_free(&fsm->windows);
     fsm_table_free(&fsm->alerts);

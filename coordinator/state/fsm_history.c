@@ -67,7 +67,7 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
     if (model != NULL) {
         thing->model = *model->spec;
     } else if (tenant != NULL) {
-        thing->tenant = fsm_view_tenant(tenant);
+        thing->tenant = *tenant->spec;
         thing->tenant.secret = (struct bytes){0};
         add_money(looking, fsm_owner_of_tenant(name), thing);
     } else if (key != NULL) {

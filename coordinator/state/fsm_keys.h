@@ -29,7 +29,7 @@ struct fsm_key {
     size_t models_count;
     uint64_t expires_s; /* 0: never */
     uint64_t created_s; /* 0: not known */
-    uint64_t budgets;   /* as in fsm_tenant */
+    uint64_t budgets;   /* 1 << purse_kind for each budget that it has */
     uint64_t limits[LIMIT_KINDS];
     struct purse_grace grace;
     uint64_t tier;  /* enum proto_tier */

@@ -15,6 +15,13 @@ static const struct fsm_key *key_of(const struct fsm *fsm, const char *owner, si
     return strncmp(owner, "key/", 4) == 0 ? fsm_keys_of_id(&fsm->keys, owner + 4, position) : NULL;
 }
 
+static uint64_t *limit_of(struct proto_view_tenant *tenant, enum limit_kind kind)
+{
+    return kind == LIMIT_REQUESTS ? &tenant->limit_requests
+           : kind == LIMIT_TOKENS ? &tenant->limit_tokens
+                                  : &tenant->limit_streams;
+}
+
 uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind kind)
 {
     char name[FSM_OWNER_MAX + 1];
@@ -23,17 +30,20 @@ uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind ki
     const struct fsm_key *key = key_of(fsm, name, 0);
     const struct fsm_allowance *allowance = fsm_allowance(fsm, name);
     return allowance != NULL ? allowance->limits[kind]
-           : tenant != NULL  ? tenant->limits[kind]
+           : tenant != NULL  ? *limit_of(tenant->spec, kind)
            : key != NULL     ? key->limits[kind]
                              : 0;
 }
 
-static void take_limits(struct fsm *fsm, uint64_t limits[LIMIT_KINDS], const struct proto_cmd_limit_put *command)
+/* Changes the tenant's limits, or `limits` if the tenant is NULL. */
+static void take_limits(struct fsm *fsm, struct fsm_tenant *tenant, uint64_t *limits,
+                        const struct proto_cmd_limit_put *command)
 {
     const uint64_t wanted[LIMIT_KINDS] = {
         [LIMIT_REQUESTS] = command->requests, [LIMIT_TOKENS] = command->tokens, [LIMIT_STREAMS] = command->streams};
-    for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
-        if ((command->kinds >> kind & 1) != 0 && fsm_take(&limits[kind], wanted[kind])) {
+    for (enum limit_kind kind = 0; kind < LIMIT_KINDS; kind++) {
+        if ((command->kinds >> kind & 1) != 0 &&
+            fsm_take(tenant != NULL ? limit_of(tenant->spec, kind) : &limits[kind], wanted[kind])) {
             fsm_touch(fsm);
         }
     }
@@ -47,15 +57,15 @@ void fsm_apply_limit_put(struct fsm *fsm, const struct proto_cmd_limit_put *comm
     const struct fsm_key *key = key_of(fsm, owner, 0);
     struct fsm_allowance *allowance = fsm_table_find(&fsm->allowances, owner);
     if (allowance != NULL) {
-        take_limits(fsm, allowance->limits, command);
+        take_limits(fsm, NULL, allowance->limits, command);
     } else if (tenant != NULL) {
-        take_limits(fsm, tenant->limits, command);
+        take_limits(fsm, tenant, NULL, command);
     } else if (key == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner[0] != '\0' ? owner : "owner");
     }
     for (size_t i = 1; key != NULL; key = key_of(fsm, owner, i++)) {
         struct fsm_key changed = *key;
-        take_limits(fsm, changed.limits, command);
+        take_limits(fsm, NULL, changed.limits, command);
         (void)fsm_keys_put(&fsm->keys, &changed, fsm->index);
     }
 }
@@ -66,15 +76,16 @@ uint64_t fsm_grace(const struct fsm *fsm, const char *owner, enum purse_kind kin
     const struct fsm_key *key = key_of(fsm, owner, 0);
     const struct fsm_allowance *allowance = fsm_allowance(fsm, owner);
     const struct purse_grace grace = allowance != NULL ? allowance->grace
-                                     : tenant != NULL  ? tenant->grace
-                                     : key != NULL     ? key->grace
-                                                       : (struct purse_grace){0};
+                                     : tenant != NULL
+                                         ? (struct purse_grace){tenant->spec->grace_money, tenant->spec->grace_tokens}
+                                     : key != NULL ? key->grace
+                                                   : (struct purse_grace){0};
     return purse_is_of_tokens(kind) ? grace.tokens : grace.money;
 }
 
-static void take_grace(struct fsm *fsm, struct purse_grace *grace, const struct proto_cmd_grace_put *command)
+static void take_grace(struct fsm *fsm, uint64_t *money, uint64_t *tokens, const struct proto_cmd_grace_put *command)
 {
-    if (fsm_take(command->of_tokens ? &grace->tokens : &grace->money, command->amount)) {
+    if (fsm_take(command->of_tokens ? tokens : money, command->amount)) {
         fsm_touch(fsm);
     }
 }
@@ -87,15 +98,15 @@ void fsm_apply_grace_put(struct fsm *fsm, const struct proto_cmd_grace_put *comm
     const struct fsm_key *key = key_of(fsm, owner, 0);
     struct fsm_allowance *allowance = fsm_table_find(&fsm->allowances, owner);
     if (allowance != NULL) {
-        take_grace(fsm, &allowance->grace, command);
+        take_grace(fsm, &allowance->grace.money, &allowance->grace.tokens, command);
     } else if (tenant != NULL) {
-        take_grace(fsm, &tenant->grace, command);
+        take_grace(fsm, &tenant->spec->grace_money, &tenant->spec->grace_tokens, command);
     } else if (key == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", owner[0] != '\0' ? owner : "owner");
     }
     for (size_t i = 1; key != NULL; key = key_of(fsm, owner, i++)) {
         struct fsm_key changed = *key;
-        take_grace(fsm, &changed.grace, command);
+        take_grace(fsm, &changed.grace.money, &changed.grace.tokens, command);
         (void)fsm_keys_put(&fsm->keys, &changed, fsm->index);
     }
 }

@@ -10,6 +10,7 @@
 #include "coordinator/state/fsm_snapshot.h"
 #include "coordinator/state/usage_block.h"
 #include "proto/levels.h"
+#include "proto/settings.h"
 
 enum { RESTORE_ARENA_BYTES = 64 << 20 };
 
@@ -158,16 +159,8 @@ static bool take_tenants(struct fsm *fsm, const struct proto_view_tenant *list, 
         if (tenant == NULL || from->secret.length != 32) {
             return false;
         }
-        memcpy(tenant->secret, from->secret.data, 32);
-        tenant->created_s = from->created_s;
-        tenant->limits[LIMIT_REQUESTS] = from->limit_requests;
-        tenant->limits[LIMIT_TOKENS] = from->limit_tokens;
-        tenant->limits[LIMIT_STREAMS] = from->limit_streams;
-        tenant->grace = (struct purse_grace){from->grace_money, from->grace_tokens};
-        tenant->ttft_ms = from->ttft_ms;
-        tenant->takes_fallback = from->takes_fallback;
-        tenant->record_s = from->record_s;
-        FSM_SET(tenant->within, from->within);
+        tenant->spec = settings_clone_tenant(from);
+        tenant->spec->budgets = 0; /* set again as its budgets are restored */
     }
     return true;
 }

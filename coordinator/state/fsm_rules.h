@@ -19,6 +19,7 @@ void *fsm_put(struct fsm_table *table, const char *name, size_t size, size_t cou
 /* Replaces the model's record by a copy of `from`. `on`: its labels, as fsm_labels_read has checked them. */
 void fsm_model_set(struct fsm_model *model, const struct proto_view_model *from, const struct labels *on);
 void fsm_models_free(struct fsm *fsm);
+void fsm_tenants_free(struct fsm *fsm);
 
 /* fsm_groups.c. An item leaves its groups before it is freed or its model or nodes change, and joins them afterwards. */
 void fsm_group_replica(struct fsm *fsm, struct fsm_replica *replica, bool is_member);

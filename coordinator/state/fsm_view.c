@@ -116,29 +116,12 @@ static void fill_replicas(const struct fsm *fsm, struct arena *arena, struct pro
     }
 }
 
-struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from)
-{
-    return (struct proto_view_tenant){.name = bytes_of_text(from->name),
-                                      .secret = bytes_of(from->secret, sizeof(from->secret)),
-                                      .created_s = from->created_s,
-                                      .budgets = from->budgets,
-                                      .grace_money = from->grace.money,
-                                      .grace_tokens = from->grace.tokens,
-                                      .ttft_ms = from->ttft_ms,
-                                      .takes_fallback = from->takes_fallback,
-                                      .record_s = from->record_s,
-                                      .within = bytes_of_text(from->within),
-                                      .limit_requests = from->limits[LIMIT_REQUESTS],
-                                      .limit_tokens = from->limits[LIMIT_TOKENS],
-                                      .limit_streams = from->limits[LIMIT_STREAMS]};
-}
-
 static void fill_tenants(const struct fsm *fsm, struct arena *arena, struct proto_view *view)
 {
     view->tenants = fsm_view_room(arena, fsm->tenants.count, sizeof(*view->tenants));
     view->tenants_count = fsm->tenants.count;
     for (size_t i = 0; i < fsm->tenants.count; i++) {
-        view->tenants[i] = fsm_view_tenant(FSM_AT(fsm->tenants, fsm_tenant, i));
+        view->tenants[i] = *FSM_AT(fsm->tenants, fsm_tenant, i)->spec;
     }
     view->allowances = fsm_view_room(arena, fsm->allowances.count, sizeof(*view->allowances));
     view->allowances_count = fsm->allowances.count;

@@ -7,7 +7,6 @@
 
 /* Opens the arena for the view's arrays; free it when the view has been used. */
 void fsm_fill_view(const struct fsm *fsm, bool with_keys, struct arena *arena, struct proto_view *view);
-struct proto_view_tenant fsm_view_tenant(const struct fsm_tenant *from);
 struct proto_view_key fsm_view_key(const struct fsm_key *from);
 void fsm_fill_budgets(const struct fsm *fsm, struct proto_kept_budget *budgets); /* room for all */
 /* Room for that many items, never NULL: the tables' maxima are far below the arena's. */

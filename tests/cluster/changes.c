@@ -70,7 +70,7 @@ static struct outcome change(const char *words)
         const struct fsm_tenant *tenant = fsm_tenant(cluster_state(), client->tenant->name);
         PROMISE("asked",
                 rules[i] == NULL || strstr(words, "--tenant") != NULL ||
-                    (tenant != NULL && strcmp(tenant->within, rules[i]) != 0) ||
+                    (tenant != NULL && strcmp(fsm_tenant_within(tenant), rules[i]) != 0) ||
                     placement_exists(client->tenant->name, client->model, PLACEMENT_PERMITTED),
                 "`shoal %s` cut %s off from %s without asking", words, client->tenant->name, client->model);
     }

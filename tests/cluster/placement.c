@@ -143,7 +143,8 @@ bool placement_exists(const char *tenant, const char *model, enum placement kind
         if (who != NULL && answers_to(named, model)) {
             const struct fsm_model *host = fsm_model(state, fsm_host(state, named->name));
             const bool is_hidden = named->spec->tenant.length > 0 && !bytes_is(named->spec->tenant, tenant);
-            if (host == NULL || is_hidden || !oracles_has_served(named->name) || !has_place(host, who->within, kind)) {
+            if (host == NULL || is_hidden || !oracles_has_served(named->name) ||
+                !has_place(host, fsm_tenant_within(who), kind)) {
                 return false;
             }
             is_known = true;

@@ -27,7 +27,7 @@ static bool could_be_served(const struct client *client, enum placement kind)
         return false;
     }
     return placement_exists(tenant->name, client->model, kind) ||
-           (kind != PLACEMENT_SERVING && model != NULL && tenant->takes_fallback &&
+           (kind != PLACEMENT_SERVING && model != NULL && tenant->spec->takes_fallback &&
             model->spec->fallback_model.length > 0 &&
             placement_exists(tenant->name, (const char *)model->spec->fallback_model.data, PLACEMENT_SERVING));
 }

@@ -93,19 +93,20 @@ static void look_at_tenants(const struct fsm *state)
         }
     }
     for (size_t i = 0; i < clients.tenants.count; i++) {
-        static const struct fsm_tenant none;
+        static const struct proto_view_tenant none = {.within.data = (const uint8_t *)""};
         struct tenant *tenant = clients.tenants.items[i];
-        const struct fsm_tenant *now =
-            fsm_tenant(state, tenant->name) != NULL ? fsm_tenant(state, tenant->name) : &none;
-        if (strcmp(tenant->within, now->within) != 0 || (now->within[0] != '\0' && labels != labels_before)) {
-            snprintf(tenant->within, sizeof(tenant->within), "%s", now->within);
+        const struct proto_view_tenant *now =
+            fsm_tenant(state, tenant->name) != NULL ? fsm_tenant(state, tenant->name)->spec : &none;
+        const char *within = (const char *)now->within.data;
+        if (strcmp(tenant->within, within) != 0 || (within[0] != '\0' && labels != labels_before)) {
+            snprintf(tenant->within, sizeof(tenant->within), "%s", within);
             tenant->within_us = os.now_us;
             tenant->within_confirmed = false;
         }
         tenant->within_confirmed |=
             os.now_us - tenant->within_us > 2 * OS_SECOND && cluster_calm_us() > ORACLES_SETTLE_US;
         tenant->was_limited |= (now->budgets & ~(1U << PURSE_TOTAL_TOKENS)) != 0 || state->allowances.count > 0 ||
-                               memcmp(now->limits, none.limits, sizeof(none.limits)) != 0;
+                               (now->limit_requests | now->limit_tokens | now->limit_streams) != 0;
         tenant->was_unbudgeted |= (now->budgets & 1U << PURSE_TOTAL_TOKENS) == 0;
     }
     labels_before = labels;

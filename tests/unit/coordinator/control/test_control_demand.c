@@ -38,8 +38,7 @@ static int begin(void **state)
         const struct bytes name = bytes_of_text(rules[i]);
         APPLY(PROTO_CMD_TENANT_PUT, proto_cmd_tenant_put,
               .tenant = {.name = name, .secret = bytes_of(secret, sizeof(secret))});
-        snprintf(((struct fsm_tenant *)fsm_table_find(&cluster.fsm.tenants, rules[i]))->within, LABEL_BYTES, "%s",
-                 rules[i]);
+        fsm_tenant(&cluster.fsm, rules[i])->spec->within = name;
     }
     return 0;
 }

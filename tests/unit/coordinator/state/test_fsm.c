@@ -186,7 +186,7 @@ static void test_keys_belong_to_tenants(void **state)
     ASSERT_REFUSED(&fsm, apply(&fsm, PROTO_CMD_KEY_PUT, &key), STATUS_NOT_FOUND);
     tenant.tenant.secret.length = 32;
     assert_int_equal(apply(&fsm, PROTO_CMD_TENANT_PUT, &tenant), STATUS_OK);
-    assert_memory_equal(fsm_tenant(&fsm, "t")->secret, bytes, 32);
+    assert_memory_equal(fsm_tenant(&fsm, "t")->spec->secret.data, bytes, 32);
     key.key.hash.length = 31;
     ASSERT_REFUSED(&fsm, apply(&fsm, PROTO_CMD_KEY_PUT, &key), STATUS_INVALID);
     key.key.hash.length = 32;

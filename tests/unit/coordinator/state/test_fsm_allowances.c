@@ -49,7 +49,7 @@ static void test_allowances_come_and_go(void **state)
     assert_int_equal(fsm_limit(&fsm, small, LIMIT_REQUESTS), 50);
     assert_int_equal(fsm_limit(&fsm, OWNER, LIMIT_REQUESTS), 0);
     assert_int_equal(fsm_allowance(&fsm, names[0])->budgets, 1);
-    assert_int_equal(fsm_tenant(&fsm, TENANT)->budgets, 0);
+    assert_int_equal(fsm_tenant(&fsm, TENANT)->spec->budgets, 0);
     assert_string_equal(fsm_alert_url(&fsm, large), "http://alerts");
     assert_int_equal(limit(&fsm, "qwen3-0.6b", 0), STATUS_OK);
     assert_int_equal(fsm.allowances.count, 1);

@@ -131,7 +131,7 @@ static void test_routers_hear_which_budgets_there_are(void **state)
     assert_int_equal(put_budget(&fsm, "tenant/team", PURSE_DAY, 5), STATUS_OK);
     assert_int_equal(put_budget(&fsm, "tenant/team", PURSE_TOTAL_TOKENS, 5), STATUS_OK);
     assert_int_equal(fsm.view_index, fsm.index);
-    assert_int_equal(fsm_tenant(&fsm, "team")->budgets, 1 << PURSE_DAY | 1 << PURSE_TOTAL_TOKENS);
+    assert_int_equal(fsm_tenant(&fsm, "team")->spec->budgets, 1 << PURSE_DAY | 1 << PURSE_TOTAL_TOKENS);
     assert_int_equal(put_budget(&fsm, "tenant/team", PURSE_DAY, 6), STATUS_OK);
     assert_true(fsm.view_index < fsm.index); /* of amounts they hear nothing */
     assert_int_equal(put_key(&fsm, 1), STATUS_OK);
@@ -145,7 +145,7 @@ static void test_routers_hear_which_budgets_there_are(void **state)
     check_same_after_restore(&fsm);
     assert_int_equal(remove_budget(&fsm, "tenant/team", PURSE_DAY), STATUS_OK);
     assert_int_equal(fsm.view_index, fsm.index);
-    assert_int_equal(fsm_tenant(&fsm, "team")->budgets, 1 << PURSE_TOTAL_TOKENS);
+    assert_int_equal(fsm_tenant(&fsm, "team")->spec->budgets, 1 << PURSE_TOTAL_TOKENS);
     assert_int_equal(remove_budget(&fsm, "tenant/team", PURSE_DAY), STATUS_NOT_FOUND);
     const struct proto_cmd_key_remove one = {.hash = bytes_of(hash, 32)};
     assert_int_equal(apply(&fsm, PROTO_CMD_KEY_REMOVE, &one), STATUS_OK);

@@ -52,7 +52,7 @@ static void test_a_repetition_gets_the_first_outcome(void **state)
     struct fsm_outcome first = add_tenant(&fsm, 1, seen, "t");
     assert_int_equal(first.status, STATUS_OK);
     assert_int_equal(first.index, fsm.index);
-    assert_int_equal(fsm_tenant(&fsm, "t")->created_s, 1000);
+    assert_int_equal(fsm_tenant(&fsm, "t")->spec->created_s, 1000);
     const uint64_t view_index = fsm.view_index;
     struct fsm_outcome again = add_tenant(&fsm, 1, seen, "t");
     assert_int_equal(again.status, STATUS_OK); /* and not "there is one already" */

@@ -1,0 +1,50 @@
+/* proto/tenant_settings.c: see tenant_settings.h. */
+#include "proto/tenant_settings.h"
+
+#include <string.h>
+
+#include "base/check.h"
+
+/* clang-format off */
+#define ROW(name_, member, sets, type_, ...) \
+    .field = {.name = (name_), .offset = offsetof(struct proto_view_tenant, member), .type = SETTING_##type_, __VA_ARGS__}, \
+    .value_offset = offsetof(struct proto_cmd_tenant_target, member), .sets_offset = offsetof(struct proto_cmd_tenant_target, sets)
+
+const struct tenant_setting tenant_settings[] = {
+    {ROW("ttft_ms", ttft_ms, sets_ttft, NUMBER, .most = 3600000, .flag = "ttft", .value = "TIME", .label = "TTFT", .unit = "ms", .flag_refuses_0 = true,
+         .help = "TTFT target in milliseconds, for routing, load shedding and scaling; 0: each model's own"),
+     .flag_help = "Target for the time to first token, in place of each model's own; '' removes it",
+     .must_be = "a time from 1ms to 1h, such as 500ms, or '' for none"},
+    {ROW("fallback", takes_fallback, sets_fallback, SWITCH, .words = SETTING_OFF_ON, .flag = "fallback", .value = "HOW", .label = "FALLBACK",
+         .help = "whether a model's fallback may answer the requests that would miss their TTFT target"),
+     .flag_help = "Let a model's fallback answer the requests that would miss the target"},
+    {ROW("record_s", record_s, sets_record, NUMBER, .most = 7776000, .flag = "record", .value = "TIME", .label = "RECORD", .unset = "off",
+         .help = "seconds for which routers keep its prompts on their disks, for `shoal distill`; 0: they are not recorded"),
+     .flag_help = "Keep the tenant's prompts on the routers' disks for this long, for `shoal distill`; off deletes them",
+     .must_be = "how long prompts are kept, such as 7d and at most 90d, or off"},
+    {ROW("within", within, sets_within, TEXT, .most = 96, .syntax = SETTING_LABEL, .flag = "within", .value = "KEY=VALUE", .label = "WITHIN",
+         .help = "label that the nodes and routers which serve it must have, such as region=eu; none: any may"),
+     .flag_help = "Serve the tenant only on nodes and routers with this label, such as region=eu; '' lifts the rule",
+     .must_be = "one label, such as region=eu, or '' for anywhere"},
+};
+/* clang-format on */
+
+const size_t tenant_settings_count = COUNT_OF(tenant_settings);
+_Static_assert(COUNT_OF(tenant_settings) <= TENANT_SETTINGS_MAX, "the CLI's tables have room for so many");
+
+void tenant_setting_put(const struct tenant_setting *row, const struct proto_view_tenant *from,
+                        struct proto_cmd_tenant_target *command)
+{
+    *(bool *)((char *)command + row->sets_offset) = true;
+    memcpy((char *)command + row->value_offset, (const char *)from + row->field.offset, setting_bytes(&row->field));
+}
+
+bool tenant_setting_take(const struct tenant_setting *row, const struct proto_cmd_tenant_target *command,
+                         struct proto_view_tenant *to)
+{
+    const bool sets = *(const bool *)((const char *)command + row->sets_offset);
+    if (sets) {
+        memcpy(setting_field(&row->field, to), (const char *)command + row->value_offset, setting_bytes(&row->field));
+    }
+    return sets;
+}
