@@ -192,4 +192,4 @@ const struct setting settings[] = {
 /* clang-format on */
 
 const size_t settings_count = COUNT_OF(settings);
-_Static_assert(COUNT_OF(settings) <= SETTINGS_MAX, "sets of settings are the bits of one word");
+_Static_assert(COUNT_OF(settings) <= SETTINGS_MAX, "a manifest_field_set has a bit for each");

@@ -281,12 +281,13 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
         const bool is_in =
             group == NULL ? field->group == NULL : field->group != NULL && strcmp(field->group, group) == 0;
         if (is_in && is_called(value->key, field->name)) {
-            item->said |= UINT64_C(1) << i;
+            item->said |= (manifest_field_set)1 << i;
             return read_value(manifest, item, field, value, error);
         }
         if (group == NULL && is_called(value->key, field->group)) {
             opens = opens != NULL ? opens : field;
-            item->said |= value->kind != YAML_MAP ? UINT64_C(1) << i : 0; /* null and a flag's text say all of it */
+            item->said |=
+                value->kind != YAML_MAP ? (manifest_field_set)1 << i : 0; /* null and a flag's text say all of it */
         }
     }
     if (opens == NULL) {

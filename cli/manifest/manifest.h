@@ -30,11 +30,11 @@
 
 struct manifest_item {
     enum manifest_kind kind;
-    struct bytes name;  /* zero-terminated besides; of a key: its id; of the defaults: MANIFEST_DEFAULTS_NAME */
-    struct bytes owner; /* a key's tenant; an allowance's "tenant/NAME" or "key/ID" */
-    struct bytes model; /* of an allowance, whose name is from proto/allowance.h */
-    struct yaml at;     /* where the file has it */
-    uint64_t said;      /* 1 << the position of each field that the file names */
+    struct bytes name;       /* zero-terminated besides; of a key: its id; of the defaults: MANIFEST_DEFAULTS_NAME */
+    struct bytes owner;      /* a key's tenant; an allowance's "tenant/NAME" or "key/ID" */
+    struct bytes model;      /* of an allowance, whose name is from proto/allowance.h */
+    struct yaml at;          /* where the file has it */
+    manifest_field_set said; /* 1 << the position of each field that the file names */
     struct manifest_record record;
 };
 

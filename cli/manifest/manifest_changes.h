@@ -14,8 +14,8 @@ struct manifest_change {
     enum manifest_action action;
     const struct manifest_item *present, *wanted; /* NULL: it is not there, or not in the file */
     struct manifest_record record;           /* as it shall be; model.memory_bytes is 0 where it isn't known any more */
-    uint64_t fields;                         /* 1 << the position of each that changes */
-    uint64_t kept;                           /* and of each that the file doesn't name, and that is not a default */
+    manifest_field_set fields;               /* 1 << the position of each that changes */
+    manifest_field_set kept;                 /* and of each that the file doesn't name, and that is not a default */
     struct proto_rollout_policy policy;      /* of a model whose engines restart, once manifest_check_goldens has run */
     bool skips_gates;                        /* of that policy, or its own */
     bool is_moved;                           /* a key of another tenant's */

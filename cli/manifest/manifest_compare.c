@@ -65,7 +65,7 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     CHECK(present != NULL || wanted != NULL);
     const enum manifest_kind kind = (present != NULL ? present : wanted)->kind;
     const struct manifest_fields *fields = manifest_fields(kind);
-    const uint64_t said = wanted != NULL ? wanted->said : 0;
+    const manifest_field_set said = wanted != NULL ? wanted->said : 0;
     *change = (struct manifest_change){.present = present, .wanted = wanted};
     change->record = (present != NULL ? present : wanted)->record;
     for (size_t i = 0; i < fields->count; i++) {
@@ -100,7 +100,7 @@ static void settle(const struct manifest_item *present, const struct manifest_it
     }
     for (size_t i = 0; i < fields->count; i++) {
         const struct setting *field = &fields->list[i];
-        const uint64_t bit = UINT64_C(1) << i;
+        const manifest_field_set bit = (manifest_field_set)1 << i;
         const bool applies = kind != MANIFEST_MODEL || setting_applies(field, &change->record.model);
         const bool differs = present == NULL ? applies && !manifest_field_is_default(field, &change->record)
                                              : !setting_equal(field, &change->record, &present->record);
@@ -141,7 +141,7 @@ static const struct manifest_item *inherit_prices(const struct manifest *present
         const struct setting *field = &fields->list[i];
         if (field->group != NULL && strcmp(field->group, "price") == 0 && (item->said >> i & 1) == 0) {
             setting_copy(field, &priced->record, &base.record);
-            priced->said |= UINT64_C(1) << i;
+            priced->said |= (manifest_field_set)1 << i;
         }
     }
     return priced;

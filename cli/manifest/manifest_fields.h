@@ -50,11 +50,15 @@ struct manifest_record {
 
 _Static_assert(offsetof(struct manifest_record, model) == 0, "the offsets of a model's settings hold here, too");
 
+/* A bit for each position in a table of fields. */
+typedef unsigned __int128 manifest_field_set;
+_Static_assert(SETTINGS_MAX <= 8 * sizeof(manifest_field_set), "each setting needs its bit");
+
 struct manifest_fields {
     const char *name;   /* "model" */
     const char *plural; /* the file's key, "models" */
     const struct setting *list;
-    size_t count; /* 64 at most: sets of them are bits */
+    size_t count; /* at most SETTINGS_MAX */
 };
 const struct manifest_fields *manifest_fields(enum manifest_kind kind);
 /* "budget.month"; returns `out`. */

@@ -106,7 +106,7 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
     }
     manifest_take(out, &was);
     for (size_t i = 0; i < out->count; i++) {
-        out->items[i].said = UINT64_MAX;
+        out->items[i].said = ~(manifest_field_set)0;
     }
 }
 
@@ -123,7 +123,7 @@ static void read_event(struct manifest_history *history, struct map *things, con
         if (after != NULL) {
             manifest_add(&event->after, after);
             struct manifest_item *added = &event->after.items[event->after.count - 1];
-            added->said = UINT64_MAX;
+            added->said = ~(manifest_field_set)0;
             added->record.key.hash = (struct bytes){0}; /* as the past has it */
         }
         remember(things, kind, name, before != NULL ? before : &nothing);

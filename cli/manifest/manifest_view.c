@@ -66,7 +66,8 @@ static void add_value(const struct setting *field, const struct manifest_record 
     }
 }
 
-static void add_fields(const struct manifest_change *change, uint64_t which, bool with_before, struct buf *line)
+static void add_fields(const struct manifest_change *change, manifest_field_set which, bool with_before,
+                       struct buf *line)
 {
     const struct manifest_fields *fields = manifest_fields(item_of(change)->kind);
     const char *between = ": ";
