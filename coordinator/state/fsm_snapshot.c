@@ -7,38 +7,23 @@
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 
-enum kind {
-    NODES,
-    MODELS,
-    REPLICAS,
-    TENANTS,
-    KEYS,
-    ALLOWANCES,
-    OUTCOMES,
-    LEDGERS,
-    USAGE,
-    SEGMENTS,
-    BUDGETS,
-    PURSES,
-    ALERTS,
-    HISTORY,
-    MEMBERS,
-    REMOVED_KEYS,
-    TOKENS,
-    FORMERS,
-    ROLLOUTS,
-    AUDIT,
-    EVENTS,
-    KINDS
-};
+/* The lists of snapshot_part, in the order in which they are written, each with the most items that one part may have. That many
+ * of the longest possible items fit into 1 MiB. */
+/* clang-format off */
+#define LISTS(LIST) \
+    LIST(nodes, 512) LIST(models, 15) LIST(replicas, 128) LIST(tenants, 4096) LIST(keys, 2048) \
+    LIST(allowances, CAPACITY_ALLOWANCES) LIST(outcomes, 1024) LIST(ledgers, 4096) LIST(usage, 2048) LIST(segments, 4096) \
+    LIST(budgets, 4096) LIST(purses, 4096) LIST(alerts, 512) LIST(history, 3) LIST(members, 4096) \
+    LIST(removed_keys, 4096) LIST(tokens, 256) LIST(formers, 15) LIST(rollouts, 64) LIST(audit, 320) \
+    LIST(events, 320)
+#define KIND(list, most) KIND_##list,
+#define MOST(list, most) most,
+#define COUNT(list, most) all->list##_count,
+#define CUT(list, most) case KIND_##list: return (struct proto_snapshot_part){.list = all->list + at, .list##_count = count};
+/* clang-format on */
 
-/* Items of one part: the longest possible ones fit into 1 MiB. */
-static const size_t part_items_max[KINDS] = {
-    [NODES] = 512,     [MODELS] = 15,    [REPLICAS] = 128, [TENANTS] = 4096,  [KEYS] = 2048,
-    [OUTCOMES] = 1024, [LEDGERS] = 4096, [USAGE] = 2048,   [SEGMENTS] = 4096, [BUDGETS] = 4096,
-    [PURSES] = 4096,   [ALERTS] = 512,   [HISTORY] = 3,    [MEMBERS] = 4096,  [REMOVED_KEYS] = 4096,
-    [TOKENS] = 256,    [FORMERS] = 15,   [ROLLOUTS] = 64,  [AUDIT] = 320,     [ALLOWANCES] = CAPACITY_ALLOWANCES,
-    [EVENTS] = 320};
+enum kind { LISTS(KIND) KINDS };
+static const size_t part_items_max[KINDS] = {LISTS(MOST)};
 
 static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers, struct proto_kept_usage *usage,
                        struct proto_usage_segment *segments)
@@ -153,12 +138,7 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
 
 static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
 {
-    const size_t counts[KINDS] = {
-        all->nodes_count,        all->models_count,   all->replicas_count, all->tenants_count,  all->keys_count,
-        all->allowances_count,   all->outcomes_count, all->ledgers_count,  all->usage_count,    all->segments_count,
-        all->budgets_count,      all->purses_count,   all->alerts_count,   all->history_count,  all->members_count,
-        all->removed_keys_count, all->tokens_count,   all->formers_count,  all->rollouts_count, all->audit_count,
-        all->events_count};
+    const size_t counts[KINDS] = {LISTS(COUNT)};
     return counts[kind];
 }
 
@@ -166,7 +146,7 @@ static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
 static size_t part_items(const struct proto_snapshot_part *all, enum kind kind, size_t at)
 {
     const size_t count = MIN_OF(count_of(all, kind) - at, part_items_max[kind]);
-    for (size_t i = 0, models = 0; kind == KEYS && i < count; i++) {
+    for (size_t i = 0, models = 0; kind == KIND_keys && i < count; i++) {
         if ((models += all->keys[at + i].models_count) > CAPACITY_KEY_MODELS_LEVEL_1) {
             return i;
         }
@@ -178,48 +158,7 @@ static size_t part_items(const struct proto_snapshot_part *all, enum kind kind, 
 static struct proto_snapshot_part cut(const struct proto_snapshot_part *all, enum kind kind, size_t at, size_t count)
 {
     switch (kind) {
-    case NODES:
-        return (struct proto_snapshot_part){.nodes = all->nodes + at, .nodes_count = count};
-    case MODELS:
-        return (struct proto_snapshot_part){.models = all->models + at, .models_count = count};
-    case REPLICAS:
-        return (struct proto_snapshot_part){.replicas = all->replicas + at, .replicas_count = count};
-    case TENANTS:
-        return (struct proto_snapshot_part){.tenants = all->tenants + at, .tenants_count = count};
-    case KEYS:
-        return (struct proto_snapshot_part){.keys = all->keys + at, .keys_count = count};
-    case ALLOWANCES:
-        return (struct proto_snapshot_part){.allowances = all->allowances + at, .allowances_count = count};
-    case OUTCOMES:
-        return (struct proto_snapshot_part){.outcomes = all->outcomes + at, .outcomes_count = count};
-    case LEDGERS:
-        return (struct proto_snapshot_part){.ledgers = all->ledgers + at, .ledgers_count = count};
-    case USAGE:
-        return (struct proto_snapshot_part){.usage = all->usage + at, .usage_count = count};
-    case SEGMENTS:
-        return (struct proto_snapshot_part){.segments = all->segments + at, .segments_count = count};
-    case BUDGETS:
-        return (struct proto_snapshot_part){.budgets = all->budgets + at, .budgets_count = count};
-    case PURSES:
-        return (struct proto_snapshot_part){.purses = all->purses + at, .purses_count = count};
-    case ALERTS:
-        return (struct proto_snapshot_part){.alerts = all->alerts + at, .alerts_count = count};
-    case HISTORY:
-        return (struct proto_snapshot_part){.history = all->history + at, .history_count = count};
-    case MEMBERS:
-        return (struct proto_snapshot_part){.members = all->members + at, .members_count = count};
-    case REMOVED_KEYS:
-        return (struct proto_snapshot_part){.removed_keys = all->removed_keys + at, .removed_keys_count = count};
-    case TOKENS:
-        return (struct proto_snapshot_part){.tokens = all->tokens + at, .tokens_count = count};
-    case FORMERS:
-        return (struct proto_snapshot_part){.formers = all->formers + at, .formers_count = count};
-    case ROLLOUTS:
-        return (struct proto_snapshot_part){.rollouts = all->rollouts + at, .rollouts_count = count};
-    case AUDIT:
-        return (struct proto_snapshot_part){.audit = all->audit + at, .audit_count = count};
-    case EVENTS:
-        return (struct proto_snapshot_part){.events = all->events + at, .events_count = count};
+        LISTS(CUT)
     case KINDS:
         break;
     }
@@ -257,14 +196,14 @@ static enum status append_all(const struct fsm *fsm, const struct proto_view *vi
                                   .restored_hour = fsm->restored_hour,
                                   .directory_index = fsm->directory_index,
                                   .raft_ids = fsm->raft_ids};
-    for (enum kind kind = NODES; kind < KINDS; kind++) {
+    for (enum kind kind = 0; kind < KINDS; kind++) {
         for (size_t at = 0; at < count_of(all, kind); at += part_items(all, kind, at)) {
             head.parts++;
         }
     }
     buf_append_bytes(out, BYTES_LITERAL(FSM_SNAPSHOT_MAGIC));
     enum status status = append(out, PROTO_SNAPSHOT, &head, error);
-    for (enum kind kind = NODES; kind < KINDS; kind++) {
+    for (enum kind kind = 0; kind < KINDS; kind++) {
         const size_t count = count_of(all, kind);
         for (size_t at = 0; at < count && status == STATUS_OK; at += part_items(all, kind, at)) {
             const struct proto_snapshot_part part = cut(all, kind, at, part_items(all, kind, at));
