@@ -16,6 +16,7 @@ enum {
     CAPACITY_TENANTS = 4096,
     CAPACITY_KEYS = 131072,       /* a key that is being rotated counts once for each hash */
     CAPACITY_KEY_MODELS = 262144, /* model names in all keys together */
+    CAPACITY_REVOKED = 65536,     /* secrets of keys; beyond that, the oldest is forgotten */
     CAPACITY_BUDGETS = 262144,
     CAPACITY_ALLOWANCES = 2048, /* pairs of a tenant or a key, and a model that it has limits or budgets for */
     CAPACITY_ALERTS = 512

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-enum { KEY_LIFE_S = 12 * 3600, KEY_LEFT_MIN_S = 3600, ASK_US = 3000000, CREATE_US = 10000000 };
+enum { KEY_LEFT_MIN_S = 3600, ASK_US = 3000000, CREATE_US = 10000000 };
 
 static void cut_ending(char *url, const char *ending)
 {
@@ -111,7 +111,7 @@ static enum status create_key(struct manage *manage, struct bytes tenant, uint64
                                                       .tenant = tenant,
                                                       .label = bytes_of_text(label),
                                                       .created_s = now_s,
-                                                      .expires_s = now_s + KEY_LIFE_S,
+                                                      .expires_s = now_s + API_ACCESS_KEY_LIFE_S,
                                                       .scope = scope},
                                               .is_new = true};
     const enum status status = manage_propose(manage, PROTO_CMD_KEY_PUT, &command, error);

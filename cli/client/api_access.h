@@ -9,6 +9,8 @@
 #include "cli/client/key_secret.h"
 #include "cli/client/manage.h"
 
+enum { API_ACCESS_KEY_LIFE_S = 12 * 3600 };
+
 /* Without `needs_key`, no key is created. The model may be "". */
 MUST_CHECK enum status api_access_find(const char *command, const char *dir, bool needs_key, struct home_client *out,
                                        struct error *error);

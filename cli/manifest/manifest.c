@@ -11,6 +11,7 @@
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/options/nearest.h"
+#include "cli/client/api_access.h"
 #include "cli/client/key_secret.h"
 #include "cli/manifest/manifest_absent.h"
 #include "proto/allowance.h"
@@ -21,11 +22,13 @@ void manifest_init(struct manifest *manifest)
 {
     *manifest = (struct manifest){0};
     arena_init(&manifest->arena, ARENA_BYTES);
+    map_init(&manifest->revoked, SIZE_MAX);
 }
 
 void manifest_free(struct manifest *manifest)
 {
     mem_free(manifest->items);
+    map_free(&manifest->revoked);
     arena_free(&manifest->arena);
 }
 
@@ -68,6 +71,18 @@ static struct manifest_item *find(const struct manifest *manifest, enum manifest
 const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name)
 {
     return find(manifest, kind, name);
+}
+
+bool manifest_is_revoked(const struct manifest *present, const struct manifest_item *item)
+{
+    return item->kind == MANIFEST_KEY && map_get(&present->revoked, item->record.key.hash) != NULL &&
+           find(present, MANIFEST_KEY, item->name) == NULL;
+}
+
+bool manifest_is_console_key(const struct manifest_item *item)
+{
+    const struct proto_view_key *key = &item->record.key;
+    return bytes_is(key->label, "shoal ui") && key->expires_s == key->created_s + API_ACCESS_KEY_LIFE_S;
 }
 
 /* ---- from the coordinators --------------------------------------------------------------------------------------- */
@@ -180,6 +195,9 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
         if (state->alerts[i].owner.length == 0) {
             add(manifest, MANIFEST_DEFAULTS, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME));
         }
+    }
+    for (size_t i = 0; i < state->revoked_count; i++) {
+        CHECK(map_put(&manifest->revoked, state->revoked[i].hash, &state->revoked[i]) == STATUS_OK);
     }
     take_allowances(manifest, state);
     manifest_sort(manifest);
@@ -553,7 +571,7 @@ static const struct manifest_item **sort_keys(const struct manifest *manifest)
     const struct manifest_item **keys = mem_new_array(const struct manifest_item *, manifest->count + 1);
     size_t count = 0;
     for (size_t i = 0; i < manifest->count; i++) {
-        if (manifest->items[i].kind == MANIFEST_KEY) {
+        if (manifest->items[i].kind == MANIFEST_KEY && !manifest_is_console_key(&manifest->items[i])) {
             keys[count++] = &manifest->items[i];
         }
     }

@@ -23,6 +23,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "base/map.h"
 #include "base/status.h"
 #include "cli/manifest/manifest_fields.h"
 
@@ -45,6 +46,7 @@ struct manifest {
     size_t count, capacity;
     struct arena arena;        /* of their texts */
     const struct yaml *absent; /* the first name under a file's absent_models */
+    struct map revoked;        /* of manifest_take: the hashes of revoked and rotated secrets */
     /* Of manifest_read: the first ones, each beginning with line and column, and how many there were. */
     struct error warnings[MANIFEST_WARNINGS_MAX];
     size_t warnings_count;
@@ -65,5 +67,9 @@ void manifest_sort(struct manifest *manifest);
 const struct manifest_item *manifest_find_owner(const struct manifest *manifest, struct bytes owner);
 /* NULL: there is none. */
 const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name);
+/* Whether this item of a file is a key that the cluster no longer has, with a secret that was revoked or rotated. */
+bool manifest_is_revoked(const struct manifest *present, const struct manifest_item *item);
+/* Whether it is the temporary key of `shoal ui`, which is neither exported nor pruned. */
+bool manifest_is_console_key(const struct manifest_item *item);
 
 #endif

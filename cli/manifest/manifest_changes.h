@@ -2,7 +2,7 @@
  *
  * What the file does not name stays as it is: things, and fields of those that it names. With `prune` things go, and
  * fields get their defaults. A key is known by its id: one that was rotated since the file was written keeps its present
- * hash, so that no file can bring a key back that was replaced. Pure, but for the secrets of new tenants. */
+ * hash, and one that was revoked is skipped. Pure, but for the secrets of new tenants. */
 #ifndef SHOAL_CLI_MANIFEST_MANIFEST_CHANGES_H
 #define SHOAL_CLI_MANIFEST_MANIFEST_CHANGES_H
 

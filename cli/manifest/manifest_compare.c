@@ -325,11 +325,31 @@ void manifest_skip_nodes(struct manifest_changes *changes)
     changes->count = kept;
 }
 
+/* Leaves out the file's revoked keys, the console's keys that the file does not list, and the allowances of both. */
+static void skip_keys(const struct manifest *present, const struct manifest *wanted, struct manifest_changes *changes)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < changes->count; i++) {
+        const struct manifest_change *change = &changes->list[i];
+        const bool is_listed = change->wanted != NULL;
+        const struct manifest_item *item = is_listed ? change->wanted : change->present;
+        item = item->kind == MANIFEST_ALLOWANCE ? manifest_find_owner(is_listed ? wanted : present, item->owner) : item;
+        if (item != NULL && (is_listed ? manifest_is_revoked(present, item) : manifest_is_console_key(item))) {
+            changes->changing -= change->action != MANIFEST_STAY;
+            changes->removing -= change->action == MANIFEST_REMOVE;
+        } else {
+            changes->list[kept++] = *change;
+        }
+    }
+    changes->count = kept;
+}
+
 enum status manifest_compare(const struct manifest *present, const struct manifest *wanted, bool prune,
                              struct manifest_changes *out, struct error *error)
 {
     manifest_differ(present, wanted, prune, out);
     manifest_skip_nodes(out);
+    skip_keys(present, wanted, out);
     enum status status = check_hashes(out, present, wanted, prune, error);
     for (size_t i = 0; i < out->count && status == STATUS_OK; i++) {
         status = check(present, wanted, &out->list[i], error);

@@ -374,6 +374,18 @@ void manifest_warn_of_absent(const struct manifest *present, const struct manife
             forecast_warn(forecast, "there is no node %s, so its settings are skipped; `shoal node ls` lists the nodes",
                           its);
         }
+        const struct manifest_item *key =
+            item->kind == MANIFEST_KEY ? manifest_find(present, MANIFEST_KEY, item->name) : NULL;
+        if (manifest_is_revoked(present, item)) {
+            forecast_warn(forecast,
+                          "key %s on line %u is skipped: its secret was revoked or rotated; remove it from the file",
+                          its, item->at.line);
+        } else if (key != NULL && map_get(&present->revoked, item->record.key.hash) != NULL) {
+            forecast_warn(
+                forecast,
+                "the hash of key %s on line %u is skipped: the key was rotated; `shoal export` has its new hash", its,
+                item->at.line);
+        }
         for (size_t at = 0; prune && (name = manifest_model_named(item, at)).length > 0; at++) {
             if (manifest_find(present, MANIFEST_MODEL, name) != NULL &&
                 manifest_find(wanted, MANIFEST_MODEL, name) == NULL) {

@@ -24,6 +24,7 @@ void fsm_free(struct fsm *fsm)
     fsm_groups_free(fsm);
     fsm_tenants_free(fsm);
     fsm_keys_free(&fsm->keys);
+    fsm_revoked_free(&fsm->revoked);
     fsm_outcomes_free(fsm);
     fsm_usage_free(fsm);
     fsm_hours_free(fsm);

@@ -15,6 +15,7 @@
 #include "base/buf.h"
 #include "base/status.h"
 #include "coordinator/state/fsm_keys.h"
+#include "coordinator/state/fsm_revoked.h"
 #include "proto/capacity.h"
 #include "proto/files.h"
 #include "proto/proto.h"
@@ -362,6 +363,7 @@ struct fsm {
     struct fsm_table nodes, models, replicas, tenants;
     struct fsm_groups groups;
     struct fsm_keys keys;
+    struct fsm_revoked revoked;
     struct fsm_table formers;      /* struct fsm_model */
     struct fsm_table rollouts;     /* struct fsm_rollout */
     struct fsm_recorded *outcomes; /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */

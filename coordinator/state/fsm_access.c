@@ -8,6 +8,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/levels.h"
 #include "proto/tenant_settings.h"
 
 enum { HASH_BYTES = FSM_KEY_HASH_BYTES, SECRET_BYTES = 32, MODEL_NAME_MAX = 96 };
@@ -33,6 +34,15 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
         fsm_allowances_remove(fsm, fsm_owner_of_key(id));
     }
     fsm_touch(fsm);
+}
+
+/* Remembers that this secret may never return. A part of a cmd_apply does not count: a key that `apply --prune` has removed
+ * returns with its file. The list therefore needs no rollback when a cmd_apply is refused. */
+static void revoke_secret(struct fsm *fsm, const struct fsm_key *key, const struct fsm_entry *entry)
+{
+    if (entry->who != NULL && fsm->level >= PROTO_FIELD_LEVEL(snapshot_part, revoked)) {
+        fsm_revoked_add(&fsm->revoked, key->hash);
+    }
 }
 
 /* ---- tenants ----------------------------------------------------------------------------------------------------- */
@@ -183,6 +193,11 @@ static bool key_is_sound(const struct fsm *fsm, const struct proto_cmd_key_put *
         fsm_refuse(outcome, STATUS_EXISTS, "there is a key %s already", known != NULL ? known->id : id);
         return false;
     }
+    const bool is_in_overlap = known != NULL && from->replaced && from->expires_s == known->expires_s;
+    if (fsm_revoked_has(&fsm->revoked, from->hash) && !is_in_overlap) {
+        fsm_refuse(outcome, STATUS_INVALID, "the secret of key %s was revoked or rotated: remove it from the file", id);
+        return false;
+    }
     return models_fit(fsm, known, from->models, from->models_count, outcome) &&
            (known != NULL || key_fits(fsm, from->hash, outcome));
 }
@@ -221,7 +236,8 @@ void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command,
     put_key(fsm, &key);
 }
 
-void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *command, struct fsm_outcome *outcome)
+void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *command, const struct fsm_entry *entry,
+                          struct fsm_outcome *outcome)
 {
     const struct fsm_key *key = fsm_keys_find(&fsm->keys, command->hash);
     if (key == NULL) {
@@ -229,6 +245,9 @@ void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *co
     } else if (command->expires_s != 0 && command->expires_s != key->expires_s) {
         fsm_refuse(outcome, STATUS_CONFLICT, "key %s ends at another time", key->id);
     } else {
+        if (key->replaced) { /* it may have been rotated at an earlier format level */
+            revoke_secret(fsm, key, entry);
+        }
         remove_key(fsm, key);
     }
 }
@@ -267,12 +286,13 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
         fsm_refuse(outcome, STATUS_INVALID, "a key needs a hash of 32 bytes");
         return;
     }
-    if (fsm_keys_find(&fsm->keys, command->hash) != NULL) {
+    if (fsm_keys_find(&fsm->keys, command->hash) != NULL || fsm_revoked_has(&fsm->revoked, command->hash)) {
         fsm_refuse(outcome, STATUS_EXISTS, "there is a key with that hash already");
         return;
     }
     if (models_fit(fsm, NULL, present->models, present->models_count, outcome) &&
         key_fits(fsm, command->hash, outcome)) {
+        revoke_secret(fsm, present, entry);
         struct fsm_key key = *present;
         memcpy(key.hash, command->hash.data, HASH_BYTES);
         key.created_s = entry->wall_s;
@@ -281,7 +301,8 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
     }
 }
 
-void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *command, struct fsm_outcome *outcome)
+void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *command, const struct fsm_entry *entry,
+                          struct fsm_outcome *outcome)
 {
     char id[FSM_NAME_MAX + 1];
     FSM_SET(id, command->id);
@@ -290,6 +311,7 @@ void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *co
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
     }
     for (; key != NULL; key = fsm_keys_of_id(&fsm->keys, id, 0)) {
+        revoke_secret(fsm, key, entry);
         remove_key(fsm, key);
     }
 }

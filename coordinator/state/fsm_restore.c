@@ -330,6 +330,12 @@ static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
     for (size_t i = 0; i < part->events_count; i++) {
         fsm_event_take(fsm, &part->events[i]);
     }
+    for (size_t i = 0; i < part->revoked_count; i++) {
+        if (part->revoked[i].hash.length != FSM_KEY_HASH_BYTES) {
+            return false;
+        }
+        fsm_revoked_add(&fsm->revoked, part->revoked[i].hash.data);
+    }
     return take_nodes(fsm, part->nodes, part->nodes_count) && take_models(fsm, part->models, part->models_count) &&
            take_formers(fsm, part->formers, part->formers_count) &&
            take_rollouts(fsm, part->rollouts, part->rollouts_count) &&

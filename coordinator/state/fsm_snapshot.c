@@ -15,7 +15,7 @@
     LIST(allowances, CAPACITY_ALLOWANCES) LIST(outcomes, 1024) LIST(ledgers, 4096) LIST(usage, 2048) LIST(segments, 4096) \
     LIST(budgets, 4096) LIST(purses, 4096) LIST(alerts, 512) LIST(history, 3) LIST(members, 4096) \
     LIST(removed_keys, 4096) LIST(tokens, 256) LIST(formers, 15) LIST(rollouts, 64) LIST(audit, 320) \
-    LIST(events, 320)
+    LIST(events, 320) LIST(revoked, 16384)
 #define KIND(list, most) KIND_##list,
 #define MOST(list, most) most,
 #define COUNT(list, most) all->list##_count,
@@ -132,6 +132,8 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .audit_count = fsm->audit.count,
                                         .events = fsm->events,
                                         .events_count = fsm->events_count,
+                                        .revoked = fsm_revoked_told(&fsm->revoked, arena),
+                                        .revoked_count = fsm->revoked.hashes.count,
                                         .tokens = tokens,
                                         .tokens_count = fsm->tokens.count};
 }

@@ -68,6 +68,7 @@ LIMITS = {
     "Tenants": {
         "FSM_TENANTS_MAX": "Tenants",
         "CAPACITY_KEYS": "API keys; a key counts twice while it is being rotated",
+        "CAPACITY_REVOKED": "Revoked and rotated secrets that no fleet file can restore; beyond that, the oldest is forgotten",
         "CAPACITY_KEYS_LEVEL_1": "API keys, at their lowest during an upgrade",
         "CAPACITY_KEY_MODELS": "Model names in the `--models` of all keys",
         "CAPACITY_KEY_MODELS_LEVEL_1": "Model names in all keys, at their lowest during an upgrade",

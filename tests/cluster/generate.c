@@ -89,7 +89,7 @@ static const struct feature features[] = {
           "shoal node {cordon $N|drain $N --detach|undrain $N|undrain $N}"}},
     /* fleet files */
     {"save 1;save 2",
-     {"save $F", "apply $F {|--prune|--prune --yes} " WAIT, "revert $F",
+     {"{save $F|leak $T $F revoke --yes|leak $T $F rotate --overlap 0 --yes}", "apply $F {|--prune|--prune --yes} " WAIT, "revert $F",
       "save 3;edit 3 " WEIGHTS " /models/{d|typo|wide}.gguf;edit 3 55.00 77.00;apply 3 --timeout 5;apply 3 --timeout 5",
       "save 3;drop 3 nodes;apply 3 --prune --timeout 10"}},
     /* crashes */

@@ -43,6 +43,26 @@ static void create_key(const char *tenant, const char *flags)
     }
 }
 
+static ARRAY(struct tenant) thieves; /* each holds a secret that an operator has ended */
+
+static void leak_key(const char *tenant, unsigned file, const char *command)
+{
+    const char *created = cluster_shoal("key create --tenant %s", tenant).out;
+    const char *key = mem_strndup(created, strcspn(created, "\n"));
+    oracles_save(file);
+    if (key[0] != '\0' && cluster_shoal("key %s %s", command, key).status == 0) {
+        *ARRAY_PUSH(&thieves) = (struct tenant){.name = mem_strdup(tenant), .key = key};
+    }
+}
+
+static void check_leaked_keys(void)
+{
+    for (size_t i = 0; i < thieves.count; i++) {
+        const unsigned status = clients_call(&thieves.items[i], "r1", "/v1/models", "", NULL)->status;
+        PROMISE("revoked", status == 401, "an ended secret of %s gets %u", thieves.items[i].name, status);
+    }
+}
+
 static void heal(void)
 {
     batches_check_paused();
@@ -75,6 +95,8 @@ static void perform(const struct step *step)
         os.node_mib = (uint64_t)number(step, 2);
     } else if (bytes_is(verb, "key")) {
         create_key(words[2], step->rests[3]);
+    } else if (bytes_is(verb, "leak")) {
+        leak_key(words[2], (unsigned)number(step, 3), step->rests[4]);
     } else if (bytes_is(verb, "client")) {
         clients_set(words[2], words[3], words[4], (uint64_t)number(step, 5), words[6]);
     } else if (bytes_is(verb, "deadly")) {
@@ -118,6 +140,7 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     os_run(CALM_S * OS_SECOND);
     oracles_check_status();
     oracles_check_changes_end();
+    check_leaked_keys();
     clients_stop();
     batches_check_progress();
     batches_collect();

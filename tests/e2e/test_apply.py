@@ -110,3 +110,31 @@ def test_a_change_is_taken_back(cluster):
     assert "tenant passing" in ends_with(1, cluster, "revert", index).stderr  # nobody said yes
     ends_with(0, cluster, "revert", index, "--yes")
     assert ends_with(0, cluster, "export").stdout == before
+
+
+def test_an_older_file_restores_a_pruned_key_but_no_ended_secret(cluster, tmp_path):
+    def works(key):
+        try:
+            return bool(openai.OpenAI(base_url=cluster.url, api_key=key, max_retries=0).models.list())
+        except openai.AuthenticationError:
+            return False
+
+    without, older = tmp_path / "without.yaml", tmp_path / "older.yaml"
+    without.write_text(ends_with(0, cluster, "export").stdout)
+    revoked, rotated, pruned = (ends_with(0, cluster, "key create", "--tenant", "default").stdout.strip() for _ in range(3))
+    ends_with(0, cluster, "limit set", "--key", revoked, "--model", "tiny", "--streams", 2)
+    assert "Created the view key" in ends_with(0, cluster, "ui").stderr
+    older.write_text(ends_with(0, cluster, "export").stdout)
+    assert "shoal ui" not in older.read_text()
+    ends_with(0, cluster, "plan", older, "--prune")
+
+    ends_with(0, cluster, "key revoke", revoked, "--yes")
+    renewed = ends_with(0, cluster, "key rotate", rotated, "--overlap", "0", "--yes").stdout.strip()
+    assert ends_with(0, cluster, "plan", older).stdout.count("is skipped") == 2
+    assert ends_with(0, cluster, "apply", older).stderr.count("is skipped") == 2
+    assert [works(key) for key in (revoked, rotated, renewed)] == [False, False, True]
+
+    ends_with(0, cluster, "apply", without, "--prune", "--yes")
+    assert not works(pruned)
+    assert ends_with(0, cluster, "apply", older).stderr.count("is skipped") == 2
+    assert [works(key) for key in (revoked, rotated, pruned)] == [False, False, True]

@@ -142,9 +142,9 @@ static void encode_key(const struct object *object, const struct history_operati
     const struct proto_cmd_key_put put = {
         .key = {.hash = hash_of(object), .tenant = BYTES_LITERAL("base"), .label = bytes_of_text(label)},
         .is_new = operation->kind == HISTORY_ADD};
-    const struct proto_cmd_key_revoke gone = {.id = bytes_of_text(object->name)};
+    const struct proto_cmd_key_remove gone = {.hash = put.key.hash}; /* a revoked key could not be put again */
     const bool removes = operation->kind == HISTORY_REMOVE;
-    encode(out, removes ? PROTO_CMD_KEY_REVOKE : PROTO_CMD_KEY_PUT, removes ? (const void *)&gone : &put);
+    encode(out, removes ? PROTO_CMD_KEY_REMOVE : PROTO_CMD_KEY_PUT, removes ? (const void *)&gone : &put);
 }
 
 static void encode_budget(const struct object *object, const struct history_operation *operation, struct buf *out)

@@ -136,11 +136,13 @@ static enum status expect(struct plain *plain, const struct command *command)
 
 static const char *const names[NAMES] = {"a", "b", "c", "d"};
 
-/* A hash whose every byte is the same, and the id that follows from it. */
+/* A new hash each time, since a revoked one is refused. Its first bytes, and thus the id, follow from the name. */
 static struct bytes hash_of(int name)
 {
+    static uint64_t drawn;
     static uint8_t hashes[NAMES][32];
     memset(hashes[name], 0x11 * (name + 1), 32);
+    store_u64le(hashes[name] + 24, ++drawn);
     return bytes_of(hashes[name], 32);
 }
 

@@ -162,7 +162,8 @@ static void random_tenant(struct fsm *fsm, struct rng *rng, bool rotates)
             models[key.key.models_count++].name =
                 bytes_of_text(FSM_AT(fsm->models, fsm_model, below(rng, fsm->models.count))->name);
         }
-        assert_int_equal(apply(fsm, PROTO_CMD_KEY_PUT, &key), STATUS_OK);
+        assert_int_equal(apply(fsm, PROTO_CMD_KEY_PUT, &key),
+                         fsm_revoked_has(&fsm->revoked, key.key.hash) ? STATUS_INVALID : STATUS_OK);
         crypto_hex(id, hash, 6);
         snprintf(owner, sizeof(owner), "key/%s", id);
         random_bounds(fsm, rng, owner);

@@ -266,6 +266,62 @@ static void test_a_router_follows_restored_coordinators_and_its_own_file(void **
     fsm_free(&restarted);
 }
 
+static enum status end_key(struct fsm *fsm, uint64_t number, uint64_t successor)
+{
+    char id[FSM_KEY_ID_MAX + 1];
+    crypto_hex(id, hash_of(number).data, FSM_KEY_ID_MAX / 2);
+    const struct proto_cmd_key_rotate rotate = {
+        .id = bytes_of_text(id), .hash = hash_of(successor), .overlap_end_s = 9};
+    return successor != 0 ? apply(fsm, PROTO_CMD_KEY_ROTATE, &rotate)
+                          : apply(fsm, PROTO_CMD_KEY_REVOKE, &(struct proto_cmd_key_revoke){rotate.id});
+}
+
+static void test_ended_secrets_stay_dead_from_level_4_on(void **state)
+{
+    (void)state;
+    static struct fsm fsm;
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 3}), STATUS_OK);
+    add_tenant(&fsm, "a");
+    for (uint64_t number = 1; number <= 4; number++) {
+        assert_int_equal(add_key(&fsm, number, "a"), STATUS_OK);
+    }
+    assert_int_equal(end_key(&fsm, 1, 0), STATUS_OK);
+    assert_int_equal(add_key(&fsm, 1, "a"), STATUS_OK); /* as 0.4.0 applied these entries */
+    assert_int_equal(end_key(&fsm, 2, 20), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 4}), STATUS_OK);
+    assert_int_equal(end_key(&fsm, 1, 0), STATUS_OK);
+    remove_key(&fsm, 2); /* its overlap ends */
+    assert_int_equal(end_key(&fsm, 3, 30), STATUS_OK);
+    remove_key(&fsm, 4); /* it expires */
+    for (uint64_t number = 1; number <= 4; number++) {
+        assert_int_equal(add_key(&fsm, number, "a"), number < 4 ? STATUS_INVALID : STATUS_OK);
+    }
+    assert_int_equal(end_key(&fsm, 4, 1), STATUS_EXISTS);
+    fsm_free(&fsm);
+}
+
+static void test_a_full_list_forgets_the_oldest_secret_also_after_a_snapshot(void **state)
+{
+    (void)state;
+    static struct fsm fsm, restored;
+    struct buf frame;
+    start_with_keys(&fsm, 1);
+    for (uint64_t number = 1; number <= CAPACITY_REVOKED + 1; number++) {
+        fsm_revoked_add(&fsm.revoked, hash_of(number).data);
+    }
+    buf_init(&frame, FSM_SNAPSHOT_BYTES_MAX);
+    assert_int_equal(fsm_snapshot(&fsm, &frame, NULL), STATUS_OK);
+    assert_int_equal(fsm_restore(&restored, buf_bytes(&frame), NULL), STATUS_OK);
+    assert_int_equal(fsm_fleet(&restored, &(struct proto_fleet_ask){0}, &frame, NULL), STATUS_OK);
+    assert_int_equal(end_key(&restored, 0, 0), STATUS_OK);
+    for (uint64_t number = 0; number <= 3; number++) {
+        assert_int_equal(add_key(&restored, number, "a"), number == 1 || number == 2 ? STATUS_OK : STATUS_INVALID);
+    }
+    buf_free(&frame);
+    fsm_free(&fsm);
+    fsm_free(&restored);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -274,6 +330,8 @@ int main(void)
         cmocka_unit_test(test_a_router_follows_every_change),
         cmocka_unit_test(test_a_view_waits_for_a_lost_page),
         cmocka_unit_test(test_a_router_follows_restored_coordinators_and_its_own_file),
+        cmocka_unit_test(test_ended_secrets_stay_dead_from_level_4_on),
+        cmocka_unit_test(test_a_full_list_forgets_the_oldest_secret_also_after_a_snapshot),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
