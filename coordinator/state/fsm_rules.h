@@ -94,8 +94,6 @@ void fsm_event_take(struct fsm *fsm, const struct proto_event *from);
 void fsm_events_free(struct fsm *fsm);
 void fsm_life_take(struct fsm_life *life, const struct proto_replica_life *from);
 
-/* fsm_place.c */
-
 /* fsm_labels.c. False: refused, with what is wrong. */
 bool fsm_labels_read(const struct proto_name *names, size_t count, struct labels *out, struct fsm_outcome *outcome);
 struct proto_name *fsm_labels_told(const struct labels *labels, struct arena *arena); /* labels->count of them */
@@ -113,11 +111,10 @@ bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, si
  * way. */
 bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *replica,
                         const struct fsm_model *model, uint64_t devices, struct fsm_outcome *outcome);
-/* False, and refused: the replica has another epoch than the proposer saw. */
+
+/* fsm_place.c. False, and refused: the replica has another epoch than the proposer saw. */
 bool fsm_epoch_holds(const struct fsm *fsm, const char *name, uint64_t expected, struct fsm_outcome *outcome);
 /* Marks every replica with a stage on the node as lost. `why` completes the reason, as in "is down". */
-/* fsm_rest.c. Ends the node's maintenance, since its agent has restarted. */
-void fsm_end_rest(struct fsm *fsm, struct fsm_node *node);
 void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why);
 /* Gives vacant prefill and decode roles to replicas without one, lowest number first. `anew`: clears all roles
  * first. */
@@ -125,10 +122,9 @@ void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew);
 /* Removes the replica. Its substitute inherits its `instead_of`. */
 void fsm_forget_replica(struct fsm *fsm, const char *name);
 
-/* fsm_rest.c. wall_s: what a majority of clocks says; 0: not known. */
+/* fsm_rest.c. Ends the node's maintenance, since its agent has restarted. */
+void fsm_end_rest(struct fsm *fsm, struct fsm_node *node);
 void fsm_end_stop(struct fsm *fsm, struct fsm_node *node);
-
-/* fsm_idle.c */
 
 /* fsm_usage.c */
 /* Loads a row from a snapshot. False: the row is invalid. */
@@ -148,7 +144,7 @@ struct fsm_owner {
 struct fsm_owner fsm_owner_of_tenant(const char *name);
 struct fsm_owner fsm_owner_of_key(const char *id);
 bool fsm_has_owner(struct fsm *fsm, struct fsm_owner owner);
-uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner); /* as fsm_tenant has them */
+uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner); /* as view_tenant has them */
 void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner);       /* after the owner's removal */
 void fsm_budgets_turn(struct fsm *fsm);                                 /* expires windows when the hour has changed */
 void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger);        /* frees leases that were not reported */
@@ -195,8 +191,7 @@ bool fsm_history_take(struct fsm *fsm,
                       const struct proto_kept_change *from); /* from a snapshot; false: it has too many */
 void fsm_history_free(struct fsm *fsm);
 
-/* fsm_members.c. who: gives the command, as in fsm_entry. */
-/* Key rotation, and the validation and storing of a member. */
+/* fsm_members.c */
 bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
 void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
 void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
@@ -214,17 +209,14 @@ bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coord
 bool fsm_take_coordinators(struct fsm *fsm, const struct proto_view_coordinator *list,
                            size_t count); /* false: too many */
 
-/* fsm_tokens.c. wall_s: what a majority of clocks says; 0: not known. */
+/* fsm_tokens.c */
 bool fsm_token_take(struct fsm *fsm, const struct proto_token *from); /* from a snapshot, as above */
-
-/* fsm_limits.c */
 
 /* fsm_hours.c */
 struct fsm_segment *fsm_segment_add(struct fsm *fsm); /* the next one, empty; below FSM_SEGMENTS_MAX only */
 void fsm_hours_free(struct fsm *fsm);
 
 /* fsm_models.c */
-
 bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
                         struct fsm_outcome *outcome);
 
@@ -256,8 +248,6 @@ void fsm_rollout_abort(struct fsm *fsm, const struct fsm_model *model, const cha
 void fsm_rollout_withdrawn(struct fsm *fsm, const char *model, uint64_t version, struct bytes reason);
 bool fsm_rollout_take(struct fsm *fsm, const struct proto_rollout *from); /* from a snapshot; false: invalid */
 void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_view *view);
-
-/* fsm_access.c. wall_s: what a majority of clocks says; 0: not known. */
 
 /* NULL: the command is refused. */
 struct fsm_node *fsm_need_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome);
