@@ -14,9 +14,8 @@
 #include "proto/files.h"
 #include "proto/levels.h"
 #include "proto/policy.h"
-#include "proto/settings.h"
+#include "sched/input/place_settings.h"
 #include "sched/labels.h"
-#include "sched/placement/place.h"
 #include "sched/release/rollout.h"
 
 enum { ARENA_BYTES = 256 << 20, ACTIONS_MAX = 64, STEPS_MAX = 65536, RECORDS_MAX = 32768 };
@@ -119,29 +118,15 @@ static const uint8_t *take_cargo(struct world *world, const char *name, const st
 
 static struct place_model place_model_of(struct world *world, const struct proto_view_model *model, bool is_former)
 {
-    const char *copied = copy(world->arena, model->name);
-    return (struct place_model){.name = copied,
-                                .replicas = (uint32_t)settings_replicas_wanted(model),
-                                .standing = {.has_range = settings_scale(model) && !is_former,
-                                             .replicas_min = (uint32_t)model->replicas_min,
-                                             .priority = (uint32_t)model->priority},
-                                .memory_bytes = settings_memory_bytes(model),
-                                .host_bytes = settings_kv_host_mib(model) << 20,
-                                .gpu_bytes = model->gpu_memory_mib << 20,
-                                .kind = copy(world->arena, model->engine),
-                                .refusals = allowed_fleet_refusals(&world->allowed, model),
-                                .urls = (const struct bytes *)model->urls,
-                                .urls_count = (uint32_t)model->urls_count,
-                                .ranks = (uint32_t)settings_ranks(model),
-                                .stages = (uint32_t)model->stages,
-                                .files = take_cargo(world, copied, model),
-                                .on = labels_of(world->arena, model->on, model->on_count),
-                                .spread = copy(world->arena, model->spread),
-                                .keeps_room = model->keeps_room && !is_former,
-                                .version = model->version,
-                                .weights = model->weights,
-                                .roll_share = model->roll_share,
-                                .is_former = is_former};
+    struct place_model out = place_settings(model, is_former);
+    out.name = copy(world->arena, model->name);
+    out.kind = copy(world->arena, model->engine);
+    out.spread = copy(world->arena, model->spread);
+    out.on = labels_of(world->arena, model->on, model->on_count);
+    out.replicas = (uint32_t)settings_replicas_wanted(model);
+    out.refusals = allowed_fleet_refusals(&world->allowed, model);
+    out.files = take_cargo(world, out.name, model);
+    return out;
 }
 
 static const struct proto_view_model *find_model(const struct proto_view_model *models, size_t count, struct bytes name)

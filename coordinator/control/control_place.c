@@ -15,7 +15,7 @@
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
-#include "proto/settings.h"
+#include "sched/input/place_settings.h"
 #include "sched/placement/place.h"
 
 enum { WARM_US = 2000000, JOIN_US = 30000000, NAMES_BYTES = 160, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
@@ -261,25 +261,13 @@ bool control_files_are_elsewhere(const struct control *control, const struct fsm
 static struct place_model model_of(const struct fsm_model *model, bool is_former)
 {
     const struct proto_view_model *spec = model->spec;
-    return (struct place_model){.name = (const char *)spec->name.data,
-                                .replicas = (uint32_t)spec->replicas,
-                                .memory_bytes = settings_memory_bytes(spec),
-                                .host_bytes = settings_kv_host_mib(spec) << 20,
-                                .gpu_bytes = spec->gpu_memory_mib << 20,
-                                .kind = (const char *)spec->engine.data,
-                                .urls = (const struct bytes *)spec->urls,
-                                .urls_count = (uint32_t)spec->urls_count,
-                                .ranks = (uint32_t)settings_ranks(spec),
-                                .stages = (uint32_t)spec->stages,
-                                .on = &model->on,
-                                .spread = (const char *)spec->spread.data,
-                                .keeps_room = spec->keeps_room && !is_former,
-                                .version = spec->version,
-                                .weights = spec->weights,
-                                .roll_share = spec->roll_share,
-                                .on_trial =
-                                    spec->on_trial && !settings_are_of_adapter(spec), /* no replica decides that */
-                                .is_former = is_former};
+    struct place_model out = place_settings(spec, is_former);
+    out.name = (const char *)spec->name.data;
+    out.kind = (const char *)spec->engine.data;
+    out.spread = (const char *)spec->spread.data;
+    out.on = &model->on;
+    out.on_trial = spec->on_trial && !settings_are_of_adapter(spec); /* no replica decides an adapter's trial */
+    return out;
 }
 
 static uint64_t mark_device(const struct fsm_node *node, size_t index, struct place_marks *marks)

@@ -225,10 +225,7 @@ void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t 
 void control_rest_stand(const struct control *control, const struct proto_view_model *spec, struct place_model *model)
 {
     const struct control_rest *rest = find(control, spec->name);
-    model->standing = (struct place_standing){.has_range = settings_scale(spec),
-                                              .replicas_min = (uint32_t)spec->replicas_min,
-                                              .priority = (uint32_t)spec->priority,
-                                              .woken = spec->rest_index};
+    model->standing.woken = spec->rest_index;
     if (rest != NULL) {
         rest_stand(&rest->clocks, &rest->facts, MAX_OF(control->stepped_us, rest->clocks.used_us), &model->standing);
         model->replicas = rest->is_over ? 0 : model->replicas;

@@ -30,11 +30,12 @@ ROOMS = {
     "proto": {"base"},
     "problems": {"base", "proto"},
     "sched": {"base"},
+    "sched/input": {"base", "proto", "sched"},
     "net": {"base"},
     "fabric": {"base"},
     "fabric/ucx": {"base", "fabric"},
     "fabric/shell": {"base", "fabric"},
-    "coordinator": {"base", "proto", "sched", "worker/kinds"},
+    "coordinator": {"base", "proto", "sched", "sched/input", "worker/kinds"},
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "coordinator", "coordinator/consensus"},
     "router": {"base", "proto", "sched", "grammar", "eval", "model", "problems"} | TEXT,
@@ -57,7 +58,7 @@ ROOMS = {
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
     "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
-            "optimise", "problems", "worker/kinds"} | TEXT | ENGINE,
+            "optimise", "problems", "sched/input", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic", "kserve"]
