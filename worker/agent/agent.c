@@ -11,8 +11,6 @@
 
 enum { ATTACH_BACKOFF_MAX_US = 4000000 };
 
-_Static_assert((int)AGENT_ARGUMENTS_BYTES == (int)SETTING_ARGUMENTS_BYTES_MAX, "a job holds what a model may have");
-
 static void set_text(char *to, size_t to_size, struct bytes text)
 {
     CHECK(text.length < to_size);
@@ -402,39 +400,6 @@ void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, 
     fence(engine, now_us, actions);
 }
 
-static void take_job(struct agent_job *job, const struct proto_assignment *from)
-{
-    *job = (struct agent_job){.epoch = from->epoch,
-                              .pool_tokens = from->pool_tokens,
-                              .context_tokens = from->context_tokens,
-                              .threads = from->threads,
-                              .ranks = MAX_OF(from->ranks, (uint64_t)1),
-                              .devices = from->devices,
-                              .gpu_memory_mib = from->gpu_memory_mib,
-                              .shares_cache = from->shares_cache,
-                              .never_drafts = from->never_drafts,
-                              .adapter_mib = from->adapter_mib,
-                              .is_outgoing = from->is_outgoing,
-                              .stall_s = from->stall_s,
-                              .start_limit_s = from->start_limit_s,
-                              .stage = from->stage,
-                              .stages = MAX_OF(from->stages, (uint64_t)1)};
-    set_text(job->replica, sizeof(job->replica), from->replica);
-    set_text(job->model, sizeof(job->model), from->model);
-    set_text(job->path, sizeof(job->path), from->path);
-    set_text(job->source, sizeof(job->source), from->source);
-    proto_files_id(from->files, job->files);
-    set_text(job->kv_type, sizeof(job->kv_type), from->attention.length > 0 ? from->sparse_kv_type : from->kv_type);
-    set_text(job->attention, sizeof(job->attention), from->attention);
-    set_text(job->draft, sizeof(job->draft), from->draft);
-    agent_job_take_server(job, from);
-    job->has_session = from->session_token.length == sizeof(job->session);
-    if (job->has_session) {
-        memcpy(job->session, from->session_token.data, sizeof(job->session));
-    }
-    agent_name_job(job);
-}
-
 static void take_assignment(struct agent_engine *engine, const struct proto_assignment *from)
 {
     const bool has_job = engine->job.replica[0] != '\0';
@@ -449,7 +414,7 @@ static void take_assignment(struct agent_engine *engine, const struct proto_assi
             engine->lacks_room = engine->lacks_files = false;
         }
     }
-    take_job(&engine->job, from);
+    agent_job_take(&engine->job, from);
     engine->failed_starts *= last.devices == engine->job.devices && agent_loads_alike(&last, &engine->job);
     if (has_job && !agent_loads_alike(&last, &engine->job)) {
         engine->needs = (struct agent_needs){0};

@@ -40,8 +40,7 @@
 #include "proto/proto.h"
 #include "worker/agent/agent_paths.h"
 
-enum { AGENT_RANKS_MAX = 64, AGENT_JOB_NAME_MAX = 140, AGENT_ARGUMENTS_BYTES = 4096 };
-enum { AGENT_VARIABLES_MAX = 32, AGENT_VARIABLE_BYTES = 129 };
+enum { AGENT_RANKS_MAX = 64, AGENT_JOB_NAME_MAX = 140, AGENT_WORDS_BYTES = 4128 };
 enum { AGENT_ENGINES_MAX = 64, AGENT_ACTIONS_MAX = 3 * AGENT_ENGINES_MAX + 1, AGENT_TOKEN_BYTES = 32 };
 
 enum agent_phase {
@@ -63,37 +62,32 @@ enum agent_end {
 };
 enum { AGENT_ENDS = AGENT_END_EXITED + 1 };
 
-/* What an engine is started with; a change of any of it (the epoch changes with most) means a new process. */
+struct agent_words {
+    char text[AGENT_WORDS_BYTES]; /* a zero follows each word */
+    size_t bytes;
+};
+
+/* What a change of a job's field does to its engine. After RELOADS, its memory is estimated again, too. */
+enum agent_change { JOB_KEEPS, JOB_RESTARTS, JOB_RELOADS };
+
+/* A row of agent_job.def. The table ends with a NULL name. */
+extern const struct agent_field {
+    const char *name, *flag;
+    enum { JOB_NUMBER, JOB_BOOL, JOB_TEXT, JOB_WORDS } type;
+    enum agent_change change;
+    size_t offset, size;
+} agent_fields[];
+
+/* What an engine is started with. */
 struct agent_job {
     char name[AGENT_JOB_NAME_MAX]; /* of its folder, its log lines: the replica's, or replica.s1 for a chain's stage */
-    char replica[129];
-    uint64_t epoch;
-    char model[97];
-    char path[4097];
-    char source[1025];                /* of the model's files; "": none */
-    char files[PROTO_FILES_ID_BYTES]; /* of their list; "": there is none, and whatever is at `path` is the model */
-    char opens[4097];                 /* where they were found; "": at `path` */
-    uint64_t pool_tokens, context_tokens, threads;
-    char kv_type[9];
-    char attention[17]; /* "": dense */
-    char draft[4097];   /* the draft model's path; "": none */
-    bool never_drafts;
-    uint64_t adapter_mib;
-    char kind[17];                         /* of another inference server; "": shoal's own engine */
-    char arguments[AGENT_ARGUMENTS_BYTES]; /* for that server, with a zero after each */
-    size_t arguments_bytes;
-    char variables[AGENT_VARIABLES_MAX][AGENT_VARIABLE_BYTES]; /* NAME=VALUE, for its environment */
-    size_t variables_count;
-    uint64_t data_ranks;             /* groups into which it divides the ranks; 0 means 1 */
-    char url[129], served_name[257]; /* of a server that others run; "": the job starts its own */
-    bool shares_cache;
-    uint64_t kv_host_mib; /* 0: KV transfer is off */
-    bool is_outgoing;     /* of a former version of its model */
-    uint64_t stall_s, start_limit_s;
-    uint64_t ranks, stage, stages;      /* 1, 0, 1 in the simplest case */
-    uint64_t device;                    /* the first one of its ranks, where devices compute, */
-    uint64_t devices;                   /* and all of them, a bit for each of the node's; 0: those behind that one */
-    uint64_t gpu_memory_mib;            /* of each, which it shares; 0: it has them whole */
+#define JOB_TYPE_NUMBER                  uint64_t
+#define JOB_TYPE_BOOL                    bool
+#define JOB_TYPE_TEXT                    char
+#define JOB_TYPE_WORDS                   struct agent_words
+#define JOB_FIELD(name, type, size, ...) JOB_TYPE_##type name size;
+#include "worker/agent/agent_job.def"
+    bool is_outgoing;                   /* of a former version of its model */
     uint8_t session[AGENT_TOKEN_BYTES]; /* the replica's in this epoch */
     bool has_session;
 };
@@ -239,13 +233,13 @@ void agent_started(struct agent *agent, struct agent_engine *engine, int pid, ui
 void agent_start_failed(struct agent *agent, struct agent_engine *engine, const char *why, uint64_t now_us);
 /* The same, because this node lacks the job's program or may not dial its URL: the coordinators look for another node. */
 void agent_lacks_kind(struct agent *agent, struct agent_engine *engine, const char *why, uint64_t now_us);
-void agent_job_take_server(struct agent_job *job, const struct proto_assignment *from); /* its arguments must fit */
+void agent_job_take(struct agent_job *job, const struct proto_assignment *from); /* its arguments must fit */
 bool agent_job_is_foreign(const struct agent_job *job);
 bool agent_job_is_attached(const struct agent_job *job);
 /* Whether its first process is a launcher, with a process for each rank. */
 bool agent_job_has_launcher(const struct agent_job *job);
 /* False: there is no room for it, and nothing was added. */
-bool agent_job_add_argument(struct agent_job *job, struct bytes argument);
+bool agent_words_add(struct agent_words *words, struct bytes word);
 /* The job that the engine would be started with at this moment, with its threads and devices. */
 void agent_next_job(const struct agent *agent, const struct agent_engine *engine, struct agent_job *job);
 /* Why there are no files for an engine. */
@@ -293,7 +287,6 @@ void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, 
 /* agent_job.c */
 void agent_name_job(struct agent_job *job);
 bool agent_jobs_equal(const struct agent_job *a, const struct agent_job *b); /* one engine could run either */
-bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b);
 /* agent_room.c */
 enum agent_room {
     AGENT_HAS_ROOM,

@@ -1,4 +1,4 @@
-/* worker/agent/agent_job.c: a job's name, its processes, and the server that it runs. */
+/* worker/agent/agent_job.c: a job's name, its processes, and its fields (agent_job.def). */
 #include <stdio.h>
 #include <string.h>
 
@@ -6,9 +6,15 @@
 #include "proto/settings.h"
 #include "worker/agent/agent.h"
 
-_Static_assert((int)AGENT_VARIABLES_MAX == (int)SETTING_VARIABLES_MAX &&
-                   AGENT_VARIABLE_BYTES == SETTING_VARIABLE_BYTES_MAX + 1,
+_Static_assert((int)AGENT_WORDS_BYTES >= (int)SETTING_ARGUMENTS_BYTES_MAX &&
+                   AGENT_WORDS_BYTES >= SETTING_VARIABLES_MAX * (SETTING_VARIABLE_BYTES_MAX + 1),
                "a job holds what a model may have");
+
+const struct agent_field agent_fields[] = {
+#define JOB_FIELD(name, type, size, change, flag, value)                                                               \
+    {#name, flag, JOB_##type, JOB_##change, offsetof(struct agent_job, name), sizeof(JOB_TYPE_##type size)},
+#include "worker/agent/agent_job.def"
+    {0}};
 
 void agent_name_job(struct agent_job *job)
 {
@@ -34,48 +40,58 @@ bool agent_job_has_launcher(const struct agent_job *job)
     return job->ranks > 1 && !agent_job_is_foreign(job);
 }
 
-bool agent_job_add_argument(struct agent_job *job, struct bytes argument)
+bool agent_words_add(struct agent_words *words, struct bytes word)
 {
-    if (argument.length >= sizeof(job->arguments) - job->arguments_bytes) {
+    if (word.length >= sizeof(words->text) - words->bytes) {
         return false;
     }
-    snprintf(job->arguments + job->arguments_bytes, argument.length + 1, "%.*s", (int)argument.length,
-             argument.length > 0 ? (const char *)argument.data : "");
-    job->arguments_bytes += argument.length + 1;
+    bytes_to_text(words->text + words->bytes, word.length + 1, word);
+    words->bytes += word.length + 1;
     return true;
 }
 
-void agent_job_take_server(struct agent_job *job, const struct proto_assignment *from)
+#define TAKE_NUMBER(to, value) (to) = (value);
+#define TAKE_BOOL(to, value)   (to) = (value);
+#define TAKE_TEXT(to, value)   bytes_to_text(to, sizeof(to), value);
+#define TAKE_WORDS(to, list)                                                                                           \
+    for (size_t i = 0; i < list##_count; i++) {                                                                        \
+        CHECK(agent_words_add(&(to), (list)[i].name));                                                                 \
+    }
+
+void agent_job_take(struct agent_job *job, const struct proto_assignment *from)
 {
-    bytes_to_text(job->kind, sizeof(job->kind), from->guarded_engine.length > 0 ? from->guarded_engine : from->engine);
-    bytes_to_text(job->url, sizeof(job->url), from->url);
-    bytes_to_text(job->served_name, sizeof(job->served_name), from->served_name);
-    for (size_t i = 0; i < from->engine_args_count; i++) {
-        CHECK(agent_job_add_argument(job, from->engine_args[i].name));
+    char files_id[PROTO_FILES_ID_BYTES];
+    proto_files_id(from->files, files_id);
+    *job = (struct agent_job){.is_outgoing = from->is_outgoing,
+                              .has_session = from->session_token.length == sizeof(job->session)};
+#define JOB_FIELD(name, type, size, change, flag, value) TAKE_##type(job->name, value)
+#include "worker/agent/agent_job.def"
+    if (job->has_session) {
+        memcpy(job->session, from->session_token.data, sizeof(job->session));
     }
-    job->data_ranks = from->data_ranks;
-    job->kv_host_mib = from->kv_host_mib;
-    job->variables_count = MIN_OF(from->engine_env_count, COUNT_OF(job->variables));
-    for (size_t i = 0; i < job->variables_count; i++) {
-        bytes_to_text(job->variables[i], sizeof(job->variables[i]), from->engine_env[i].name);
-    }
+    agent_name_job(job);
 }
 
-/* Whether both run in the same kind of server, with the same settings of it. */
-bool agent_runs_alike(const struct agent_job *a, const struct agent_job *b)
+/* Whether the jobs agree in every field whose change does at least that much. */
+static bool agree(const struct agent_job *a, const struct agent_job *b, enum agent_change change)
 {
-    return strcmp(a->kind, b->kind) == 0 && a->shares_cache == b->shares_cache && a->stall_s == b->stall_s &&
-           strcmp(a->draft, b->draft) == 0 && a->never_drafts == b->never_drafts &&
-           strcmp(a->attention, b->attention) == 0 && a->adapter_mib == b->adapter_mib && strcmp(a->url, b->url) == 0 &&
-           strcmp(a->served_name, b->served_name) == 0 && a->data_ranks == b->data_ranks &&
-           a->kv_host_mib == b->kv_host_mib && memcmp(a->variables, b->variables, sizeof(a->variables)) == 0 &&
-           bytes_equal(bytes_of(a->arguments, a->arguments_bytes), bytes_of(b->arguments, b->arguments_bytes));
+    for (const struct agent_field *field = agent_fields; field->name != NULL; field++) {
+        const char *in_a = (const char *)a + field->offset, *in_b = (const char *)b + field->offset;
+        if (field->change >= change &&
+            (field->type == JOB_TEXT ? strcmp(in_a, in_b) : memcmp(in_a, in_b, field->size)) != 0) {
+            return false;
+        }
+    }
+    return true;
 }
 
 bool agent_jobs_equal(const struct agent_job *a, const struct agent_job *b)
 {
-    return a->epoch == b->epoch && strcmp(a->path, b->path) == 0 && strcmp(a->model, b->model) == 0 &&
-           a->pool_tokens == b->pool_tokens && a->context_tokens == b->context_tokens &&
-           strcmp(a->kv_type, b->kv_type) == 0 && a->ranks == b->ranks && a->stage == b->stage &&
-           a->stages == b->stages && a->gpu_memory_mib == b->gpu_memory_mib && agent_runs_alike(a, b);
+    return agree(a, b, JOB_RESTARTS);
+}
+
+/* Whether an engine of job `a` opens the same files in the same way as one of `b`. */
+bool agent_loads_alike(const struct agent_job *a, const struct agent_job *b)
+{
+    return !agent_has_other_files(a, b) && agree(a, b, JOB_RELOADS);
 }

@@ -20,14 +20,6 @@ bool agent_has_other_files(const struct agent_job *a, const struct agent_job *b)
            (a->files[0] != '\0' && b->files[0] != '\0' && strcmp(a->files, b->files) != 0);
 }
 
-/* Whether an engine of job `a` opens the same files in the same way as one of `b`. */
-bool agent_loads_alike(const struct agent_job *a, const struct agent_job *b)
-{
-    return !agent_has_other_files(a, b) && a->pool_tokens == b->pool_tokens && a->context_tokens == b->context_tokens &&
-           strcmp(a->kv_type, b->kv_type) == 0 && a->ranks == b->ranks && a->stage == b->stage &&
-           a->stages == b->stages && a->gpu_memory_mib == b->gpu_memory_mib && agent_runs_alike(a, b);
-}
-
 /* What the stage takes of the node's memory at least. Nodes of one machine may share the weights with as many replicas as
  * there are nodes; how many there are is for the coordinators to count, who place by it. */
 static uint64_t counted_bytes(const struct agent *agent, const struct agent_engine *engine)

@@ -8,50 +8,29 @@
 #include "base/json/json.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
+#include "proto/settings.h"
 #include "worker/agent/agent.h"
 
 static void save_job(struct json_writer *json, const char *name, const struct agent_job *job)
 {
     json_begin_object(json, name);
-    json_add_text(json, "replica", job->replica);
-    json_add_count(json, "epoch", job->epoch);
-    json_add_text(json, "model", job->model);
-    json_add_text(json, "path", job->path);
-    json_add_text(json, "source", job->source);
-    json_add_text(json, "files", job->files);
-    json_add_count(json, "pool_tokens", job->pool_tokens);
-    json_add_count(json, "context_tokens", job->context_tokens);
-    json_add_count(json, "threads", job->threads);
-    json_add_text(json, "kv_type", job->kv_type);
-    json_add_count(json, "ranks", job->ranks);
-    json_add_count(json, "stage", job->stage);
-    json_add_count(json, "stages", job->stages);
-    json_add_count(json, "device", job->device);
-    json_add_count(json, "devices", job->devices);
-    json_add_count(json, "gpu_memory_mib", job->gpu_memory_mib);
-    json_add_count(json, "kv_host_mib", job->kv_host_mib);
-    json_add_bool(json, "never_drafts", job->never_drafts);
-    json_add_text(json, "draft", job->draft);
-    json_add_text(json, "attention", job->attention);
-    json_add_count(json, "adapter_mib", job->adapter_mib);
-    json_add_text(json, "opens", job->opens);
-    json_add_text(json, "kind", job->kind);
-    json_add_text(json, "url", job->url);
-    json_add_text(json, "served_name", job->served_name);
-    json_add_bool(json, "shares_cache", job->shares_cache);
-    json_add_count(json, "start_limit_s", job->start_limit_s);
-    json_add_count(json, "stall_s", job->stall_s);
-    json_begin_array(json, "arguments");
-    for (size_t at = 0; at < job->arguments_bytes; at += strlen(job->arguments + at) + 1) {
-        json_add_text(json, NULL, job->arguments + at);
+    for (const struct agent_field *field = agent_fields; field->name != NULL; field++) {
+        const void *value = (const char *)job + field->offset;
+        if (field->type == JOB_NUMBER) {
+            json_add_count(json, field->name, *(const uint64_t *)value);
+        } else if (field->type == JOB_BOOL) {
+            json_add_bool(json, field->name, *(const bool *)value);
+        } else if (field->type == JOB_TEXT) {
+            json_add_text(json, field->name, value);
+        } else {
+            const struct agent_words *words = value;
+            json_begin_array(json, field->name);
+            for (size_t at = 0; at < words->bytes; at += strlen(words->text + at) + 1) {
+                json_add_text(json, NULL, words->text + at);
+            }
+            json_end(json);
+        }
     }
-    json_end(json);
-    json_add_count(json, "data_ranks", job->data_ranks);
-    json_begin_array(json, "variables");
-    for (size_t i = 0; i < job->variables_count; i++) {
-        json_add_text(json, NULL, job->variables[i]);
-    }
-    json_end(json);
     if (job->has_session) {
         char session[2 * AGENT_TOKEN_BYTES + 1];
         crypto_hex(session, job->session, AGENT_TOKEN_BYTES);
@@ -112,55 +91,26 @@ static bool load_text(char *to, size_t to_size, const struct json *value)
 
 static bool load_job(struct agent_job *job, const struct json *from)
 {
-    job->epoch = (uint64_t)json_integer(json_get(from, "epoch"), 0);
-    job->pool_tokens = (uint64_t)json_integer(json_get(from, "pool_tokens"), 0);
-    job->context_tokens = (uint64_t)json_integer(json_get(from, "context_tokens"), 0);
-    job->threads = (uint64_t)json_integer(json_get(from, "threads"), 0);
-    job->ranks = (uint64_t)json_integer(json_get(from, "ranks"), 1);
-    job->stage = (uint64_t)json_integer(json_get(from, "stage"), 0);
-    job->stages = (uint64_t)json_integer(json_get(from, "stages"), 1);
-    job->device = (uint64_t)json_integer(json_get(from, "device"), 0);
-    job->devices = (uint64_t)json_integer(json_get(from, "devices"), 0);
-    job->gpu_memory_mib = (uint64_t)json_integer(json_get(from, "gpu_memory_mib"), 0);
-    job->kv_host_mib = (uint64_t)json_integer(json_get(from, "kv_host_mib"), 0);
-    job->shares_cache = json_bool(json_get(from, "shares_cache"), false);
-    job->never_drafts = json_bool(json_get(from, "never_drafts"), false);
-    job->adapter_mib = (uint64_t)json_integer(json_get(from, "adapter_mib"), 0);
-    job->start_limit_s = (uint64_t)json_integer(json_get(from, "start_limit_s"), 0);
-    job->stall_s = (uint64_t)json_integer(json_get(from, "stall_s"), 0);
-    const struct json *arguments = json_get(from, "arguments");
-    for (size_t i = 0; i < json_count(arguments); i++) {
-        if (!agent_job_add_argument(job, json_string(json_at(arguments, i)))) {
-            return false;
+    bool fits = json_count(json_get(from, "variables")) <= SETTING_VARIABLES_MAX;
+    job->ranks = job->stages = 1; /* the oldest files have neither */
+    for (const struct agent_field *field = agent_fields; fits && field->name != NULL; field++) {
+        const struct json *value = json_get(from, field->name);
+        void *to = (char *)job + field->offset;
+        if (field->type == JOB_NUMBER) {
+            *(int64_t *)to = json_integer(value, *(int64_t *)to);
+        } else if (field->type == JOB_BOOL) {
+            *(bool *)to = json_bool(value, false);
+        } else if (field->type == JOB_TEXT) {
+            fits = load_text(to, field->size, value);
         }
-    }
-    const struct json *variables = json_get(from, "variables");
-    job->data_ranks = (uint64_t)json_integer(json_get(from, "data_ranks"), 0);
-    job->variables_count = json_count(variables);
-    for (size_t i = 0; i < job->variables_count; i++) {
-        if (i == COUNT_OF(job->variables) ||
-            !load_text(job->variables[i], sizeof(job->variables[i]), json_at(variables, i))) {
-            return false;
+        for (size_t i = 0; fits && field->type == JOB_WORDS && i < json_count(value); i++) {
+            fits = agent_words_add(to, json_string(json_at(value, i)));
         }
     }
     const char *session = json_text(json_get(from, "session"));
     job->has_session = session != NULL && crypto_unhex(job->session, AGENT_TOKEN_BYTES, session) == STATUS_OK;
-    if (!load_text(job->replica, sizeof(job->replica), json_get(from, "replica")) ||
-        !load_text(job->model, sizeof(job->model), json_get(from, "model")) ||
-        !load_text(job->path, sizeof(job->path), json_get(from, "path")) ||
-        !load_text(job->source, sizeof(job->source), json_get(from, "source")) ||
-        !load_text(job->files, sizeof(job->files), json_get(from, "files")) ||
-        !load_text(job->draft, sizeof(job->draft), json_get(from, "draft")) ||
-        !load_text(job->attention, sizeof(job->attention), json_get(from, "attention")) ||
-        !load_text(job->opens, sizeof(job->opens), json_get(from, "opens")) ||
-        !load_text(job->kind, sizeof(job->kind), json_get(from, "kind")) ||
-        !load_text(job->url, sizeof(job->url), json_get(from, "url")) ||
-        !load_text(job->served_name, sizeof(job->served_name), json_get(from, "served_name")) ||
-        !load_text(job->kv_type, sizeof(job->kv_type), json_get(from, "kv_type"))) {
-        return false;
-    }
     agent_name_job(job);
-    return true;
+    return fits;
 }
 
 static bool load_engine(struct agent_engine *engine, const struct json *from, uint64_t now_us,

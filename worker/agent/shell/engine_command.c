@@ -72,62 +72,42 @@ static void name_devices(const struct shell *shell, const struct agent_job *runn
     }
 }
 
-static void add_remote(struct engine_command *command, const struct shell *shell, const struct agent_job *running)
+static void add_fields(struct engine_command *command, const struct agent_job *running)
 {
-    const char *key_file = policy_key_file(&shell->options.engine_keys, running->url);
-    add_text(command, "--url", running->url);
-    if (running->served_name[0] != '\0') {
-        add_text(command, "--served-name", running->served_name);
-    }
-    if (key_file != NULL) {
-        add_text(command, "--key-file", key_file);
+    for (const struct agent_field *field = agent_fields; field->name != NULL; field++) {
+        const void *value = (const char *)running + field->offset;
+        if (field->flag == NULL) {
+            continue;
+        }
+        if (field->type == JOB_NUMBER && *(const uint64_t *)value != 0) {
+            add_number(command, field->flag, *(const uint64_t *)value);
+        } else if (field->type == JOB_BOOL && *(const bool *)value) {
+            add(command, field->flag);
+        } else if (field->type == JOB_TEXT && *(const char *)value != '\0') {
+            add_text(command, field->flag, value);
+        } else if (field->type == JOB_WORDS) {
+            const struct agent_words *words = value;
+            for (size_t at = 0; at < words->bytes; at += strlen(words->text + at) + 1) {
+                add_text(command, field->flag, words->text + at);
+            }
+        }
     }
 }
 
 static void add_server(struct engine_command *command, const struct shell *shell, const struct agent_job *running)
 {
-    add_text(command, "--engine", running->kind);
-    const uint64_t streams =
-        policy_streams(kind_find(bytes_of_text(running->kind)), bytes_of(running->arguments, running->arguments_bytes));
+    const uint64_t streams = policy_streams(kind_find(bytes_of_text(running->kind)),
+                                            bytes_of(running->arguments.text, running->arguments.bytes));
     add_number(command, "--streams",
                MIN_OF(streams * MAX_OF(running->data_ranks, (uint64_t)1), (uint64_t)POLICY_STREAMS_MAX));
-    if (running->data_ranks > 1) {
-        add_number(command, "--data-ranks", running->data_ranks);
-    }
-    for (size_t i = 0; i < running->variables_count; i++) {
-        add_text(command, "--engine-env", running->variables[i]);
-    }
-    if (agent_job_is_attached(running)) {
-        add_remote(command, shell, running);
-    } else {
+    if (!agent_job_is_attached(running)) {
         add_text(command, "--engine-program", shell_program_of(shell, running->kind));
-    }
-    for (size_t at = 0; at < running->arguments_bytes; at += strlen(running->arguments + at) + 1) {
-        add_text(command, "--engine-arg", running->arguments + at);
+    } else if (policy_key_file(&shell->options.engine_keys, running->url) != NULL) {
+        add_text(command, "--key-file", policy_key_file(&shell->options.engine_keys, running->url));
     }
     if (running->kv_host_mib > 0) {
         add_number(command, "--kv-host-mib", running->kv_host_mib);
         add_text(command, "--kv-ports", shell->options.kv_ports);
-    }
-    if (running->shares_cache) {
-        add(command, "--shared-cache");
-    }
-}
-
-static void add_adapters(struct engine_command *command, const struct shell *shell, const struct agent_job *running)
-{
-    add_text(command, "--adapters", shell->adapters.folder);
-    if (running->adapter_mib > 0) {
-        add_number(command, "--adapter-mib", running->adapter_mib);
-    }
-}
-
-static void add_speculation(struct engine_command *command, const struct agent_job *running)
-{
-    if (running->never_drafts) {
-        add_text(command, "--speculation", "off");
-    } else if (running->draft[0] != '\0') {
-        add_text(command, "--draft", running->draft);
     }
 }
 
@@ -157,20 +137,18 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
         add_text(command, "--fabric", "ucx");
         add_text(command, "--fabric-devices", shell->options.fabric_devices);
     }
-    add_text(command, "--replica", running->replica);
-    add_number(command, "--epoch", running->epoch);
+    add_fields(command, running);
     add_text(command, "--model", running->opens[0] != '\0' ? running->opens : running->path);
-    add_text(command, "--model-name", running->model);
-    add_number(command, "--threads", running->threads);
     add_number(command, "--nice", (uint64_t)shell->options.engine_nice);
     add_number(command, "--pool-tokens", running->pool_tokens);
     add_number(command, "--context", running->context_tokens);
     add_text(command, "--kv-type", running->kv_type[0] != '\0' ? running->kv_type : SETTING_KV_TYPE_DEFAULT);
-    if (running->attention[0] != '\0') {
-        add_text(command, "--attention", running->attention);
+    if (running->never_drafts) {
+        add_text(command, "--speculation", "off");
+    } else if (running->draft[0] != '\0') {
+        add_text(command, "--draft", running->draft);
     }
-    add_speculation(command, running);
-    add_adapters(command, shell, running);
+    add_text(command, "--adapters", shell->adapters.folder);
     if (shell->options.device != SHELL_DEVICE_CPU && !agent_job_is_attached(running)) {
         name_devices(shell, running, command);
         add_text(command, "--device", command->device);
@@ -184,9 +162,6 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     if (running->stages > 1) {
         add_number(command, "--stage", running->stage);
         add_number(command, "--stages", running->stages);
-    }
-    if (running->stall_s > 0) {
-        add_number(command, "--stall-s", running->stall_s);
     }
     if (agent_job_is_foreign(running)) {
         add_server(command, shell, running);

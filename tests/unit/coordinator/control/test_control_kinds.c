@@ -47,7 +47,7 @@ static void test_a_model_waits_for_a_node_that_has_its_engine(void **state)
     assert_pending("m/2", "no further node has the engine vllm");
     const struct agent_job *job = &cluster.nodes[2].agent.engines[0]->running;
     assert_string_equal(job->kind, "vllm");
-    assert_string_equal(job->arguments, "--dtype=half");
+    assert_string_equal(job->arguments.text, "--dtype=half");
     assert_true(job->shares_cache && job->stall_s == 90);
 
     little_cluster_new_leader(&cluster); /* a new leader knows no node's kinds at first */
@@ -181,7 +181,7 @@ static void test_nothing_stops_for_settings_that_no_node_allows(void **state)
     little_cluster_run(&cluster, 10 * SECOND);
     const struct agent_job *job = &cluster.nodes[0].agent.engines[0]->running;
     assert_true(job->ranks == 2 && job->data_ranks == 2 && strcmp(job->kind, "vllm") == 0);
-    assert_string_equal(job->variables[0], "ODD=1");
+    assert_string_equal(job->variables.text, "ODD=1");
     little_cluster_close(&cluster);
 }
 
