@@ -69,7 +69,8 @@ static bool read_answer(const struct request *request, const char *answer)
             is_whole = true;
         }
         if (json_count(usage) > 0 && strcmp(request->kind, "pinned") == 0) {
-            client->tenant->pinned_tokens = (uint64_t)json_integer(json_get(usage, "prompt_tokens"), 0);
+            client->tenant->pinned_tokens =
+                MAX_OF(client->tenant->pinned_tokens, (uint64_t)json_integer(json_get(usage, "prompt_tokens"), 0));
         }
         json_free(value);
     }

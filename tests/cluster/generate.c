@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/mem.h"
 #include "base/rng.h"
 #include "proto/settings.h"
@@ -150,7 +151,9 @@ static bool write_setting(const struct setting *setting, char *out, size_t size)
     } else if (setting->type == SETTING_NUMBER) {
         snprintf(out, size, "--%s={%" PRIu64 "|%" PRIu64 "}%s", setting->flag,
                  MIN_OF(setting->least + 3, setting->most), MIN_OF(setting->least + 30, setting->most),
-                 setting->flag_unit_us != 0 ? "s" : "");
+                 setting->flag_unit_us != 0       ? "s"
+                 : value_is_in_mib(setting->name) ? "MiB"
+                                                  : "");
     } else {
         CHECK(setting->syntax < COUNT_OF(by_syntax) &&
               by_syntax[setting->syntax] != NULL); /* it needs a row in `special` */

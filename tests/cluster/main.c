@@ -32,7 +32,7 @@ static const struct opts_entry entries[] = {
     {"seed", 0, OPTS_INT, AT(seed), "1", 0, 1e15, NULL, "N", "The first seed"},
     {"seeds", 0, OPTS_INT, AT(seeds), "1", 1, 1e9, NULL, "N", "How many seeds to play"},
     {"minutes", 0, OPTS_REAL, AT(minutes), "4", 0, 1440, NULL, "N", "Cluster time in which a script has steps"},
-    {"script", 0, OPTS_FLAG, AT(script), NULL, 0, 0, NULL, NULL, "Print the seed's script, and play nothing"},
+    {"script", 0, OPTS_FLAG, AT(script), NULL, 0, 0, NULL, NULL, "Print the seeds' scripts, and play nothing"},
     {"log", 0, OPTS_FLAG, AT(log), NULL, 0, 0, NULL, NULL, "Print all programs' logs and commands' output; implies --no-shrink"},
     {"no-shrink", 0, OPTS_FLAG, AT(no_shrink), NULL, 0, 0, NULL, NULL, "Only name the promise that a seed breaks"},
     {"pairs", 0, OPTS_FLAG, AT(pairs), NULL, 0, 0, NULL, NULL, "Fail if a required pair of states is never reached"},
@@ -182,8 +182,10 @@ int main(int argc, char **argv)
         return exit_code;
     }
     if (options.script) {
-        const struct script script = script_generate((uint64_t)options.seed, (uint64_t)(options.minutes * 60));
-        print_script(&script);
+        for (int64_t seed = options.seed; seed < options.seed + options.seeds; seed++) {
+            const struct script script = script_generate((uint64_t)seed, (uint64_t)(options.minutes * 60));
+            print_script(&script);
+        }
         return 0;
     }
     if (options.models == NULL || (options.models = realpath(options.models, NULL)) == NULL) {

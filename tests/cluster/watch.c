@@ -234,6 +234,9 @@ static void look_at_model(const struct fsm *state, const struct fsm_model *model
         if (own->spec != NULL) {
             check_own_change(own->spec, model);
         }
+        if (own->spec != NULL && !bytes_equal(own->spec->chat_template, model->spec->chat_template)) {
+            memset(own->pinned_copies, 0, sizeof(own->pinned_copies)); /* the same chat is now another prompt */
+        }
         mem_free(own->spec);
         own->spec = settings_clone(model->spec);
     }

@@ -1,5 +1,6 @@
 """The whole cluster on virtual time (docs/internals/simulator.md). The seeds are fixed; chaos/simulate searches new ones."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -39,6 +40,16 @@ def test_200_replicas_with_loads_of_five_minutes_roll_within_an_hour(simulate):
 @pytest.mark.timeout(900)  # a minute of CPU, on a core that other tests share
 def test_random_histories_keep_every_promise_and_reach_the_pairs(simulate):
     assert "32 of 32 histories held" in simulate("--no-shrink", "--seeds", 32, "--pairs")
+
+
+def test_the_commands_of_1000_scripts_parse(simulate, tmp_path):
+    """Without a cluster, a command gets as far as looking for one. Those that differ only in a name run once."""
+    scripts = re.sub(r"\bn[234]\b", "n1", re.sub("night|rare", "chat", simulate("--seeds", 1000, "--script")))
+    commands = set(re.findall(r"(?m)^\d+ shoal (.*)", re.sub("bank|clinic", "shop", scripts)))
+    assert len(commands) > 300
+    for command in sorted(commands):
+        done = subprocess.run([BIN / "shoal", *command.split()], env={"HOME": str(tmp_path)}, input="", capture_output=True, text=True)
+        assert "no cluster in" in done.stderr, f"{command}: {done.stderr}"
 
 
 def test_a_seed_repeats_its_history_also_from_its_script(simulate, tmp_path):
