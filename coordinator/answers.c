@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
+#include "coordinator/control/cluster_time.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_rest.h"
@@ -492,6 +493,9 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_coordinators(&answer, fsm, leader);
     add_routers(&answer, fsm, control, now_us, &arena);
     add_nodes(&answer, fsm, control, now_us, &arena);
+    if (leader->peers != NULL && leader->roster != NULL) {
+        cluster_time_tell(leader->peers, leader->roster, now_us, &answer);
+    }
     add_replicas(&answer, fsm, control, &arena);
     add_withdrawals(&answer, fsm, &arena);
     control_tell_restings(control, fsm, now_us, &arena, &answer);

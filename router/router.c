@@ -558,7 +558,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     ends_tick(router);
     golden_runs_tick(router, (int64_t)event->wall_s);
     shadows_tick(router);
-    batches_tick(router, event->wall_s);
+    batches_tick(router, event->wall_s, event->awaits_time);
     files_tick(router);
     usage_tick(router);
     signals_tick(router);

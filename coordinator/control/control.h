@@ -244,7 +244,7 @@ struct control {
     struct power_config power; /* the shell sets it, and the next one */
     bool has_power_program;
     uint64_t stepped_us, placed_us; /* the last step, and the last one that asked placement */
-    uint64_t time_s; /* since 1970, as a majority of the coordinators' clocks has it; the shell sets it before a step */
+    uint64_t time_s; /* since 1970, by cluster_time.h; 0: not confirmed yet; the shell sets it before a step */
     bool leading;
     uint64_t leading_since_us;
     bool frozen; /* too many nodes silent at once: placement stands still */

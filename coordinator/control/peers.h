@@ -1,7 +1,7 @@
 /* coordinator/control/peers: what the coordinators tell each other every second beside the log: which format levels they know,
  * what time it is for them, and a hash of their state at an agreed index. Pure: reports in, answers out.
  *
- * Cluster time is the time that a majority of the clocks has reached, so one clock that is a year off changes nothing.
+ * The voters' time is the one that a majority of the clocks has reached, so one clock that is a year off changes nothing.
  * A silent coordinator counts with the time that it last reported. A leader whose clock is off transfers leadership,
  * since agents check their clocks against the leader's. */
 #ifndef SHOAL_COORDINATOR_CONTROL_PEERS_H

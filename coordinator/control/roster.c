@@ -69,6 +69,8 @@ static void remember_heard(struct roster *roster, const struct roster *before)
         const struct roster_member *known = roster_find(before, roster->list[i].key);
         roster->list[i].heard_us = known != NULL ? known->heard_us : 0;
         roster->list[i].listed_us = known != NULL ? known->listed_us : 0;
+        roster->list[i].clock_s = known != NULL ? known->clock_s : 0;
+        roster->list[i].clock_us = known != NULL ? known->clock_us : 0;
         roster->list[i].is_leaving = known != NULL && known->is_leaving;
     }
 }
@@ -143,6 +145,15 @@ void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], 
     const struct roster_member *member = roster_find(roster, key);
     if (member != NULL) {
         roster->list[member - roster->list].heard_us = now_us;
+    }
+}
+
+void roster_hear_clock(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t wall_s, uint64_t now_us)
+{
+    const struct roster_member *member = roster_find(roster, key);
+    if (member != NULL) {
+        roster->list[member - roster->list].clock_s = wall_s;
+        roster->list[member - roster->list].clock_us = now_us;
     }
 }
 

@@ -21,7 +21,8 @@ struct roster_member {
     bool is_unlisted;           /* the log has it from a members.json, and ours does not list it */
     bool is_rotated, is_former; /* this member has two keys for now; this is the one that goes */
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
-    uint64_t heard_us; /* its program spoke with this key; 0: it did not */
+    uint64_t heard_us;          /* its program spoke with this key; 0: it did not */
+    uint64_t clock_s, clock_us; /* the wall clock that it last reported (0 from older releases), and when */
     uint64_t ephemeral_s;
     bool is_leaving;    /* a router said so last */
     uint64_t listed_us; /* when roster_expired first saw it: silence counts from then on */
@@ -44,6 +45,7 @@ void roster_follow(struct roster *roster, const struct fsm *fsm);
 void roster_warn(const struct roster *roster, char *out, size_t out_size);
 /* Records a message from the member. */
 void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us);
+void roster_hear_clock(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t wall_s, uint64_t now_us);
 void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving);
 /* This process was stalled for that long, which doesn't count as the members' silence. */
 void roster_slept(struct roster *roster, uint64_t slept_us);

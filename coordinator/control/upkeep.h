@@ -24,10 +24,10 @@ unsigned upkeep_level(const struct fsm *fsm, const struct control *control, cons
 MUST_CHECK enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, uint64_t known,
                                              struct error *error);
 
-/* Up to count_max keys that have expired at that time (peers_time_s); returns how many. May look at every key. */
+/* Up to count_max keys that have expired at that time (cluster_time.h); returns how many. May look at every key. */
 size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t time_s, const struct fsm_key **out, size_t count_max);
 
-/* The hour that the state should be told at that time (peers_time_s); 0: it knows. It comes a moment late, so that the
+/* The hour that the state should be told at that time (cluster_time.h); 0: it knows. It comes a moment late, so that the
  * routers' last batches of an hour still find it open. */
 uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s);
 

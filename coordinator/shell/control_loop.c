@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "coordinator/control/cluster_time.h"
 #include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"
@@ -47,7 +48,7 @@ static void propose_cluster(struct shell *shell)
     struct proto_cmd_cluster command = {.incarnation = 1, .coordinators = coordinators};
     if (shell_is_nameless(shell)) {
         command.incarnation = next_incarnation(shell->fsm.incarnation);
-        command.hour = peers_time_s(&shell->reports) / 3600;
+        command.hour = shell_time_s(shell) / 3600;
         if (command.hour == 0) {
             return; /* until a majority has told the time */
         }
@@ -226,7 +227,7 @@ static void rise_above(struct shell *shell)
 static void remove_expired_keys(struct shell *shell)
 {
     const struct fsm_key *keys[EXPIRED_KEYS_MAX];
-    const uint64_t time_s = peers_time_s(&shell->reports);
+    const uint64_t time_s = shell->control.time_s;
     if (time_s == shell->unexpired_s) {
         return;
     }
@@ -253,7 +254,7 @@ static void step_upkeep(struct shell *shell)
         propose_command(shell, PROTO_CMD_LEVEL, &command);
     }
     remove_expired_keys(shell);
-    const struct proto_cmd_hour hour = {.hour = upkeep_hour(fsm, peers_time_s(&shell->reports))};
+    const struct proto_cmd_hour hour = {.hour = upkeep_hour(fsm, shell->control.time_s)};
     if (hour.hour != 0) {
         propose_command(shell, PROTO_CMD_HOUR, &hour);
     }
@@ -277,7 +278,8 @@ void shell_control_step(struct shell *shell)
     shell_follow_members(shell); /* nobody that was removed is proposed again */
     bool was_frozen = shell->control.frozen;
     struct control_commands commands;
-    shell->control.time_s = peers_time_s(&shell->reports);
+    shell->control.time_s = cluster_time_confirmed_s(&shell->reports, &shell->roster, shell->fsm.hour,
+                                                     shell->control.leading_since_us, loop_now_us(&shell->loop));
     control_step(&shell->control, &shell->fsm, loop_now_us(&shell->loop), &commands);
     if (shell->control.frozen != was_frozen) {
         log_event(was_frozen ? LOG_INFO : LOG_ERROR, "control", was_frozen ? "placement_goes_on" : "placement_frozen",

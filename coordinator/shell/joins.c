@@ -53,7 +53,7 @@ static void take_join(struct shell *shell, const struct bus_peer *peer, const st
     const struct proto_cmd_join command = {.token = bytes_of(peer->public_key, sizeof(peer->public_key)),
                                            .name = join->name,
                                            .key = join->key,
-                                           .wall_s = peers_time_s(&shell->reports),
+                                           .wall_s = shell_time_s(shell),
                                            .endpoint = join->endpoint};
     struct fsm_outcome outcome;
     if (!shell->leading) {

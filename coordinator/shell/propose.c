@@ -127,9 +127,9 @@ static void open_note(const struct shell *shell, struct bytes command, struct no
 }
 
 /* The majority's time lags by up to a second, so ours matches the logs better, unless it is wrong. */
-static void open_events(const struct shell *shell, const char *who, struct bytes command, struct events *events)
+static void open_events(struct shell *shell, const char *who, struct bytes command, struct events *events)
 {
-    const uint64_t agreed_s = peers_time_s(&shell->reports), own_s = clock_wall_us() / 1000000;
+    const uint64_t agreed_s = shell_time_s(shell), own_s = clock_wall_us() / 1000000;
     *events = (struct events){.fsm = &shell->fsm,
                               .control = &shell->control,
                               .who = who,
@@ -161,7 +161,7 @@ static enum status propose_as_leader(struct shell *shell, struct bytes command, 
     open_note(shell, command, &note);
     open_events(shell, NULL, command, &events);
     const struct proto_cmd_leader wrapper = {.who = bytes_of_text(shell->self->name),
-                                             .wall_s = peers_time_s(&shell->reports),
+                                             .wall_s = shell_time_s(shell),
                                              .command = command,
                                              .note = note_told(&note),
                                              .events = events.items,
@@ -224,7 +224,7 @@ static enum status propose_once(struct shell *shell, const char *who, const stru
                                      .sequence = asked->sequence,
                                      .seen_index = asked->seen_index != 0 ? asked->seen_index : shell->fsm.index,
                                      .who = bytes_of_text(who),
-                                     .wall_s = peers_time_s(&shell->reports),
+                                     .wall_s = shell_time_s(shell),
                                      .command = settled == NULL ? asked->command : (struct bytes){0},
                                      .note = note_told(note)};
     if (settled != NULL) {

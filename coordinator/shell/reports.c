@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/metrics/garbage.h"
 #include "base/metrics/process_facts.h"
+#include "coordinator/control/cluster_time.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"
 
@@ -27,6 +28,11 @@ static void compare_states(struct shell *shell)
         shell_fatal(shell, STATUS_CORRUPT, "a leader must have the state of the majority");
     }
     shell_ask_state(shell, position);
+}
+
+uint64_t shell_time_s(struct shell *shell)
+{
+    return cluster_time_s(&shell->reports, &shell->roster, shell->fsm.hour, loop_now_us(&shell->loop));
 }
 
 bool shell_lacks_time(const struct shell *shell)

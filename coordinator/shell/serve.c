@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/metrics/garbage.h"
 #include "coordinator/answers.h"
+#include "coordinator/control/cluster_time.h"
 #include "coordinator/control/contact.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/control/upkeep.h"
@@ -95,6 +96,7 @@ static void on_heartbeat(struct shell *shell, const struct member *from, uint64_
     const uint64_t now_us = loop_now_us(&shell->loop);
     const bool was_twice = control_twin(&shell->control, from->name, now_us) != NULL;
     control_heartbeat(&shell->control, heartbeat, from->key_text, now_us);
+    roster_hear_clock(&shell->roster, from->public_key, heartbeat->wall_s, now_us);
     givers_heard(&shell->givers, heartbeat, now_us);
     shell_keep_channel(shell, from, channel);
     shell_hear_incarnation(shell, heartbeat->assign_incarnation);
@@ -246,6 +248,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
         return;
     }
     shell_hear_incarnation(shell, ask->incarnation);
+    roster_hear_clock(&shell->roster, from->public_key, ask->wall_s, now_us);
     roster_hear_leaving(&shell->roster, from->public_key, ask->is_leaving && shell->leading);
     const uint64_t view_index = ask->incarnation == fsm->incarnation ? ask->index : 0; /* another history's numbers */
     if (control_router_report(&shell->control, &ask->router, view_index, now_us) != STATUS_OK) {
@@ -268,6 +271,9 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
                                    .sequence = ask->sequence,
                                    .contact_ms = shell_contact_ms(shell, now_us),
                                    .leading = shell->leading};
+    const uint64_t time_s =
+        cluster_time_confirmed_s(&shell->reports, &shell->roster, fsm->hour, shell->control.leading_since_us, now_us);
+    same.cluster_s = shell->leading && time_s / 3600 >= fsm->hour ? time_s : 0;
     struct arena arena;
     arena_init(&arena, PROTO_FRAME_BYTES_MAX);
     struct proto_suspect suspects[QUARANTINE_MAX];

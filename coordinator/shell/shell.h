@@ -309,6 +309,7 @@ void shell_fatal(void *context, enum status status, const char *why) __attribute
 /* reports.c: what coordinators tell each other beside the log. */
 void shell_send_reports(struct shell *shell);
 void shell_check_clock(struct shell *shell);      /* a leader whose clock is off hands on */
+uint64_t shell_time_s(struct shell *shell);       /* control/cluster_time.h */
 bool shell_lacks_time(const struct shell *shell); /* for a moment: until a majority has told its clock */
 void shell_take_report(struct shell *shell, const struct member *from, struct bytes frame);
 

@@ -124,6 +124,11 @@ static void check_member(struct search *search, const struct proto_status_row *r
     } else if (row->reason.length > 0) {
         add(search, ABOUT(kind, row->name, kind == NODE ? "node show @" : "logs -n 50 @"), "%s", TEXT(row->reason));
     }
+    if (row->wrong_clock_s != 0) {
+        add(search, ABOUT(kind, row->name, "doctor --all", "clock", .is_critical = true),
+            "the clock shows %s, but the cluster's time is %s; check the time servers",
+            utc_text(row->wrong_clock_s, (char[UTC_BYTES]){0}), utc_text(search->status->wall_s, (char[UTC_BYTES]){0}));
+    }
     if (space.level >= DISK_SPACE_LOW) {
         add(search, ABOUT(kind, row->name, "doctor", .is_critical = space.level == DISK_SPACE_FULL), "%s; %s",
             space.found, space.advice);

@@ -634,12 +634,13 @@ void batches_poll_soon(struct router *router)
     router->batches->poll_us = 0;
 }
 
-void batches_tick(struct router *router, uint64_t wall_s)
+void batches_tick(struct router *router, uint64_t wall_s, bool awaits_time)
 {
     struct batches *batches = router->batches;
     batches->wall_s = wall_s;
     router->batches_are_due = batches->runs_count > 0;
-    if (router->config.batches_bytes_max == 0 || router->ending || router->prepares || router->view.now.index == 0) {
+    if (router->config.batches_bytes_max == 0 || router->ending || router->prepares || router->view.now.index == 0 ||
+        awaits_time) {
         return;
     }
     if (!batches->has_begun) {

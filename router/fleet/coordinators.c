@@ -2,6 +2,7 @@
 #include "router/fleet/coordinators.h"
 
 #include "base/check.h"
+#include "proto/clocks.h"
 
 static bool is_led(const struct coordinators *coordinators, uint64_t now_us)
 {
@@ -10,6 +11,7 @@ static bool is_led(const struct coordinators *coordinators, uint64_t now_us)
 
 size_t coordinators_ask(struct coordinators *coordinators, uint64_t now_us)
 {
+    coordinators->first_us = coordinators->first_us != 0 ? coordinators->first_us : now_us;
     if (coordinators->count == 0 || now_us < coordinators->due_us) {
         return COORDINATORS_NONE;
     }
@@ -69,4 +71,20 @@ void coordinators_answered(struct coordinators *coordinators, size_t index, cons
     if (same->contact_ms < asked_us / 1000) { /* else it never was in contact, or before this machine started */
         coordinators->fresh_us = MAX_OF(coordinators->fresh_us, asked_us - same->contact_ms * 1000);
     }
+    if (same->cluster_s != 0) {
+        coordinators->cluster_s = same->cluster_s;
+        coordinators->cluster_us = asked_us;
+    }
+}
+
+uint64_t coordinators_time_s(const struct coordinators *coordinators, uint64_t own_s, uint64_t now_us)
+{
+    const uint64_t cluster_s = coordinators->cluster_s + (now_us - coordinators->cluster_us) / 1000000;
+    return coordinators->cluster_s != 0 && own_s > cluster_s + CLOCKS_TOLERANCE_S ? cluster_s : own_s;
+}
+
+bool coordinators_await_time(const struct coordinators *coordinators, uint64_t now_us)
+{
+    return coordinators->count > 0 && coordinators->cluster_s == 0 &&
+           (coordinators->first_us == 0 || now_us - coordinators->first_us < CLOCKS_WAIT_US);
 }

@@ -21,12 +21,14 @@ enum { COORDINATORS_MAX = 16, COORDINATORS_ASK_US = 100000, COORDINATORS_LED_US 
 
 struct coordinators {
     size_t count;
-    size_t turn;       /* whose it is among the others */
-    uint64_t due_us;   /* the next question; 0: at once */
-    size_t leader;     /* who said last that it leads, and */
-    uint64_t led_us;   /* when; 0, or COORDINATORS_LED_US ago: nobody is known to */
-    bool leader_asked; /* by the last question */
-    uint64_t fresh_us; /* so new is what they told, by now_us' clock; 0: they told nothing yet */
+    size_t turn;                    /* whose it is among the others */
+    uint64_t due_us;                /* the next question; 0: at once */
+    size_t leader;                  /* who said last that it leads, and */
+    uint64_t led_us;                /* when; 0, or COORDINATORS_LED_US ago: nobody is known to */
+    bool leader_asked;              /* by the last question */
+    uint64_t fresh_us;              /* so new is what they told, by now_us' clock; 0: they told nothing yet */
+    uint64_t first_us;              /* of the first question */
+    uint64_t cluster_s, cluster_us; /* the cluster's time as a leader last told it, and when; 0: none has */
 };
 
 /* Whom to ask now; COORDINATORS_NONE: nobody, it is not time yet. */
@@ -42,5 +44,9 @@ void coordinators_unsent(struct coordinators *coordinators, size_t index);
  * their contact: theirs is taken for fresh. */
 void coordinators_answered(struct coordinators *coordinators, size_t index, const struct proto_view_same *same,
                            uint64_t now_us);
+/* The time by which keys, files and batches expire: this host's, `own_s`, unless that is far ahead of the cluster's. */
+uint64_t coordinators_time_s(const struct coordinators *coordinators, uint64_t own_s, uint64_t now_us);
+/* Whether the router has just started, and a leader may yet contradict its clock. */
+bool coordinators_await_time(const struct coordinators *coordinators, uint64_t now_us);
 
 #endif

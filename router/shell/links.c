@@ -333,6 +333,7 @@ void links_ask_coordinators(struct shell *shell)
                    .disk = disk,
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
+        .wall_s = clock_wall_us() / 1000000,
         .wants_routers = router_wants_routers(shell->router),
         .is_leaving = shell->leaving && !shell->succeeded,
     };

@@ -141,6 +141,7 @@ void shell_step(struct shell *shell, struct router_event *event)
         loop_timer_start(&shell->turn_end, 0, 0);
     }
     event->now_us = loop_now_us(&shell->loop);
+    event->wall_s = coordinators_time_s(&shell->asking, event->wall_s, event->now_us);
     router_step(shell->router, event, &shell->actions);
     if (shell->performing) {
         return; /* whoever performs comes to what was just appended */
@@ -304,7 +305,9 @@ static void tick_due(struct loop_timer *timer)
         (void)process_facts_disk(shell->options.state, &shell->disk.size_bytes, &shell->disk.free_bytes);
         process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);
     }
-    struct router_event event = {.kind = ROUTER_TICK, .wall_s = clock_wall_us() / 1000000};
+    struct router_event event = {.kind = ROUTER_TICK,
+                                 .wall_s = clock_wall_us() / 1000000,
+                                 .awaits_time = coordinators_await_time(&shell->asking, now_us)};
     shell_step(shell, &event);
     links_ask_coordinators(shell);
     words_tick(shell->words);

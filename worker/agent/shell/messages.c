@@ -234,6 +234,7 @@ void shell_send_heartbeat(struct shell *shell)
         const uint64_t left_us = shell->drain_end_us - MIN_OF(loop_now_us(&shell->loop), shell->drain_end_us);
         heartbeat.stops_in_s = MAX_OF((left_us + 999999) / 1000000, (uint64_t)1);
     }
+    heartbeat.wall_s = clock_wall_us() / 1000000;
     clock_probe_asked(&shell->clock, heartbeat.sequence, clock_wall_us());
     struct buf frame;
     struct error error;
