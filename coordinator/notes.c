@@ -286,6 +286,7 @@ static void describe_member_put(struct note *note, const struct proto_cmd_member
         member->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(note->fsm, member->key.data) : NULL;
     begin_member(note, "member.add", member->role, member->name);
     add_access(note, member->role, known != NULL ? known->access : member->access);
+    add_if_any(note, "key", bytes_of_text(command->replaces ? "replaced" : ""));
     add_if_any(note, "from", bytes_of_text(member->from_file ? "members.json" : ""));
 }
 

@@ -21,6 +21,7 @@ struct member_options {
     struct manage_options manage; /* the first, as its rows want it */
     int role;                     /* of role_choices */
     int access;                   /* -1: not given */
+    bool replace;
     const char *name, *key;
     uint8_t public_key[CURVE_KEY_BYTES];
 };
@@ -135,14 +136,16 @@ static const struct proto_member *find(const struct proto_members *members, cons
 }
 
 /* An operator that exists keeps its access, so that a script without --access promotes nobody. */
-static enum status check_access(struct manage *manage, const struct member_options *options, struct error *error)
+static enum status check_known(struct manage *manage, const struct member_options *options,
+                               struct proto_cmd_member_put *command, struct error *error)
 {
     const struct proto_members *members;
     char name[NAME_BYTES];
-    snprintf(name, sizeof(name), "operator/%s", options->name);
+    snprintf(name, sizeof(name), "%s/%s", role_name(command->member.role), options->name);
     const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     const struct proto_member *known = status == STATUS_OK ? find(members, name) : NULL;
-    return known == NULL || known->access == (uint64_t)options->access
+    command->replaces = options->replace && known != NULL; /* a new member needs no format level 4 */
+    return known == NULL || options->access < 0 || known->access == (uint64_t)options->access
                ? status
                : error_set(error, STATUS_EXISTS, "%s exists with another access: change it with `shoal member set`",
                            name);
@@ -151,12 +154,12 @@ static enum status check_access(struct manage *manage, const struct member_optio
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct member_options *options = (const void *)manage->options;
-    const struct proto_cmd_member_put command = {
-        .member = {.role = (uint64_t)options->role + PROTO_MEMBER_ROUTER,
-                   .name = bytes_of_text(options->name),
-                   .key = bytes_of(options->public_key, sizeof(options->public_key)),
-                   .access = (uint64_t)MAX_OF(options->access, 0)}};
-    enum status status = options->access >= 0 ? check_access(manage, options, error) : STATUS_OK;
+    struct proto_cmd_member_put command = {.member = {.role = (uint64_t)options->role + PROTO_MEMBER_ROUTER,
+                                                      .name = bytes_of_text(options->name),
+                                                      .key = bytes_of(options->public_key, sizeof(options->public_key)),
+                                                      .access = (uint64_t)MAX_OF(options->access, 0)}};
+    enum status status =
+        options->access >= 0 || options->replace ? check_known(manage, options, &command, error) : STATUS_OK;
     if (status == STATUS_OK && (status = manage_propose(manage, PROTO_CMD_MEMBER_PUT, &command, error)) == STATUS_OK) {
         fprintf(stderr, "%s/%s is a member\n", role_name(command.member.role), options->name);
     }
@@ -174,17 +177,19 @@ static int member_add(int argc, char **argv)
          "Its public key, as printed by `shoal identity` (required)"},
         {"access", 0, OPTS_CHOICE, offsetof(struct member_options, access), NULL, 0, 0, ACCESS_CHOICES, "LEVEL",
          "What a new operator may do (default: admin)"},
+        {"replace", 0, OPTS_FLAG, offsetof(struct member_options, replace), NULL, 0, 0, NULL, NULL,
+         "If a silent member has that name, give it this key, as needed after a restore"},
         MANAGE_DIR,
         MANAGE_DO_TIMEOUT,
     };
-    static const struct opts opts = {
-        .usage = "shoal member add --role ROLE --name NAME --key KEY [options]",
-        .summary = "Adds a router, node or operator to a running cluster. Nothing restarts.",
-        .details = "Repeating the command changes nothing. To add a member with a different key, remove it first.\n"
-                   "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
-        .examples = "  shoal member add --role node --name n3 --key \"$KEY\"",
-        .entries = entries,
-        .entries_count = COUNT_OF(entries)};
+    static const struct opts opts = {.usage = "shoal member add --role ROLE --name NAME --key KEY [options]",
+                                     .summary =
+                                         "Adds a router, node or operator to a running cluster. Nothing restarts.",
+                                     .details = "Repeating the command changes nothing.\n"
+                                                "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal member add --role node --name n3 --key \"$KEY\"",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
     struct member_options options = {.role = -1, .access = -1};
     struct manage manage;
     struct error error = {0};

@@ -191,7 +191,7 @@ static void show(const struct rotation *rotation)
     if (unit != NULL) {
         printf(": systemctl restart %s", unit);
     }
-    putchar('\n');
+    printf("\nTake a new backup: a cluster that is restored from an earlier one refuses this key\n");
 }
 
 /* ---- the command ------------------------------------------------------------------------------------------------- */

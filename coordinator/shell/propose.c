@@ -305,6 +305,28 @@ static enum status check_coordinator(struct shell *shell, struct bytes command, 
     return status;
 }
 
+/* A member that is using its key keeps it, so that a second machine of the same name can't take its place by mistake. */
+static enum status check_member(struct shell *shell, struct bytes command, struct error *error)
+{
+    struct arena arena;
+    struct proto_message message;
+    arena_init(&arena, COMMAND_ARENA_BYTES);
+    enum status status = proto_decode(command, &arena, &message, error);
+    const struct proto_cmd_member_put *put = &message.any.cmd_member_put;
+    for (size_t i = 0; status == STATUS_OK && put->replaces && i < shell->roster.count; i++) {
+        const struct roster_member *member = &shell->roster.list[i];
+        if (member->role == put->member.role && bytes_is(put->member.name, member->name) &&
+            !bytes_equal(put->member.key, bytes_of(member->key, sizeof(member->key))) && member->heard_us != 0 &&
+            loop_now_us(&shell->loop) - member->heard_us < ROSTER_SILENT_US) {
+            status = error_set(error, STATUS_EXISTS,
+                               "%s/%s is using its present key: stop it first, or give the new member another name",
+                               fsm_role_name(member->role), member->name);
+        }
+    }
+    arena_free(&arena);
+    return status;
+}
+
 /* All that the leader can say against a command. */
 static enum status check_proposal(struct shell *shell, const char *who, const struct proto_propose *asked, bool *once,
                                   bool *removes_node, struct error *error)
@@ -331,6 +353,9 @@ static enum status check_proposal(struct shell *shell, const char *who, const st
     if (status == STATUS_OK && (opcode == PROTO_CMD_NODE_WISH || opcode == PROTO_CMD_NODE_REMOVE)) {
         status = check_node(shell, who, asked->command, error);
         *removes_node = status == STATUS_OK && opcode == PROTO_CMD_NODE_REMOVE;
+    }
+    if (status == STATUS_OK && opcode == PROTO_CMD_MEMBER_PUT) {
+        status = check_member(shell, asked->command, error);
     }
     if (status == STATUS_OK && opcode == PROTO_CMD_COORDINATOR_REMOVE) {
         status = check_coordinator(shell, asked->command, error);

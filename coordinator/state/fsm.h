@@ -491,7 +491,8 @@ const struct fsm_ledger *fsm_ledger(const struct fsm *fsm, struct bytes ledger);
 bool fsm_ledger_holds(const struct fsm *fsm, const struct fsm_ledger *ledger);
 /* Makes a state that came out of a backup the begin of a new log, whose next index is behind `index`; that must be more than
  * the old log ever had, since agents and routers compare. The new coordinators name themselves by a cmd_cluster with a new
- * incarnation before anything else happens. Replicas are placed anew: nobody knows what became of them. */
+ * incarnation before anything else happens. From format level 4 on, replicas keep their places and epochs, so that
+ * agents restart only the engines that have changed since the backup. */
 void fsm_revive(struct fsm *fsm, uint64_t index);
 /* After a restore: nobody gets more of that window before all routers have said what they hold of it. */
 bool fsm_awaits_purses(const struct fsm *fsm, enum purse_kind kind, uint64_t window);

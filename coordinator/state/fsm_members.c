@@ -125,7 +125,8 @@ static bool is_host_name(const char *name)
     return name[strspn(name, allowed)] == '\0' && name[0] != '-' && name[0] != '.';
 }
 
-bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome)
+bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, bool replaces,
+                        struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
     if (from->key.length != FSM_CURVE_KEY_BYTES || !name_of(from->role, from->name, name)) {
@@ -139,7 +140,7 @@ bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, 
     if (coordinator != NULL || (holder != NULL && holder != known)) {
         fsm_refuse(outcome, STATUS_EXISTS, "that key is %s%s's", coordinator != NULL ? "coordinator/" : "",
                    coordinator != NULL ? coordinator->name : holder->name);
-    } else if (known != NULL && holder == NULL && !(known->from_file && from->from_file)) {
+    } else if (known != NULL && holder == NULL && !replaces && !(known->from_file && from->from_file)) {
         fsm_refuse(outcome, STATUS_EXISTS, "there is a %s already, with another key", name);
     } else if (from->from_file && fsm_key_was_removed(fsm, from->key.data)) {
         fsm_refuse(outcome, STATUS_CONFLICT, "the key of %s was removed", name);
@@ -158,7 +159,7 @@ bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, 
 bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *from)
 {
     struct fsm_outcome outcome;
-    return fsm_may_put_member(fsm, from, &outcome) && fsm_member_of_key(fsm, from->key.data) == NULL;
+    return fsm_may_put_member(fsm, from, false, &outcome) && fsm_member_of_key(fsm, from->key.data) == NULL;
 }
 
 /* Engines let routers and operators in: all agents have to hear of those. */
@@ -170,10 +171,10 @@ static void touch_members(struct fsm *fsm, enum proto_member_role role)
     }
 }
 
-void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome)
+void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool replaces, struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
-    if (!fsm_may_put_member(fsm, from, outcome) || !name_of(from->role, from->name, name)) {
+    if (!fsm_may_put_member(fsm, from, replaces, outcome) || !name_of(from->role, from->name, name)) {
         return;
     }
     const bool was_there = fsm_table_find(&fsm->members, name) != NULL;
@@ -198,7 +199,7 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm
 
 void fsm_apply_member_put(struct fsm *fsm, const struct proto_cmd_member_put *command, struct fsm_outcome *outcome)
 {
-    fsm_put_member(fsm, &command->member, outcome);
+    fsm_put_member(fsm, &command->member, command->replaces, outcome);
 }
 
 static bool is_last_admin(const struct fsm *fsm, const struct fsm_member *member)

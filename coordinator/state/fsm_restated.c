@@ -11,6 +11,7 @@
 #include "proto/trial.h"
 
 enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id) };
+enum { KEEPS_REPLICAS_LEVEL = 4 }; /* an older backup must give the state that its own release makes of it */
 
 static struct bytes place_of(struct bytes router, uint8_t out[CRYPTO_HASH_BYTES])
 {
@@ -72,7 +73,7 @@ void fsm_begin_restored(struct fsm *fsm, uint64_t hour)
 
 void fsm_revive(struct fsm *fsm, uint64_t index)
 {
-    while (fsm->replicas.count > 0) {
+    while (fsm->level < KEEPS_REPLICAS_LEVEL && fsm->replicas.count > 0) {
         char name[FSM_NAME_MAX + 1];
         memcpy(name, FSM_AT(fsm->replicas, fsm_replica, 0)->name, sizeof(name));
         fsm_forget_replica(fsm, name);

@@ -192,8 +192,9 @@ bool fsm_history_take(struct fsm *fsm,
 void fsm_history_free(struct fsm *fsm);
 
 /* fsm_members.c */
-bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
-void fsm_put_member(struct fsm *fsm, const struct proto_member *from, struct fsm_outcome *outcome);
+bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, bool replaces,
+                        struct fsm_outcome *outcome);
+void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool replaces, struct fsm_outcome *outcome);
 void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
 bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
 /* Load items from a snapshot. False: the item is invalid. */

@@ -106,7 +106,7 @@ static bool may_put(const struct fsm *fsm, const struct fsm_token *token, const 
     const struct proto_member member = member_of(token, command);
     const struct proto_cmd_coordinator_put coordinator = {command->name, command->key, command->endpoint};
     return token->role == PROTO_MEMBER_COORDINATOR ? fsm_may_put_coordinator(fsm, &coordinator, outcome)
-                                                   : fsm_may_put_member(fsm, &member, outcome);
+                                                   : fsm_may_put_member(fsm, &member, false, outcome);
 }
 
 static void put(struct fsm *fsm, const struct fsm_token *token, const struct proto_cmd_join *command,
@@ -117,7 +117,7 @@ static void put(struct fsm *fsm, const struct fsm_token *token, const struct pro
     if (token->role == PROTO_MEMBER_COORDINATOR) {
         fsm_apply_coordinator_put(fsm, &coordinator, outcome);
     } else {
-        fsm_put_member(fsm, &member, outcome);
+        fsm_put_member(fsm, &member, false, outcome);
     }
 }
 

@@ -1,12 +1,16 @@
 """A wrong clock and a restore cost clients nothing. The programs run as services, each with its own clock."""
 
 import json
+import re
+import shlex
 import shutil
+import subprocess
 
 import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.members import make_key
 from tests.e2e.services import Service
 
 YEAR_S = 365 * 86400
@@ -56,3 +60,39 @@ def test_a_clock_that_leaps_a_year_deletes_nothing(site, monkeypatch, name):
     restart(site.services[name])
     wait_for("status to accept the clock", lambda: not is_named())
     assert client.files.content(file.id).text == line
+
+
+def test_a_restore_keeps_matching_engines_and_its_advice_admits_a_rotated_node(site, tiny_model, tmp_path):
+    def answers(model):
+        return client.completions.create(model=model, prompt="They swim", max_tokens=2).usage.total_tokens
+
+    def tiny_engine():
+        [pid] = [one["pid"] for one in json.loads((site.states / "n1/agent.json").read_text())["engines"] if "tiny/" in json.dumps(one)]
+        return pid
+
+    def advice():
+        return re.search("shoal member add (.*)", "\n".join(node.hear_more()))
+
+    client = openai.OpenAI(base_url=site.url, api_key=site.api_key, max_retries=0, timeout=60)
+    coordinator, node = site.services["c1"], site.services["n1"]
+    public, file = make_key(tmp_path / "backup.key"), tmp_path / "state.backup"
+    site.shoal("model add", tiny_model, "--name", "changed", "--timeout", 60)
+    site.ready(2)
+    site.shoal("backup", file, "--for", public, "--timeout", 60)
+    taken = site.shoal("member add", "--role", "node", "--name", "n1", "--key", public, "--replace", check=False)
+    assert "is using its present key" in taken.stderr
+    site.shoal("model remove", "changed", "--yes", "--timeout", 60)
+    site.shoal("model add", tiny_model, "--name", "changed", "--context", 64, "--timeout", 60)
+    site.shoal("member rotate", site.states / "keys/n1.key", "--timeout", 60)
+    restart(node)
+    engine = tiny_engine()
+
+    coordinator.stop()
+    shutil.rmtree(site.states / "c1")
+    subprocess.run([*coordinator.words, "--restore", file, "--restore-key", tmp_path / "backup.key"], check=True, capture_output=True)
+    coordinator.start().hear("READY=1", 60)
+    words = wait_for("the node's advice", lambda: answers("tiny") and advice())[1]
+    site.shoal("member add", *shlex.split(words), "--timeout", 60)
+    site.ready(2)
+    assert answers("changed") and answers("tiny")
+    assert tiny_engine() == engine

@@ -289,8 +289,9 @@ const char *identity_advice(const struct identity *identity, enum member_role ro
 {
     char key[CURVE_TEXT_BYTES];
     crypto_z85_encode(key, identity->keys.public_key);
-    snprintf(out, IDENTITY_ADVICE_BYTES, "refused by the coordinators: shoal member add --role %s --name %s --key '%s'",
-             role_names[role], identity->name, key);
+    snprintf(out, IDENTITY_ADVICE_BYTES,
+             "refused by the coordinators: shoal member add --role %s --name %s --key '%s' --replace", role_names[role],
+             identity->name, key);
     return out;
 }
 
