@@ -133,6 +133,7 @@ static enum status take_certificate(struct http *http, struct error *error)
     struct tm parts;
     (void)strftime(expires, sizeof(expires), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&expires_s, &parts));
     LOG_I("router", "certificate", "file=%s expires=%s", log_quoted(http->shell->options.tls.certificate), expires);
+    http->shell->certificate_end_s = (uint64_t)expires_s;
     metric_set(http->expires, (double)expires_s);
     wire_port_set_tls(&http->port, tls);
     return STATUS_OK;

@@ -8,6 +8,8 @@
 #include "base/mem.h"
 #include "net/background.h"
 
+enum { RETRY_US = 1000000 };
+
 struct kept_view {
     size_t length;
     uint8_t data[];
@@ -17,6 +19,7 @@ struct keeper {
     char *path;
     struct background *thread;
     _Atomic(struct kept_view *) waiting; /* NULL: nothing */
+    atomic_bool is_failing;
 };
 
 static uint64_t write_view(void *context)
@@ -24,12 +27,21 @@ static uint64_t write_view(void *context)
     struct keeper *keeper = context;
     struct kept_view *view = atomic_exchange(&keeper->waiting, NULL);
     struct error error;
-    if (view != NULL &&
-        file_write_atomic(keeper->path, bytes_of(view->data, view->length), 0600, &error) != STATUS_OK) {
-        LOG_E("router", "view_not_kept", "error=%s", log_quoted(error.text)); /* it serves on; a restart may not */
+    const bool failed =
+        view != NULL && file_write_atomic(keeper->path, bytes_of(view->data, view->length), 0600, &error) != STATUS_OK;
+    if (!atomic_exchange(&keeper->is_failing, failed) && failed) {
+        LOG_E("router", "view_not_kept", "error=%s", log_quoted(error.text));
     }
-    mem_free(view);
-    return BACKGROUND_NEVER;
+    struct kept_view *none = NULL; /* the view waits for another try, unless a newer one has come */
+    if (!failed || !atomic_compare_exchange_strong(&keeper->waiting, &none, view)) {
+        mem_free(view);
+    }
+    return failed ? RETRY_US : BACKGROUND_NEVER;
+}
+
+bool keeper_is_failing(const struct keeper *keeper)
+{
+    return keeper != NULL && atomic_load(&keeper->is_failing);
 }
 
 struct keeper *keeper_open(const char *path)
@@ -55,6 +67,7 @@ void keeper_close(struct keeper *keeper)
         return;
     }
     background_close(keeper->thread);
+    mem_free(atomic_load(&keeper->waiting));
     mem_free(keeper->path);
     mem_free(keeper);
 }

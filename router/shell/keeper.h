@@ -12,5 +12,7 @@ struct keeper;
 struct keeper *keeper_open(const char *path);
 void keeper_keep(struct keeper *keeper, struct bytes view); /* copied */
 void keeper_close(struct keeper *keeper);                   /* what waits is written first; NULL: nothing */
+/* Whether the last write failed. It is tried again every second. */
+bool keeper_is_failing(const struct keeper *keeper);
 
 #endif

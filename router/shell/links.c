@@ -3,14 +3,17 @@
 
 #include "base/arena.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
+#include "base/utc.h"
 #include "proto/capacity.h"
 #include "proto/levels.h"
 #include "proto/quarantine.h"
 #include "proto/relay.h"
+#include "router/shell/keeper.h"
 #include "router/shell/shell.h"
 
 enum { LINK_QUEUE_MAX = 8192, COORDINATOR_QUEUE_MAX = 64, COORDINATOR_ARENA_BYTES_MAX = 1 << 20, WARNING_BYTES = 320 };
@@ -289,6 +292,22 @@ static void warn_of_files(const struct shell *shell, char warning[WARNING_BYTES]
     }
 }
 
+/* Trouble that is yet to come gives way to any other warning. */
+static void warn_ahead(const struct shell *shell, char warning[WARNING_BYTES])
+{
+    enum { CERTIFICATE_NOTICE_S = 14 * 86400 };
+    const uint64_t now_s = clock_wall_us() / 1000000, end_s = shell->certificate_end_s;
+    if (warning[0] == '\0' && keeper_is_failing(shell->keeper)) {
+        (void)format_into(
+            warning, WARNING_BYTES,
+            "can't save its view, so revoked keys may work after a restart without a quorum: check its disk");
+    }
+    if (end_s != 0 && end_s <= now_s + (warning[0] == '\0' ? CERTIFICATE_NOTICE_S : 0)) {
+        (void)format_into(warning, WARNING_BYTES, "its TLS certificate %s at %s: renew it, and reload the router",
+                          end_s <= now_s ? "expired" : "expires", utc_text(end_s, (char[UTC_BYTES]){0}));
+    }
+}
+
 /* Every second, or up to every five if there are many rows. After a reload, only the new process reports. */
 static void report_counts(struct shell_coordinator *to, uint64_t now_us, struct proto_router_report *report)
 {
@@ -317,6 +336,7 @@ void links_ask_coordinators(struct shell *shell)
     warn_of_files(shell, warning);
     struct proto_disk disk = shell->disk;
     store_report(shell->store, warning, sizeof(warning), &disk);
+    warn_ahead(shell, warning);
     struct proto_view_ask ask = {
         .incarnation = router_view_incarnation(shell->router),
         .index = router_view_index(shell->router),

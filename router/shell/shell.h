@@ -106,6 +106,7 @@ struct shell {
     uint64_t idle_since_us; /* stopping: no connection is left; 0: some are */
 
     struct http *http;
+    uint64_t certificate_end_s; /* since 1970; 0: it serves without TLS */
     struct words *words;
     struct text_pool texts;
     struct keeper *keeper; /* of the view */

@@ -36,10 +36,10 @@ def join_operator(cluster, folder, name, access):
     return Cluster(folder, cluster.model)
 
 
-def make_certificate(folder, name):
+def make_certificate(folder, name, days=30):
     """FOLDER/NAME.pem and NAME.key, for this machine."""
     files = folder / f"{name}.pem", folder / f"{name}.key"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days",
-                    "30", "-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:FALSE", "-addext",
+                    str(days), "-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:FALSE", "-addext",
                     "subjectAltName=IP:127.0.0.1,DNS:localhost", "-out", files[0], "-keyout", files[1]], check=True, capture_output=True)
     return files

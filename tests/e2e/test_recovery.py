@@ -1,16 +1,17 @@
-"""A wrong clock and a restore cost clients nothing. The programs run as services, each with its own clock."""
+"""A wrong clock, a restore and a failed write cost clients nothing, and `status` names them. The programs run as services, each with its own clock."""
 
 import json
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 
 import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
-from tests.e2e.members import make_key
+from tests.e2e.members import make_certificate, make_key
 from tests.e2e.services import Service
 
 YEAR_S = 365 * 86400
@@ -96,3 +97,22 @@ def test_a_restore_keeps_matching_engines_and_its_advice_admits_a_rotated_node(s
     site.ready(2)
     assert answers("changed") and answers("tiny")
     assert tiny_engine() == engine
+
+
+def test_a_router_saves_its_view_once_it_can(site):
+    view = site.states / "r1/view"
+    site.services["r1"].process.send_signal(signal.SIGSTOP)
+    view.unlink()
+    view.mkdir()  # no file can take its place
+    site.services["r1"].process.send_signal(signal.SIGCONT)
+    site.shoal("tenant add", "latest", "--timeout", 60)
+    wait_for("status to name the router", lambda: "can't save its view" in site.shoal("status", check=False).stdout)
+    view.rmdir()
+    wait_for("the newest view on disk", lambda: view.exists() and b"latest" in view.read_bytes())
+
+
+def test_status_names_a_certificate_that_expires_soon(site, tmp_path):
+    certificate, key = make_certificate(tmp_path, "short", days=13)
+    site.services["r1"].write(tls_cert=certificate, tls_key=key)
+    restart(site.services["r1"])
+    wait_for("the warning", lambda: "its TLS certificate expires at" in site.shoal("status", check=False).stdout)
