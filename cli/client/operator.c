@@ -14,6 +14,7 @@
 #include "cli/client/home.h"
 #include "cli/client/operator_ask.h"
 #include "cli/common/command.h"
+#include "net/address.h"
 #include "net/bus/bus.h"
 #include "net/bus/identity.h"
 #include "net/loop.h"
@@ -36,6 +37,7 @@ struct coordinator {
     struct operator_channel *channel;
     struct directory_one one;
     struct bus_client *client;
+    bool follows; /* its last answer was not_leader */
 };
 
 struct operator_channel {
@@ -184,7 +186,8 @@ static void received(void *context, struct bytes frame)
     if (proto_decode(buf_bytes(&channel->frame), &channel->arena, &channel->answer, &error) != STATUS_OK) {
         return;
     }
-    if (answer->opcode == PROTO_NOT_LEADER) {
+    from->follows = answer->opcode == PROTO_NOT_LEADER;
+    if (from->follows) {
         take_directory(channel, &answer->any.not_leader.directory);
         asking_refused(&channel->asking, peer, peer_named(channel, answer->any.not_leader.leader), now_us);
     } else if (is_ours(channel, answer) && is_unknown(answer)) {
@@ -380,6 +383,34 @@ void operator_close(struct operator_channel *channel)
     mem_free(channel);
 }
 
+/* Says what each coordinator did. After one name has failed, no other is looked up, since each lookup may take seconds. */
+static enum status explain_silence(const struct operator_channel *channel, uint64_t timeout_ms, struct error *error)
+{
+    struct buf text;
+    bool resolves = true;
+    buf_init(&text, ERROR_TEXT_MAX * ASKING_PEERS_MAX);
+    if (channel->helps != NULL) {
+        buf_printf(&text, ": `%s` may say why", channel->helps);
+    }
+    for (size_t i = 0; i < channel->asking.peers_count; i++) {
+        const struct coordinator *to = &channel->coordinators[i];
+        char address[ADDRESS_TEXT_MAX];
+        const char *what = "does not answer";
+        if (bus_client_connected(to->client)) {
+            what = to->follows ? "answers, but does not lead" : "is connected, but gave no result";
+        } else if (resolves && strchr(to->one.endpoint, '[') == NULL &&
+                   address_resolve_endpoint(to->one.endpoint, address, sizeof(address), NULL) != STATUS_OK) {
+            what = "its name does not resolve on this machine";
+            resolves = false;
+        }
+        buf_printf(&text, "%s %s (%s): %s", i == 0 ? "." : ";", to->one.name, to->one.endpoint, what);
+    }
+    (void)error_set(error, STATUS_UNREACHABLE, "no leader responded within %.1f s%s", (double)timeout_ms / 1000,
+                    buf_text(&text));
+    buf_free(&text);
+    return STATUS_UNREACHABLE;
+}
+
 /* Asks this until `awaited` comes with our sequence. */
 static enum status ask(struct operator_channel *channel, enum proto_opcode opcode, const void *question,
                        enum proto_opcode awaited, uint64_t timeout_ms, struct error *error)
@@ -406,13 +437,7 @@ static enum status ask(struct operator_channel *channel, enum proto_opcode opcod
                          "cluster",
                          channel->identity.name);
     }
-    if (!channel->answered) {
-        const bool is_known = channel->helps != NULL;
-        return error_set(error, STATUS_UNREACHABLE, "no leader responded within %.1f s%s%s%s",
-                         (double)timeout_ms / 1000, is_known ? ": `" : "", is_known ? channel->helps : "",
-                         is_known ? "` may say why" : "");
-    }
-    return STATUS_OK;
+    return channel->answered ? STATUS_OK : explain_silence(channel, timeout_ms, error);
 }
 
 static const struct {

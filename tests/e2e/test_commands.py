@@ -252,6 +252,7 @@ def test_who_does_not_answer_has_logs(cluster):
     finally:
         os.kill(coordinator, signal.SIGCONT)
     assert done.returncode == 4
-    assert done.stderr == ("shoal status: no leader responded within 0.5 s: "
-                           f"`shoal logs --dir '{cluster.folder}'` may say why\n")
+    said, endpoint = done.stderr, json.loads((cluster.folder / "keys/members.json").read_text())["coordinators"][0]["endpoint"]
+    assert said == ("shoal status: no leader responded within 0.5 s: "
+                    f"`shoal logs --dir '{cluster.folder}'` may say why. c1 ({endpoint}): does not answer\n")
     wait_for("a leader again", cluster.leader)

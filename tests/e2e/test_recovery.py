@@ -111,6 +111,12 @@ def test_a_router_saves_its_view_once_it_can(site):
     wait_for("the newest view on disk", lambda: view.exists() and b"latest" in view.read_bytes())
 
 
+def test_a_name_that_does_not_resolve_is_named(site, tiny_model, tmp_path):
+    keys = shutil.copytree(site.folder / "keys", tmp_path / "keys", ignore=shutil.ignore_patterns("coordinators"))
+    (keys / "members.json").write_text((keys / "members.json").read_text().replace("127.0.0.1", "no..host"))  # no server is asked
+    assert "its name does not resolve" in Cluster(tmp_path, tiny_model).shoal("status", "--timeout", 0.2, check=False).stderr
+
+
 def test_status_names_a_certificate_that_expires_soon(site, tmp_path):
     certificate, key = make_certificate(tmp_path, "short", days=13)
     site.services["r1"].write(tls_cert=certificate, tls_key=key)
