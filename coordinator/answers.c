@@ -505,6 +505,10 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     control_tell_adapters(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
+    struct proto_awaited_ledger holders[PURSES_HOLDERS_MAX];
+    answer.silent_holders = holders;
+    answer.silent_holders_count =
+        leader->purses != NULL ? purses_silent_holders(leader->purses, fsm, now_us, holders) : 0;
     control_tell_unserved(control, fsm, &arena, &answer);
     struct proto_suspect quarantined[QUARANTINE_MAX];
     answer.quarantined = quarantined;

@@ -6,6 +6,7 @@
 #define SHOAL_COORDINATOR_ANSWERS_H
 
 #include "base/buf.h"
+#include "coordinator/accounting/purses.h"
 #include "coordinator/control/control.h"
 #include "coordinator/control/peers.h"
 #include "coordinator/control/roster.h"
@@ -24,6 +25,7 @@ struct answer_leader {
     const bool *coordinator_up;
     const struct roster *roster; /* NULL: which routers there should be isn't told */
     const struct peers *peers;   /* NULL: nor are the coordinators' disks and warnings */
+    const struct purses *purses; /* NULL: nor are the leases of silent routers */
     const char *level_held_by;   /* who keeps the format level from rising; NULL: nobody */
 };
 MUST_CHECK enum status answer_status(const struct fsm *fsm, const struct control *control,

@@ -74,6 +74,11 @@ bool purses_is_standing(const struct purses *purses, struct bytes id, const stru
 /* Some budget gets no leases until the ledgers that are awaited since a restore have reported, or are released. */
 bool purses_are_awaited(const struct fsm *fsm);
 
+/* Up to PURSES_HOLDERS_MAX journals that have long been silent while they hold a part of a current budget; returns how many. */
+enum { PURSES_HOLDERS_MAX = 16, PURSES_LOST_AFTER_US = 10000000 };
+size_t purses_silent_holders(const struct purses *purses, const struct fsm *fsm, uint64_t now_us,
+                             struct proto_awaited_ledger *out);
+
 /* BUDGETS, for the web console: one owner's, or the most used ones and then others, without leases or webhooks. */
 enum { PURSES_BRIEF_MAX = 50 };
 MUST_CHECK enum status purses_report_briefly(const struct fsm *fsm, const struct proto_budgets_ask *ask,

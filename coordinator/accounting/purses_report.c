@@ -171,3 +171,33 @@ enum status purses_report_briefly(const struct fsm *fsm, const struct proto_budg
     }
     return proto_encode(out, PROTO_BUDGETS, &answer, error);
 }
+
+size_t purses_silent_holders(const struct purses *purses, const struct fsm *fsm, uint64_t now_us,
+                             struct proto_awaited_ledger *out)
+{
+    struct map silent;
+    size_t count = 0;
+    map_init(&silent, FSM_LEDGERS_MAX);
+    for (size_t i = 0; now_us - purses->leading_since_us > PURSES_LOST_AFTER_US && i < fsm->ledgers.count; i++) {
+        struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        const struct bytes id = bytes_of(ledger->id, LEDGER_BYTES);
+        if (ledger->purses > 0 && !ledger->awaited && purses_silent_us(purses, id, now_us) > PURSES_LOST_AFTER_US) {
+            CHECK(map_put(&silent, id, ledger) == STATUS_OK);
+        }
+    }
+    for (size_t i = 0; silent.count > 0 && i < fsm->windows.count; i++) {
+        const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        for (size_t j = 0; j < window->purses_count && count < PURSES_HOLDERS_MAX; j++) {
+            const struct fsm_purse *lease = &window->purses[j];
+            const struct bytes id = bytes_of(lease->ledger, LEDGER_BYTES);
+            if (lease->purse.ceiling > lease->purse.spent && map_get(&silent, id) != NULL &&
+                window->window == purse_window(window->kind, fsm->hour) &&
+                fsm_budget(fsm, bytes_of_text(window->owner), window->kind) != NULL) {
+                const struct fsm_ledger *ledger = map_remove(&silent, id);
+                out[count++] = (struct proto_awaited_ledger){id, bytes_of_text(ledger->router)};
+            }
+        }
+    }
+    map_free(&silent);
+    return count;
+}

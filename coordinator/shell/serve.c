@@ -308,6 +308,7 @@ static void on_status_ask(struct shell *shell, uint64_t channel, const struct pr
                                    .coordinator_up = up,
                                    .roster = &shell->roster,
                                    .peers = &shell->reports,
+                                   .purses = &shell->purses,
                                    .level_held_by = obstacle.may_pass ? NULL : obstacle.text};
     struct buf frame;
     struct error error;

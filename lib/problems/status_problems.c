@@ -6,6 +6,7 @@
 
 #include "base/amounts.h"
 #include "base/check.h"
+#include "base/crypto.h"
 #include "base/input/value.h"
 #include "base/map.h"
 #include "base/os/quote.h"
@@ -299,6 +300,15 @@ static void check_cluster(struct search *search, const struct proto_status *stat
         add(search, ABOUT(ROUTER, status->awaited[i].name, "budget show", NULL, UINT32_MAX, true),
             "no usage reported since the restore, so requests under a budget get 503. If the usage journal is lost, "
             "`shoal budget release --awaited` serves without knowing what was spent since the backup");
+    }
+    for (size_t i = 0; i < status->silent_holders_count; i++) {
+        const struct proto_awaited_ledger *one = &status->silent_holders[i];
+        char id[TEXT_BYTES];
+        crypto_hex(id, one->ledger.data, one->ledger.length);
+        add(search, ABOUT(ROUTER, one->router, "budget show"),
+            "a silent usage journal holds part of a budget, which tenants can't spend. If the router has rebooted or "
+            "is gone, `shoal budget release %s` frees it",
+            id);
     }
     if (replicas >= CAPACITY_REPLICAS) {
         add(search, ABOUT(CLUSTER, .next = "model ls"),

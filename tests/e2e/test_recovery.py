@@ -79,6 +79,8 @@ def test_a_restore_keeps_matching_engines_and_its_advice_admits_a_rotated_node(s
     public, file = make_key(tmp_path / "backup.key"), tmp_path / "state.backup"
     site.shoal("model add", tiny_model, "--name", "changed", "--timeout", 60)
     site.ready(2)
+    assert answers("tiny")
+    wait_for("the router's journal in the state", lambda: json.loads(site.shoal("cost", "--since", "2d", "-o", "json").stdout)["rows"])
     site.shoal("backup", file, "--for", public, "--timeout", 60)
     taken = site.shoal("member add", "--role", "node", "--name", "n1", "--key", public, "--replace", check=False)
     assert "is using its present key" in taken.stderr
@@ -115,6 +117,20 @@ def test_a_name_that_does_not_resolve_is_named(site, tiny_model, tmp_path):
     keys = shutil.copytree(site.folder / "keys", tmp_path / "keys", ignore=shutil.ignore_patterns("coordinators"))
     (keys / "members.json").write_text((keys / "members.json").read_text().replace("127.0.0.1", "no..host"))  # no server is asked
     assert "its name does not resolve" in Cluster(tmp_path, tiny_model).shoal("status", "--timeout", 0.2, check=False).stderr
+
+
+@pytest.mark.long
+def test_status_names_the_lease_of_a_rebooted_router(site, monkeypatch):
+    def advice():
+        return re.search(r"budget\s+release\s+([0-9a-f]{32})", site.shoal("status", check=False).stdout)
+
+    site.shoal("budget set", "--tenant", "default", "--tokens-total", 4000, "--timeout", 60)
+    openai.OpenAI(base_url=site.url, api_key=site.api_key, max_retries=0).completions.create(model="tiny", prompt="a", max_tokens=2)
+    site.services["r1"].stop(signal.SIGKILL)
+    monkeypatch.setenv("SHOAL_BOOT_ID", "7" * 32)
+    restart(site.services["r1"])
+    site.shoal("budget release", wait_for("status to name the journal", advice, every=0.5)[1], "--accept", "0.00", "--timeout", 60)
+    assert not advice()
 
 
 def test_status_names_a_certificate_that_expires_soon(site, tmp_path):
