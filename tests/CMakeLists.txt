@@ -19,7 +19,7 @@ endforeach()
 # What the end-to-end tests run; the modules and stand-ins exist only where CUDA's headers do.
 add_custom_target(e2e_programs)
 foreach(target shoal shoal-coordinator shoal-router shoal-worker shoal-engine schema_walk fake_nvml fake_libcuda shoal-cuda shoal_cuda_test
-        shoal-fabric shoal-ucx gpu_speed cluster-sim
+        shoal-fabric shoal-ucx gpu_speed cluster-sim instant_engine
         print_protocol_doc print_settings_doc)
     if(TARGET ${target})
         add_dependencies(e2e_programs ${target})

@@ -15,6 +15,10 @@ shoal_unit_test(support seeds)
 add_executable(schema_walk ${CMAKE_CURRENT_SOURCE_DIR}/schema_walk.c)
 target_link_libraries(schema_walk PRIVATE shoal_flags shoal_grammar)
 
+# For tests/e2e/test_large_requests.py.
+add_executable(instant_engine ${CMAKE_CURRENT_SOURCE_DIR}/instant_engine.c)
+target_link_libraries(instant_engine PRIVATE shoal_flags shoal_net shoal_proto)
+
 # The CUDA module's kernels on the host, and stand-ins for the libraries that they and the ranks call: only headers are
 # needed. Fibres switch stacks by x86-64's registers. The thread sanitizer can't follow them.
 if(SHOAL_CUDA_INCLUDE AND SHOAL_CUBLAS_INCLUDE AND SHOAL_NCCL_INCLUDE AND CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64"
