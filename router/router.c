@@ -41,6 +41,7 @@
 #include "router/streams/router_ends.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_moves.h"
+#include "router/streams/router_pacing.h"
 #include "router/streams/router_queue.h"
 #include "router/streams/router_suspects.h"
 
@@ -58,6 +59,8 @@ static void set_defaults(struct router_config *config)
     config->parked_us = config->parked_us != 0 ? config->parked_us : 60000000;
     config->requests_max = config->requests_max != 0 ? config->requests_max : 4096;
     config->bodies_bytes_max = config->bodies_bytes_max != 0 ? config->bodies_bytes_max : (size_t)256 << 20;
+    config->idle_us = config->idle_us != 0 ? config->idle_us : 120000000;
+    config->memory_bytes_max = config->memory_bytes_max != 0 ? config->memory_bytes_max : (size_t)2 << 30;
     config->whole_bytes_max = config->whole_bytes_max != 0 ? config->whole_bytes_max : WHOLE_BYTES_MAX;
     config->index_bytes_max = config->index_bytes_max != 0 ? config->index_bytes_max : (size_t)256 << 20;
 }
@@ -98,8 +101,10 @@ struct router *router_new(const struct router_config *config)
         .labels = router->config.labels,
     };
     fleet_init(&router->fleet, &fleet);
-    router->admit =
-        (struct admit){.open_max = router->config.requests_max, .bytes_max = router->config.bodies_bytes_max};
+    router->admit = (struct admit){
+        .max = {router->config.requests_max, router->config.bodies_bytes_max, router->config.memory_bytes_max}};
+    list_init(&router->shed);
+    list_init(&router->due);
     list_init(&router->models);
     list_init(&router->requests);
     list_init(&router->over);
@@ -112,8 +117,8 @@ struct router *router_new(const struct router_config *config)
     next_turns_init(&router->next_turns);
     router->chains = recall_new(router->config.chains_bytes_max);
     map_init(&router->models_by_name, MODELS_MAX);
-    map_init(&router->requests_by_number, router->config.requests_max);
-    map_init(&router->streams_by_number, router->config.requests_max + OPENAI_CHOICES_MAX);
+    map_init(&router->requests_by_number, SIZE_MAX); /* admission bounds both */
+    map_init(&router->streams_by_number, SIZE_MAX);
     counts_register(router);
     counts_begin(router);
     history_init(&router->history, config->incarnation);
@@ -130,6 +135,7 @@ struct router *router_new(const struct router_config *config)
 void router_free(struct router *router)
 {
     ends_all(router);
+    admit_free(&router->admit);
     files_close(router);
     batches_close(router);
     golden_runs_close(router);
@@ -171,7 +177,12 @@ uint64_t router_view_index(const struct router *router)
 
 size_t router_open_requests(const struct router *router)
 {
-    return router->admit.open;
+    return router->admit.used[ADMIT_PLACES];
+}
+
+bool router_wants_turn(const struct router *router)
+{
+    return !list_empty(&router->due);
 }
 
 bool router_usage_is_told(const struct router *router)
@@ -532,10 +543,21 @@ static void on_stored(struct router *router, struct store_job *job)
     (job->op < STORE_POLL ? files_stored : batches_stored)(router, job);
 }
 
-static void on_next_turn(struct router *router, const struct router_event *event)
+static void on_text_job(struct router *router, const struct router_event *event)
 {
-    next_turns_remove(&router->next_turns, event->target);
-    metric_add(router->metrics.next_turns, 1);
+    if (event->kind == ROUTER_COUNTED) {
+        requests_counted(router, event);
+    } else if (event->kind == ROUTER_PARSED) {
+        requests_parsed(router, event);
+    } else if (event->kind == ROUTER_ENCODED) {
+        requests_encoded(router, event);
+        router->batches_are_due = true;
+    } else if (event->kind == ROUTER_FORMATTED) {
+        requests_formatted(router, event);
+    } else {
+        next_turns_remove(&router->next_turns, event->target);
+        metric_add(router->metrics.next_turns, 1);
+    }
 }
 
 static void on_tick(struct router *router, const struct router_event *event)
@@ -556,6 +578,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     gates_retry_wakes(router);
     shared_tick(router);
     ends_tick(router);
+    pacing_tick(router);
     golden_runs_tick(router, (int64_t)event->wall_s);
     shadows_tick(router);
     batches_tick(router, event->wall_s, event->awaits_time);
@@ -614,6 +637,9 @@ void router_step(struct router *router, const struct router_event *event, struct
     case ROUTER_TICK:
         on_tick(router, event);
         break;
+    case ROUTER_TURN:
+        pacing_turn(router);
+        break;
     case ROUTER_VIEW:
         on_view(router, event);
         break;
@@ -657,15 +683,12 @@ void router_step(struct router *router, const struct router_event *event, struct
     case ROUTER_STORED:
         on_stored(router, event->job);
         break;
+    case ROUTER_COUNTED:
     case ROUTER_PARSED:
-        requests_parsed(router, event);
-        break;
     case ROUTER_ENCODED:
-        requests_encoded(router, event);
-        router->batches_are_due = true;
-        break;
+    case ROUTER_FORMATTED:
     case ROUTER_NEXT_TURN_OVER:
-        on_next_turn(router, event);
+        on_text_job(router, event);
         break;
     case ROUTER_CLIENT_GONE:
     case ROUTER_CLIENT_FULL:

@@ -28,6 +28,7 @@ void router_step(struct router *router, const struct router_event *event, struct
 /* The page of /metrics, in Prometheus' text format. */
 void router_print_metrics(struct router *router, uint64_t now_us, struct buf *out);
 
+bool router_wants_turn(const struct router *router); /* after a step: the shell owes it a ROUTER_TURN */
 /* For the question to the coordinators, and for status. */
 uint64_t router_view_incarnation(const struct router *router);
 uint64_t router_view_index(const struct router *router); /* 0: no view yet */

@@ -266,8 +266,10 @@ static bool begin(struct run_batch *batch, struct run_batch_line *line, enum ope
     if (ok)
         request_open(request, &prompt);
     ids_free(&prompt);
-    return ok && fit_context(batch, request->streams[0], error) && stream_begin_text(request->streams[0], error) &&
-           submit(batch, line, error);
+    if (!ok || !fit_context(batch, request->streams[0], error) || !stream_begin_text(request->streams[0], error))
+        return false;
+    stream_take_prompt(request->streams[0]);
+    return submit(batch, line, error);
 }
 
 /* Members that nobody knows are passed over, as the API does. A file tends to have them on every line, so people are told once. */

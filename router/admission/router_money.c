@@ -608,7 +608,7 @@ void money_ask(struct router *router)
 {
     struct proto_purse_ask ask;
     struct error error;
-    const bool ending = router->ending && router->admit.open == 0; /* the process waits for this */
+    const bool ending = router->ending && router->admit.used[ADMIT_PLACES] == 0; /* the process waits for this */
     router->wallet.urgent = router->wallet.urgent || (ending && !router->wallet.ending);
     router->wallet.ending = ending;
     if (wallet_renew(&router->wallet)) {

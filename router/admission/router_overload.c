@@ -137,58 +137,6 @@ unsigned overload_again_s(struct router *router)
     return MAX_OF(again_s, (unsigned)ROUTER_RETRY_AFTER_S);
 }
 
-void overload_say_full(struct router *router, struct openai_error *error)
-{
-    const struct admit *admit = &router->admit;
-    if (admit->open >= admit->open_max) {
-        openai_unavailable(error, overload_again_s(router),
-                           "Too many open requests. The router's --requests-max is %zu.", admit->open_max);
-    } else {
-        openai_unavailable(error, overload_again_s(router),
-                           "Too many open requests. Their bodies fill the router's --requests-mib-max of %zu.",
-                           admit->bytes_max >> 20);
-    }
-    error->code = "overloaded";
-}
-
-/* No engine has seen any of it. */
-static bool only_waits(const struct request *request)
-{
-    for (size_t i = 0; i < request->streams_count; i++) {
-        if (request->streams[i]->attempt > 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static struct request *victim_in(const struct queue *queue, enum fair_class class)
-{
-    for (const struct list *node = queue->streams.prev; node != &queue->streams; node = node->prev) {
-        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
-        if (stream_new_tokens(stream) > 0 || stream->queue.is_lifted || stream->request->class <= class) {
-            return NULL; /* and so are all before it */
-        }
-        if (only_waits(stream->request)) {
-            return stream->request;
-        }
-    }
-    return NULL;
-}
-
-struct request *overload_victim(const struct router *router, enum fair_class class)
-{
-    struct request *last = NULL;
-    LIST_FOR_EACH (node, &router->queues.all) {
-        struct request *one = victim_in(LIST_ENTRY(node, struct queue, node), class);
-        if (one != NULL &&
-            (last == NULL || (one->class != last->class ? one->class > last->class : one->number > last->number))) {
-            last = one;
-        }
-    }
-    return last;
-}
-
 /* ---- clients that wait no longer than they say */
 
 uint64_t overload_left_ms(const struct router *router, const struct stream *stream)

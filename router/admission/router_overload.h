@@ -16,8 +16,7 @@ void overload_tick(struct router *router);
 double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request);
 /* Before the request is encoded. */
 gate_check overload_gate;
-/* The router is full: the last waiting request of the lowest class, if that is below this one; else NULL. */
-struct request *overload_victim(const struct router *router, enum fair_class class);
+
 /* What its client still waits for the stream's first token; 0: that is there, or may come at any time. */
 uint64_t overload_left_ms(const struct router *router, const struct stream *stream);
 /* That time has passed. */
@@ -27,7 +26,5 @@ void overload_say_over(struct router *router, struct openai_error *error);
 bool overload_is_too_late(struct router *router, const struct stream *stream, const struct fleet_choice *choice,
                           struct openai_error *error);
 unsigned overload_again_s(struct router *router); /* for whoever is refused as the router is full */
-/* Why admit_enter refused. */
-void overload_say_full(struct router *router, struct openai_error *error);
 
 #endif

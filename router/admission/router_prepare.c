@@ -10,7 +10,8 @@
 #include "router/admission/router_images.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
-#include "router/admission/router_overload.h"
+#include "router/admission/router_room.h"
+#include "router/core/footprint.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tier.h"
@@ -173,20 +174,6 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     return GATE_PASS;
 }
 
-/* More answers than one count as so many requests, but a request that is alone may have them. */
-enum gate_verdict prepare_gate_choices(struct router *router, struct request *request, struct openai_error *error)
-{
-    const size_t more = openai_request_prompts(&request->asked) * request->asked.best_of - 1;
-    if (!admit_grow(&router->admit, more)) {
-        openai_unavailable(error, overload_again_s(router), "The router has no room for %zu choices at once.",
-                           more + 1);
-        error->code = "overloaded";
-        return GATE_REFUSE;
-    }
-    request->admitted += more;
-    return GATE_PASS;
-}
-
 /* Whether a model of that kind can answer the request. */
 static bool can_answer(const struct model_desc *desc, const struct openai_request *asked)
 {
@@ -284,12 +271,15 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
 
 enum gate_verdict prepare_gate_encode(struct router *router, struct request *request, struct openai_error *error)
 {
-    (void)error;
+    if (!room_update(router, request, error)) {
+        return GATE_REFUSE;
+    }
     if (request->state == REQUEST_OPEN) { /* requests_encoded has made its streams */
         return GATE_PASS;
     }
     struct router_action *action = prepare_open_work(router, request, ROUTER_ENCODE);
     memcpy(request->asked.cache_key, request->keys.cache, sizeof(request->asked.cache_key));
+    action->body_bytes = MAX_OF(action->body_bytes, footprint_text_bytes(&request->asked));
     action->text = request->words;
     action->request = &request->asked;
     action->wall_s = request->wall_s;

@@ -5,8 +5,8 @@
 
 #include "router/core/router_internal.h"
 
-gate_check prepare_gate_fields, prepare_gate_model, prepare_gate_settings, prepare_gate_choices, prepare_gate_tokenizer,
-    prepare_gate_encode, prepare_gate_features;
+gate_check prepare_gate_fields, prepare_gate_model, prepare_gate_settings, prepare_gate_tokenizer, prepare_gate_encode,
+    prepare_gate_features;
 
 /* A PARSE or ENCODE: a text thread works on the request from here on. */
 struct router_action *prepare_open_work(struct router *router, struct request *request, enum router_action_kind kind);

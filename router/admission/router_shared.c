@@ -20,7 +20,7 @@ static struct metric *count_of(const struct router *router, const char *from)
 void shared_open(struct router *router)
 {
     kept_init(&router->shared.kept, router->config.kept_bytes_max);
-    map_init(&router->shared.flights, router->config.requests_max + OPENAI_CHOICES_MAX);
+    map_init(&router->shared.flights, SIZE_MAX); /* at most one for each stream */
     list_init(&router->shared.flights_left);
     (void)count_of(router, "hit");
     (void)count_of(router, "shared");
@@ -125,14 +125,17 @@ bool shared_takes_others(const struct request *request)
 
 void shared_begin(struct router *router, struct request *request)
 {
+    enum { KEYED_TOKENS_MAX = 2 << 20 }; /* all keys are hashed in one turn of the loop */
+    size_t tokens = 0;
     bool computes = false, waits = false;
     if (request->shared.keep_s == 0 || router->shared.kept.bytes_max == 0) {
         return;
     }
     for (size_t i = 0; i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
-        stream->shared.is_on =
-            !request->shared.wants_no_copy && has_one_answer(stream) && write_key(stream, stream->shared.key);
+        tokens += stream_weight(stream);
+        stream->shared.is_on = tokens <= KEYED_TOKENS_MAX && !request->shared.wants_no_copy && has_one_answer(stream) &&
+                               write_key(stream, stream->shared.key);
         const bool takes = stream->shared.is_on && shared_takes_others(request);
         const bool is_kept = takes && shared_find_answer(router, stream) != NULL;
         waits = waits || !is_kept;

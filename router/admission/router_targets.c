@@ -192,7 +192,6 @@ static void rewind_request(struct router *router, struct request *request)
     }
     money_free(router, request);
     limits_free(request);
-    admit_leave(&router->admit, 0, request->admitted - 1);
     for (size_t i = 0; i < request->streams_count; i++) {
         (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
     }

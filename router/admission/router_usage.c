@@ -95,7 +95,7 @@ static void tell_batch(struct router *router, uint64_t number)
 
 void usage_tick(struct router *router)
 {
-    const bool is_last = router->ending && router->admit.open == 0; /* the process waits for this */
+    const bool is_last = router->ending && router->admit.used[ADMIT_PLACES] == 0; /* the process waits for this */
     const uint64_t number = meter_tick(&router->meter, router->now_us, is_last);
     if (number != 0) {
         tell_batch(router, number);

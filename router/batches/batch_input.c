@@ -6,6 +6,7 @@
 
 #include "base/crypto.h"
 #include "base/format.h"
+#include "base/input/census.h"
 #include "base/mem.h"
 
 void batch_line_free(struct batch_line *line)
@@ -148,7 +149,9 @@ static bool take_record(struct batch_input *input, struct bytes record, uint32_t
 {
     struct json *root = NULL;
     struct error why = {0};
-    if (records_json(&input->records, record, &root, &why) != STATUS_OK) {
+    struct census census = {0};
+    census_add(&census, record);
+    if (census_check(&census, &why) != STATUS_OK || records_json(&input->records, record, &root, &why) != STATUS_OK) {
         records_place(&input->records, &why);
         return openai_fail(error, 400, "invalid_json_line", NULL, "Invalid JSON at %.400s.", why.text);
     }

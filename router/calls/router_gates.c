@@ -7,6 +7,7 @@
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
+#include "router/admission/router_room.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_targets.h"
 #include "router/admission/router_wake.h"
@@ -15,7 +16,7 @@
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/streams/router_ends.h"
-#include "router/streams/router_queue.h"
+#include "router/streams/router_pacing.h"
 #include "router/streams/router_suspects.h"
 
 static const struct {
@@ -29,7 +30,7 @@ static const struct {
     [GATE_SETTINGS] = {prepare_gate_settings, "model"},
     [GATE_REGION_EARLY] = {regions_gate, "region"},
     [GATE_LIMITS_EARLY] = {limits_gate_early, "rate limit"},
-    [GATE_CHOICES] = {prepare_gate_choices, "overload"},
+    [GATE_CHOICES] = {room_gate, "overload"},
     [GATE_TARGET] = {targets_gate, "TTFT target"},
     [GATE_OVERLOAD] = {overload_gate, "overload"},
     [GATE_TOKENIZER] = {prepare_gate_tokenizer, "tokenizer"},
@@ -50,9 +51,7 @@ static void start(struct router *router, struct request *request)
     traffic_start(router, request);
     recording_take(request, &router->view, router->actions);
     shared_begin(router, request);
-    for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
-        queue_enter(router, request->streams[i]);
-    }
+    pacing_feed(router, request);
 }
 
 static bool skips(const struct request *request, unsigned gate)

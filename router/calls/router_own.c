@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "router/admission/router_prepare.h"
 #include "router/calls/router_gates.h"
+#include "router/core/footprint.h"
 #include "router/selection/router_signals.h"
 #include "router/selection/router_versions.h"
 #include "router/streams/router_ends.h"
@@ -16,8 +17,10 @@
 
 bool own_enter(struct router *router, size_t body_bytes)
 {
-    const bool is_busy = router->admit.open >= router->admit.open_max / 2; /* the rest is for clients */
-    return !router->ending && !is_busy && admit_enter(&router->admit, body_bytes);
+    const size_t wanted[ADMIT_POOLS] = {1, body_bytes, footprint_of_body(body_bytes)};
+    const bool is_busy =
+        router->admit.used[ADMIT_PLACES] >= router->admit.max[ADMIT_PLACES] / 2; /* the rest is for clients */
+    return !router->ending && !is_busy && admit_lacks(&router->admit, &(struct admit_hold){0}, wanted) == ADMIT_POOLS;
 }
 
 struct request *own_new_request(struct router *router, size_t body_bytes)
@@ -26,6 +29,8 @@ struct request *own_new_request(struct router *router, size_t body_bytes)
     list_push_back(&router->requests, &request->node);
     CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
     request->body_bytes = body_bytes;
+    request->class = FAIR_FLEX;
+    admit_set(&router->admit, &request->hold, (const size_t[]){1, body_bytes, footprint_of_body(body_bytes)});
     return request;
 }
 
@@ -40,7 +45,6 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
     request->residency = wanted->residency;
     request->seed = wanted->seed;
     request->wall_s = wanted->wall_s;
-    request->class = FAIR_FLEX;
     request->signals.canary = wanted->canary;
     request->watch = wanted->watch;
     versions_give(request, wanted->version, host);

@@ -33,6 +33,8 @@ static void park(struct router *router, struct stream *stream)
 void parking_client(struct router *router, struct request *request, bool is_full)
 {
     request->is_full = is_full;
+    request->full_us = router->now_us;
+    router_continue(router, request);
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         struct stream *stream = request->streams[i];
         if (is_full) {

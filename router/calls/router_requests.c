@@ -6,13 +6,14 @@
 
 #include "base/check.h"
 #include "base/format.h"
-#include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
+#include "router/admission/router_room.h"
 #include "router/calls/router_gates.h"
 #include "router/calls/router_own.h"
 #include "router/calls/router_parking.h"
 #include "router/calls/router_shadows.h"
 #include "router/core/router_replies.h"
+#include "router/core/whole.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_tier.h"
 #include "router/openai/openai_tokens.h"
@@ -28,43 +29,24 @@ static void begin_answer(struct request *request, const struct router_event *eve
     request_begin_answer(request, endpoint, event->wall_s);
 }
 
-/* The router is full: sends away a waiting request of a lower class, if there is one. */
-static bool make_room(struct router *router, enum fair_class class)
-{
-    struct request *victim = overload_victim(router, class);
-    if (victim == NULL) {
-        return false;
-    }
-    struct openai_error error;
-    openai_unavailable(&error, overload_again_s(router),
-                       "The router is full, and shed this request for one of a higher tier.");
-    error.code = "overloaded";
-    ends_refuse(router, victim, &error);
-    ends_sweep(router);
-    return true;
-}
-
 void requests_receive(struct router *router, const struct router_event *event, const struct api_call *call)
 {
     size_t body_bytes = event->http->body.length;
-    const enum fair_class class = openai_class(&(struct openai_request){0}, call->caller.key->tier);
+    struct admit_hold hold;
     struct openai_error error;
     uint64_t timeout_ms;
     struct dialect_head head = {0};
     if (!api_timeout(event->http, &timeout_ms, &error) ||
-        (call->dialect->read_head != NULL && !call->dialect->read_head(event->http, call->rest, &head, &error))) {
-        replies_refuse(router, event, call, &error);
-        return;
-    }
-    if (!admit_enter(&router->admit, body_bytes) &&
-        !(make_room(router, class) && admit_enter(&router->admit, body_bytes))) {
-        overload_say_full(router, &error);
+        (call->dialect->read_head != NULL && !call->dialect->read_head(event->http, call->rest, &head, &error)) ||
+        !room_enter(router, &call->caller, body_bytes, &hold, &error)) {
         replies_refuse(router, event, call, &error);
         return;
     }
     struct request *request = request_new(event->target, event->now_us);
     request->events.is_told = event->http->wants_event_ids;
     request->body_bytes = body_bytes;
+    request->hold = hold;
+    request->class = openai_class(&request->asked, call->caller.key->tier); /* until its body says otherwise */
     request->shared.wants_no_copy = api_has_directive(event->http->cache_control, "no-store");
     request->shared.wants_new = api_has_directive(event->http->cache_control, "no-cache");
     request->until_us = timeout_ms > 0 ? event->now_us + timeout_ms * 1000 : 0;
@@ -97,12 +79,31 @@ static struct request *work_done(const struct router *router, const struct route
     return request->state != REQUEST_OVER ? request : NULL;
 }
 
+void requests_counted(struct router *router, const struct router_event *event)
+{
+    struct request *request = map_get_u64(&router->requests_by_number, event->target);
+    struct openai_error error;
+    request->sizes.tree_bytes = event->parsed->tree_bytes;
+    if (request->state != REQUEST_OVER && !room_update(router, request, &error)) {
+        ends_refuse(router, request, &error);
+    }
+}
+
+void requests_formatted(struct router *router, const struct router_event *event)
+{
+    struct request *request = work_done(router, event);
+    if (request != NULL) {
+        ends_respond(router, request);
+    }
+}
+
 void requests_parsed(struct router *router, const struct router_event *event)
 {
     struct request *request = work_done(router, event);
     if (request == NULL) {
         return;
     }
+    request->sizes.tree_bytes = event->parsed->tree_bytes;
     if (request->asked.kind == OPENAI_EMBEDDING) { /* some endpoints take both kinds */
         request->answer.kind = OPENAI_EMBEDDING;
     }
@@ -127,7 +128,6 @@ static bool open_streams(struct router *router, struct request *request, struct 
         if (!stream_fit(stream, &router->fleet, error) || !stream_begin_text(stream, error)) {
             return false;
         }
-        route_chain_resume(&stream->chain, router->chains, stream->ids.data, stream->ids.count, request->keys.blocks);
     }
     return true;
 }
@@ -149,10 +149,14 @@ void requests_encoded(struct router *router, const struct router_event *event)
             openai_pipeline_context(request->words, fleet_capacity(&router->fleet, request->host));
         openai_tokens_end(&request->asked, capacity != 0 ? capacity : request->words->desc->context_tokens,
                           &encoded->tokens);
-        ends_answer(router, request, buf_bytes(&encoded->tokens));
+        request->whole = whole_new(0);
+        request->whole->body = encoded->tokens;
+        encoded->tokens = (struct buf){0};
+        ends_respond(router, request);
         router_encoded_free(encoded);
         return;
     }
+    request->sizes.echo_bytes = encoded->echo_bytes;
     request->bound = encoded->bound;
     encoded->bound = (struct bound){0};
     request->prediction = encoded->prediction;

@@ -6,6 +6,8 @@
 #include "router/core/router_internal.h"
 
 api_handler requests_receive;
+void requests_counted(struct router *router, const struct router_event *event);
+void requests_formatted(struct router *router, const struct router_event *event);
 void requests_parsed(struct router *router, const struct router_event *event);
 void requests_encoded(struct router *router, const struct router_event *event);
 void requests_client(struct router *router,

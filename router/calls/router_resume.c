@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
-#include "router/admission/router_overload.h"
+#include "router/admission/router_room.h"
 #include "router/admission/router_usage.h"
 #include "router/calls/router_gates.h"
 #include "router/core/router_replies.h"
@@ -307,6 +307,7 @@ static void begin(struct router *router, struct request *request)
             ends_refuse(router, request, &error);
             return;
         }
+        stream_take_prompt(request->streams[request->streams_entered++]);
     }
     start(router, request, record);
 }
@@ -435,8 +436,8 @@ void resume_receive(struct router *router, const struct router_event *event, con
         replies_refuse(router, event, call, &error);
         return;
     }
-    if (!admit_enter(&router->admit, 0)) {
-        overload_say_full(router, &error);
+    struct admit_hold hold;
+    if (!room_enter(router, &call->caller, 0, &hold, &error)) {
         replies_refuse(router, event, call, &error);
         return;
     }
@@ -446,6 +447,7 @@ void resume_receive(struct router *router, const struct router_event *event, con
     list_push_back(&router->requests, &request->node);
     CHECK(map_put_u64(&router->requests_by_number, request->number, request) == STATUS_OK);
     request->state = REQUEST_SEEKING;
+    request->hold = hold;
     request->events.is_told = true;
     request->wall_s = (int64_t)event->wall_s;
     memcpy(request->keys.tenant_secret, call->caller.tenant->secret.data, sizeof(request->keys.tenant_secret));

@@ -202,6 +202,7 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
     stream->heard_us = router->now_us;
     stream->failover.refused_count = 0;
     stream->queue.waited_us = 0;
+    stream->request->progress_us = stream->request->streams_count > 1 ? router->now_us : 0;
 }
 
 void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts)

@@ -2,6 +2,8 @@
 #include "router/core/router_events.h"
 
 #include "base/mem.h"
+#include "router/core/whole.h"
+#include "router/request/stream.h"
 
 void router_encoded_free(struct router_encoded *encoded)
 {
@@ -13,4 +15,15 @@ void router_encoded_free(struct router_encoded *encoded)
     bound_free(&encoded->bound);
     buf_free(&encoded->tokens);
     *encoded = (struct router_encoded){0};
+}
+
+void router_remains_free(struct router_remains *remains)
+{
+    for (size_t i = 0; i < remains->streams_count; i++) {
+        stream_free(remains->streams[i]);
+    }
+    mem_free(remains->streams);
+    whole_free(remains->whole);
+    openai_request_free(&remains->request);
+    mem_free(remains);
 }

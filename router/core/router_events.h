@@ -28,9 +28,11 @@ struct router_config {
     uint64_t wait_us;        /* how long a request waits for a replica; 0: 30 s */
     uint64_t wake_us;        /* and for a model that is scaled to zero; 0: 55 s */
     uint64_t parked_us;      /* how long a client may not read; 0: 60 s */
+    uint64_t idle_us;        /* and one whose response is not streamed; 0: 120 s */
     uint64_t keys_stale_us;  /* without fresh contact for so long, nobody is let in: a key may be revoked; 0: never */
     size_t requests_max;     /* open; 0: 4096 */
     size_t bodies_bytes_max; /* of their bodies together; 0: 256 MiB */
+    size_t memory_bytes_max; /* of their footprints together; 0: 2 GiB */
     size_t whole_bytes_max;  /* of one response; 0: WHOLE_BYTES_MAX */
     size_t chains_bytes_max; /* for the block hashes of conversations' last turns; 0: none are kept */
     size_t quiet_from;       /* as in fleet_config; 0: 65 */
@@ -50,6 +52,7 @@ struct router_config {
 
 enum router_event_kind {
     ROUTER_TICK,          /* about every 50 ms; wall_s */
+    ROUTER_TURN,          /* after router_wants_turn, once the loop has served everybody else */
     ROUTER_VIEW,          /* frame: from a coordinator, or the kept file */
     ROUTER_SAID,          /* said: by a coordinator, about an ASK_LEADER */
     ROUTER_REPORT,        /* frame: the leader's answer to a question for the web console */
@@ -61,14 +64,16 @@ enum router_event_kind {
     ROUTER_GOLDEN_LOADED, /* target: LOAD_GOLDEN's number; golden, or an empty one and why */
     ROUTER_LINK_UP,       /* target: the link */
     ROUTER_LINK_DOWN,
-    ROUTER_DIAL_FAILED,    /* target: the link, which is gone */
-    ROUTER_FRAME,          /* target: the link; frame */
-    ROUTER_HEAD,           /* target: the request's new number; http but its body, which is yet to come; wall_s */
-    ROUTER_REQUEST,        /* target: the request's number, new if it has no body; http, wall_s, random */
-    ROUTER_PIECE,          /* target: the request; frame: more of its body, which is not over */
-    ROUTER_STORED,         /* job */
-    ROUTER_PARSED,         /* target: the request; parsed */
-    ROUTER_ENCODED,        /* target: the request; encoded */
+    ROUTER_DIAL_FAILED, /* target: the link, which is gone */
+    ROUTER_FRAME,       /* target: the link; frame */
+    ROUTER_HEAD,        /* target: the request's new number; http but its body, which is yet to come; wall_s */
+    ROUTER_REQUEST,     /* target: the request's number, new if it has no body; http, wall_s, random */
+    ROUTER_PIECE,       /* target: the request; frame: more of its body, which is not over */
+    ROUTER_STORED,      /* job */
+    ROUTER_COUNTED, /* target: the request; parsed->tree_bytes. Its PARSE pauses meanwhile, and ends if it is refused */
+    ROUTER_PARSED,  /* target: the request; parsed */
+    ROUTER_ENCODED, /* target: the request; encoded */
+    ROUTER_FORMATTED,      /* target: the request */
     ROUTER_NEXT_TURN_OVER, /* target: its number */
     ROUTER_CLIENT_GONE,    /* target: the request */
     ROUTER_CLIENT_FULL,    /* too much waits to be read by the client: send it no more */
@@ -77,6 +82,7 @@ enum router_event_kind {
 
 struct router_parsed {
     bool ok;
+    size_t tree_bytes; /* census_tree_bytes of the body */
     struct openai_error error;
 };
 
@@ -84,6 +90,7 @@ struct router_encoded {
     bool ok;
     struct ids *prompts; /* [prompts_count]; the core takes them, and what follows */
     size_t prompts_count;
+    size_t echo_bytes; /* footprint_echo_bytes */
     struct bound bound;
     struct ids prediction;
     bool spells_specials; /* text_model_spells_specials */
@@ -92,6 +99,15 @@ struct router_encoded {
     struct openai_error error;
 };
 void router_encoded_free(struct router_encoded *encoded); /* what is in it */
+
+/* What a large request leaves for another thread to free. */
+struct router_remains {
+    struct openai_request request;
+    struct stream **streams; /* on no list */
+    size_t streams_count;
+    struct whole *whole;
+};
+void router_remains_free(struct router_remains *remains);
 
 struct router_event {
     enum router_event_kind kind;

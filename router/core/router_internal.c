@@ -41,3 +41,16 @@ struct queue *router_queue(const struct router *router, const char *model)
 {
     return map_get(&router->queues.by_model, bytes_of_text(model));
 }
+
+bool router_is_pacing(const struct request *request)
+{
+    return request->state != REQUEST_OVER && !request->working &&
+           (request->whole != NULL || (request->is_started && request->streams_entered < request->streams_count));
+}
+
+void router_continue(struct router *router, struct request *request)
+{
+    if (router_is_pacing(request) && !request->is_full && list_empty(&request->due)) {
+        list_push_back(&router->due, &request->due);
+    }
+}

@@ -70,11 +70,13 @@ struct router {
     bool keys_stale;   /* that is too long ago; as of the last tick, for the log */
     struct fleet fleet;
     struct admit admit;
+    struct list shed;          /* requests that end with the step, by their `due`: router_room.h */
     struct list models;        /* struct router_model, and */
     struct map models_by_name; /* those of the current weights */
     struct list requests;      /* struct request, by arrival, and */
     struct list over;          /* those that are OVER */
     struct list streams;       /* of them all, by arrival */
+    struct list due;           /* requests with work for the next turns of the loop: router_pacing.h */
     struct queues queues;
     struct map requests_by_number, streams_by_number;
     struct hot hot; /* what prompts have in common */
@@ -118,6 +120,10 @@ struct router_model *router_model(const struct router *router, const char *name)
 struct queue *router_queue(const struct router *router, const char *model);
 /* The texts of those weights of the model; NULL: no version in the view has them. */
 struct router_model *router_words(const struct router *router, const char *name, uint64_t weights);
+/* The request has streams that have yet to enter the queue, or a response to send. */
+bool router_is_pacing(const struct request *request);
+/* If so, it goes on in a later turn of the loop. */
+void router_continue(struct router *router, struct request *request);
 /* No contact with the coordinators for too long: no key can be trusted. */
 bool router_keys_are_stale(const struct router *router);
 

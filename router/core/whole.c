@@ -8,17 +8,22 @@
 
 enum { HEADERS_BYTES_MAX = 4096 };
 
-void whole_init(struct whole *whole, size_t bytes_max)
+struct whole *whole_new(size_t bytes_max)
 {
+    struct whole *whole = mem_new(struct whole);
     buf_init(&whole->body, bytes_max);
     buf_init(&whole->headers, HEADERS_BYTES_MAX);
     whole->content_type = "application/json";
+    return whole;
 }
 
 void whole_free(struct whole *whole)
 {
-    buf_free(&whole->body);
-    buf_free(&whole->headers);
+    if (whole != NULL) {
+        buf_free(&whole->body);
+        buf_free(&whole->headers);
+        mem_free(whole);
+    }
 }
 
 static void write_texts(struct whole *whole, const struct request *request, const struct openai_usage *usage)
@@ -60,10 +65,10 @@ static void write_vectors(struct whole *whole, const struct request *request, co
     mem_free(vectors);
 }
 
-void whole_write(struct whole *whole, const struct request *request)
+void whole_write(const struct request *request)
 {
     const struct openai_usage usage = request_usage(request);
-    (request->asked.kind == OPENAI_EMBEDDING ? write_vectors : write_texts)(whole, request, &usage);
+    (request->asked.kind == OPENAI_EMBEDDING ? write_vectors : write_texts)(request->whole, request, &usage);
 }
 
 bool whole_too_large(size_t bytes_max, struct openai_error *error)

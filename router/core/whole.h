@@ -13,11 +13,12 @@ struct whole {
     struct buf body;    /* its overflow means that the response is too large */
     struct buf headers; /* lines that the endpoint adds */
     const char *content_type;
+    size_t sent; /* of the body, if it leaves in pieces */
 };
 
-void whole_init(struct whole *whole, size_t bytes_max);
-void whole_free(struct whole *whole);
-void whole_write(struct whole *whole, const struct request *request);
+struct whole *whole_new(size_t bytes_max);
+void whole_free(struct whole *whole);                               /* NULL is fine */
+void whole_write(const struct request *request);                    /* fills request->whole; any thread */
 bool whole_too_large(size_t bytes_max, struct openai_error *error); /* fills *error, and returns false */
 
 #endif

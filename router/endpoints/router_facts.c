@@ -26,7 +26,7 @@ void facts_health(struct router *router, const struct router_event *event, const
     struct buf body;
     buf_init(&body, PROTO_FRAME_BYTES_MAX);
     buf_printf(&body, "{\"status\":\"ok\",\"view_index\":%" PRIu64 ",\"replicas_serving\":%zu,\"open_requests\":%zu}",
-               router->view.now.index, router->fleet.serving, router->admit.open);
+               router->view.now.index, router->fleet.serving, router->admit.used[ADMIT_PLACES]);
     replies_ok(router, event, "application/json", &body);
 }
 
@@ -221,7 +221,7 @@ static size_t count_streams(struct router *router)
 
 void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out)
 {
-    metric_set(router->metrics.open, (double)router->admit.open);
+    metric_set(router->metrics.open, (double)router->admit.used[ADMIT_PLACES]);
     metric_set(router->metrics.serving, (double)router->fleet.serving);
     metric_set(router->metrics.local_limits, (double)shares_local_owners(&router->shares));
     metric_set(router->metrics.view_index, (double)router->view.now.index);

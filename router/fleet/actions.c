@@ -9,13 +9,6 @@
 /* Each action is bounded where it is written. Their sum is not, since one step may end any number of requests. */
 #define PAYLOAD_BYTES_MAX (SIZE_MAX / 4)
 
-void router_remains_free(struct router_remains *remains)
-{
-    openai_request_free(&remains->request);
-    ids_free(&remains->ids);
-    mem_free(remains);
-}
-
 void router_actions_init(struct router_actions *actions)
 {
     *actions = (struct router_actions){0};

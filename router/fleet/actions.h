@@ -19,6 +19,8 @@
 struct dialect_endpoint;
 struct dialect_head;
 struct next_turn;
+struct request;
+struct router_remains;
 struct store_job;
 
 /* Requests up to this length cost the loop's thread little enough. */
@@ -33,6 +35,7 @@ enum router_action_kind {
     ROUTER_LOAD_GOLDEN, /* number: read the golden set at payload (a path, then its list of files); then GOLDEN_LOADED */
     ROUTER_PARSE,  /* request: dialect_read of its body, which is the payload or else the performer has; then PARSED */
     ROUTER_ENCODE, /* request: text_model_encode, then bound_make; then ENCODED */
+    ROUTER_FORMAT, /* request: whole_write; then FORMATTED */
     ROUTER_NEXT_TURN,    /* its number: next_turn_encode, when no ENCODE waits; then NEXT_TURN_OVER */
     ROUTER_DROP,         /* router_remains_free: of a long request that takes a while */
     ROUTER_TAKE_BODY,    /* request: its head is fine: take its body; then REQUEST */
@@ -50,12 +53,6 @@ enum router_action_kind {
     ROUTER_ASK_LEADER    /* payload is a frame for the leading coordinator; dropped where none is known. Then SAID */
 };
 
-/* What a request that is over leaves to be freed. */
-struct router_remains {
-    struct openai_request request;
-    struct ids ids;
-};
-
 struct router_action {
     enum router_action_kind kind;
     uint64_t target; /* the link's, model's or request's number */
@@ -64,6 +61,8 @@ struct router_action {
     unsigned http_status;                    /* ANSWER */
     unsigned retry_after_s;                  /* ANSWER; 0: no header */
     const char *content_type;                /* ANSWER */
+    size_t content_length;                   /* STREAM_BEGIN; 0: not known */
+    const struct request *finished;          /* FORMAT: lives until FORMATTED */
     const char *allow;                       /* ANSWER: Allow header of a 405, or NULL */
     uint8_t key[CURVE_KEY_BYTES];            /* DIAL */
     const struct dialect_endpoint *endpoint; /* PARSE */
@@ -73,7 +72,7 @@ struct router_action {
     const struct text_model *text;           /* ENCODE: these two live until ENCODED */
     const struct openai_request *request;    /* ENCODE */
     int64_t wall_s;                          /* ENCODE */
-    /* PARSE, ENCODE: what the order of work depends on. */
+    /* PARSE, ENCODE, FORMAT: what the order of work depends on. */
     size_t body_bytes;
     uint64_t came_us;
     uint64_t tenant;             /* tells them apart */
@@ -82,8 +81,6 @@ struct router_action {
     struct next_turn *next_turn; /* NEXT_TURN: the performer's until NEXT_TURN_OVER */
     struct store_job *job;       /* STORE: the performer's until STORED */
 };
-
-void router_remains_free(struct router_remains *remains);
 
 struct router_actions {
     struct router_action *items;

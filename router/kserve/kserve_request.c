@@ -151,6 +151,12 @@ static bool give_sampling(struct reading *reading, const struct json *value, str
 {
     struct json *object = NULL;
     struct error why;
+    struct census census = {0};
+    census_add(&census, json_string(value));
+    if (census_check(&census, &why) != STATUS_OK) {
+        return openai_fail(error, 400, "request_too_large", "sampling_parameters",
+                           "Invalid 'sampling_parameters': %.200s.", why.text);
+    }
     if (json_kind(value) != JSON_STRING || json_parse(json_string(value), &object, &why) != STATUS_OK) {
         object = json_share(value);
     }

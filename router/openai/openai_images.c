@@ -64,6 +64,13 @@ static bool decode(struct openai_images *images, struct openai_image *image, str
                            "Invalid '%s': a request's images may have at most %d MiB together; leave out earlier ones.",
                            at, IMAGES_BYTES_MAX >> 20);
     }
+    images->pixels += (uint64_t)file.width * file.height;
+    if (images->pixels > IMAGES_PIXELS_MAX) {
+        return openai_fail(
+            error, 400, "image_too_large", at,
+            "Invalid '%s': a request's images may have at most %d megapixels together; send fewer or smaller ones.", at,
+            IMAGES_PIXELS_MAX / 1000000);
+    }
     image->type = file.type;
     crypto_blake2b(image->digest, (struct bytes){0}, &bytes, 1);
     return true;

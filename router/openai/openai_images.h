@@ -11,6 +11,8 @@
 #include "router/openai/openai_ignored.h"
 #include "text/chat/images.h"
 
+enum { IMAGES_PIXELS_MAX = 1500000000 }; /* of one request, since the server decodes them all */
+
 struct openai_image {
     char at[OPENAI_PARAM_MAX]; /* in the client's body */
     const struct json *part;
@@ -26,8 +28,9 @@ struct openai_images {
     struct openai_image *items; /* in the order of the messages */
     size_t count, capacity;
     size_t file_bytes, text_bytes; /* of all: decoded, and in the body */
-    bool are_required;             /* one is the user's, so notes won't do */
-    struct openai_error *fault;    /* the first one, which matters only if they are shown; NULL: none */
+    uint64_t pixels;
+    bool are_required;          /* one is the user's, so notes won't do */
+    struct openai_error *fault; /* the first one, which matters only if they are shown; NULL: none */
     /* Once the model is chosen: */
     bool are_shown;
     uint64_t guessed_tokens; /* that they will add to the prompt's ids */

@@ -302,9 +302,26 @@ static bool add_others(const struct json *message, enum message_role role, const
     return true;
 }
 
+/* Before add_arguments parses them. */
+static bool count_arguments(const struct json *calls, struct census *census, struct openai_error *error)
+{
+    for (size_t i = 0; i < json_count(calls); i++) {
+        census_add(census, json_string(json_get(json_get(json_at(calls, i), "function"), "arguments")));
+    }
+    /* Nobody has reserved memory for these, so numbers count as values. */
+    return MAX_OF(census->values, census->items) <= CENSUS_VALUES_MAX ||
+           openai_fail(error, 400, "request_too_large", "messages",
+                       "Invalid 'messages': the arguments of all tool calls may have at most %d values; leave out "
+                       "earlier calls.",
+                       CENSUS_VALUES_MAX);
+}
+
 static bool add_message(const struct json *message, size_t index, struct json *list, struct openai_request *request,
                         struct openai_error *error)
 {
+    if (!count_arguments(json_get(message, "tool_calls"), &request->arguments, error)) {
+        return false;
+    }
     char at[32], param[OPENAI_PARAM_MAX];
     (void)format_into(at, sizeof(at), "messages[%zu]", index);
     if (json_kind(message) != JSON_OBJECT) {

@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/input/census.h"
 #include "base/json/json.h"
 #include "model/sentence.h"
 #include "router/openai/openai_error.h"
@@ -117,10 +118,11 @@ struct openai_request {
     uint32_t scores; /* 0: no log-probabilities; else 1, for each token, + how many of the likeliest */
     struct bytes stop[OPENAI_STOPS_MAX];
     size_t stop_count;
-    uint32_t dimensions; /* of embeddings; 0: the model's */
-    bool base64;         /* so they are written */
-    bool bare;           /* tokenize: without the tokens that the model wants around a text */
-    bool token_strings;  /* tokenize: each token's text, too */
+    uint32_t dimensions;     /* of embeddings; 0: the model's */
+    bool base64;             /* so they are written */
+    bool bare;               /* tokenize: without the tokens that the model wants around a text */
+    bool token_strings;      /* tokenize: each token's text, too */
+    struct census arguments; /* chat: of earlier tool calls, which are JSON within strings */
     struct openai_truncation truncation;
     struct openai_rerank rerank;
     struct openai_pipeline pipeline;

@@ -19,7 +19,7 @@ struct request *request_new(uint64_t number, uint64_t now_us)
     list_init(&request->node);
     request->number = number;
     request->arrived_us = now_us;
-    request->admitted = 1;
+    list_init(&request->due);
     return request;
 }
 
@@ -50,7 +50,7 @@ void request_rewind(struct request *request)
     request->state = REQUEST_READING;
     request->streams = NULL;
     request->streams_count = request->streams_open = 0;
-    request->admitted = 1;
+    request->sizes.echo_bytes = 0;
     request->held_us = 0;
     request->words = NULL;
     request->bound = (struct bound){0};
@@ -68,6 +68,7 @@ void request_free(struct request *request)
 {
     CHECK(!request->working && request->money == NULL && request->limited == NULL);
     list_remove(&request->node);
+    list_remove(&request->due);
     free_models_part(request);
     openai_request_free(&request->asked);
     close_answer(&request->answer);

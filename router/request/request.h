@@ -35,6 +35,7 @@
 #include "router/request/shared_state.h"
 #include "router/request/signals_state.h"
 #include "router/request/story.h"
+#include "sched/routing/admit.h"
 #include "sched/routing/residency.h"
 
 struct stream;
@@ -42,8 +43,18 @@ struct spans;
 struct money;
 struct limited;
 struct resume;
+struct whole;
 
 enum request_state { REQUEST_READING, REQUEST_ENCODING, REQUEST_SEEKING, REQUEST_OPEN, REQUEST_OVER };
+
+/* So many of a request's streams wait for a replica at once, and it counts as at most so many open requests. */
+enum { REQUEST_WINDOW_STREAMS = 128 };
+
+/* What has been measured of a request, for router/core/footprint.h. */
+struct request_sizes {
+    size_t tree_bytes; /* of its parsed body */
+    size_t echo_bytes; /* of all its prompts as JSON, if they are echoed */
+};
 
 /* The LoRA adapter that a request's model is. */
 struct request_adapter {
@@ -56,10 +67,11 @@ struct request {
     struct list node; /* in the router's list; OVER: in that of those who are */
     uint64_t number;  /* the shell's */
     enum request_state state;
-    bool working;     /* a PARSE or ENCODE is out: the request must live until PARSED or ENCODED */
+    bool working;     /* a PARSE, ENCODE or FORMAT is out: the request must live until that is done */
     atomic_bool gone; /* it is over meanwhile; whoever works on it sees it, too */
     bool head_sent;   /* the stream of events has begun */
     bool is_full;     /* its client does not read */
+    uint64_t full_us; /* since when */
     uint64_t said_us; /* when its client last heard something */
     struct access access;
     struct story story;
@@ -80,8 +92,10 @@ struct request {
     uint64_t version, weights; /* of the host: router_versions.h */
     struct request_adapter adapter;
     uint64_t files_mark; /* of the list of its files, for the fingerprint; 0: there is none */
-    size_t body_bytes;   /* as admitted, */
-    size_t admitted;     /* with so many streams */
+    size_t body_bytes;
+    struct request_sizes sizes;
+    struct admit_hold hold; /* router_room.h */
+    bool is_shed;           /* it has lost its hold, and ends with the step */
     int64_t wall_s;
     bool hedges; /* its model's entry says that its streams may be sent twice */
     struct admission admission;
@@ -110,8 +124,13 @@ struct request {
     /* From OPEN on: a prompt's candidates stand together. */
     struct stream **streams; /* [streams_count] */
     size_t streams_count;
-    size_t streams_open; /* whose text goes on */
-    bool is_started;     /* they were let go to engines */
+    size_t streams_open;    /* whose text goes on */
+    bool is_started;        /* they were let go to engines */
+    size_t streams_entered; /* the first so many have been in the queue */
+    size_t streams_waiting; /* so many are there now */
+    uint64_t progress_us;   /* when one of several streams last got its first place, or a token; 0: never */
+    struct list due;        /* in router.due or router.shed */
+    struct whole *whole;    /* its response, once all streams have finished; NULL: none yet, or it is streamed */
 };
 
 struct request *request_new(uint64_t number, uint64_t now_us);

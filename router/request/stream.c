@@ -31,6 +31,8 @@ void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us)
         [STREAM_FINISHED] = SPAN_END,
     };
     CHECK((allowed[stream->state] & 1U << to) != 0);
+    stream->request->streams_waiting += to == STREAM_WAITING;
+    stream->request->streams_waiting -= stream->state == STREAM_WAITING;
     stream->state = to;
     story_moved(stream, now_us);
     spans_enter(stream->request->spans, stream->choice, parts[to],
@@ -50,11 +52,9 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
     stream->choice = choice;
     stream->number = request->number | (uint64_t)choice << CHOICE_SHIFT;
     stream->ids = *prompt;
+    stream->borrows_ids = !takes_ids;
     if (takes_ids) {
         *prompt = (struct ids){0};
-    } else {
-        stream->ids.data = mem_dup(prompt->data, prompt->count * sizeof(*prompt->data));
-        stream->ids.capacity = prompt->count;
     }
     buf_init(&stream->text, STREAM_TEXT_BYTES_MAX);
     return stream;
@@ -66,7 +66,9 @@ void stream_free(struct stream *stream)
     list_remove(&stream->node);
     list_remove(&stream->queue.node);
     list_remove(&stream->shared.in_flight);
-    ids_free(&stream->ids);
+    if (!stream->borrows_ids) {
+        ids_free(&stream->ids);
+    }
     route_chain_free(&stream->chain);
     stop_free(stream->stop);
     buf_free(&stream->text);
@@ -242,7 +244,9 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
 {
     const struct openai_request *asked = &stream->request->asked;
     struct error why = {0};
-    if (stop_new(asked->stop, asked->stop_count, &stream->stop, &why) != STATUS_OK) {
+    if (stream->choice > 0) {
+        stream->stop = stop_share(stream->request->streams[0]->stop);
+    } else if (stop_new(asked->stop, asked->stop_count, &stream->stop, &why) != STATUS_OK) {
         stream->stop = NULL;
         return openai_fail(error, 400, "invalid_value", "stop", "Invalid 'stop': %.300s", why.text);
     }
@@ -254,11 +258,31 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
         const struct dialect *dialect = stream->request->answer.dialect; /* `shoal run` has none */
         stream->logprobs.has_ids = dialect != NULL && dialect->scores_have_ids;
     }
-    if (asked->echo) {
-        echo(stream);
-    }
     stream->goes_on = stream->request->streams_count == 1 && next_turn_is_likely(asked, stream->request->body_bytes);
     return true;
+}
+
+void stream_take_prompt(struct stream *stream)
+{
+    if (stream->borrows_ids) {
+        const uint32_t *prompt = stream->ids.data;
+        stream->ids.capacity =
+            MIN_OF(stream->ids.count + MIN_OF((size_t)stream->max_tokens, stream->ids.count / 8), stream->ids.max);
+        stream->ids.data = mem_new_array(uint32_t, stream->ids.capacity);
+        memcpy(stream->ids.data, prompt, stream->ids.count * sizeof(*prompt));
+        stream->borrows_ids = false;
+    }
+    if (stream->request->asked.echo) {
+        echo(stream);
+    }
+}
+
+size_t stream_weight(const struct stream *stream)
+{
+    const struct request *request = stream->request;
+    const size_t bytes =
+        request->bound.source.length + request->sizes.echo_bytes / openai_request_prompts(&request->asked);
+    return stream->ids.count + request->prediction.count + 4 * request->asked.sampling.biases_count + bytes / 4;
 }
 
 /* The best answers are known by their tokens' log-probabilities. */

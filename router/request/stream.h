@@ -12,8 +12,8 @@
  * WAITING ◀─▶ FOLLOWING: another request's equal stream is under way, and this one gets its ids (router_shared.c).
  *
  * stream_take is the text's way: ids in order → detokeniser → stop strings → reasoning and tool calls → parts. Ids of
- * another (epoch, attempt), or not at the awaited position, never get in. Who owns what: the stream owns its ids, stop
- * automaton and held text. Pure. */
+ * another (epoch, attempt), or not at the awaited position, never get in. Who owns what: the stream owns its ids and
+ * held text, and the request's first stream the stop automaton. Pure. */
 #ifndef SHOAL_ROUTER_REQUEST_STREAM_H
 #define SHOAL_ROUTER_REQUEST_STREAM_H
 
@@ -59,6 +59,7 @@ struct stream {
     bool begun;               /* the client knows of it */
     struct ids ids;           /* the prompt's, then every id that came, and */
     struct route_chain chain; /* the names of their blocks */
+    bool borrows_ids;         /* from its prompt's last candidate, until stream_take_prompt */
     uint32_t prompt_tokens;
     uint32_t max_tokens;
     uint64_t since_us;   /* PARKED, ENDING, FOLLOWING: since when */
@@ -110,7 +111,7 @@ struct stream {
     struct stream_copies copies;
 };
 
-/* Answer number `choice` of the request, to a prompt whose ids it takes if nobody else needs them. */
+/* Answer number `choice` of the request, to a prompt whose ids it takes or borrows. */
 struct stream *stream_new(struct request *request, size_t choice, struct ids *prompt, bool takes_ids);
 void stream_free(struct stream *stream); /* must be on no replica */
 /* Checks the diagram, and notes for the request's spans what begins. */
@@ -136,6 +137,10 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
 /* What the stream needs for its text. False: the stop strings are no good. */
 bool stream_begin_text(struct stream *stream, struct openai_error *error);
 
+/* Then, in the order of the request's streams: copies the prompt, and echoes it. */
+void stream_take_prompt(struct stream *stream);
+/* The work of taking its prompt and submitting it, in tokens. */
+size_t stream_weight(const struct stream *stream);
 /* What it needs of a replica; views into the stream. */
 struct fleet_need stream_need(struct stream *stream);
 /* All that an engine is asked that decides the answer, but for its length; views into the stream. */

@@ -168,7 +168,8 @@ static void report_request(const struct router *router, const struct request *re
         }
         report->origins.user_streams += stream_on_replica(stream);
         collect(router, model, stream);
-        if (stream->counted_ids == 0 && (stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
+        if (stream->counted_ids == 0 &&
+            (stream->state == STREAM_NEW || stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
             report->waiting++;
             report->queued_us += (uint64_t)(1e6 * queued_s(model, stream));
         }

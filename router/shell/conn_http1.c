@@ -41,6 +41,7 @@ struct conn1 {
     uint64_t since_us;        /* IDLE: since when; FLUSHING: when something last went out */
     bool keep_alive;          /* after this request */
     bool until_close;         /* HTTP/1.0 client: a stream has no chunks */
+    bool has_chunks;          /* STREAMING */
     bool has_begun;           /* it speaks HTTP/1.1 */
     size_t preface;           /* until then: so much of HTTP/2's preface came */
     struct backlog rest;      /* of a whole answer, behind what the queue took */
@@ -113,7 +114,7 @@ static void write_head(struct conn1 *conn, struct http1_answer answer, const cha
     answer.keep_alive = answer.keep_alive && conn->keep_alive;
     exchange_write_headers(&conn->exchange, extra, &headers);
     answer.extra_headers = buf_text(&headers);
-    answer.head_only = conn->exchange.head_only;
+    answer.head_only |= conn->exchange.head_only;
     http1_write_answer(&conn->base.http->piece, &answer);
     write_piece(conn);
     buf_free(&headers);
@@ -140,6 +141,7 @@ static void request_done(struct conn1 *conn)
 {
     exchange_end(&conn->exchange);
     conn->state = FLUSHING;
+    conn->since_us = loop_now_us(&conn->base.http->shell->loop);
     if (backlog_bytes(&conn->rest).length == 0) {
         go_on(conn);
     }
@@ -172,20 +174,23 @@ static void answer_whole(struct exchange *exchange, const struct exchange_answer
     request_done(conn);
 }
 
-static void stream_begin(struct exchange *exchange, const char *file_type)
+static void stream_begin(struct exchange *exchange, const char *file_type, size_t length)
 {
     struct conn1 *conn = conn_of(exchange);
     const struct http1_answer answer = {
         .status = 200,
         .content_type = file_type != NULL ? file_type : EXCHANGE_EVENTS_TYPE,
         .keep_alive = conn->keep_alive,
-        .chunked = !conn->until_close,
-        .until_close = conn->until_close,
+        .chunked = length == 0 && !conn->until_close,
+        .until_close = length == 0 && conn->until_close,
+        .body.length = length,
+        .head_only = length > 0,
     };
     conn->state = STREAMING;
-    conn->keep_alive = conn->keep_alive && !conn->until_close;
+    conn->has_chunks = answer.chunked;
+    conn->keep_alive = conn->keep_alive && !answer.until_close;
     wire_gather(conn->base.wire);
-    write_head(conn, answer, EXCHANGE_STREAM_HEADERS);
+    write_head(conn, answer, length == 0 ? EXCHANGE_STREAM_HEADERS : "");
 }
 
 static void stream_data(struct exchange *exchange, struct bytes data, bool may_wait)
@@ -194,7 +199,7 @@ static void stream_data(struct exchange *exchange, struct bytes data, bool may_w
     if (may_wait) {
         wire_gather(conn->base.wire);
     }
-    if (conn->until_close) {
+    if (!conn->has_chunks) {
         write_all(conn, data);
     } else {
         http1_write_chunk(&conn->base.http->piece, data);
@@ -213,7 +218,7 @@ static void stream_data(struct exchange *exchange, struct bytes data, bool may_w
 static void stream_end(struct exchange *exchange)
 {
     struct conn1 *conn = conn_of(exchange);
-    if (!conn->until_close) {
+    if (conn->has_chunks) {
         http1_write_last_chunk(&conn->base.http->piece);
         write_piece(conn);
     }

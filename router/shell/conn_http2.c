@@ -15,6 +15,7 @@
  * it is still reading otherwise. What crosses it on its way is not lost: GOAWAY names the last request that was taken. Then
  * the client closes the connection. It is given time for that: one that finds it closed, and has read of no GOAWAY yet, takes
  * it for a failure. */
+#include "base/format.h"
 #include "router/shell/conn.h"
 
 #include "base/check.h"
@@ -274,14 +275,16 @@ static void answer_whole(struct exchange *exchange, const struct exchange_answer
     turn(call->conn);
 }
 
-static void stream_begin(struct exchange *exchange, const char *file_type)
+static void stream_begin(struct exchange *exchange, const char *file_type, size_t length)
 {
+    char sized[48];
+    (void)format_into(sized, sizeof(sized), "Content-Length: %zu\r\n", length);
     struct call *call = call_of(exchange);
     const struct http2_answer answer = {
         .status = 200, .content_type = file_type != NULL ? file_type : EXCHANGE_EVENTS_TYPE, .is_stream = true};
     call->state = STREAMING;
     wire_gather(call->conn->base.wire);
-    write_answer(call, answer, EXCHANGE_STREAM_HEADERS);
+    write_answer(call, answer, length == 0 ? EXCHANGE_STREAM_HEADERS : sized);
     turn(call->conn);
 }
 

@@ -33,7 +33,8 @@ struct exchange_carrier {
     void (*read_on)(struct exchange *exchange);    /* there is room for its body again */
     struct buf (*give_body)(struct exchange *exchange);
     void (*answer)(struct exchange *exchange, const struct exchange_answer *answer); /* a whole one */
-    void (*stream_begin)(struct exchange *exchange, const char *file_type);          /* NULL: of events */
+    void (*stream_begin)(struct exchange *exchange, const char *file_type,
+                         size_t length); /* NULL: events; 0: unknown */
     void (*stream_data)(struct exchange *exchange, struct bytes data, bool may_wait);
     void (*stream_end)(struct exchange *exchange);
     void (*abort)(struct exchange *exchange);

@@ -87,11 +87,11 @@ void http_answer(struct http *http, const struct router_action *action, struct b
     exchange->carrier->answer(exchange, &answer);
 }
 
-void http_stream_begin(struct http *http, uint64_t request, const char *content_type)
+void http_stream_begin(struct http *http, const struct router_action *action)
 {
-    struct exchange *exchange = find(http, request);
+    struct exchange *exchange = find(http, action->target);
     if (exchange != NULL) {
-        exchange->carrier->stream_begin(exchange, content_type);
+        exchange->carrier->stream_begin(exchange, action->content_type, action->content_length);
     }
 }
 

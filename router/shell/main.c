@@ -43,6 +43,10 @@ static const struct opts_entry entries[] = {
     {"requests-mib-max", 0, OPTS_INT, offsetof(struct shell_options, requests_mib_max), "0", 0, 1 << 20, NULL, "MIB",
      "Total size of open requests' bodies; beyond it, clients get 503; 0: a sixteenth of the host's memory, at least "
      "256"},
+    {"requests-memory-mib", 0, OPTS_INT, offsetof(struct shell_options, requests_memory_mib), "0", 0, 1 << 24, NULL,
+     "MIB",
+     "Estimated memory of open requests and their responses; beyond it, clients get 503; 0: half of the host's memory, "
+     "at least 256"},
     {"connections-max", 0, OPTS_INT, offsetof(struct shell_options, connections_max), "10000", 1, 1000000, NULL, "N",
      "Maximum open connections; beyond it, new ones are closed at once"},
     {"body-mib-max", 0, OPTS_INT, offsetof(struct shell_options, body_mib_max), "64", 1, 256, NULL, "MIB",

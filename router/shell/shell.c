@@ -53,7 +53,7 @@ static void perform_for_client(struct shell *shell, const struct router_action *
         http_answer(shell->http, action, payload);
         break;
     case ROUTER_STREAM_BEGIN:
-        http_stream_begin(shell->http, action->target, action->content_type);
+        http_stream_begin(shell->http, action);
         break;
     case ROUTER_STREAM_DATA:
         http_stream_data(shell->http, action->target, payload, data_may_wait);
@@ -91,6 +91,7 @@ static void perform(struct shell *shell, const struct router_action *action, boo
         break;
     case ROUTER_PARSE:
     case ROUTER_ENCODE:
+    case ROUTER_FORMAT:
     case ROUTER_NEXT_TURN:
     case ROUTER_DROP:
         words_ask(shell->words, action, payload);
@@ -133,6 +134,13 @@ static void turn_is_over(struct loop_timer *timer)
     log_flush();
 }
 
+static void pause_is_over(struct loop_timer *timer)
+{
+    struct shell *shell = timer->context;
+    shell->owes_turn = false;
+    shell_step(shell, &(struct router_event){.kind = ROUTER_TURN});
+}
+
 void shell_step(struct shell *shell, struct router_event *event)
 {
     if (shell->is_busy && !shell->gathers_log) {
@@ -153,6 +161,10 @@ void shell_step(struct shell *shell, struct router_event *event)
     }
     router_actions_clear(&shell->actions);
     shell->performing = false;
+    if (!shell->owes_turn && router_wants_turn(shell->router)) {
+        shell->owes_turn = true;
+        loop_timer_start(&shell->pause, 1, 0); /* with 0 ms, libuv would call back without polling sockets */
+    }
 }
 
 static void stop_taking(struct shell *shell)
@@ -428,17 +440,16 @@ static void open_store(struct shell *shell)
     mem_free(own);
 }
 
-/* An open request takes several times its body: as JSON, as text and as ids. */
-static size_t open_bodies_max(const struct shell_options *options)
+/* The option's value, or else its default. */
+static size_t bytes_or(int64_t option_mib, uint64_t default_bytes)
 {
-    struct host_memory memory;
-    host_memory_read("", &memory);
-    return options->requests_mib_max > 0 ? (size_t)options->requests_mib_max << 20
-                                         : MAX_OF(memory.total / 16, (uint64_t)256 << 20);
+    return option_mib > 0 ? (size_t)option_mib << 20 : MAX_OF(default_bytes, (uint64_t)256 << 20);
 }
 
 static void open_core(struct shell *shell)
 {
+    struct host_memory memory;
+    host_memory_read("", &memory);
     shell->ledger = ledger_open(shell->options.state);
     const struct router_config config = {
         .name = shell->identity.name,
@@ -447,7 +458,9 @@ static void open_core(struct shell *shell)
         .labels = shell->labels,
         .metrics = shell->metrics,
         .requests_max = (size_t)shell->options.requests_max,
-        .bodies_bytes_max = open_bodies_max(&shell->options),
+        .bodies_bytes_max = bytes_or(shell->options.requests_mib_max, memory.total / 16),
+        .memory_bytes_max = bytes_or(shell->options.requests_memory_mib, memory.total / 2),
+        .idle_us = (uint64_t)shell->options.idle_s * 1000000,
         .chains_bytes_max = ((size_t)shell->options.turns_mib << 20) / 8 * 3,
         .quiet_from = (size_t)shell->options.quiet_from,
         .index_bytes_max = (size_t)shell->options.prefix_index_mib << 20,
@@ -524,6 +537,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     handover_open(&shell->handover, &shell->service, shell, on_succeeded);
     shell->opened_us = loop_now_us(&shell->loop);
     loop_timer_init(&shell->loop, &shell->tick, shell, tick_due);
+    loop_timer_init(&shell->loop, &shell->pause, shell, pause_is_over);
     loop_timer_init(&shell->loop, &shell->turn_end, shell, turn_is_over);
     loop_timer_start(&shell->tick, TICK_MS, TICK_MS);
     read_kept_view(shell);
@@ -548,6 +562,8 @@ void shell_close(struct shell *shell)
 {
     loop_timer_close(&shell->tick);
     loop_timer_close(&shell->turn_end);
+    loop_timer_close(&shell->pause);
+    shell->owes_turn = true; /* closing connections must not start it again */
     loop_signals_close(&shell->signals);
     handover_close(&shell->handover);
     service_close(&shell->service);

@@ -42,7 +42,7 @@ struct shell_options {
     struct opts_list labels;
     int64_t body_mib_max;
     int64_t bodies_mib_max;
-    int64_t requests_mib_max;
+    int64_t requests_mib_max, requests_memory_mib;
     int64_t prefix_index_mib, turns_mib, quiet_from;
     int64_t connections_max;
     int64_t answers_mib; /* that are kept */
@@ -97,6 +97,8 @@ struct shell {
     bool is_busy;                  /* it worked for most of the time before that tick */
     struct loop_timer turn_end;    /* runs while a busy router gathers the lines of its log */
     bool gathers_log;
+    struct loop_timer pause; /* until the next ROUTER_TURN */
+    bool owes_turn;
     bool performing;
     bool leaving; /* told to end; serves on while balancers take note */
     uint64_t leaving_since_us;
@@ -145,7 +147,7 @@ struct buf http_give_body(struct http *http, uint64_t request); /* of a REQUEST;
 /* A line, with CRLF, for the answer that will come. */
 void http_add_header(struct http *http, uint64_t request, struct bytes line);
 void http_answer(struct http *http, const struct router_action *action, struct bytes body);
-void http_stream_begin(struct http *http, uint64_t request, const char *content_type); /* NULL: events */
+void http_stream_begin(struct http *http, const struct router_action *action); /* NULL: events */
 /* The head, and data that may wait, go out with what follows; at the latest in the loop's next turn. */
 void http_stream_data(struct http *http, uint64_t request, struct bytes data, bool may_wait);
 void http_stream_end(struct http *http, uint64_t request);

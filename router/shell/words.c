@@ -1,5 +1,6 @@
 /* words: threads for what would hold up the loop: opening a model's tokenizer and template; reading, rendering and
- * encoding long requests, and freeing them; and, when there is nothing of these, chats whose next turn may come. A model whose
+ * encoding long requests, formatting their responses, and freeing them;
+ * and, when there is nothing of these, chats whose next turn may come. A model whose
  * files the cluster has a list of is opened by a thread of its own, since they may have to come from far away.
  *
  * Short requests are dealt with on the spot, unless a grammar is to be compiled. Jobs wait in the order of
@@ -16,6 +17,8 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "proto/files.h"
+#include "router/core/footprint.h"
+#include "router/core/whole.h"
 #include "router/openai/openai_golden.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tokens.h"
@@ -26,9 +29,12 @@
 
 enum { THREADS_MIN = 2, THREADS_MAX = 8 }; /* one per core */
 
+enum { TRIMMED_TREE_BYTES = 32 << 20 }; /* or else each thread's heap would keep the pages of its largest tree */
+enum { UNJUDGED_TREE_BYTES = 4 << 20 }; /* more than any short body needs */
+
 struct job {
     struct text_job order;
-    struct router_action action; /* LOAD_TEXT, PARSE, ENCODE, NEXT_TURN or DROP; its payload is gone */
+    struct router_action action; /* LOAD_TEXT, PARSE, ENCODE, FORMAT, NEXT_TURN or DROP; its payload is gone */
     struct words *words;
     char *path, *source, *chat_template; /* LOAD_TEXT, and so is the next one */
     struct buf files;                    /* their list; empty: there is none */
@@ -132,13 +138,33 @@ static void load(struct job *job)
     (job->action.kind == ROUTER_LOAD_GOLDEN ? load_golden : load_text)(job);
 }
 
+static bool count_values(struct job *job)
+{
+    const struct dialect_head *head = job->action.head;
+    const size_t length =
+        head != NULL && head->json_bytes > 0 ? MIN_OF(head->json_bytes, job->body.length) : job->body.length;
+    struct census census = {0};
+    census_add(&census, bytes_of(job->body.data, length));
+    job->parsed.tree_bytes = census_tree_bytes(&census);
+    return census_check(&census, &job->error) == STATUS_OK ||
+           openai_fail(&job->parsed.error, 400, "request_too_large", NULL,
+                       "The request is too large: %.200s. Send less at once.", job->error.text);
+}
+
+/* A body with many values comes here twice: in between, the core finds room for them. */
 static void parse(struct job *job)
 {
     struct router_parsed *out = &job->parsed;
     struct openai_request *request = job->action.parsed;
-    job->event.kind = ROUTER_PARSED;
+    const bool is_judged = job->event.kind == ROUTER_COUNTED;
     job->event.parsed = out;
-    out->ok = !text_job_is_gone(&job->order) &&
+    out->ok = is_judged || count_values(job);
+    if (out->ok && !is_judged && out->tree_bytes > UNJUDGED_TREE_BYTES) {
+        job->event.kind = ROUTER_COUNTED;
+        return;
+    }
+    job->event.kind = ROUTER_PARSED;
+    out->ok = out->ok && !text_job_is_gone(&job->order) &&
               dialect_read_call(job->action.endpoint, job->action.head, request, buf_bytes(&job->body), &out->error);
     buf_free(&job->body);
 }
@@ -162,6 +188,7 @@ static bool encode_prompts(const struct job *job, struct router_encoded *out)
         return openai_tokens_write(action->request, action->text, &out->prompts[0], &out->tokens, &out->error);
     }
     openai_pins_find(action->text, action->request, action->wall_s, &out->prompts[0], marked, &out->pins);
+    out->echo_bytes = footprint_echo_bytes(action->text, action->request, out->prompts);
     text_model_predict(action->text, action->request, &out->prediction);
     out->spells_specials = text_model_spells_specials(action->text, action->request);
     return bound_make(action->text, action->request, &out->prompts[0], &out->bound, &out->error);
@@ -189,12 +216,21 @@ static void work(struct job *job)
     case ROUTER_ENCODE:
         encode(job);
         return;
+    case ROUTER_FORMAT:
+        job->event.kind = ROUTER_FORMATTED;
+        if (!text_job_is_gone(&job->order)) {
+            whole_write(job->action.finished);
+        }
+        return;
     case ROUTER_NEXT_TURN:
         job->event.kind = ROUTER_NEXT_TURN_OVER;
         next_turn_encode(job->action.next_turn);
         return;
     case ROUTER_DROP:
         router_remains_free(job->action.remains);
+        if (job->action.body_bytes > TRIMMED_TREE_BYTES) {
+            (void)malloc_trim(0);
+        }
         return;
     default:
         UNREACHABLE();
@@ -257,6 +293,8 @@ static void give_back(struct words *words, struct job *job)
     }
 }
 
+static void enqueue(struct words *words, struct job *job);
+
 static void woken(struct loop_wake *wake)
 {
     struct words *words = wake->context;
@@ -272,7 +310,11 @@ static void woken(struct loop_wake *wake)
         }
         struct job *job = LIST_ENTRY(node, struct job, order.node);
         give_back(words, job);
-        free_job(job);
+        if (job->event.kind == ROUTER_COUNTED) {
+            enqueue(words, job);
+        } else {
+            free_job(job);
+        }
     }
 }
 

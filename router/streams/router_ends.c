@@ -9,8 +9,11 @@
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
+#include "router/admission/router_prepare.h"
+#include "router/admission/router_room.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_usage.h"
+#include "router/core/footprint.h"
 #include "router/core/router_counts.h"
 #include "router/core/router_recent.h"
 #include "router/core/router_replies.h"
@@ -26,12 +29,32 @@
 enum {
     ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */
     PING_US = 10000000,
-    COMMENT_US = 30000000 /* for dialects without a ping, while a replica loads; proxies give up after 60 s */
+    PIECE_BYTES = 256 << 10,   /* of a response: what the loop formats or sends in one turn */
+    FREED_BYTES_MAX = 1 << 20, /* by the loop, for one request */
+    COMMENT_US = 30000000      /* for dialects without a ping, while a replica loads; proxies give up after 60 s */
 };
 
 /* ---- memory */
 
-static void forget(struct router *router, struct request *request)
+/* Millions of values and ids take their time to be freed: somebody else's time. */
+static void leave_remains(struct router *router, struct request *request)
+{
+    struct router_remains *remains = mem_new(struct router_remains);
+    *remains = (struct router_remains){request->asked, request->streams, request->streams_count, request->whole};
+    for (size_t i = 0; i < request->streams_count; i++) {
+        list_remove(&request->streams[i]->node);
+        list_remove(&request->streams[i]->shared.in_flight);
+    }
+    request->asked = (struct openai_request){0};
+    request->streams = NULL;
+    request->streams_count = 0;
+    request->whole = NULL;
+    struct router_action *action = actions_open(router->actions, ROUTER_DROP, request->number);
+    action->remains = remains;
+    action->body_bytes = request->sizes.tree_bytes;
+}
+
+static void forget(struct router *router, struct request *request, bool leaves_remains)
 {
     money_free(router, request);
     limits_free(request);
@@ -39,31 +62,21 @@ static void forget(struct router *router, struct request *request)
         (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
     }
     (void)map_remove_u64(&router->requests_by_number, request->number);
-    admit_leave(&router->admit, request->body_bytes, request->admitted);
+    admit_leave(&router->admit, &request->hold);
+    if (leaves_remains) {
+        leave_remains(router, request);
+    }
+    whole_free(request->whole);
     request_free(request);
-}
-
-/* Millions of values and ids take their time to be freed: somebody else's time. */
-static void leave_remains(struct router *router, struct request *request)
-{
-    if (request->body_bytes <= ROUTER_SHORT_BODY_BYTES || request->asked.root == NULL) {
-        return;
-    }
-    struct router_remains *remains = mem_new(struct router_remains);
-    remains->request = request->asked;
-    request->asked = (struct openai_request){0};
-    if (request->streams_count > 0) {
-        remains->ids = request->streams[0]->ids;
-        request->streams[0]->ids = (struct ids){0};
-    }
-    actions_open(router->actions, ROUTER_DROP, request->number)->remains = remains;
 }
 
 /* No engine works for the stream any more. */
 static void leave(struct router *router, struct stream *stream)
 {
     overload_left(router, stream);
-    route_chain_keep(&stream->chain, router->chains, stream->ids.data, stream->prompt_tokens);
+    if (stream->choice % MAX_OF(stream->request->asked.best_of, 1U) == 0) { /* once for each prompt */
+        route_chain_keep(&stream->chain, router->chains, stream->ids.data, stream->prompt_tokens);
+    }
     shared_leave(router, stream);
     hedges_drop(router, stream);
     stream_leave_replica(stream);
@@ -74,6 +87,14 @@ static void leave(struct router *router, struct stream *stream)
 
 void ends_sweep(struct router *router)
 {
+    while (!list_empty(&router->shed)) {
+        struct openai_error error;
+        openai_unavailable(
+            &error, overload_again_s(router),
+            "The router is full, and shed this request for one of a higher tier, or of a tenant that uses less of it.");
+        error.code = "overloaded";
+        ends_refuse(router, LIST_ENTRY(list_first(&router->shed), struct request, due), &error);
+    }
     LIST_FOR_EACH (node, &router->over) {
         struct request *request = LIST_ENTRY(node, struct request, node);
         if (request->working) {
@@ -88,8 +109,9 @@ void ends_sweep(struct router *router)
                 leave(router, stream);
             }
         }
-        leave_remains(router, request);
-        forget(router, request);
+        const bool is_large = request->body_bytes > ROUTER_SHORT_BODY_BYTES || request->is_shed ||
+                              request->hold.of[ADMIT_MEMORY] > FREED_BYTES_MAX;
+        forget(router, request, is_large && request->asked.root != NULL);
     }
 }
 
@@ -103,7 +125,7 @@ void ends_all(struct router *router)
                 stream_leave_replica(request->streams[j]);
             }
             request->working = false;
-            forget(router, request);
+            forget(router, request, false);
         }
     }
 }
@@ -127,6 +149,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
     CHECK(request->state != REQUEST_OVER);
     request->state = REQUEST_OVER;
     request->gone = true;
+    list_remove(&request->due);
     list_remove(&request->node);
     list_push_back(&router->over, &request->node);
     if (request->watch.ended != NULL) {
@@ -166,7 +189,9 @@ void ends_refuse(struct router *router, struct request *request, const struct op
     if (dialect->translation != NULL) {
         openai_translate_error(dialect->translation, &renamed);
     }
-    if (request->head_sent) {
+    if (request->head_sent && request->whole != NULL) {
+        actions_open(actions, ROUTER_ABORT, request->number);
+    } else if (request->head_sent) {
         actions_open(actions, ROUTER_STREAM_DATA, request->number);
         dialect->failed(&actions->payload, &request->answer, error);
         actions_close(actions);
@@ -178,16 +203,6 @@ void ends_refuse(struct router *router, struct request *request, const struct op
     LOG_I("router", "request_failed", "status=%u req=%s", status, log_quoted(request->access.id));
     signals_end(router, request, why);
     end(router, request, status, error);
-}
-
-void ends_answer(struct router *router, struct request *request, struct bytes json)
-{
-    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, request->number);
-    action->http_status = 200;
-    action->content_type = "application/json";
-    buf_append_bytes(&router->actions->payload, json);
-    actions_close(router->actions);
-    end(router, request, 200, NULL);
 }
 
 void ends_fail(struct router *router, struct stream *stream, const struct openai_error *error)
@@ -284,31 +299,60 @@ static void prepare_next_turn(struct router *router, struct stream *stream)
     }
 }
 
-/* False: it is too large, and the request was refused. */
-static bool answer_whole(struct router *router, struct request *request)
+static void succeed(struct router *router, struct request *request)
+{
+    if (request->streams_count > 0) {
+        signals_end(router, request, NULL);
+        prepare_next_turn(router, request->streams[0]);
+    }
+    end(router, request, 200, NULL);
+}
+
+void ends_send_piece(struct router *router, struct request *request)
+{
+    struct whole *whole = request->whole;
+    const size_t length = MIN_OF(whole->body.length - whole->sent, (size_t)PIECE_BYTES);
+    actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
+    buf_append(&router->actions->payload, whole->body.data + whole->sent, length);
+    actions_close(router->actions);
+    whole->sent += length;
+    if (whole->sent < whole->body.length) {
+        router_continue(router, request);
+    } else {
+        actions_open(router->actions, ROUTER_STREAM_END, request->number);
+        succeed(router, request);
+    }
+}
+
+void ends_respond(struct router *router, struct request *request)
 {
     struct router_actions *actions = router->actions;
+    const struct whole *whole = request->whole;
+    const bool in_pieces = whole->body.length > PIECE_BYTES && request_has_client(request);
     struct openai_error error;
-    struct whole whole;
-    whole_init(&whole, router->config.whole_bytes_max);
-    whole_write(&whole, request);
-    const bool fits = !whole.body.overflow || whole_too_large(whole.body.max, &error);
-    if (fits && whole.headers.length > 0) {
-        actions_open(actions, ROUTER_ADD_HEADER, request->number);
-        buf_append_bytes(&actions->payload, buf_bytes(&whole.headers));
-        actions_close(actions);
-    }
-    if (fits) {
-        struct router_action *action = actions_open(actions, ROUTER_ANSWER, request->number);
-        action->http_status = 200;
-        action->content_type = whole.content_type;
-        buf_append_bytes(&actions->payload, buf_bytes(&whole.body));
-        actions_close(actions);
-    } else {
+    if (whole->body.overflow ? !whole_too_large(whole->body.max, &error)
+                             : in_pieces && !room_follow(router, request, &error)) {
         ends_refuse(router, request, &error);
+        return;
     }
-    whole_free(&whole);
-    return fits;
+    if (whole->headers.length > 0) {
+        actions_open(actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_bytes(&actions->payload, buf_bytes(&whole->headers));
+        actions_close(actions);
+    }
+    struct router_action *action =
+        actions_open(actions, in_pieces ? ROUTER_STREAM_BEGIN : ROUTER_ANSWER, request->number);
+    action->http_status = 200;
+    action->content_type = whole->content_type;
+    action->content_length = whole->body.length;
+    if (in_pieces) {
+        request->head_sent = true;
+        ends_send_piece(router, request);
+    } else {
+        buf_append_bytes(&actions->payload, buf_bytes(&whole->body));
+        actions_close(actions);
+        succeed(router, request);
+    }
 }
 
 /* All its streams have finished. */
@@ -323,12 +367,19 @@ static void complete(struct router *router, struct request *request)
         request->answer.dialect->end(&router->actions->payload, &request->answer, &usage);
         say(router, request, request->streams[0]); /* the last words are the first choice's */
         actions_open(router->actions, ROUTER_STREAM_END, request->number);
-    } else if (!answer_whole(router, request)) {
+        succeed(router, request);
         return;
     }
-    signals_end(router, request, NULL);
-    prepare_next_turn(router, request->streams[0]);
-    end(router, request, 200, NULL);
+    const size_t bytes = footprint_of(request).response_bytes;
+    request->whole = whole_new(router->config.whole_bytes_max);
+    if (bytes > PIECE_BYTES) {
+        struct router_action *action = prepare_open_work(router, request, ROUTER_FORMAT);
+        action->finished = request;
+        action->body_bytes = bytes;
+    } else {
+        whole_write(request);
+        ends_respond(router, request);
+    }
 }
 
 void ends_finish(struct router *router, struct stream *stream, const char *reason, uint64_t completion_tokens)

@@ -7,8 +7,9 @@
 /* The request fails with what is said; its other streams, if there are any, end with it. */
 void ends_fail(struct router *router, struct stream *stream, const struct openai_error *error);
 void ends_refuse(struct router *router, struct request *request, const struct openai_error *error);
-void ends_answer(struct router *router, struct request *request, struct bytes json); /* at once, with no engine */
-void ends_abort(struct router *router, struct request *request);                     /* its client is gone */
+void ends_respond(struct router *router, struct request *request);    /* with request->whole, or its first piece */
+void ends_send_piece(struct router *router, struct request *request); /* the next one */
+void ends_abort(struct router *router, struct request *request);      /* its client is gone */
 /* At the end of a step: finished requests are forgotten, engines included. */
 void ends_sweep(struct router *router);
 void ends_begin(struct router *router, struct request *request); /* the head of its events, unless that is sent */

@@ -285,7 +285,9 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     if (stream->request->answer.fingerprint == 0 || is_untold) {
         stream->request->answer.fingerprint = stream_fingerprint(stream);
     }
+    router_continue(router, stream->request);
     if (stream->attempt == 1) {
+        stream->request->progress_us = stream->request->streams_count > 1 ? router->now_us : 0;
         hedges_count(router, stream);
         copies_remember(router, stream);
     }
@@ -434,10 +436,8 @@ static struct clock clock_of(const struct router *router, const char *model, con
  * could crowd other models out of the router. */
 static bool clock_runs(const struct router *router, const struct clock *clock, struct stream *stream)
 {
-    const bool has_room =
-        router->admit.open <= router->admit.open_max / 2 && router->admit.bytes <= router->admit.bytes_max / 2;
     const bool is_new = stream->attempt == 0 && stream_new_tokens(stream) == 0;
-    if (is_new && !has_room && clock->reach.is_loading) {
+    if (is_new && clock->reach.is_loading && admit_is_half_full(&router->admit)) {
         return true;
     }
     if (clock->reach.is_loading && request_has_client(stream->request) && !(is_new && clock->reach.serves)) {
@@ -502,6 +502,9 @@ static void tick(struct router *router, struct queue *queue)
         }
         if (clock_runs(router, &clock, stream)) {
             count_wait(router, stream);
+        }
+        if (stream->request->progress_us != 0) { /* a request does not time out behind itself */
+            stream->queue.waited_us = MIN_OF(stream->queue.waited_us, router->now_us - stream->request->progress_us);
         }
         stream->queue.counted_us = router->now_us;
         judge_wait(router, host, stream); /* what ends is freed only after the step */

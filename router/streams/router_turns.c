@@ -101,7 +101,9 @@ uint64_t turns_places_left(const struct router *router, const struct stream *str
 
 void turns_insert(struct router *router, struct queue *queue, struct stream *stream)
 {
-    insert(router, queue, stream, stream->request->number >= router->queues.last);
+    /* The later inputs of a large request queue behind its tenant's other requests. */
+    insert(router, queue, stream,
+           stream->choice >= REQUEST_WINDOW_STREAMS || stream->request->number >= router->queues.last);
     router->queues.last =
         MAX_OF(router->queues.last, request_has_client(stream->request) ? stream->request->number : 0);
 }

@@ -1,7 +1,6 @@
-/* sched/routing/admit: whether a router takes one more request.
+/* sched/routing/admit: the pools that a router's open requests share, and how much each tenant holds of them.
  *
- * Bounds what a router holds: open requests, and the bytes of their bodies. Who is refused learns at once, with
- * a time after which to come again. Pure. */
+ * A tenant alone may use all of a pool. When one is full, the tenant that holds the most of it gives way. Pure. */
 #ifndef SHOAL_SCHED_ROUTING_ADMIT_H
 #define SHOAL_SCHED_ROUTING_ADMIT_H
 
@@ -9,17 +8,37 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct admit {
-    size_t open_max;
-    size_t bytes_max;
-    size_t open;
-    size_t bytes;
+enum admit_pool { ADMIT_PLACES, ADMIT_BODIES, ADMIT_MEMORY, ADMIT_POOLS }; /* the last two in bytes */
+
+/* What a request holds, or all requests of a tenant. */
+struct admit_hold {
+    uint64_t tenant;
+    size_t of[ADMIT_POOLS];
 };
 
-/* True: it was counted, and admit_leave must follow once with the same size. */
-bool admit_enter(struct admit *admit, size_t bytes);
-/* It turns out to be so many more requests than one. False: they are too many, unless it is the only one. */
-bool admit_grow(struct admit *admit, size_t more);
-void admit_leave(struct admit *admit, size_t bytes, size_t count);
+struct admit {
+    size_t max[ADMIT_POOLS], used[ADMIT_POOLS];
+    struct {
+        struct admit_hold *items;
+        size_t count, capacity;
+    } tenants; /* that hold a place */
+};
+
+/* The tenant that must give way to another. */
+struct admit_rival {
+    uint64_t tenant;
+    bool dominates; /* it holds so much more that even its running requests may be shed */
+};
+
+void admit_free(struct admit *admit);
+/* The first pool that has no room for a hold to become `wanted`; ADMIT_POOLS: all have. */
+enum admit_pool admit_lacks(const struct admit *admit, const struct admit_hold *hold, const size_t wanted[ADMIT_POOLS]);
+/* A hold begins with zeros, and has a place until admit_leave. Leaving twice does no harm. */
+void admit_set(struct admit *admit, struct admit_hold *hold, const size_t wanted[ADMIT_POOLS]);
+void admit_leave(struct admit *admit, struct admit_hold *hold);
+/* False: with so much more, the tenant itself would hold the most of the pool. */
+bool admit_find_rival(const struct admit *admit, enum admit_pool pool, uint64_t tenant, size_t more,
+                      struct admit_rival *out);
+bool admit_is_half_full(const struct admit *admit); /* more than half of some pool is used */
 
 #endif

@@ -22,17 +22,20 @@ from tests.support import frames
 from tests.support.tiny_model import Shape, TinyModel
 
 CONTEXT, DIMENSIONS, TOKENS = 1 << 17, 4096, 8
+UNUSED_TOKENS = 640  # so that the longest logit_bias is legal
 MODELS = {"chat": 0, "embed": DIMENSIONS, "tiny": 0}
 LONG_TOKEN = "=" * 128
 TEMPLATE = ("{{ tools | tojson if tools }}{% for message in messages %}<|im_start|>{{ message.role }}:"
-            "{% for part in message.content or [] %}{{ '<|endoftext|>' if part.type == 'image' else part.text }}{% endfor %}"
+            "{% for part in message.content %}{{ '<|endoftext|>' if part.type == 'image' else part.text }}{% endfor %}"
             "<|im_end|>{% endfor %}")
 
 
 def write_model(folder: Path, dimensions: int) -> Path:
-    model = TinyModel(shape=Shape(context=CONTEXT, dim=dimensions or 64, layers=1))
+    model = TinyModel(shape=Shape(context=CONTEXT, dim=dimensions or 64, layers=1, padding=UNUSED_TOKENS))
     model.merges[-7:] = [("=" * 2**i, "=" * 2**i) for i in range(7)]  # up to LONG_TOKEN
     model.tokens[-7:] = map("".join, model.merges[-7:])
+    model.tokens += [f"<unused{i}>" for i in range(UNUSED_TOKENS)]
+    model.kinds += [1] * UNUSED_TOKENS
     model.write_hf(folder)
     (folder / "chat_template.jinja").write_text(TEMPLATE)
     if dimensions:

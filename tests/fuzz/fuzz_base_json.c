@@ -3,6 +3,7 @@
 #include <stdint.h>
 
 #include "base/check.h"
+#include "base/input/census.h"
 #include "base/json/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -12,12 +13,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct json *first = NULL, *second = NULL;
     struct error error;
     struct buf once, twice;
+    struct census given = {0}, written = {0};
+    census_add(&given, bytes_of(data, size));
     if (json_parse(bytes_of(data, size), &first, &error) != STATUS_OK)
         return 0;
     buf_init(&once, size * 32 + 64);
     buf_init(&twice, size * 32 + 64);
     json_write_value(&once, first);
     CHECK(!once.overflow);
+    census_add(&written, buf_bytes(&once));
+    CHECK(given.values == written.values && given.items == written.items);
     enum status status = json_parse(buf_bytes(&once), &second, &error);
     CHECK(status == STATUS_OK);
     json_write_value(&twice, second);

@@ -22,6 +22,7 @@ struct stop_node {
 struct stop {
     struct stop_node *nodes; /* 0 is the root */
     size_t count;
+    bool borrows_nodes;
     uint16_t state;
     bool hit;
     size_t matched;               /* then: so many bytes of `held` are what ended the text */
@@ -104,11 +105,19 @@ enum status stop_new(const struct bytes *strings, size_t count, struct stop **ou
     return STATUS_OK;
 }
 
+struct stop *stop_share(const struct stop *other)
+{
+    struct stop *stop = mem_new(struct stop);
+    *stop = (struct stop){.nodes = other->nodes, .count = other->count, .borrows_nodes = true};
+    return stop;
+}
+
 void stop_free(struct stop *stop)
 {
     if (stop == NULL)
         return;
-    mem_free(stop->nodes);
+    if (!stop->borrows_nodes)
+        mem_free(stop->nodes);
     mem_free(stop);
 }
 

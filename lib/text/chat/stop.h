@@ -19,6 +19,8 @@ struct stop;
 
 /* STATUS_INVALID: an empty string; STATUS_LIMIT: too many or too long. count 0 is fine: everything passes. */
 MUST_CHECK enum status stop_new(const struct bytes *strings, size_t count, struct stop **out, struct error *error);
+/* For another text with the same stop strings. It borrows the automaton, and can be used while `other` lives. */
+struct stop *stop_share(const struct stop *other);
 void stop_free(struct stop *stop);
 void stop_push(struct stop *stop, struct bytes text, struct buf *out);
 void stop_finish(struct stop *stop, struct buf *out); /* the stream ended: what was held back comes out */

@@ -42,12 +42,39 @@ static struct bytes name_of(const struct vocab *vocab, uint32_t id)
     return token == NULL || token->bytes.length > 0 ? text_of(vocab, id) : token->piece;
 }
 
+/* What write_value does, by arithmetic alone, for the usual values. False: this is not one. */
+static bool write_usual_value(struct buf *out, float logprob)
+{
+    const double size = -(double)logprob;
+    char text[24];
+    uint64_t scale = 10;
+    if (!(size > 1e-4 && size < 1e4) || size == floor(size)) {
+        return false;
+    }
+    while ((float)(rint(size * (double)scale) / (double)scale) != -logprob) { /* nine digits always do */
+        scale *= 10;
+    }
+    size_t at = sizeof(text);
+    for (uint64_t digits = (uint64_t)rint(size * (double)scale); digits > 0 || scale > 0; digits /= 10, scale /= 10) {
+        if (scale == 1) {
+            text[--at] = '.';
+        }
+        text[--at] = (char)('0' + digits % 10);
+    }
+    text[--at] = '-';
+    buf_append(out, text + at, sizeof(text) - at);
+    return true;
+}
+
 /* The shortest number that is the engine's float again, so equal ones print alike. */
 static void write_value(struct buf *out, float logprob)
 {
     enum { IMPOSSIBLE = -9999 }; /* as the public API has it; JSON has no infinity */
     char text[32];
     int digits = 1;
+    if (write_usual_value(out, logprob)) {
+        return;
+    }
     do {
         (void)snprintf(text, sizeof(text), "%.*g", digits++, (double)(isinf(logprob) ? IMPOSSIBLE : logprob));
     } while (digits <= 9 && strtof(text, NULL) != logprob && !isinf(logprob));

@@ -5,6 +5,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "model/desc.h"
+#include "router/core/footprint.h"
+#include "router/core/whole.h"
 #include "router/openai/openai_tokens.h"
 #include "sched/prefix.h"
 #include "text/chat/template.h"
@@ -34,6 +36,7 @@ static void encode(struct lab *lab, uint64_t number, const struct openai_request
         assert_true(openai_tokens_write(request, lab->words, &encoded.prompts[0], &encoded.tokens, &encoded.error));
     }
     if (request != NULL && request->kind == OPENAI_COMPLETION) {
+        encoded.echo_bytes = footprint_echo_bytes(lab->words, request, encoded.prompts);
         openai_pins_find(lab->words, request, 0, &encoded.prompts[0], (size_t[PINS_MARKS_MAX]){0}, &encoded.pins);
     }
     lab_step(lab, &(struct router_event){.kind = ROUTER_ENCODED, .target = number, .encoded = &encoded});
@@ -275,10 +278,19 @@ void lab_step(struct lab *lab, struct router_event *event)
     performing = true;
     for (size_t i = 0; i < lab->actions.count; i++) {
         const struct router_action action = lab->actions.items[i];
-        perform(lab, &action);
+        if (action.kind == ROUTER_FORMAT) {
+            whole_write(action.finished);
+            lab->formatted++;
+            lab_step(lab, &(struct router_event){.kind = ROUTER_FORMATTED, .target = action.target});
+        } else {
+            perform(lab, &action);
+        }
     }
     router_actions_clear(&lab->actions);
     performing = false;
+    if (router_wants_turn(lab->router) && !lab->hold_turns) {
+        lab_step(lab, &(struct router_event){.kind = ROUTER_TURN});
+    }
 }
 
 /* ---- the cluster */

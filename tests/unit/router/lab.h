@@ -105,7 +105,9 @@ struct lab {
     size_t dropped;     /* requests that were too long for the core to free */
     bool hold_encode;   /* ENCODE waits for lab_encode */
     uint64_t held_encode;
-    bool hold_text; /* LOAD_TEXT is left to the test: */
+    bool hold_turns;  /* ROUTER_TURN is left to the test */
+    size_t formatted; /* responses that were too large for the core to format */
+    bool hold_text;   /* LOAD_TEXT is left to the test: */
     uint64_t held_text;
     bool is_anthropic;                 /* clients send that API's version */
     const char *timeout_ms;            /* their x-request-timeout-ms; NULL: none */

@@ -138,9 +138,13 @@ static void a_full_router_gives_way_to_a_higher_tier(void **state)
     assert_int_equal(lab_of(lab, LAB_OPEN_MAX / 2)->status, 503);
     assert_true(said(lab, LAB_OPEN_MAX / 2, "\"code\":\"overloaded\""));
     assert_false(lab_of(lab, LAB_OPEN_MAX / 2 - 1)->over);
-    lab->tiers[1] = PROTO_TIER_FLEX;
+    lab->tiers[0] = lab->tiers[1] = PROTO_TIER_FLEX;
     lab_view(lab, 1, PROTO_REPLICA_READY);
-    assert_int_equal(lab_of(lab, other_tenants(lab))->status, 503); /* nobody is below it */
+    assert_int_equal(lab_of(lab, lab_complete(lab, "abc", ""))->status, 503); /* nobody is below it */
+    assert_false(
+        lab_of(lab, other_tenants(lab))->over); /* a smaller tenant displaces its own tier, but no higher one */
+    assert_int_equal(lab_of(lab, LAB_OPEN_MAX / 2 - 1)->status, 503);
+    assert_false(lab_of(lab, LAB_OPEN_MAX)->over);
     lab_free(lab);
 }
 

@@ -1,5 +1,7 @@
 /* Log-probabilities in both of the API's shapes, for tokens with whole characters, parts of them, and no text at all. */
 #include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "router/openai/answer/openai_logprobs.h"
 #include "tests/unit/router/support.h"
@@ -59,11 +61,28 @@ static void completions_have_four_lists(void **state)
     logprobs_free(&logprobs);
 }
 
+static void values_are_the_shortest_that_read_back(void **state)
+{
+    (void)state;
+    for (float value = -5e-5F; value > -2e4F; value *= 1.003F) {
+        struct logprobs logprobs;
+        char wanted[32] = "";
+        for (int digits = 1; digits <= 9 && strtof(wanted, NULL) != value; digits++) {
+            (void)snprintf(wanted, sizeof(wanted), "%.*g", digits, (double)value);
+        }
+        logprobs_init(&logprobs, OPENAI_COMPLETION);
+        add(&logprobs, 0, value, 0);
+        assert_string_equal(buf_text(&logprobs.values), wanted);
+        logprobs_free(&logprobs);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(chats_have_a_list_of_tokens),
         cmocka_unit_test(completions_have_four_lists),
+        cmocka_unit_test(values_are_the_shortest_that_read_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
