@@ -86,6 +86,9 @@ LIMITS = {
     "Requests": {
         "TEXT_MODEL_IDS_MAX": "Tokens in a prompt, if the model's context allows",
         "JINJA_OUTPUT_MAX": "Size of a rendered chat",
+        "JINJA_MEMORY_MAX": "Size of a chat template's values while it renders",
+        "JINJA_STEPS_MAX": "Steps of a chat template, plus 8 times the square of the number of messages",
+        "JINJA_CHAT_STEPS_MAX": "Steps of a chat template, for any number of messages",
         "WHOLE_BYTES_MAX": "Size of a response that is not streamed, or of all echoed prompts",
         "CENSUS_VALUES_MAX": "Objects, arrays, keys and strings in a body; also values in the arguments of its tool calls",
         "CENSUS_ITEMS_MAX": "Items of a body's arrays and objects, such as token IDs",

@@ -220,7 +220,9 @@ enum status template_render(const struct template *template, const struct templa
                             struct template_result *result, struct error *error)
 {
     struct builder out;
+    const uint64_t messages = json_count(json_get(context->root, "messages"));
     struct render render = {
+        .steps_max = MIN_OF(JINJA_STEPS_MAX + JINJA_PAIR_STEPS * messages * messages, (uint64_t)JINJA_CHAT_STEPS_MAX),
         .template = &template->jinja,
         .error = error,
         .out = &out,

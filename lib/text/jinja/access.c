@@ -247,11 +247,14 @@ bool jinja_slice(struct render *render, const struct node *node, struct value *o
         return false;
     if (object.kind == VALUE_TEXT)
         return slice_text(render, object.as.text, begin, step, count, out);
-    struct list *list = list_new(render, object.as.list->kind, count);
+    const bool is_view = step == 1 && count > 0;
+    struct list *list = list_new(render, object.as.list->kind, is_view ? 0 : count);
     if (list == NULL)
         return false;
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < list->count; i++)
         list->items[i] = object.as.list->items[begin + (int64_t)i * step];
+    list->items = is_view ? object.as.list->items + begin : list->items;
+    list->count = count;
     const struct list *from = object.as.list;
     if (list->kind == LIST_RANGE) {
         list->begin = from->begin + begin * from->step;

@@ -358,6 +358,24 @@ static bool global_raise(struct render *render, const struct value *self, const 
                        (const char *)text->data);
 }
 
+/* Makes the range a view of render->integers. Its items are from 0 to `highest`, and its step is 1 or -1. */
+static bool share_integers(struct render *render, struct list *range, size_t highest)
+{
+    if (highest >= render->integers_count) {
+        const size_t count = 2 * highest + RENDER_SMALL_BYTES / sizeof(struct value); /* it must outlive loops */
+        struct value *integers = render_alloc(render, 2 * count, sizeof *integers);
+        if (integers == NULL)
+            return false;
+        for (size_t i = 0; i < count; i++)
+            integers[i] = integers[2 * count - 1 - i] = value_integer((int64_t)i, false);
+        render->integers = integers;
+        render->integers_count = count;
+    }
+    range->items = render->integers +
+                   (range->step > 0 ? (size_t)range->begin : 2 * render->integers_count - 1 - (size_t)range->begin);
+    return true;
+}
+
 static bool global_range(struct render *render, const struct value *self, const struct args *args, struct value *out)
 {
     (void)self;
@@ -377,7 +395,8 @@ static bool global_range(struct render *render, const struct value *self, const 
     if (count > RANGE_MAX)
         return render_fail(render, TEMPLATE_OVERFLOW, "Range too big. The sandbox blocks ranges larger than %d.",
                            RANGE_MAX);
-    struct list *list = list_new(render, LIST_RANGE, (size_t)count);
+    const bool is_view = stride == 1 && count > 0 && begin >= 0 && end >= -1 && MAX_OF(begin, end) <= RANGE_MAX;
+    struct list *list = list_new(render, LIST_RANGE, is_view ? 0 : (size_t)count);
     if (list == NULL)
         return false;
     for (size_t i = 0; i < list->count; i++)
@@ -385,8 +404,9 @@ static bool global_range(struct render *render, const struct value *self, const 
     list->begin = begin;
     list->end = end;
     list->step = step;
+    list->count = (size_t)count;
     *out = value_list(list);
-    return true;
+    return !is_view || share_integers(render, list, (size_t)MAX_OF(begin, end));
 }
 
 /* A mapping's pairs, or the pairs that something iterable gives. */

@@ -68,8 +68,11 @@ static bool assign_attribute(struct render *render, const struct target *target,
 {
     struct dict *namespace = NULL;
     struct value key;
-    return find_namespace(render, target, &namespace) && value_from_bytes(render, target->attribute, false, &key) &&
-           dict_put(render, namespace, key, *value);
+    if (!find_namespace(render, target, &namespace))
+        return false;
+    const bool is_scalar = value->kind == VALUE_NONE || value_is_number(value);
+    render->stores += !is_scalar || dict_get_name(namespace, target->attribute) == NULL;
+    return value_from_bytes(render, target->attribute, false, &key) && dict_put(render, namespace, key, *value);
 }
 
 static bool assign(struct render *render, const struct target *target, const struct value *value)
@@ -198,6 +201,24 @@ static bool filter_items(struct render *render, const struct node *node, struct 
     return true;
 }
 
+struct iteration {
+    const uint8_t *chunk;
+    size_t chunk_used, output;
+    uint64_t stores;
+};
+
+/* If the last iteration wrote and stored nothing, nothing points to its memory, and the next one uses that again. So a
+ * template that scans all messages for each message takes linear memory. */
+static void begin_iteration(struct render *render, struct iteration *last)
+{
+    if (last->chunk != NULL && last->stores == render->stores && last->output == render->out->length) {
+        const size_t kept = last->chunk == render->chunk ? last->chunk_used : 0;
+        memset(render->chunk + kept, 0, render->chunk_used - kept);
+        render->chunk_used = kept;
+    }
+    *last = (struct iteration){render->chunk, render->chunk_used, render->out->length, render->stores};
+}
+
 static enum flow run_loop(struct render *render, const struct node *node, const struct value *over, struct frame *outer,
                           size_t depth0)
 {
@@ -214,7 +235,9 @@ static enum flow run_loop(struct render *render, const struct node *node, const 
         (node->b != NULL && !lazy && !filter_items(render, node, &loop->items, &loop->count)))
         return FLOW_FAULT;
     struct value self = {.kind = VALUE_LOOP, .as.loop = loop};
+    struct iteration last = {0};
     for (; loop->index0 < loop->count && flow != FLOW_BREAK; loop->index0++) {
+        begin_iteration(render, &last);
         if (push_frame(render, outer) == NULL || !assign_symbol(render, render->loop_symbol, &self) ||
             !assign(render, node->target, &loop->items[loop->index0]))
             return FLOW_FAULT;

@@ -176,6 +176,7 @@ static bool method_changed(struct render *render, const struct value *self, cons
     if (loop->seen && !value_equal(render, &loop->changed, &now, &equal))
         return false;
     loop->changed = now;
+    render->stores++;
     loop->seen = true;
     *out = value_bool(!equal);
     return true;

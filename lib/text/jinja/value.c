@@ -10,7 +10,7 @@
 #include "base/hash.h"
 #include "base/utf8.h"
 
-enum { DICT_INDEX_MIN = 8, COPY_PER_STEP = 64 };
+enum { DICT_INDEX_MIN = 8, COPY_PER_STEP = 64, CHUNK_BYTES = 8 << 10, ALIGNMENT = 16 };
 
 /* ---- the machine -------------------------------------------------------------------------------------------- */
 
@@ -37,14 +37,27 @@ bool render_fail(struct render *render, enum template_fault fault, const char *f
 bool render_spend(struct render *render, size_t steps)
 {
     render->steps += steps;
-    if (render->steps <= JINJA_STEPS_MAX)
+    if (render->steps <= render->steps_max)
         return true;
-    return render_fail(render, TEMPLATE_BOUNDS, "the template takes more than %d steps", JINJA_STEPS_MAX);
+    return render_fail(render, TEMPLATE_BOUNDS, "the template takes more than %d steps", (int)render->steps_max);
+}
+
+static void *alloc_small(struct render *render, size_t bytes)
+{
+    bytes = (MAX_OF(bytes, (size_t)1) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+    if (render->chunk == NULL || render->chunk_used + bytes > CHUNK_BYTES) {
+        render->chunk = arena_alloc(&render->arena, CHUNK_BYTES);
+        render->chunk_used = 0;
+    }
+    render->chunk_used += bytes;
+    return render->chunk != NULL ? render->chunk + render->chunk_used - bytes : NULL;
 }
 
 void *render_alloc(struct render *render, size_t count, size_t size)
 {
-    void *memory = arena_alloc_array(&render->arena, count, size);
+    const bool is_small =
+        count <= RENDER_SMALL_BYTES && size <= RENDER_SMALL_BYTES && count * size <= RENDER_SMALL_BYTES;
+    void *memory = is_small ? alloc_small(render, count * size) : arena_alloc_array(&render->arena, count, size);
     if (memory == NULL)
         render_fail(render, TEMPLATE_BOUNDS, "the template takes more than %d MiB", JINJA_MEMORY_MAX >> 20);
     return memory;
@@ -602,6 +615,7 @@ static bool fill_list(struct render *render, struct list *list)
 {
     list_fill *fill = list->fill;
     list->fill = NULL;
+    render->stores++;
     if (render->depth >= JINJA_DEPTH_MAX)
         return render_fail(render, TEMPLATE_BOUNDS, "filters are nested too deeply");
     render->depth++;

@@ -22,11 +22,15 @@
 
 enum {
     JINJA_STEPS_MAX = 20000000,
+    JINJA_PAIR_STEPS = 8, /* more, times the square of the messages: some templates scan them all for each one */
+    JINJA_CHAT_STEPS_MAX = 500000000, /* with those */
     JINJA_MEMORY_MAX = 256 << 20,
     JINJA_OUTPUT_MAX = 16 << 20,
     JINJA_DEPTH_MAX = 1000,     /* of evaluation, macros included */
     JINJA_VALUE_DEPTH_MAX = 250 /* of values within values: deeper than JSON may be */
 };
+
+enum { RENDER_SMALL_BYTES = 1024 }; /* larger allocations last until the render ends */
 
 enum value_kind {
     VALUE_UNDEFINED,
@@ -124,7 +128,12 @@ struct render {
     const struct jinja_template *template;
     const struct json *root;
     struct arena arena;
-    uint64_t steps;
+    uint8_t *chunk; /* of the arena, for small allocations; a loop's iteration may give its own back */
+    size_t chunk_used;
+    uint64_t stores;        /* how often an existing value was made to point to a newer one */
+    struct value *integers; /* from 0 up to integers_count - 1, and down again: the items of most ranges */
+    size_t integers_count;
+    uint64_t steps, steps_max;
     int depth;
     uint32_t line; /* of the node at work */
     enum template_fault fault;

@@ -395,6 +395,45 @@ static void null_content_is_fitted(void **state)
     json_free(root);
 }
 
+/* Each kind of scan would take more than the render's memory if its iterations, slices or ranges were kept. */
+static void scanning_all_messages_for_each_one_takes_linear_memory(void **state)
+{
+    (void)state;
+    static const char source[] = "{% set ns = namespace(n=0) %}{% for m in messages %}"
+                                 "{% for i in range(loop.index0, -1, -1) %}{% break %}{% endfor %}"
+                                 "{% for later in messages[loop.index:] %}{% break %}{% endfor %}"
+                                 "{% for i in range(250) %}{% set ns.n = ns.n + 1 %}{% endfor %}{% endfor %}{{ ns.n }}";
+    struct json *root = json_new_object(), *messages = json_new_array();
+    struct template *template = NULL;
+    struct template_result result;
+    struct error error = {0};
+    json_put(root, BYTES_LITERAL("messages"), messages);
+    for (int i = 0; i < 7000; i++)
+        json_push(messages, json_new_object());
+    assert_int_equal(template_parse(BYTES_LITERAL(source), &template, &error), STATUS_OK);
+    if (template_render(template, &(struct template_context){.root = root}, &result, &error) != STATUS_OK)
+        fail_msg("%s", error.text);
+    assert_string_equal(buf_text(&result.text), "1750000");
+    template_result_free(&result);
+    template_free(template);
+    json_free(root);
+}
+
+static void what_a_silent_iteration_stores_outlives_it(void **state)
+{
+    (void)state;
+    static const struct case_of cases[] = {
+        {"{% set ns = namespace(a='') %}{% for i in l %}{% set ns.a = ns.a ~ i %}{% endfor %}{{ ns.a }}", "312"},
+        {"{% set ns = namespace() %}{% for i in l %}{% if i == 3 %}{% set ns.a = i %}{% endif %}{% endfor %}{{ ns.a }}",
+         "3"},
+        {"{% for i in [1, 1, 2] %}{% if not loop.changed('x' ~ i) %}{{ loop.index }}{% endif %}{% endfor %}", "2"},
+        {"{% for i in l %}{% set r = range(3) %}{% endfor %}{{ range(2, -1, -1)|list }}{{ range(1, 900)[897:]|list }}",
+         "[2, 1, 0][898, 899]"},
+        {"{{ l[:2]|sort }}{{ l[1:]|reverse|list }}{{ l }}", "[1, 3][2, 1][3, 1, 2]"},
+    };
+    expect_all(cases, COUNT_OF(cases));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -408,6 +447,8 @@ int main(void)
         cmocka_unit_test(bounds),
         cmocka_unit_test(steps_are_bounded),
         cmocka_unit_test(parser_is_bounded),
+        cmocka_unit_test(scanning_all_messages_for_each_one_takes_linear_memory),
+        cmocka_unit_test(what_a_silent_iteration_stores_outlives_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
