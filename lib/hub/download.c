@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 
-enum { IDLE_MAX = 5, WAIT_FIRST_MS = 250, WAIT_ASKED_S_MAX = 90 };
+enum { IDLE_MAX = 5, WAIT_FIRST_MS = 250, WAIT_ASKED_S_MAX = 330 }; /* the hub's rate limits have windows of 300 s */
 
 void hub_download_init(struct hub_download *download, uint64_t size, uint64_t have)
 {
@@ -43,7 +43,7 @@ bool hub_download_patience(enum status status, const struct hub_head *head, unsi
     const bool later =
         status == STATUS_CLOSED || status == STATUS_UNREACHABLE ||
         (status == STATUS_OK && (head->code == 429 || head->code == 408 || (head->code >= 500 && head->code != 501)));
-    const uint64_t asked_s = head->code == 429 ? head->wait_s : 0;
+    const uint64_t asked_s = head->code == 429 || head->code == 503 ? head->wait_s : 0;
     *wait_ms = MAX_OF((uint64_t)WAIT_FIRST_MS << idle, asked_s * 1000);
     return later && idle < IDLE_MAX && asked_s <= WAIT_ASKED_S_MAX;
 }

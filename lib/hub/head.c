@@ -100,7 +100,7 @@ static void take_field(struct hub_head *head, const char *name, const char *valu
         take_text(value, head->reason, sizeof head->reason);
     } else if (strcasecmp(name, "link") == 0) {
         take_link(value, head);
-    } else if (strcasecmp(name, "ratelimit") == 0) {
+    } else if (strcasecmp(name, "ratelimit") == 0 && head->code == 429) { /* other responses have it, too */
         take_ratelimit(value, head);
     } else if (strcasecmp(name, "retry-after") == 0 && head->wait_s == 0 && number(value) != HUB_SIZE_UNKNOWN) {
         head->wait_s = number(value);

@@ -474,8 +474,8 @@ def test_too_many_requests(hub, user, gguf):
     hub.refusals = [(429, {"ratelimit": '"api";r=0;t=1', "Retry-After": "300"})]
     done = user.shoal("pull", "some/tiny")
     assert done.returncode == 0 and "retrying in 1 s" in done.stderr
-    hub.refusals = [(429, {"ratelimit": '"api";r=0;t=300'})]
-    user.refused("pull", "some/other", says="try again in 300 s")
+    hub.refusals = [(429, {"ratelimit": '"api";r=0;t=900'})]
+    user.refused("pull", "some/other", says="try again in 900 s")
 
 
 def test_paths_that_lead_out_are_not_taken(hub, user, folder):

@@ -90,6 +90,10 @@ static void when_to_give_up(void **state)
     hub_download_init(&download, 100, 50);
     assert_int_equal(hub_download_over(&download, STATUS_OK, &head, &wait_ms), HUB_DOWNLOAD_AGAIN);
     assert_int_equal(wait_ms, 30000);
+    head.wait_s = 300;
+    assert_int_equal(hub_download_over(&download, STATUS_OK, &head, &wait_ms), HUB_DOWNLOAD_AGAIN);
+    assert_true(hub_download_patience(STATUS_OK, &(struct hub_head){.code = 503, .wait_s = 12}, 0, &wait_ms));
+    assert_int_equal(wait_ms, 12000);
     head.wait_s = 3000;
     assert_int_equal(hub_download_over(&download, STATUS_OK, &head, &wait_ms), HUB_DOWNLOAD_FAILED);
 }
