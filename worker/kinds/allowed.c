@@ -144,6 +144,12 @@ static void judge_arguments(struct verdict *verdict, const struct proto_argument
     }
 }
 
+static bool is_secret(struct bytes variable)
+{
+    return bytes_ends_with(variable, BYTES_LITERAL("_TOKEN")) || bytes_ends_with(variable, BYTES_LITERAL("_KEY")) ||
+           bytes_contains(variable, "SECRET") || bytes_contains(variable, "PASSWORD");
+}
+
 static enum status explain(const struct verdict *verdict, struct error *error)
 {
     const char *names = verdict->names + 2;
@@ -152,6 +158,12 @@ static enum status explain(const struct verdict *verdict, struct error *error)
     char more[32] = "";
     if (verdict->left_out > 0) {
         (void)format_into(more, sizeof(more), " and %zu more", verdict->left_out);
+    }
+    if (is_secret(before(bytes_of_text(names), ','))) {
+        return error_set(error, STATUS_DENIED,
+                         "does not allow %s%s; put secrets into its agent's environment, since every operator can read "
+                         "a model's settings",
+                         names, more);
     }
     return error_set(error, STATUS_DENIED,
                      "does not allow %s%s; remove %s%s, or give its agent --engine-allow %s=%.*s%s", names, more,

@@ -181,6 +181,8 @@ static void test_a_refusal_names_everything_but_values(void **state)
                      STATUS_DENIED);
     assert_string_equal(error.text, "does not allow --hf-token, --compilation-config.cache_dir, KEY; remove them, or "
                                     "give its agent --engine-allow vllm=--hf-token and so on");
+    assert_int_equal(check(&none, "+HF_TOKEN=secret"), STATUS_DENIED);
+    assert_non_null(strstr(error.text, "HF_TOKEN; put secrets into its agent's environment"));
     for (int i = 10; i < 70; i++) {
         snprintf(many + strlen(many), sizeof(many) - strlen(many), "--flag%d ", i);
     }
