@@ -23,8 +23,9 @@ static bool quotes_only_names(const struct openai_error *error)
         return bytes_starts_with(bytes_of_text(error->message), start) &&
                name + strspn(name, letters) == strrchr(name, '`');
     }
-    return error->http_status == 429 || error->http_status == 503 || bytes_is(code, "context_length_exceeded") ||
-           bytes_is(code, "unknown_url");
+    /* A message with %.*s quotes bytes from outside, such as a server's refusal. */
+    const bool is_own_length = bytes_is(code, "context_length_exceeded") && strstr(error->format, "%.*s") == NULL;
+    return error->http_status == 429 || error->http_status == 503 || is_own_length || bytes_is(code, "unknown_url");
 }
 
 /* The message with "…" for what was filled in, but for the top-level field at fault: names below that may be the client's. */

@@ -4,6 +4,7 @@
 #include "router/core/router_internal.h"
 #include "sched/quota/purse.h"
 #include "tests/unit/router/lab.h"
+#include "tests/unit/router/lab_images.h"
 
 static struct buf frame;
 static struct arena arena;
@@ -243,10 +244,31 @@ static void counts_are_bounded_complete_and_last_five_minutes(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static void a_servers_refusal_of_images_is_not_recorded(void **state)
+{
+    struct lab *lab = *state;
+    lab_see(lab, 2);
+    const uint64_t request = lab_chat(lab, LAB_SHOW(LAB_IMAGE("")));
+    const size_t engine = lab_where(lab, request);
+    const struct proto_refused refused = {
+        .epoch = lab->engines[engine].epoch,
+        .stream = request,
+        .attempt = 1,
+        .status = BYTES_LITERAL("invalid"),
+        .detail = BYTES_LITERAL("too long: my secret"),
+    };
+    lab_frame(lab, engine, PROTO_REFUSED, &refused);
+    assert_true(said(lab, request, "my secret"));
+    (void)take(lab);
+    assert_true(bytes_contains(buf_bytes(&frame), "too long with its images"));
+    assert_false(bytes_contains(buf_bytes(&frame), "my secret"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_slow_request_shows_its_waits_and_replicas_while_open_and_after),
+        TEST(a_servers_refusal_of_images_is_not_recorded),
         TEST(a_refusal_names_its_gate),
         TEST(a_prompt_that_is_too_long_is_not_output),
         TEST(only_operators_learn_whose_key_has_ended),
