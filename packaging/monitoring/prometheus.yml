@@ -15,3 +15,9 @@ scrape_configs:
     #   [{"targets": ["10.0.0.1:7491"], "labels": {"role": "coordinator", "instance": "c1"}}]
     file_sd_configs:
       - files: [metrics.json]
+    # Each router exports 16 series for each replica, of which dashboards and alerts use one. Once routers times replicas
+    # exceeds about 10,000, drop the others:
+    # metric_relabel_configs:
+    #   - source_labels: [__name__]
+    #     regex: shoal_replica_(streams|own_.*|queued_tokens|blocks|blocks_(used|pulled|lent)|adapters|(step|token|kv_token)_seconds|(pulled_blocks|lent_blocks|load_refused)_total)
+    #     action: drop
