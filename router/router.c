@@ -489,7 +489,8 @@ static void on_head(struct router *router, const struct router_event *event)
         call.takes_head(router, event, &call);
         tell_answer(router, event, &call);
     } else {
-        actions_open(router->actions, ROUTER_TAKE_BODY, event->target);
+        actions_open(router->actions, ROUTER_TAKE_BODY, event->target)->tenant =
+            call.needs_key ? load_u64le(call.caller.tenant->secret.data) : 0;
     }
 }
 

@@ -1,7 +1,8 @@
 /* router/batches/store_job: what the core asks of the folder of files and batches (router/shell/store.h).
  *
- * A job goes out with ROUTER_STORE, is the shell's until ROUTER_STORED, and is done in the order of its arrival. NOT_FOUND,
- * FULL and CONFLICT are answers, with a sentence for the client; any other status is the folder's failure. */
+ * A job goes out with ROUTER_STORE, is the shell's until ROUTER_STORED. Those of running batches keep their order,
+ * and so do those of one tenant's clients. NOT_FOUND, FULL and CONFLICT are answers, with a sentence for the client;
+ * any other status is the folder's failure. */
 #ifndef SHOAL_ROUTER_BATCHES_STORE_JOB_H
 #define SHOAL_ROUTER_BATCHES_STORE_JOB_H
 
@@ -56,7 +57,8 @@ struct store_health {
 };
 
 struct store_job {
-    struct list node; /* the shell's */
+    struct list node;     /* the shell's */
+    uint64_t tenant_hash; /* likewise */
     enum store_op op;
     char tenant[STORE_TENANT_BYTES], id[OBJECT_ID_BYTES], other[OBJECT_ID_BYTES];
     uint64_t wall_s, offset, bytes;

@@ -75,7 +75,7 @@ struct router_action {
     /* PARSE, ENCODE, FORMAT: what the order of work depends on. */
     size_t body_bytes;
     uint64_t came_us;
-    uint64_t tenant;             /* tells them apart */
+    uint64_t tenant;             /* tells them apart; for TAKE_BODY, too */
     const atomic_bool *gone;     /* the client went: nobody needs the result, but PARSED or ENCODED is awaited */
     size_t spans;                /* SPANS */
     struct next_turn *next_turn; /* NEXT_TURN: the performer's until NEXT_TURN_OVER */

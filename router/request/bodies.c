@@ -40,6 +40,24 @@ static bool is_oldest(const struct bodies *bodies, const struct body *body)
     return bodies->coming.next == &body->node;
 }
 
+/* Whether the body may go beyond the limit, and ahead of those that are held. */
+static bool has_precedence(const struct bodies *bodies, const struct body *body)
+{
+    if (is_oldest(bodies, body)) {
+        return true;
+    }
+    uint64_t own = BODY_PIECE_BYTES;
+    LIST_FOR_EACH (node, &bodies->coming) {
+        const struct body *other = LIST_ENTRY(node, struct body, node);
+        own += other->tenant == body->tenant ? other->received + other->reserved : 0;
+        if (own > bodies->bytes_max / 16) {
+            return false;
+        }
+    }
+    const struct body *oldest = LIST_ENTRY(bodies->coming.next, struct body, node);
+    return bodies->bytes - oldest->received + BODY_PIECE_BYTES <= bodies->bytes_max + bodies->bytes_max / 4;
+}
+
 /* Reserves room for the next piece, if there is any. */
 static bool reserve(struct bodies *bodies, struct body *body)
 {
@@ -47,7 +65,7 @@ static bool reserve(struct bodies *bodies, struct body *body)
     if (body->length > 0) {
         piece = MIN_OF(piece, body->length - MIN_OF(body->length, body->received));
     }
-    if (bodies->bytes + piece > bodies->bytes_max && !is_oldest(bodies, body)) {
+    if (bodies->bytes + piece > bodies->bytes_max && !has_precedence(bodies, body)) {
         return false;
     }
     body->reserved = piece;
@@ -57,8 +75,7 @@ static bool reserve(struct bodies *bodies, struct body *body)
 
 static bool reserve_or_hold(struct bodies *bodies, struct body *body, uint64_t now_us)
 {
-    /* Nobody overtakes those who wait. */
-    if ((list_empty(&bodies->held) || is_oldest(bodies, body)) && reserve(bodies, body)) {
+    if ((list_empty(&bodies->held) || has_precedence(bodies, body)) && reserve(bodies, body)) {
         return true;
     }
     body->is_held = true;
@@ -67,10 +84,11 @@ static bool reserve_or_hold(struct bodies *bodies, struct body *body, uint64_t n
     return false;
 }
 
-bool bodies_enter(struct bodies *bodies, struct body *body, uint64_t length, uint64_t now_us)
+bool bodies_enter(struct bodies *bodies, struct body *body, uint64_t tenant, uint64_t length, uint64_t now_us)
 {
     body_begin(body, now_us);
     body->length = length;
+    body->tenant = tenant;
     list_push_back(&bodies->coming, &body->node);
     return reserve_or_hold(bodies, body, now_us);
 }

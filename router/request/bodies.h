@@ -2,7 +2,8 @@
  *
  * Each body that is read has room reserved for its next piece. Where there is none left, a body is held: its connection
  * is not read, and the client's kernel waits. The oldest one is never held, so there is always one that gets whole and
- * makes room; together they take at most bytes_max and one body. Pure; the shell owns the bodies and the clock. */
+ * makes room; nor are those of a tenant that holds less than a sixteenth. Together they take at most 1.25 times bytes_max, and one
+ * body. Pure; the shell owns the bodies and the clock. */
 #ifndef SHOAL_ROUTER_REQUEST_BODIES_H
 #define SHOAL_ROUTER_REQUEST_BODIES_H
 
@@ -23,6 +24,7 @@ struct body {
     struct list node; /* of all that come, by arrival */
     struct list held; /* in the queue for room */
     bool is_held;
+    uint64_t tenant;
     uint64_t received;
     uint64_t length;   /* as the head says; 0: it does not */
     uint64_t reserved; /* for the next piece */
@@ -40,7 +42,7 @@ enum body_pace { BODY_STEADY, BODY_SLOW /* the client's fault */, BODY_STARVED /
 
 void bodies_init(struct bodies *bodies, uint64_t bytes_max);
 /* False, here and below: it is held, so don't read on. */
-bool bodies_enter(struct bodies *bodies, struct body *body, uint64_t length, uint64_t now_us);
+bool bodies_enter(struct bodies *bodies, struct body *body, uint64_t tenant, uint64_t length, uint64_t now_us);
 bool bodies_grow(struct bodies *bodies, struct body *body, uint64_t received, uint64_t now_us);
 void bodies_leave(struct bodies *bodies, struct body *body); /* whole or given up; does nothing the second time */
 /* One that was held and shall be read again; NULL: none. Call it until then whenever some may have left. */

@@ -28,27 +28,32 @@ bool text_job_is_gone(const struct text_job *job)
     return job->gone != NULL && atomic_load_explicit(job->gone, memory_order_relaxed);
 }
 
-/* Only where there are several threads can one be left to others. */
-static bool has_its_share(const struct text_jobs *jobs, uint64_t tenant)
+static size_t running_of(const struct text_jobs *jobs, uint64_t tenant)
 {
     size_t running = 0;
     LIST_FOR_EACH (node, &jobs->running) {
         running += LIST_ENTRY(node, struct text_job, node)->tenant == tenant;
     }
-    return running + 1 >= MAX_OF(jobs->threads, (size_t)2);
+    return running;
 }
 
 struct text_job *text_jobs_take(struct text_jobs *jobs)
 {
     struct text_job *best = NULL;
+    const size_t share = MAX_OF(jobs->threads, (size_t)2) - 1; /* of several threads, one is left to other tenants */
+    size_t best_rank = SIZE_MAX;
+
     LIST_FOR_EACH (node, &jobs->waiting) {
         struct text_job *job = LIST_ENTRY(node, struct text_job, node);
         if (text_job_is_gone(job)) {
             best = job;
             break;
         }
-        if ((best == NULL || job->due_us < best->due_us) && !has_its_share(jobs, job->tenant)) {
+        const size_t running = running_of(jobs, job->tenant), rank = job->due_us == UINT64_MAX ? share : running;
+        if (running < share &&
+            (best == NULL || rank < best_rank || (rank == best_rank && job->due_us < best->due_us))) {
             best = job;
+            best_rank = rank;
         }
     }
     if (best != NULL) {

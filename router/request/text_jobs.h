@@ -1,6 +1,7 @@
 /* router/request/text_jobs: in which order the text threads work.
  *
- * The shortest job goes first, but nothing waits for ever: a job is due when it came, plus time in proportion to its
+ * The tenants with the fewest running jobs go first.
+ * Of their jobs, the shortest goes first, but nothing waits for ever: a job is due when it came, plus time in proportion to its
  * length, and the one that is due first is next. So a chat of 15 MB lets short ones pass for a few seconds. One tenant's
  * jobs never hold all threads; what nobody waits for runs when there is nothing else. Jobs whose client went are handed
  * out at once, since they are over as soon as somebody looks at them. Pure, but for `gone`, which the loop's thread sets;

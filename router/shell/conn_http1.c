@@ -239,7 +239,8 @@ static void take_body(struct exchange *exchange)
     struct http *http = conn->base.http;
     conn->state = BODY;
     const uint64_t length = http1_request(conn->http1)->body_length;
-    const bool room = bodies_enter(&http->bodies, &exchange->body, length, loop_now_us(&http->shell->loop));
+    const bool room =
+        bodies_enter(&http->bodies, &exchange->body, exchange->tenant, length, loop_now_us(&http->shell->loop));
     wire_read_pause(conn->base.wire, !room);
     process(conn, http1_keep_body(conn->http1));
 }

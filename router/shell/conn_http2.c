@@ -230,7 +230,8 @@ static void take_body(struct exchange *exchange)
     struct http *http = exchange->http;
     const uint64_t length = http2_request(call->stream)->body_length;
     call->state = BODY;
-    http2_hold_body(call->stream, !bodies_enter(&http->bodies, &exchange->body, length, now_us(call->conn)));
+    http2_hold_body(call->stream,
+                    !bodies_enter(&http->bodies, &exchange->body, exchange->tenant, length, now_us(call->conn)));
     http2_keep_body(call->stream);
     turn(call->conn);
 }

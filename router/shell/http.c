@@ -31,10 +31,11 @@ static struct exchange *find(const struct http *http, uint64_t request)
     return map_get_u64(&http->exchanges, request);
 }
 
-void http_take_body(struct http *http, uint64_t request)
+void http_take_body(struct http *http, uint64_t request, uint64_t tenant)
 {
     struct exchange *exchange = find(http, request);
     if (exchange != NULL) {
+        exchange->tenant = tenant;
         exchange->carrier->take_body(exchange);
     }
 }

@@ -41,7 +41,7 @@ static void perform_for_client(struct shell *shell, const struct router_action *
 {
     switch (action->kind) {
     case ROUTER_TAKE_BODY:
-        http_take_body(shell->http, action->target);
+        http_take_body(shell->http, action->target, action->tenant);
         break;
     case ROUTER_TAKE_PIECE:
         http_take_piece(shell->http, action->target);

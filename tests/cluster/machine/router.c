@@ -77,7 +77,7 @@ enum status http_open(struct shell *shell, struct http **out, struct error *erro
     return STATUS_OK;
 }
 
-void http_take_body(struct http *http, uint64_t request)
+void http_take_body(struct http *http, uint64_t request, uint64_t tenant)
 {
     os_after(os.current, HOP_US, body_arrives, NULL, request);
 }
@@ -104,8 +104,8 @@ void http_answer(struct http *http, const struct router_action *action, struct b
 }
 
 /* clang-format off */
-void http_take_piece(struct http *http, uint64_t request) { http_take_body(http, request); }
-void http_stream_begin(struct http *http, uint64_t request, const char *content_type) {}
+void http_take_piece(struct http *http, uint64_t request) { http_take_body(http, request, 0); }
+void http_stream_begin(struct http *http, const struct router_action *action) {}
 void http_stream_end(struct http *http, uint64_t request) { end(http, request, 200); }
 void http_abort(struct http *http, uint64_t request) { end(http, request, 0); }
 enum status http_listen(struct http *http, struct error *error) { return STATUS_OK; }

@@ -7,9 +7,13 @@
 #include "base/mem.h"
 #include "worker/engine/shell/shell.h"
 
+enum { TENANT_BINDS_MAX = 4 }; /* as many as libuv has threads */
+
 /* One stream's grammar on its way. */
 struct bind {
     uv_work_t work;
+    struct list node;
+    uint64_t tenant;
     struct shell *shell;
     struct grammar_maker *grammars;
     const struct model_desc *desc;
@@ -33,7 +37,11 @@ static void over(uv_work_t *work, int uv_status)
     struct bind *bind = work->data;
     struct shell *shell = bind->shell;
     CHECK(uv_status == 0); /* nobody cancels work */
-    shell->binds--;
+    struct list *next = inflight_done(&shell->compiling, bind->tenant);
+    if (next != NULL)
+        CHECK(uv_queue_work(&shell->loop.uv, &LIST_ENTRY(next, struct bind, node)->work, run, over) == 0);
+    if (--shell->binds == 0)
+        inflight_free(&shell->compiling, NULL);
     if (bind->command != NULL)
         shell_take_bound(shell, bind->command, bind->status, &bind->error);
     else if (bind->status != STATUS_OK)
@@ -47,8 +55,10 @@ static void start(struct shell *shell, struct bind *bind)
     bind->shell = shell;
     bind->grammars = shell->grammars;
     bind->desc = shell->desc;
-    shell->binds++;
-    CHECK(uv_queue_work(&shell->loop.uv, &bind->work, run, over) == 0); /* fails on a NULL function only */
+    if (shell->binds++ == 0)
+        inflight_init(&shell->compiling, TENANT_BINDS_MAX);
+    if (inflight_add(&shell->compiling, bind->tenant, &bind->node))
+        CHECK(uv_queue_work(&shell->loop.uv, &bind->work, run, over) == 0); /* fails on a NULL function only */
 }
 
 void shell_prepare_binds(struct shell *shell)
@@ -65,6 +75,7 @@ void shell_bind(struct shell *shell, const struct proto_submit *submit, struct c
     if (trigger.length > 0)
         memcpy(bind->bytes + source.length, trigger.data, trigger.length);
     bind->command = command;
+    bind->tenant = load_u64le(command->request.stream.cache_key);
     bind->request = (struct binding_request){.kind = (enum grammar_kind)(submit->grammar - 1),
                                              .source = bytes_of(bind->bytes, source.length),
                                              .options = {.space = (enum grammar_space)submit->grammar_space},

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/inflight.h"
 #include "base/map.h"
 #include "base/metrics/garbage.h"
 #include "base/metrics/rate.h"
@@ -145,7 +146,8 @@ struct shell {
     struct list held;                     /* submits that wait for its end */
     const struct model_desc *desc;        /* the engine's, like the next; NULL until ready */
     struct grammar_maker *grammars;
-    size_t binds; /* under way */
+    size_t binds;              /* under way */
+    struct inflight compiling; /* while there are any */
     uint64_t handles;
     struct buf frame;
 };

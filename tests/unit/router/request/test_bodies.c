@@ -15,7 +15,7 @@ static void all_get_whole_within_the_limit(void **state)
     uint64_t most = 0;
     bodies_init(&bodies, 4 * MIB);
     for (size_t i = 0; i < BODIES; i++) {
-        reads[i] = bodies_enter(&bodies, &list[i], i % 2 == 0 ? MIB : 0, 0);
+        reads[i] = bodies_enter(&bodies, &list[i], 1, i % 2 == 0 ? MIB : 0, 0);
     }
     for (int round = 0; whole < BODIES && round < 10000; round++) {
         for (size_t i = 0; i < BODIES; i++) {
@@ -47,7 +47,7 @@ static void short_bodies_take_little(void **state)
     static struct body list[4000];
     bodies_init(&bodies, 4 * MIB);
     for (size_t i = 0; i < COUNT_OF(list); i++) {
-        assert_true(bodies_enter(&bodies, &list[i], 1000, 0));
+        assert_true(bodies_enter(&bodies, &list[i], 1, 1000, 0));
     }
     for (size_t i = 0; i < COUNT_OF(list); i++) {
         bodies_leave(&bodies, &list[i]);
@@ -63,7 +63,7 @@ static void a_trickle_is_slow(void **state)
     struct body body;
     uint64_t now_us = 5;
     bodies_init(&bodies, 4 * MIB);
-    assert_true(bodies_enter(&bodies, &body, MIB, now_us));
+    assert_true(bodies_enter(&bodies, &body, 1, MIB, now_us));
     for (int i = 1; i <= 100; i++) { /* 1 KiB a second is fast enough */
         now_us += 1000000;
         assert_true(bodies_grow(&bodies, &body, (uint64_t)i << 10, now_us));
@@ -82,8 +82,8 @@ static void who_is_held_is_not_slow(void **state)
     struct bodies bodies;
     struct body first, second;
     bodies_init(&bodies, 1);
-    assert_true(bodies_enter(&bodies, &first, 0, 0));
-    assert_false(bodies_enter(&bodies, &second, 0, 0));
+    assert_true(bodies_enter(&bodies, &first, 1, 0, 0));
+    assert_false(bodies_enter(&bodies, &second, 1, 0, 0));
     assert_null(bodies_resume(&bodies, 0));
     assert_int_equal(body_pace(&second, BODY_PROGRESS_US), BODY_STEADY);
     assert_int_equal(body_pace(&second, BODY_HELD_US), BODY_STARVED);
@@ -95,6 +95,20 @@ static void who_is_held_is_not_slow(void **state)
     assert_null(bodies_resume(&bodies, 0));
 }
 
+static void a_small_tenant_passes_the_one_that_fills_the_limit(void **state)
+{
+    (void)state;
+    struct bodies bodies;
+    struct body first, second, other;
+    bodies_init(&bodies, 4 * MIB);
+    assert_true(bodies_enter(&bodies, &first, 1, 0, 0));
+    assert_true(bodies_grow(&bodies, &first, 8 * MIB, 0));
+    assert_false(bodies_enter(&bodies, &second, 1, 0, 0));
+    assert_true(bodies_enter(&bodies, &other, 2, 0, 0));
+    assert_true(bodies_grow(&bodies, &other, MIB / 8, 0));
+    assert_false(bodies_grow(&bodies, &other, MIB / 4, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -102,6 +116,7 @@ int main(void)
         cmocka_unit_test(short_bodies_take_little),
         cmocka_unit_test(a_trickle_is_slow),
         cmocka_unit_test(who_is_held_is_not_slow),
+        cmocka_unit_test(a_small_tenant_passes_the_one_that_fills_the_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -89,12 +89,29 @@ static void jobs_of_clients_that_went_are_over_first(void **state)
     assert_true(text_job_is_gone(&left));
 }
 
+static void a_free_thread_goes_to_the_tenant_that_has_the_fewest(void **state)
+{
+    (void)state;
+    struct text_jobs jobs;
+    struct text_job first = {.tenant = 1}, second = {.tenant = 1}, other = {.tenant = 2};
+    text_jobs_init(&jobs, 4);
+    text_jobs_add(&jobs, &first, 0, SHORT);
+    text_jobs_add(&jobs, &second, 1, SHORT);
+    text_jobs_add(&jobs, &other, 9000000, SHORT);
+    assert_ptr_equal(text_jobs_take(&jobs), &first);
+    assert_ptr_equal(text_jobs_take(&jobs), &other);
+    assert_ptr_equal(text_jobs_take(&jobs), &second);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(short_jobs_pass_long_ones_for_a_while),    cmocka_unit_test(nothing_waits_for_ever),
-        cmocka_unit_test(one_tenant_never_has_all_threads),         cmocka_unit_test(what_nobody_waits_for_comes_last),
+        cmocka_unit_test(short_jobs_pass_long_ones_for_a_while),
+        cmocka_unit_test(nothing_waits_for_ever),
+        cmocka_unit_test(one_tenant_never_has_all_threads),
+        cmocka_unit_test(what_nobody_waits_for_comes_last),
         cmocka_unit_test(jobs_of_clients_that_went_are_over_first),
+        cmocka_unit_test(a_free_thread_goes_to_the_tenant_that_has_the_fewest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
