@@ -26,6 +26,7 @@ enum {
     WAIT_MAX_MS = 250,
     ATTEMPT_GAP_MS = 16,
     WAIT_OF_MANY_MAX_MS = 8000,
+    USUAL_FRAME_BYTES = 512, /* a longer frame counts as several against BUS_DRAIN_MAX */
     ENDPOINT_MAX = 256
 };
 
@@ -225,6 +226,7 @@ static bool receive_some(struct bus_client *client, struct bus_socket *dealer)
         take_note(client, &message);
         for (size_t i = 0; i < message.frames_count && client->dealer == dealer; i++) {
             client->config.received(client->config.context, message.frames[i]);
+            taken += message.frames[i].length / USUAL_FRAME_BYTES;
         }
         bus_message_close(&message);
         if (client->dealer != dealer) {
