@@ -223,7 +223,7 @@ static void client_came(void *context, struct tcp *tcp)
     static const struct tcp_events events = {.received = bytes_came, .ended = client_ended, .closed = client_closed};
     struct client *client = mem_new(struct client);
     (void)context;
-    *client = (struct client){.tcp = tcp, .http1 = http1_new(1 << 20)};
+    *client = (struct client){.tcp = tcp, .http1 = http1_new(64 << 20)};
     list_push_back(&stub.clients, &client->node);
     tcp_start(tcp, &events, client);
 }
