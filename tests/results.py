@@ -1,7 +1,7 @@
 """results: what a run of tests/runner.py found, read from the JUnit files of CTest and pytest, and its closing report.
 
-A passed CTest that printed "SKIP name: reason" counts as passed, and its inner skip as skipped. With CI=true a skip is a
-failure unless tests/skips.txt names it.
+A passed CTest counts as passed, and each skip inside it as skipped: cmocka's skip(), and any line "SKIP name: reason". With
+CI=true a skip is a failure unless tests/skips.txt names it.
 """
 import contextlib
 import json
@@ -15,11 +15,19 @@ from xml.etree import ElementTree
 
 SKIPS = Path(__file__).with_name("skips.txt")
 SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
+CMOCKA_SKIP = re.compile(r"^\[ RUN      \] ([^\n]+)\n((?:(?!\[ RUN      \]).)*?)\[  SKIPPED \] \1$", re.M | re.S)
 BUILD_PREFIX = re.compile(r"^\w+:(?!:)")  # "asan:" and the like, in front of a test's name
 
 
 def first_line(text: str | None) -> str:
     return (text or "").strip().split("\n")[0]
+
+
+def skips_in(program: str, output: str) -> list[tuple[str, str]]:
+    """(Name, reason) of each. A SKIP line within a case that cmocka skips is that case's reason."""
+    cases = [(f"{program}::{case}", line[2] if (line := SKIP_LINE.search(said)) else "it can't run in this build or on this machine")
+             for case, said in CMOCKA_SKIP.findall(output)]
+    return cases + SKIP_LINE.findall(CMOCKA_SKIP.sub("", output))
 
 
 @dataclass
@@ -57,11 +65,11 @@ class Results:
         name = case.get("name", "")
         if case.get("classname") not in (None, name):  # pytest: tests.e2e.test_x and test_y
             name = f"{case.get('classname')}::{name}"
+        inner = skips_in(name, case.findtext("system-out") or "")
         name = prefix + name
         self.seconds[name] = float(case.get("time") or 0)
         bad = [*case.findall("failure"), *case.findall("error")]
         skipped = case.findall("skipped")
-        inner = SKIP_LINE.findall(case.findtext("system-out") or "")
         if bad or case.get("status") == "fail":
             self.fail(name, first_line(bad[0].get("message") if bad else ""))
         elif skipped or case.get("status") in ("notrun", "disabled"):

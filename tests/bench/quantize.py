@@ -11,7 +11,6 @@ run again: start with an empty one after a change. SHOAL_BIN names the programs.
 import argparse
 import gzip
 import json
-import os
 import re
 import subprocess
 import sys
@@ -23,8 +22,8 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.e2e.cluster import BIN  # noqa: E402
+from tests.support.shared_data import shared  # noqa: E402
 
-PROMPTS = Path(os.environ.get("SHOAL_SHARED_DATA") or ROOT.parent / "shared/data") / "prompts"
 CALIBRATION = slice(600_000, 636_000)  # characters; about 8,700 tokens
 TEXTS = ("wiki", "answers")
 
@@ -92,9 +91,9 @@ class Steps:
 
 def write_texts(folder: Path) -> None:
     def records(name: str) -> dict[int, str]:
-        return {json.loads(line)["question_id"]: line for line in (PROMPTS / name).read_text().splitlines()}
+        return {json.loads(line)["question_id"]: line for line in shared(f"prompts/{name}").read_text().splitlines()}
 
-    wiki = gzip.decompress((PROMPTS / "wikitext-2-test.txt.gz").read_bytes()).decode()
+    wiki = gzip.decompress(shared("prompts/wikitext-2-test.txt.gz").read_bytes()).decode()
     questions = records("mt_bench_question.jsonl")
     answers = [json.loads(questions[key])["turns"][0] + "\n" + json.loads(line)["choices"][0]["turns"][0]
                for key, line in records("mt_bench_gpt4_reference.jsonl").items()]

@@ -29,8 +29,8 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.e2e.cluster import Cluster, wait_for  # noqa: E402
+from tests.support.shared_data import shared  # noqa: E402
 
-PROMPTS = Path(os.environ.get("SHOAL_SHARED_DATA") or ROOT.parent / "shared/data") / "prompts"
 TURN_TOKENS, COPY_TOKENS = 96, 200
 Request = dict[str, Any]
 
@@ -73,10 +73,10 @@ def workloads(count: int) -> dict[str, list[Request]]:
     def spread(items: list[Any], wanted: int) -> list[Any]:
         return [items[i * len(items) // wanted] for i in range(wanted)]
 
-    tasks = lines(gzip.decompress((PROMPTS / "HumanEval.jsonl.gz").read_bytes()).decode())
-    questions = {line["question_id"]: line["turns"] for line in lines((PROMPTS / "mt_bench_question.jsonl").read_text())}
+    tasks = lines(gzip.decompress(shared("prompts/HumanEval.jsonl.gz").read_bytes()).decode())
+    questions = {line["question_id"]: line["turns"] for line in lines(shared("prompts/mt_bench_question.jsonl").read_text())}
     answers = {line["question_id"]: line["choices"][0]["turns"][0]
-               for line in lines((PROMPTS / "mt_bench_gpt4_reference.jsonl").read_text())}
+               for line in lines(shared("prompts/mt_bench_gpt4_reference.jsonl").read_text())}
     answered = [(questions[number][0], answer, questions[number][1]) for number, answer in answers.items()]
     others = [turns[0] for number, turns in questions.items() if number not in answers]
     long_tasks = [task for task in tasks if len(task["prompt"]) > 600 and '"""' in task["prompt"]]

@@ -10,21 +10,11 @@ import dataclasses
 import json
 import os
 import subprocess
-from pathlib import Path
 
-import pytest
 
-from tests.e2e.cluster import BIN, ROOT
+from tests.e2e.cluster import BIN
 
 TIMEOUT_S = 600
-
-
-def shared(name):
-    """A path in the shared data, which a user doesn't have: the test is skipped then."""
-    path = Path(os.environ.get("SHOAL_SHARED_DATA") or ROOT.parent / "shared/data") / name
-    if not path.exists():
-        pytest.skip("no shared data here (set SHOAL_SHARED_DATA)")
-    return path
 
 
 def read_jsonl(path):

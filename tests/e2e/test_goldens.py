@@ -8,7 +8,8 @@ import collections
 
 import pytest
 
-from tests.e2e.offline import Golden, compare, read_jsonl, run_lines, shared, shoal_run
+from tests.e2e.offline import Golden, compare, read_jsonl, run_lines, shoal_run
+from tests.support.shared_data import shared
 
 # Float weights, float keys and values: logits within 1e-3, so two of them approach by twice that.
 STORIES_MARGIN = 0.002

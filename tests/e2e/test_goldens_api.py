@@ -5,8 +5,9 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster
-from tests.e2e.offline import read_jsonl, run_lines, shared
+from tests.e2e.offline import read_jsonl, run_lines
 from tests.e2e.test_goldens import DEMO_NAMES, DEMO_PROMPTS
+from tests.support.shared_data import shared
 
 TOKENS = 24
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.chat_samples import ASK, CALC, send
 from tests.e2e.fleet import Fleet
-from tests.e2e.offline import shared
+from tests.support.shared_data import shared
 
 CHAT, COMPLETION = "/v1/chat/completions", "/v1/completions"
 

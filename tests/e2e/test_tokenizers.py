@@ -7,7 +7,7 @@ import os
 import pytest
 
 from tests.e2e.cluster import BIN
-from tests.e2e.offline import shared
+from tests.support.shared_data import shared
 from tests.support import sentencepiece_kinds, tokenizer_kinds
 
 COUNT = int(os.environ.get("SHOAL_TOKENIZER_TEXTS", "600"))

@@ -9,7 +9,7 @@ import pytest
 from tokenizers import AddedToken, Regex, Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
 
 from tests.e2e.cluster import BIN
-from tests.e2e.offline import shared
+from tests.support.shared_data import shared
 from tests.support import tokenizer_kinds
 from tests.support.tokenizer_kinds import run_tool
 

@@ -17,11 +17,11 @@ import yaml
 from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.conftest import tiny_model  # noqa: F401
 from tests.e2e.lab import Lab, need_lab
-from tests.e2e.offline import shared
 from tests.e2e.tools import fetched_tool
 from tests.fleet.image import build
 from tests.fleet.installed import make_package
 from tests.fleet.kubernetes import ControlPlane, Kubelet, request
+from tests.support.shared_data import shared
 from tests.support.examples import examples
 
 FILES = ROOT / "packaging/kubernetes"

@@ -104,6 +104,12 @@ class Counting(unittest.TestCase):
         self.assertEqual(results.skipped, {"asan:unit.a.none": "no data here", "asan:unit.a.part": "half of it",
                                            "asan:unit.a.lost": "not run"})
 
+    def test_each_skip_of_cmocka_counts_once(self):
+        said = ("[ RUN      ] bare\n[  SKIPPED ] bare\n[ RUN      ] told\nSKIP a: no data\n[  SKIPPED ] told\n[ RUN      ] fine\n"
+                "[       OK ] fine\n[  SKIPPED ] 2 test(s), listed below:\n[  SKIPPED ] bare\n[  SKIPPED ] told\n")
+        results = results_of(f"<testsuite><testcase name='unit.a'><system-out>{said}</system-out></testcase></testsuite>", "asan:")
+        self.assertEqual(results.skipped, {"asan:unit.a::bare": mock.ANY, "asan:unit.a::told": "no data"})
+
     def test_what_pytest_reports(self):
         results = results_of(PYTEST)
         self.assertEqual((results.passed, len(results.failed)), (["tests.e2e.test_x::test_ok"], 2))

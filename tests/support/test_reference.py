@@ -3,7 +3,6 @@
 arithmetic, against Hugging Face's tokenizer library and, where they are, against stories260K's published numbers."""
 
 import json
-import os
 import sys
 import tempfile
 import unittest
@@ -17,6 +16,7 @@ import families  # noqa: E402
 import model_files  # noqa: E402
 import reference  # noqa: E402
 from reference import Reference  # noqa: E402
+from shared_data import shared  # noqa: E402
 from tiny_model import EOS, Shape, TinyModel  # noqa: E402
 
 PROMPT = [40, 77, 300, 5, 260, 199, 411]
@@ -212,11 +212,11 @@ class Text(Files):
 
 class Stories(unittest.TestCase):
     def setUp(self):
-        shared = Path(os.environ.get("SHOAL_SHARED_DATA") or Path(__file__).parents[3] / "shared" / "data")
-        self.folder = shared / "models" / "stories260K"
-        if not self.folder.exists():
-            print("SKIP support.reference: no shared data (models/stories260K); set SHOAL_SHARED_DATA")
-            self.skipTest("no shared data")
+        try:
+            self.folder = shared("models/stories260K")
+        except unittest.SkipTest as reason:
+            print(f"\nSKIP support.reference::{self._testMethodName}: {reason}")
+            raise
 
     def lines(self, name):
         return [json.loads(line) for line in (self.folder / name).read_text().splitlines()]

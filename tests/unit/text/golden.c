@@ -9,23 +9,21 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "tests/support/shared_data.h"
 
 enum { EXIT_SKIP = 77, BYTES_MAX = 64 << 20 };
 
+static char data_folder[SHARED_DATA_PATH_MAX];
+
 const char *golden_folder(void)
 {
-    const char *folder = getenv("SHOAL_SHARED_DATA");
-    if (folder == NULL)
-        folder = "../shared/data";
-    return file_is_dir(folder) ? folder : NULL;
+    return data_folder;
 }
 
 void golden_need(const char *test_name)
 {
-    if (golden_folder() != NULL)
-        return;
-    printf("SKIP %s: no shared data (SHOAL_SHARED_DATA)\n", test_name);
-    exit(EXIT_SKIP);
+    if (!shared_data_find(test_name, ".", data_folder))
+        exit(EXIT_SKIP);
 }
 
 static void unpack(const char *path, struct buf *out)

@@ -1,7 +1,6 @@
 /* tests/unit/text/golden: the shared reference data: where it is, unpacked, line by line.
  *
- * The folder is SHOAL_SHARED_DATA or ../shared/data beside the repository (tests run in its root). Without it a test
- * prints SKIP and why, and exits with 77. */
+ * tests/support/shared_data.h finds the folder. Without it a test prints SKIP and why, and exits with 77. */
 #ifndef SHOAL_TESTS_UNIT_TEXT_GOLDEN_H
 #define SHOAL_TESTS_UNIT_TEXT_GOLDEN_H
 
@@ -10,7 +9,7 @@
 #include "model/desc.h"
 #include "text/tokenizer/tokenizer.h"
 
-const char *golden_folder(void);         /* NULL: not there */
+const char *golden_folder(void);         /* after golden_need */
 void golden_need(const char *test_name); /* exits with 77 when there is no folder */
 /* Reads folder/name, through gzip when it ends with .gz. Ends the test when it can't. */
 void golden_read(const char *name, struct buf *out);

@@ -14,6 +14,7 @@
 #include "base/file.h"
 #include "base/format.h"
 #include "base/rng.h"
+#include "tests/support/shared_data.h"
 #include "text/chat/adapt.h"
 #include "text/chat/conversation.h"
 #include "text/chat/message.h"
@@ -253,15 +254,25 @@ static void our_templates_show_every_text(void **state)
     check_templates("tests/unit/text/{call,strict}_templates/*.jinja", 19);
 }
 
+static void check_shared_templates(const char *name, size_t count_min)
+{
+    char folder[SHARED_DATA_PATH_MAX], pattern[SHARED_DATA_PATH_MAX + 16];
+    if (!shared_data_find("unit.text.conversation", name, folder))
+        skip();
+    (void)format_into(pattern, sizeof(pattern), "%s/*.jinja", folder);
+    check_templates(pattern, count_min);
+}
+
 static void the_publishers_templates_show_every_text(void **state)
 {
     (void)state;
-    char pattern[512];
-    const char *folder = getenv("SHOAL_SHARED_DATA") != NULL ? getenv("SHOAL_SHARED_DATA") : "../shared/data";
-    if (!file_is_dir(folder))
-        skip();
-    (void)format_into(pattern, sizeof(pattern), "%s/{chat-templates,../cases/requests}/templates/*.jinja", folder);
-    check_templates(pattern, 21);
+    check_shared_templates("chat-templates/templates", 21);
+}
+
+static void the_publishers_newer_templates_show_every_text(void **state)
+{
+    (void)state;
+    check_shared_templates("chat-templates/newer", 7);
 }
 
 /* ---- what the adaptations make */
@@ -345,6 +356,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(our_templates_show_every_text),
         cmocka_unit_test(the_publishers_templates_show_every_text),
+        cmocka_unit_test(the_publishers_newer_templates_show_every_text),
         cmocka_unit_test(system_texts_are_joined_or_become_the_users),
         cmocka_unit_test(missing_turns_are_put_in),
         cmocka_unit_test(calls_keep_their_results),

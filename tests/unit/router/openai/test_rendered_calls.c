@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "base/rng.h"
 #include "model/builtin_templates.h"
+#include "tests/support/shared_data.h"
 #include "tests/unit/router/support.h"
 #include "text/chat/reasoning.h"
 #include "text/chat/toolcall.h"
@@ -240,33 +241,43 @@ static void a_rendered_call_is_read_back_in_every_format(void **state)
     }
 }
 
-static void the_publishers_templates_are_read_back(void **state)
+static void check_shared_templates(const char *name, const struct sample *samples, size_t count)
 {
-    (void)state;
-#define CASES "../cases/requests/templates/"
-#define DATA  "chat-templates/templates/"
-    static const struct sample samples[] = {
-        {CASES "Qwen3-Coder", TOOLCALL_QWEN_XML, REASONING_NONE, .calls_max = 2},
-        {CASES "ByteDance-Seed-OSS", TOOLCALL_SEED, REASONING_SEED, .calls_max = 2, .plain = true},
-        {CASES "GLM-4.7-Flash", TOOLCALL_GLM, REASONING_THINK, .calls_max = 2},
-        {CASES "gemma4", TOOLCALL_GEMMA4, REASONING_GEMMA4, .calls_max = 2},
-        {CASES "openai-gpt-oss-120b", TOOLCALL_HARMONY, REASONING_HARMONY, .calls_max = 1},
-        {CASES "Mistral-Small-3.2-24B-Instruct-2506", TOOLCALL_MISTRAL, REASONING_NONE, .calls_max = 2},
-        {CASES "mistralai-Ministral-3-14B-Reasoning-2512", TOOLCALL_MISTRAL, REASONING_MISTRAL, .calls_max = 2},
-        {DATA "Qwen-Qwen3-0.6B", TOOLCALL_HERMES, REASONING_THINK, .calls_max = 2},
-        {DATA "deepseek-ai-DeepSeek-R1-Distill-Qwen-32B", TOOLCALL_DEEPSEEK_R1, REASONING_THINK, .calls_max = 2},
-        {DATA "ibm-granite-granite-3.3-2B-Instruct", TOOLCALL_GRANITE, REASONING_THINK, .calls_max = 0},
-    };
-    const char *folder = getenv("SHOAL_SHARED_DATA") != NULL ? getenv("SHOAL_SHARED_DATA") : "../shared/data";
-    if (!file_is_dir(folder))
+    char folder[SHARED_DATA_PATH_MAX], path[SHARED_DATA_PATH_MAX + 128];
+    if (!shared_data_find("unit.router.rendered_calls", name, folder))
         skip();
-    for (size_t i = 0; i < COUNT_OF(samples); i++) {
-        char path[512];
+    for (size_t i = 0; i < count; i++) {
         struct sample sample = samples[i];
         (void)format_into(path, sizeof path, "%s/%s.jinja", folder, sample.path);
         sample.path = path;
         check_template(&sample, 60);
     }
+}
+
+static void the_publishers_templates_are_read_back(void **state)
+{
+    (void)state;
+    static const struct sample samples[] = {
+        {"Qwen-Qwen3-0.6B", TOOLCALL_HERMES, REASONING_THINK, .calls_max = 2},
+        {"deepseek-ai-DeepSeek-R1-Distill-Qwen-32B", TOOLCALL_DEEPSEEK_R1, REASONING_THINK, .calls_max = 2},
+        {"ibm-granite-granite-3.3-2B-Instruct", TOOLCALL_GRANITE, REASONING_THINK, .calls_max = 0},
+    };
+    check_shared_templates("chat-templates/templates", samples, COUNT_OF(samples));
+}
+
+static void the_publishers_newer_templates_are_read_back(void **state)
+{
+    (void)state;
+    static const struct sample samples[] = {
+        {"Qwen3-Coder", TOOLCALL_QWEN_XML, REASONING_NONE, .calls_max = 2},
+        {"ByteDance-Seed-OSS", TOOLCALL_SEED, REASONING_SEED, .calls_max = 2, .plain = true},
+        {"GLM-4.7-Flash", TOOLCALL_GLM, REASONING_THINK, .calls_max = 2},
+        {"gemma4", TOOLCALL_GEMMA4, REASONING_GEMMA4, .calls_max = 2},
+        {"openai-gpt-oss-120b", TOOLCALL_HARMONY, REASONING_HARMONY, .calls_max = 1},
+        {"Mistral-Small-3.2-24B-Instruct-2506", TOOLCALL_MISTRAL, REASONING_NONE, .calls_max = 2},
+        {"mistralai-Ministral-3-14B-Reasoning-2512", TOOLCALL_MISTRAL, REASONING_MISTRAL, .calls_max = 2},
+    };
+    check_shared_templates("chat-templates/newer", samples, COUNT_OF(samples));
 }
 
 static void markup_that_only_resembles_a_format_has_none(void **state)
@@ -314,6 +325,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rendered_call_is_read_back_in_every_format),
         cmocka_unit_test(the_publishers_templates_are_read_back),
+        cmocka_unit_test(the_publishers_newer_templates_are_read_back),
         cmocka_unit_test(markup_that_only_resembles_a_format_has_none),
         cmocka_unit_test(the_history_is_fitted_to_the_format),
     };
