@@ -5,15 +5,21 @@ if(LLD AND NOT CMAKE_CROSSCOMPILING) # links these hundreds of programs several 
 endif()
 add_custom_target(unit_quick)
 add_subdirectory(support)
+foreach(part lint bench gpu)
+    add_subdirectory(${part})
+endforeach()
+
+# Optimizing the following code would take longer than running it. The product's libraries stay optimized.
+if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
+    add_compile_options(-O0)
+endif()
 foreach(room base model hub text grammar eval proto sched net coordinator router worker optimise sim bench cli)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/unit/${room}/CMakeLists.txt)
         add_subdirectory(unit/${room})
     endif()
 endforeach()
-foreach(part lint fuzz bench gpu sim cluster)
-    if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
-        add_subdirectory(${part})
-    endif()
+foreach(part fuzz sim cluster)
+    add_subdirectory(${part})
 endforeach()
 
 # What the end-to-end tests run; the modules and stand-ins exist only where CUDA's headers do.
