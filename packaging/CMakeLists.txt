@@ -48,7 +48,18 @@ install(FILES proxies/nginx.conf proxies/haproxy.cfg proxies/envoy.yaml DESTINAT
 # one archive. Installing them starts nothing; removing them keeps /etc/shoal and /var/lib/shoal, and purging takes the state.
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/copyright
     "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/\n\nFiles: *\nCopyright: 2026 the authors of shoal\n"
-    "License: Apache-2.0\n On Debian systems, its text is in /usr/share/common-licenses/Apache-2.0.\n")
+    "License: Apache-2.0\n On Debian systems, its text is in /usr/share/common-licenses/Apache-2.0.\n"
+    "Comment: The programs are linked statically with the following libraries.\n")
+get_property(pinned_sources GLOBAL PROPERTY SHOAL_PINNED_SOURCES)
+get_property(pinned_notices GLOBAL PROPERTY SHOAL_PINNED_NOTICES)
+foreach(source notice IN ZIP_LISTS pinned_sources pinned_notices)
+    if(NOT EXISTS ${notice}) # some containers drop /usr/share/doc, and can still build and run shoal
+        install(CODE "message(FATAL_ERROR \"${notice} must ship with shoal, but is missing. Reinstall its package and run cmake again.\")")
+        continue()
+    endif()
+    execute_process(COMMAND sed -E "s/^\\s*\\.?$/./; s/^/ /" ${notice} OUTPUT_VARIABLE text COMMAND_ERROR_IS_FATAL ANY)
+    file(APPEND ${CMAKE_CURRENT_BINARY_DIR}/copyright " .\n ==== ${source} ====\n .\n${text}")
+endforeach()
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 set(CPACK_PACKAGE_NAME shoal)
 string(REPLACE - ~ CPACK_PACKAGE_VERSION ${SHOAL_VERSION}) # dpkg sorts 0.3.0~dev before 0.3.0, and 0.3.0-dev after it
@@ -92,6 +103,8 @@ A stream outlives the engine that makes it.")
 # switches on: --mpirun runs Open MPI, and ucx_info says what a host's fabric can do.
 set(CPACK_DEBIAN_SHOAL_PACKAGE_DEPENDS "ca-certificates, libcurl4, procps")
 set(CPACK_DEBIAN_SHOAL_PACKAGE_RECOMMENDS "openmpi-bin, ucx-utils")
+list(JOIN pinned_sources ", " pinned_sources)
+set(CPACK_DEBIAN_SHOAL_PACKAGE_SECTION "net\nStatic-Built-Using: ${pinned_sources}") # CPack has no variable for this field
 set(CPACK_DEBIAN_SHOAL_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_SOURCE_DIR}/postinst ${CMAKE_CURRENT_SOURCE_DIR}/prerm
     ${CMAKE_CURRENT_SOURCE_DIR}/postrm)
 

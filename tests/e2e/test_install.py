@@ -90,6 +90,13 @@ def test_the_package_depends_on_what_is_loaded_or_run_and_not_only_on_what_is_li
     assert {"libcurl4", "ca-certificates", "procps", "libzmq5"} <= {one.split()[0] for one in field(package, "Depends").split(", ")}
 
 
+def test_static_libraries_ship_with_their_versions_and_notices(package, prefix):
+    sources = field(package, "Static-Built-Using").split(", ")
+    assert sorted(re.sub(r"-\d\S*\)$", "", source) for source in sources) == ["pcre2 (= 10.42", "raft (= 0.15.0", "utf8proc (= 2.8.0"]
+    notices = (prefix / "share/doc/shoal/copyright").read_text()
+    assert all(words in notices for words in (*sources, "University of Cambridge", "Canonical", "Public Software Group"))
+
+
 def test_packages_have_the_programs_version_and_sort_between_the_releases(package, archive):
     version = subprocess.run([BIN / "shoal", "version"], check=True, capture_output=True, text=True).stdout.split()[1]
     number, packaged = version.split("-")[0], field(package, "Version")
