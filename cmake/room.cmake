@@ -80,6 +80,12 @@ function(shoal_unit_test room name)
     endif()
 endfunction()
 
+# shoal_skipped_test(NAME REASON): stands for tests that this machine can't build, so that the run counts a skip.
+function(shoal_skipped_test name reason)
+    add_test(NAME ${name} COMMAND /bin/sh -c "echo 'SKIP ${name}: ${reason}'; exit 77")
+    set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
+endfunction()
+
 # shoal_fuzz(ROOM NAME INPUTS n LIBS libs…): tests/fuzz/fuzz_ROOM_NAME.c twice: as fuzz_ROOM_NAME, with which tools/fuzz
 # searches, and as the CTest fuzz.ROOM.NAME, which gives it the same n inputs every time, made of the files in
 # tests/fuzz/corpus/ROOM_NAME. The input at which it died stays in the build folder. Without inputs there is no test.

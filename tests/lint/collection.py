@@ -102,6 +102,7 @@ def check_examples(settings: set[str]) -> list[str]:
         names = {name for group in groups.values() for name in group.get("vars", {}) if not name.startswith("ansible_")}
         wrong += [f"{example.name}: there is no setting {name}" for name in sorted(names - settings)]
     if not shutil.which("ansible-playbook"):
+        print("SKIP lint.collection::syntax: there is no ansible-playbook")
         return wrong
     with tempfile.TemporaryDirectory() as folder:
         environment = {**os.environ, "ANSIBLE_HOME": folder, "ANSIBLE_COLLECTIONS_PATH": folder, "ANSIBLE_NOCOLOR": "1"}

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs one of clang-tidy, ruff and mypy on the code that is new (new_files.py says which), after a proof that it finds the
+"""Runs one of clang-tidy, ruff, mypy and shellcheck on the code that is new (new_files.py says which), after a proof that it finds the
 fault in a bad sample.
 
-Run as `new_code.py clang-tidy|ruff|mypy`. clang-tidy reads build/release/compile_commands.json. It takes seconds for a
+Run as `new_code.py TOOL`. clang-tidy reads build/release/compile_commands.json. It takes seconds for a
 file, so what passed leaves a mark in ~/.cache/shoal/tidy, named after all that the verdict depends on, and --changed or
 --shard=K/N choose fewer files.
 """
@@ -19,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 
+import changes
 import new_files
 import tree
 
@@ -27,7 +28,6 @@ SETTINGS = os.path.join(ROOT, "tests", "lint")
 MARKS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "shoal", "tidy")
 BUILD = os.path.join(ROOT, "build", "release")
 CPU_SECONDS_MAX = 300  # for each process: ends one that hangs, even at idle priority
-RECENT_HOURS = 8
 
 BAD_C = """int half_of(int number)
 {
@@ -38,6 +38,7 @@ BAD_C = """int half_of(int number)
 }
 """
 BAD_PYTHON = "import os\n\n\ndef half_of(number):\n    return number / 2\n"
+BAD_SHELL = "#!/bin/sh\nls $1\n"
 
 
 def output_of(command, folder=ROOT):
@@ -89,26 +90,12 @@ def check_c(build, entry):
     return "" if passed else said or f"{entry['file']}: clang-tidy was killed\n"
 
 
-def changed_files():
-    """What differs from origin's main branch; on that branch itself, as in CI, what its last hours of work changed."""
-    def git(*words):
-        passed, said = output_of(["git", *words])
-        return said.split() if passed else []
-
-    base = git("merge-base", "HEAD", "origin/main")
-    if base in ([], git("rev-parse", "HEAD")):
-        newest = int(git("log", "-1", "--format=%ct")[0])
-        base = git("rev-list", "-1", f"--before={newest - RECENT_HOURS * 3600}", "HEAD")
-    if not base:  # a shallow clone
-        return tree.listed(ROOT)
-    return git("diff", "--name-only", base[0], "--") + git("ls-files", "--others", "--exclude-standard")
-
-
 def chosen_c(options):
     paths = new_files.new_c(ROOT)
-    if options.changed:  # a header is checked with the file of its name
-        stems = {os.path.splitext(path)[0] for path in changed_files()}
-        paths = [path for path in paths if os.path.splitext(path)[0] in stems]
+    if options.changed:
+        base = changes.base_commit(ROOT, os.environ.get("SHOAL_BASE_COMMIT"))
+        print(f"clang-tidy: changes since {base[:8]}" if base else "clang-tidy: a sample, as there is no history to compare with")
+        paths = changes.touched(ROOT, base, paths)
     number, count = map(int, options.shard.split("/"))
     return paths[number - 1::count]
 
@@ -133,27 +120,32 @@ def mypy(paths, folder=ROOT):
     return output_of(command, folder)
 
 
+def shellcheck(paths, folder=ROOT):
+    return output_of(["shellcheck", "--severity=info", "--format=gcc", *paths], folder)
+
+
 def tool(name):
-    return name if name == "clang-tidy" else os.path.join(ROOT, ".venv", "bin", name)
+    return os.path.join(ROOT, ".venv", "bin", name)
 
 
 def selftest(name):
     """The fault that the tool must name in a bad sample, or an explanation why the test can't be trusted."""
     with tempfile.TemporaryDirectory() as folder:
-        for path, text in (("bad.c", BAD_C), ("bad.py", BAD_PYTHON)):
+        for path, text in (("bad.c", BAD_C), ("bad.py", BAD_PYTHON), ("bad.sh", BAD_SHELL)):
             with open(os.path.join(folder, path), "w", encoding="utf-8") as file:
                 file.write(text)
         with open(os.path.join(folder, "compile_commands.json"), "w", encoding="utf-8") as file:
             json.dump([{"directory": folder, "file": "bad.c", "command": "cc -c bad.c"}], file)
         passed, said = {"clang-tidy": lambda: clang_tidy(folder, os.path.join(folder, "bad.c")),
-                        "ruff": lambda: ruff(["bad.py"], folder), "mypy": lambda: mypy(["bad.py"], folder)}[name]()
-    wanted = {"clang-tidy": "clang-analyzer-core", "ruff": "F401", "mypy": "no-untyped-def"}[name]
+                        "ruff": lambda: ruff(["bad.py"], folder), "mypy": lambda: mypy(["bad.py"], folder),
+                        "shellcheck": lambda: shellcheck(["bad.sh"], folder)}[name]()
+    wanted = {"clang-tidy": "clang-analyzer-core", "ruff": "F401", "mypy": "no-untyped-def", "shellcheck": "SC2086"}[name]
     return "" if not passed and wanted in said else f"{name} does not find {wanted} in a bad sample; it said:\n{said}"
 
 
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("tool", choices=["clang-tidy", "ruff", "mypy"])
+    parser.add_argument("tool", choices=["clang-tidy", "ruff", "mypy", "shellcheck"])
     parser.add_argument("--changed", action="store_true")
     parser.add_argument("--shard", default="1/1")
     options = parser.parse_args()
@@ -169,12 +161,12 @@ def main():
     if name == "clang-tidy":
         count, said = check_all_c(BUILD, chosen_c(options))
     else:
-        paths = new_files.new_python(ROOT)
+        paths = new_files.new_shell(ROOT) if name == "shellcheck" else new_files.new_python(ROOT)
         if name == "mypy":
             paths = [path for path in paths if not path.startswith("tests/")]
         count, said = len(paths), ""
         if paths:
-            passed, said = ruff(paths) if name == "ruff" else mypy(paths)
+            passed, said = {"ruff": ruff, "mypy": mypy, "shellcheck": shellcheck}[name](paths)
             said = "" if passed else said
     print(said, end="")
     print(f"{name}: {count} new files, {'see above' if said else 'clean'}")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Which files are new code, that clang-tidy, ruff and mypy check: every C and Python file that exempt.txt does not name.
+"""Which files are new code, that the linters check: every C, Python and shell file that exempt.txt does not name.
 
 exempt.txt lists the older files by today's paths. A path in it that is not there is named, and fails this test in CI, so
 that the list can't rot unseen. `new_files.py --renew` follows git's renames; run it after a `git mv`.
@@ -16,6 +16,8 @@ import tree
 
 EXEMPT = "tests/lint/exempt.txt"
 PYTHON_SHEBANG = re.compile(r"#!.*\bpython")
+SHELL_SHEBANG = re.compile(r"#!.*\b(ba)?sh\b")
+OLDER_SCRIPTS = {".ci/run", "tools/deps", "tools/fuzz", "tools/quickstart", "tools/test"}  # exempt, too: they predate the linters
 TEST_IMPORT = re.compile(r"^ *(?:from|import) [\w., ]*\btest_\w", re.M)
 
 
@@ -49,6 +51,11 @@ def new_headers(root):
 
 def new_python(root):
     return [path for path in new(root) if is_python(root, path)]
+
+
+def new_shell(root):
+    return [path for path in new(root) if os.path.splitext(path)[1] in ("", ".sh") and path not in OLDER_SCRIPTS
+            and SHELL_SHEBANG.match(tree.read(root, path) or "")]
 
 
 def importing_tests(root):
