@@ -262,6 +262,12 @@ def play(page, folder, environment, without=r"\Z"):
             said = run(re.sub(without, "", example.text, flags=re.M), folder, environment)
 
 
+def test_the_readme_finds_shoal_where_quickstart_links_it(home):
+    folder, environment = home
+    run('shoal up; mkdir -p ~/.local/bin; ln -s "$(command -v shoal)" ~/.local/bin', *home)
+    play(ROOT / "README.md", folder, {**environment, "PATH": "/usr/bin:/bin"})
+
+
 def test_the_reference_has_every_metric_that_a_cluster_serves(home):
     """The page is made from the source's text: the programs say whether that was read rightly."""
     folder, environment = home
