@@ -46,7 +46,7 @@ endmacro()
 # shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long] [COUNTED globs…]): test_NAME.c, in or below
 # tests/unit/ROOM, as the CTest unit.ROOM.NAME. The label `long` puts it into the slow part `simulations`. Exit status 77 means
 # skipped. The product's sources after COUNTED are compiled again, for tests/support/steps.h. The target unit_ROOM builds all of
-# a room's tests, and unit_quick all that are not long.
+# a room's tests, and unit_quick all that are neither long nor emulated.
 function(shoal_unit_test room name)
     cmake_parse_arguments(ARG "" "TIMEOUT" "LIBS;SOURCES;LABELS;COUNTED" ${ARGN})
     if(NOT ARG_TIMEOUT)
@@ -71,6 +71,13 @@ function(shoal_unit_test room name)
         set_target_properties(${target}_counted PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
         target_sources(${target} PRIVATE $<TARGET_OBJECTS:${target}_counted> ${CMAKE_SOURCE_DIR}/tests/support/steps.c)
     endif()
+    if("${room}.${name}" IN_LIST SHOAL_HEAVY_TESTS)
+        list(APPEND ARG_LABELS heavy)
+        set_target_properties(${target} PROPERTIES SHOAL_HEAVY ON)
+    endif()
+    if("${room}.${name}" MATCHES "${SHOAL_EMULATED_TESTS}")
+        list(APPEND ARG_LABELS emulated)
+    endif()
     add_test(NAME unit.${room}.${name} COMMAND ${target} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
     set_tests_properties(unit.${room}.${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77
         LABELS "unit;${ARG_LABELS}")
@@ -78,7 +85,7 @@ function(shoal_unit_test room name)
         add_custom_target(unit_${room})
     endif()
     add_dependencies(unit_${room} ${target})
-    if(NOT "long" IN_LIST ARG_LABELS)
+    if(NOT "${ARG_LABELS}" MATCHES "long|emulated")
         add_dependencies(unit_quick ${target})
     endif()
 endfunction()

@@ -4,29 +4,38 @@ if(LLD AND NOT CMAKE_CROSSCOMPILING) # links these hundreds of programs several 
     add_link_options(-fuse-ld=lld)
 endif()
 add_custom_target(unit_quick)
+
+# Unit tests that compute for several seconds, and longer with AddressSanitizer, which runs them only in slices of CI.
+set(SHOAL_HEAVY_TESTS cli.manifest_forecast coordinator.control coordinator.control_memory coordinator.fsm
+    coordinator.fsm_replicas coordinator.givers coordinator.replog_cluster coordinator.replog_members grammar.guards
+    grammar.regex_pcre net.link_storm proto.codec router.bound_calls sched.batch_tenants sim.capacity text.bpe text.pretok_fast
+    text.reuse worker.agent_random worker.cuda_kernels worker.cuda_sample worker.decoder worker.device worker.device_fast
+    worker.encoder worker.engine worker.kernels worker.kernels_standins worker.kvlayout)
+# Unit tests on an emulated GPU or AVX-512, which take minutes to compile. CI runs them, and a plain tools/test does not.
+set(SHOAL_EMULATED_TESTS "^worker[.](cuda_.*|device|device_fast|ranges|kernels_standins)$")
+
 add_subdirectory(support)
-foreach(part lint bench gpu)
+foreach(part lint bench gpu sim cluster)
     add_subdirectory(${part})
 endforeach()
 
-# Optimizing the following code would take longer than running it. The product's libraries stay optimized.
+# Optimizing the following tests would take longer than running them, except for the heavy ones.
 if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
-    add_compile_options(-O0)
+    add_compile_options($<$<NOT:$<BOOL:$<TARGET_PROPERTY:SHOAL_HEAVY>>>:-O0>)
 endif()
 foreach(room base model hub text grammar eval proto sched net coordinator router worker optimise sim bench cli)
     if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/unit/${room}/CMakeLists.txt)
         add_subdirectory(unit/${room})
     endif()
 endforeach()
-foreach(part fuzz sim cluster)
-    add_subdirectory(${part})
-endforeach()
+add_subdirectory(fuzz)
 
-# What the end-to-end tests run; the modules and stand-ins exist only where CUDA's headers do.
+# What the end-to-end tests run; the modules exist only where CUDA's or UCX's headers do.
+add_custom_target(smoke_programs)
+add_dependencies(smoke_programs shoal shoal-coordinator shoal-router shoal-worker shoal-engine shoal-fabric cluster-sim fake_nvml
+    fake_libcuda print_protocol_doc print_settings_doc)
 add_custom_target(e2e_programs)
-foreach(target shoal shoal-coordinator shoal-router shoal-worker shoal-engine schema_walk fake_nvml fake_libcuda shoal-cuda shoal_cuda_test
-        shoal-fabric shoal-ucx gpu_speed cluster-sim instant_engine
-        print_protocol_doc print_settings_doc)
+foreach(target smoke_programs schema_walk instant_engine gpu_speed shoal-cuda shoal_cuda_test shoal-ucx)
     if(TARGET ${target})
         add_dependencies(e2e_programs ${target})
     endif()

@@ -26,6 +26,7 @@ from releases import LAST
 from results import Results, Run
 
 ROOT = Path(__file__).resolve().parents[1]
+SMOKE = ROOT / "tests/e2e/smoke.txt"
 CORES = len(os.sched_getaffinity(0))
 E2E_WORKERS = min(2 * CORES, 12)  # these tests wait about half of the time
 SKIPPED = 77  # the exit status of a script that can't run here
@@ -97,29 +98,43 @@ def fetch(*tools: str) -> list[list[str]]:
     return [["sh", "-c", f"tools/fetch-test-tool {tool} || true"] for tool in tools]
 
 
+def pull(*models: str) -> list[list[str]]:
+    return [["sh", "-c", f"build/release/bin/shoal pull {model} || true"] for model in models]
+
+
+EMBEDDER = "sentence-transformers/all-MiniLM-L6-v2"
+# By file, so that a slice fetches only what its own tests use.
+LONG_TESTS_NEED = {
+    "test_bench": fetch("k6", "locust"),
+    "test_codex": fetch("codex"),
+    "test_events_logs": [["sh", "-c", "tests/older 0.3.0 || true"]],  # the last release without events
+    "test_kserve": fetch("tritonclient", "kserve", "litellm"),
+    "test_onnx_models": pull(EMBEDDER, "--engine onnx Xenova/all-MiniLM-L6-v2"),
+    "test_proxies": fetch("nginx", "haproxy", "xds-protos"),
+    "test_retrieval": fetch("pgvector") + pull(EMBEDDER, "cross-encoder/ms-marco-MiniLM-L6-v2"),
+}
 JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release build": lambda _: build("release"),
+    "program build": lambda _: build("release", "smoke_programs"),
+    "unit test build": lambda _: build("release", "--quiet", "unit_quick"),
     "asan build": lambda _: build("asan"),
     "tsan build": lambda _: build("tsan", *(f"unit_{room}" for room in TSAN_ROOMS)),
     "arm64 build": lambda _: build("arm64", "unit_quick", "shoal", "shoal-coordinator", "shoal-router", "shoal-worker", "shoal-engine",
                                    "bench_instructions") if IS_X86 else [],
     "ruff": lambda _: [linter("ruff")],
     "mypy": lambda _: [linter("mypy")],
+    "shellcheck": lambda _: [linter("shellcheck")],
     "clang-tidy on changes": lambda _: [linter("clang-tidy", "--changed")],
     "clang-tidy": lambda shard: [linter("clang-tidy", f"--shard={shard.number}/{shard.count}")],
     # The tests that need the following say what is wrong with them.
     "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
     "last release": lambda _: [["sh", "-c", f"tests/older {LAST} || true"]],
-    "release 0.3.0": lambda _: [["sh", "-c", "tests/older 0.3.0 || true"]],  # the last without events
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
     "ONNX Runtime": lambda _: fetch("onnxruntime"),
-    "clients and proxies": lambda _: fetch("nginx", "haproxy", "xds-protos", "tritonclient", "kserve", "litellm", "codex", "k6", "locust"),
-    "retrieval": lambda _: [["sh", "-c", f"{command} || true"] for command in (
-        "tools/fetch-test-tool pgvector", "build/release/bin/shoal pull sentence-transformers/all-MiniLM-L6-v2",
-        "build/release/bin/shoal pull cross-encoder/ms-marco-MiniLM-L6-v2",
-        "build/release/bin/shoal pull --engine onnx Xenova/all-MiniLM-L6-v2")],
+    "tools of long tests": lambda shard: [command for file in shard.of(files_of("tests/e2e"))
+                                          for command in LONG_TESTS_NEED.get(Path(file).stem, [])],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
     "transformers": lambda _: [["sh", "-c", "tools/fetch-engine transformers || true"]],
 }
@@ -210,6 +225,29 @@ def e2e(results: Results, shard: Shard, preset: str, *words: str, environment: d
     pytest(results, preset, [*words, *workers(E2E_WORKERS), *shard.of(files_of("tests/e2e"))], shard.environment() | (environment or {}))
 
 
+def smoke_tests() -> dict[str, list[str]]:
+    """pytest's arguments for each feature."""
+    tests: dict[str, list[str]] = {}
+    for feature, *names in filter(None, (line.partition("#")[0].split() for line in SMOKE.read_text().splitlines())):
+        tests.setdefault(feature, []).extend(f"tests/e2e/{name}" for name in names)
+    return tests
+
+
+def smoke(results: Results, shard: Shard) -> None:
+    tests = [test for of_feature in smoke_tests().values() for test in of_feature]
+    files = shard.of(list(dict.fromkeys(test.partition("::")[0] for test in tests)))
+    chosen = [test for file in files for test in tests if test.partition("::")[0] == file]
+    pytest(results, "release", ["-m", "not long", *workers(E2E_WORKERS), *chosen], shard.environment(), "smoke")
+
+
+def unprivileged(results: Results, shard: Shard) -> None:
+    if os.geteuid() != 0:
+        smoke(results, shard)
+        return
+    junit = fresh(ROOT / "build/release/unprivileged.xml")
+    results.read_junit(junit, "unprivileged:", run(["tests/unprivileged", str(junit)]))
+
+
 def long_e2e(results: Results, shard: Shard) -> None:
     e2e(results, shard, "release", "--timeout=600", "-m", "long and not alone")
     if shard.number == 1:
@@ -273,7 +311,7 @@ def fresh_system(results: Results, name: str, release: str, *options: str) -> No
     elif (folder / "ctest.xml").exists():
         results.passed.append(f"{system}:quickstart")
         results.read_junit(folder / "ctest.xml", f"{system}:", 0)
-        results.read_junit(folder / "pytest.xml", f"{system}:", 0 if results.failed else status)
+        results.read_junit(folder / "smoke.xml", f"{system}:", 0 if results.failed else status)
     elif status == 0 and options:
         results.passed.append(f"{system}:quickstart")
     else:
@@ -291,7 +329,8 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
-    "long-e2e": Part([RELEASE, "ONNX Runtime", "clients and proxies", "retrieval", "release 0.3.0"], long_e2e),
+    "unprivileged": Part([RELEASE], unprivileged),
+    "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
@@ -300,7 +339,8 @@ PARTS = {
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "arm64": Part([RELEASE, "arm64 build"], arm64),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
-    "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long")),
+    "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy")),
+    "asan-heavy": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "heavy")),
     "asan-e2e": Part([ASAN, "ONNX Runtime"], asan_e2e),
     "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
@@ -308,8 +348,13 @@ PARTS = {
     "debian13": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13")),
     "ubuntu": Part(["root of Ubuntu"], lambda results, _: fresh_system(results, "ubuntu", "24.04")),
     # Last, so that clang-tidy has run in the background by then.
-    "lint": Part([RELEASE, "ruff", "mypy", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
+    "lint": Part([RELEASE, "ruff", "mypy", "shellcheck", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "tidy": Part([RELEASE, "clang-tidy"], lambda results, _: results.passed.append("tidy")),
+}
+# A plain tools/test: subsets of e2e and unit. The unit tests are compiled while the others wait for their clusters.
+DEFAULT = {
+    "smoke": Part(["program build"], smoke),
+    "quick-unit": Part(["unit test build"], lambda results, shard: ctest(results, shard, "release", "-LE", "long|emulated")),
 }
 # What CI has time for of a part whose tests can't be divided by count.
 EXCERPTS = {
@@ -324,18 +369,20 @@ EXCERPTS = {
     "fleet-upgrade": Part([RELEASE, "root of hosts", "last release"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),
 }
-QUICK, ALL = "unit,e2e", ",".join(PARTS)
+QUICK, ALL = ",".join(DEFAULT), ",".join(PARTS)
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
-SLICES = ["long-e2e", "fleet-site", "asan-e2e:1/3", "simulations", "fleet-upgrade", "tsan", "asan-e2e:2/3", "fuzz", "fleet-units",
-          "debian13-quickstart", "asan-e2e:3/3", "fleet-releases", "tidy", "fleet-kubernetes"]
+SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
+          "fleet-kubernetes", "simulations",
+          *(f"{part}:{number + 1}/{count}" for part, count in {"long-e2e": 4, "asan-e2e": 4, "asan-heavy": 2, "tidy": 4}.items()
+            for number in range(count))]
 
 
 def parse_parts(text: str) -> Chosen:
     """"unit,asan-e2e:1/3" as its parts, in the order of the table. ValueError says what is wrong with it."""
-    known, chosen = PARTS | EXCERPTS, {}
+    known, chosen = DEFAULT | PARTS | EXCERPTS, {}
     for word in text.split(","):
         match = re.fullmatch(r"([\w-]+)(?::([1-9]\d*)/([1-9]\d*))?", word)
-        names = [] if not match else ["asan-unit", "asan-e2e"] if match[1] == "asan" else [match[1]]
+        names = [] if not match else ["asan-unit", "asan-heavy", "asan-e2e"] if match[1] == "asan" else [match[1]]
         if not match or names[0] not in known or int(match[2] or 1) > int(match[3] or 1):
             raise ValueError(f"unknown part {word!r}; the parts are {', '.join(known)}, and PART:2/3 is the second third of one")
         for name in names:
@@ -344,7 +391,7 @@ def parse_parts(text: str) -> Chosen:
 
 
 def parts_of_ci(commit: str) -> str:
-    return f"{QUICK},lint,asan-unit,{SLICES[int(commit or '0', 16) % len(SLICES)]}"
+    return f"unit,e2e,lint,asan-unit,{SLICES[int(commit or '0', 16) % len(SLICES)]}"
 
 
 def repeated(chosen: Chosen, count: int) -> Chosen:
@@ -455,6 +502,7 @@ def main() -> int:
     what.add_argument("--debian", choices=["13"])
     what.add_argument("paths", nargs="*", default=[], metavar="PATH")
     parser.add_argument("--repeat", type=int, metavar="N")
+    parser.add_argument("--no-build", action="store_true")
     options = parser.parse_args()
     if options.repeat is not None and options.repeat < 1:
         parser.error("--repeat needs a number of runs, 1 or more")
@@ -465,6 +513,9 @@ def main() -> int:
         names, files = parse_paths(options.paths)
     except ValueError as problem:
         parser.error(str(problem))
+    if options.no_build:
+        chosen = [(name, replace(part, jobs=[job for job in part.jobs if not job.endswith(" build")]), shard)
+                  for name, part, shard in chosen]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
     (ROOT / "build").mkdir(exist_ok=True)
     whole = Run(ROOT / "build/all.json", source_digest()) if options.only == ALL and not options.repeat else Run()

@@ -226,6 +226,7 @@ def test_status_tells_how_fast_tokens_come(cluster):
     assert row["kernels"] in ("c", "avx2", "avx512bw", "avx512", "amx", "neon")
 
 
+@pytest.mark.long
 def test_every_program_and_command_has_a_man_page(tmp_path):
     assert shoal("help", "--man", tmp_path / "man").returncode == 0
     for program in ("coordinator", "router", "worker", "engine"):

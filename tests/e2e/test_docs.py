@@ -92,6 +92,7 @@ SEARCHES = {
     "rolling upgrade": "upgrade", "backup": "backup", "tensor parallel": "parallelism", "disaggregation": "parallelism",
     "vLLM": "engines", "speculative decoding": "speculation",
 }
+SLOW_PAGES = {"evaluating", "load-testing", "quantizing", "speculation", "tools"}  # 10 s or more
 JOINED_QUICK = {"alerts", "backup", "budgets", "console", "contexts", "distilling", "fleet-file", "members", "power",
                 "rate-limits", "regions", "tenants"}
 GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX = 2000, 40_000
@@ -235,7 +236,8 @@ def variables(home, environment):
 
 
 @pytest.mark.timeout(600)  # all of a page's examples together; each has its own 120 s
-@pytest.mark.parametrize("page", [page for page in PAGES if runnable(page)], ids=name_of)
+@pytest.mark.parametrize("page", [pytest.param(page, marks=pytest.mark.long if page.stem in SLOW_PAGES else ())
+                                  for page in PAGES if runnable(page)], ids=name_of)
 def test_examples(home, page):
     run("shoal up", *home)  # another page may have left an engine starting
     play(page, *home)

@@ -80,6 +80,7 @@ def test_each_dialect_shows_images_and_has_their_true_usage(cluster):
     assert cluster.client.models.retrieve("eyes").input_modalities == ["text", "image"]
 
 
+@pytest.mark.long
 def test_tools_return_images(cluster):
     raw = cluster.client.chat.completions.with_raw_response.create(
         model="eyes", messages=[{"role": "tool", "tool_call_id": "c", "content": [part(png(3))]}])

@@ -141,6 +141,7 @@ def test_the_module_for_gpus_is_a_package_of_its_own(package):
         assert f"Depends: shoal (= {version})" in said
 
 
+@pytest.mark.long
 def test_the_same_build_gives_the_same_packages(tmp_path, package, archive):
     for kind, first in (("DEB", package), ("TGZ", archive)):
         assert pack(tmp_path, kind, first.name).read_bytes() == first.read_bytes(), kind

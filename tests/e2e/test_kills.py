@@ -144,6 +144,7 @@ def fleet(tmp_path, slow_model):
     fleet.stop()
 
 
+@pytest.mark.long
 def test_kills_under_load(fleet):
     run(fleet, seed=1, routers=6, engines=6)
 

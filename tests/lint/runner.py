@@ -6,6 +6,7 @@ import collections
 import contextlib
 import io
 import os
+import re
 import sys
 import tempfile
 import unittest
@@ -126,9 +127,9 @@ class Counting(unittest.TestCase):
         self.assertEqual(of_debian13(1), (0, 1, 0))
         self.assertEqual(of_debian13(0), (0, 1, 0))
         self.assertEqual(of_debian13(0, "--quickstart"), (1, 0, 0))
-        self.assertEqual(of_debian13(1, ctest_xml=CTEST, pytest_xml=PYTEST), (4, 3, 4))
+        self.assertEqual(of_debian13(1, ctest_xml=CTEST, smoke_xml=PYTEST), (4, 3, 4))
         self.assertEqual(of_debian13(0, ctest_xml=ONE_PASSED), (2, 1, 0))
-        self.assertEqual(of_debian13(8, ctest_xml=ONE_PASSED, pytest_xml=ONE_PASSED), (3, 1, 0))
+        self.assertEqual(of_debian13(8, ctest_xml=ONE_PASSED, smoke_xml=ONE_PASSED), (3, 1, 0))
 
     def test_skips_need_a_reason_in_ci(self):
         self.assertEqual(judged(CTEST, "", False, ""), (2, 1, 3))
@@ -154,10 +155,10 @@ class Counting(unittest.TestCase):
 class Choosing(unittest.TestCase):
     def test_each_preset_is_built_once(self):
         self.assertEqual(of_run("unit,e2e,asan,fleet,fuzz"), (
-            ["ctest", "pytest", "fleet", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
+            ["ctest", "pytest", "fleet", "asan:ctest", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
 
     def test_a_failed_job_stops_only_the_parts_that_need_it(self):
-        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build", "asan-e2e", "fuzz"], {"release": 1, "asan": 1}))
+        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build", "asan-heavy", "asan-e2e", "fuzz"], {"release": 1, "asan": 1}))
         self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build", "unit", "e2e"]))
         self.assertEqual(of_run("lint,unit", "mypy")[:2], (["ctest"], ["mypy"]))
 
@@ -188,6 +189,15 @@ class Choosing(unittest.TestCase):
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
         self.assertEqual(set(runner.PARTS) - set(shards),
                          {"fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64"})  # too long
+
+    def test_the_default_run_has_each_guides_feature(self):
+        tests = runner.smoke_tests()
+        self.assertFalse({page.stem for page in runner.ROOT.glob("docs/guides/*/*.md")} - set(tests), f"add it to {runner.SMOKE}")
+        for test in sum(tests.values(), []):
+            file, _, name = test.partition("[")[0].partition("::")
+            text = (runner.ROOT / file).read_text()
+            found = re.search(rf"^(@.*\n)*def {name}\(", text, re.M)
+            self.assertTrue(not name or (found and "@pytest.mark.long" not in found[0]), f"{runner.SMOKE}: {test} is gone or long")
 
     def test_paths_choose_the_tests_that_mirror_them(self):
         def chosen(*paths):

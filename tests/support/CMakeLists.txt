@@ -3,7 +3,8 @@ if(NOT SHOAL_SANITIZE)
     add_test(NAME support.reference
         COMMAND /bin/sh -c "[ -x .venv/bin/python ] || { echo 'SKIP support.reference: no .venv; tools/deps --all makes it'; exit 77; }; exec .venv/bin/python tests/support/test_reference.py"
         WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-    set_tests_properties(support.reference PROPERTIES TIMEOUT 120 LABELS unit SKIP_RETURN_CODE 77)
+    set_tests_properties(support.reference PROPERTIES TIMEOUT 120 LABELS unit SKIP_RETURN_CODE 77
+        ENVIRONMENT OPENBLAS_NUM_THREADS=1) # numpy's threads spin while they wait
 endif()
 
 # For every unit test: the loop over seeds.
