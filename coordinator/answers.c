@@ -12,6 +12,7 @@
 #include "coordinator/control/cluster_time.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "proto/settings.h"
 
@@ -177,6 +178,25 @@ static struct bytes why_held(const struct control_node *heard, uint64_t held_us,
     return bytes_of_text(text != NULL ? text : "");
 }
 
+/* What a node's silence pauses, or the evidence against it. NULL: neither. */
+static const char *why_distrusted(const struct control *control, const struct control_node *heard, struct bytes state)
+{
+    static const char *const pauses[] = {[PAUSE_STOPS] =
+                                             "many nodes fell silent at once, so replicas start only in free room: "
+                                             "preemption is paused, and so are changes that must stop a replica first",
+                                         [PAUSE_ALL] = "many nodes are silent, so placement is paused until routers "
+                                                       "confirm the loss, or `shoal node remove --dead` does"};
+    static const char *const faults[] = {
+        [PLACE_FAILS_STARTS] =
+            "a replica failed to start here but started elsewhere, so new replicas prefer other nodes",
+        [PLACE_CRASHES] = "an engine kept crashing here, so new replicas prefer other nodes",
+        [PLACE_UNREACHABLE] = "routers could not reach an engine here, so new replicas prefer other nodes; check its "
+                              "firewall and --host"};
+    return bytes_is(state, "suspect") || bytes_is(state, "down") ? pauses[control_pause(control)]
+           : heard != NULL && control->nodes.count > 1           ? faults[heard->fault]
+                                                                 : NULL;
+}
+
 static void add_nodes(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                       uint64_t now_us, struct arena *arena)
 {
@@ -186,6 +206,8 @@ static void add_nodes(struct proto_status *status, const struct fsm *fsm, const 
             add_row(status, "node", node->name, node->host, node_state(fsm, node, control, now_us));
         const struct control_node *heard = control_node(control, node->name);
         row->reason = control_gpu_trouble(node, heard, arena);
+        const char *distrust = row->reason.length == 0 ? why_distrusted(control, heard, row->state) : NULL;
+        row->reason = distrust != NULL ? bytes_of_text(distrust) : row->reason;
         char *power = node->power == PROTO_POWER_AUTO || node->sleep != PROTO_SLEEP_NONE
                           ? room_for(arena, 1, CONTROL_POWER_REASON_BYTES)
                           : NULL;
@@ -380,6 +402,21 @@ static void add_scalings(struct proto_status *status, const struct fsm *fsm, con
     }
 }
 
+/* A replica is shown as ready only if routers can use it. */
+static void add_sight(struct proto_status_row *row, const struct control *control, const struct fsm_replica *replica,
+                      struct arena *arena)
+{
+    const enum control_sight sight = control_sight_of(control, replica);
+    char *text = sight == SIGHT_UNREACHABLE ? room_for(arena, 1, PLACE_REASON_MAX + 1) : NULL;
+    if (text != NULL) {
+        control_explain_unreachable(control, replica, text);
+        row->reason = bytes_of_text(text);
+        row->state = BYTES_LITERAL("unreachable");
+    } else if (sight == SIGHT_AWAITED) {
+        row->state = BYTES_LITERAL("starting");
+    }
+}
+
 static void add_replicas(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                          struct arena *arena)
 {
@@ -412,6 +449,7 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
         }
         add_files(row, head, arena);
         add_loading(row, head, arena);
+        add_sight(row, control, replica, arena);
         add_stages(status, control, replica, arena);
     }
 }

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
@@ -94,9 +95,11 @@ static void tell_prices(const struct fsm *fsm, struct metrics *out)
     }
 }
 
-static struct metric *replicas(struct metrics *out, const char *model, enum proto_replica_state state)
+enum { STATE_UNREACHABLE = PROTO_REPLICA_LOST + 1 };
+
+static struct metric *replicas(struct metrics *out, const char *model, unsigned state)
 {
-    static const char *const names[] = {"pending", "starting", "ready", "draining", "failed", "lost"};
+    static const char *const names[] = {"pending", "starting", "ready", "draining", "failed", "lost", "unreachable"};
     const struct metrics_label labels[] = {{"model", model}, {"state", names[state]}};
     return metrics_series(out, METRIC_GAUGE, "shoal_replicas",
                           "replicas per model, by state; pending: no node fits, failed: the engine can't start", labels,
@@ -162,7 +165,7 @@ static void tell_rollouts(const struct fsm *fsm, struct metrics *out)
     }
 }
 
-void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
+void facts_of_cluster(const struct fsm *fsm, const struct control *control, struct metrics *out)
 {
     count_nodes(fsm, out);
     tell_gpus(fsm, out);
@@ -179,7 +182,8 @@ void facts_of_cluster(const struct fsm *fsm, struct metrics *out)
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
-        metric_add(replicas(out, replica->model, replica->state), 1);
+        const bool is_unreachable = control_sight_of(control, replica) == SIGHT_UNREACHABLE;
+        metric_add(replicas(out, replica->model, is_unreachable ? STATE_UNREACHABLE : (unsigned)replica->state), 1);
     }
     tell_rollouts(fsm, out);
     tell_idle(fsm, out);

@@ -8,7 +8,7 @@
 #include "coordinator/state/fsm.h"
 
 /* Adds them to a registry that has none of them yet. */
-void facts_of_cluster(const struct fsm *fsm, struct metrics *out);
+void facts_of_cluster(const struct fsm *fsm, const struct control *control, struct metrics *out);
 /* Likewise what only the leader knows: how many replicas and nodes the load asks for. */
 void facts_of_scaling(const struct fsm *fsm, const struct scaling *scaling, struct metrics *out);
 /* And which confined tenants nothing can serve, and which models wake for batches alone. */

@@ -231,6 +231,11 @@ size_t router_report_suspects(const struct router *router, struct proto_suspect 
     return quarantine_tell(&router->quarantine, QUARANTINE_OWN, router->now_us, out);
 }
 
+void router_report_unreached(const struct router *router, struct proto_router_report *out)
+{
+    fleet_report_unreached(&router->fleet, router->now_us, out);
+}
+
 void router_report_counts(struct router *router, struct proto_router_report *out)
 {
     tally_prune(&router->tally, router->now_us);
@@ -257,6 +262,9 @@ bool router_wants_routers(const struct router *router)
 void router_warn(const struct router *router, char *out, size_t out_size)
 {
     facts_warn(router, out, out_size);
+    if (out[0] == '\0') {
+        fleet_warn_unreached(&router->fleet, router->now_us, out, out_size);
+    }
 }
 
 const char *router_lacks(const struct router *router)

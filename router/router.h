@@ -49,7 +49,10 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
                            struct proto_router_report *out);
 size_t router_report_suspects(const struct router *router, struct proto_suspect *out); /* [QUARANTINE_MAX] */
 size_t router_report_rollouts(const struct router *router, struct proto_rollout_report *out, size_t count_max);
-void router_report_counts(struct router *router, struct proto_router_report *out); /* the caller frees out->counts */
+void router_report_counts(struct router *router, struct proto_router_report *out);
+/* The caller frees out->unreached. */
+void router_report_unreached(const struct router *router,
+                             struct proto_router_report *out); /* the caller frees out->counts */
 /* Appends a REQUESTS frame. */
 MUST_CHECK enum status router_tell_requests(struct router *router, const struct proto_requests_ask *ask,
                                             struct buf *out, struct error *error);

@@ -57,6 +57,7 @@ static void read_adapter(const struct proto_adapter_status *adapter, struct read
 
 void readiness_read(const struct proto_status *status, const char *model, struct readiness *out)
 {
+    uint64_t unreachable = 0;
     *out = (struct readiness){0};
     for (size_t i = 0; i < status->restings_count; i++) {
         const struct proto_resting *resting = &status->restings[i];
@@ -108,11 +109,13 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         out->ready += bytes_equal(row->state, bytes_of_text("ready")) && row->has_load;
         out->pending += bytes_equal(row->state, bytes_of_text("pending"));
         out->failed += bytes_equal(row->state, bytes_of_text("failed"));
+        unreachable += bytes_is(row->state, "unreachable");
         count_files(row, out);
         if (row->reason.length > 0) {
             say_row(out->reason, sizeof(out->reason), row);
         }
     }
+    out->failed += out->starting == 0 && status->is_settled ? unreachable : 0; /* no substitute is on its way */
 }
 
 void readiness_print(const struct readiness *state, const char *model, uint64_t replicas, FILE *to)

@@ -470,8 +470,8 @@ int node_remove(int argc, char **argv)
         .usage = "shoal node remove [options] NAME",
         .summary = "Removes a node whose machine is gone.",
         .details = "Stop its shoal-worker first: a node that still reports rejoins at once.\n"
-                   "If more than a third of the nodes go silent together, placement pauses, because a network "
-                   "partition is more likely. If they really are lost, remove each with --dead to resume placement.\n"
+                   "If more than a third of the nodes go silent together, their replicas are replaced only "
+                   "when routers can't use them either. To replace them at once, remove each node with --dead.\n"
                    "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal node remove n2 --dead",
         .entries = entries,

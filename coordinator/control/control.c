@@ -10,10 +10,12 @@
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 
 enum { TWIN_AFTER_US = 3000000, TWIN_SILENT_US = 5000000, MANY_REPLICAS = 256, LOOK_AGAIN_US = 5000000 };
+enum { DOUBT_US = 300000000 };
 
 void control_init(struct control *control, const struct health_config *health)
 {
@@ -47,6 +49,7 @@ void control_forget_router(struct control *control, const char *name)
     if (router != NULL) {
         mem_free(router->versions);
         mem_free(router->rollouts);
+        mem_free(router->unreached);
         tally_free(&router->tally);
         fsm_table_remove(&control->routers, name);
     }
@@ -54,27 +57,13 @@ void control_forget_router(struct control *control, const char *name)
 
 void control_free(struct control *control)
 {
-    forget_nodes(control);
-    for (size_t i = 0; i < control->routers.count; i++) {
-        mem_free(FSM_AT(control->routers, control_router, i)->versions);
-        mem_free(FSM_AT(control->routers, control_router, i)->rollouts);
-        tally_free(&FSM_AT(control->routers, control_router, i)->tally);
+    control_lead(control, false, 0);
+    while (control->routers.count > 0) {
+        control_forget_router(control, FSM_AT(control->routers, control_router, 0)->name);
     }
     fsm_table_free(&control->routers);
     ARRAY_FREE(&control->quarantine);
     ARRAY_FREE(&control->demands);
-    fsm_table_free(&control->retries);
-    fsm_table_free(&control->chains);
-    fsm_table_free(&control->warming);
-    fsm_table_free(&control->trials);
-    fsm_table_free(&control->recoveries);
-    fsm_table_free(&control->waits);
-    fsm_table_free(&control->powers);
-    control_rest_free(control);
-    prepaid_free(&control->prepaid);
-    signals_free(&control->signals);
-    scaling_free(&control->scaling);
-    latency_free(&control->latency);
 }
 
 void control_lead(struct control *control, bool leading, uint64_t now_us)
@@ -86,6 +75,9 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     control->leading_since_us = now_us;
     control->frozen = false;
     control->silent = 0;
+    control->doubt_until_us = 0;
+    fsm_table_free(&control->sightings);
+    fsm_table_free(&control->crashes);
     fsm_table_free(&control->warming);
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
@@ -305,6 +297,11 @@ enum status control_router_report(struct control *control, const struct proto_ro
         (void)labels_set(&router->labels, report->labels[i].name);
     }
     router->view_index = view_index;
+    mem_free(router->unreached);
+    router->tells_unreached = report->tells_unreached;
+    router->unreached_count = report->unreached_count;
+    router->unreached =
+        report->unreached_count > 0 ? mem_dup(report->unreached, report->unreached_count * sizeof(uint32_t)) : NULL;
     control_take_versions(router, report);
     control_rest_report(control, name, report, now_us);
     control_take_rollouts(router, report);
@@ -423,6 +420,36 @@ static void note_return(struct control_node *heard, const struct fsm_node *known
         known->state == PROTO_NODE_DOWN && known->wish == PROTO_WISH_OPEN && known->sleep == PROTO_SLEEP_NONE;
 }
 
+enum control_pause control_pause(const struct control *control)
+{
+    if (control->frozen &&
+        (control->stepped_us < control->frozen_us + CONTROL_UNREACHABLE_US || !control_has_witnesses(control))) {
+        return PAUSE_ALL;
+    }
+    return control->frozen || control->doubt_until_us != 0 ? PAUSE_STOPS : PAUSE_NONE;
+}
+
+/* When many nodes are silent, the fault may be the leader's. Then a node is down only if routers can't use it either. */
+static void judge_in_doubt(struct control *control, const struct fsm *fsm, struct health_node *nodes, uint64_t now_us)
+{
+    const bool has_witnesses = control_has_witnesses(control);
+    size_t missing = 0;
+    for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct fsm_node *known = FSM_AT(fsm->nodes, fsm_node, i);
+        missing += nodes[i].state != HEALTH_UP && known->sleep == PROTO_SLEEP_NONE;
+        if (!nodes[i].logged_down && nodes[i].state != HEALTH_UP) {
+            const uint64_t due_us = MAX_OF(nodes[i].heard_us, control->leading_since_us) +
+                                    MAX_OF(control->health.down_after_us, (uint64_t)CONTROL_UNREACHABLE_US);
+            const bool is_down = has_witnesses && now_us >= due_us && !control_node_serves(control, fsm, known->name);
+            nodes[i].state = is_down ? HEALTH_DOWN : HEALTH_SUSPECT;
+            control->doubt_until_us = is_down && control->frozen ? now_us + DOUBT_US : control->doubt_until_us;
+        }
+    }
+    if (control->doubt_until_us != 0 && (missing < 2 || now_us >= control->doubt_until_us)) {
+        control->doubt_until_us = control->placed_index = 0;
+    }
+}
+
 /* Checks the health of every node in the log, and marks a silent one as down, once. A resting node is exempt. A node that
  * has drained before exiting is marked as down too, but does not count towards the detection of a partition. */
 static void step_health(struct control *control, const struct fsm *fsm, uint64_t now_us,
@@ -438,8 +465,15 @@ static void step_health(struct control *control, const struct fsm *fsm, uint64_t
                                (known->stopping && fsm_node_is_empty(fsm, known->name));
     }
     struct health_verdict verdict = health_judge(&control->health, nodes, count, control->leading_since_us, now_us);
+    if (control_pause(control) != PAUSE_NONE && verdict.silent != control->silent) {
+        control->placed_index = 0;
+    }
+    control->frozen_us = control->frozen ? control->frozen_us : now_us;
     control->frozen = verdict.frozen;
     control->silent = verdict.silent;
+    if (control_pause(control) != PAUSE_NONE) {
+        judge_in_doubt(control, fsm, nodes, now_us);
+    }
     for (size_t i = 0; i < count; i++) {
         const struct fsm_node *known = FSM_AT(fsm->nodes, fsm_node, i);
         struct control_node *heard = fsm_table_find(&control->nodes, known->name);
@@ -636,7 +670,10 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     }
     control->stepped_us = now_us;
     control_demand_step(control, fsm, now_us);
+    control_step_hosts(control, fsm);
+    control_step_reachable(control, fsm, now_us);
     step_health(control, fsm, now_us, commands);
+    const bool is_paused = control_pause(control) == PAUSE_ALL;
     /* Nothing is placed on a node that is about to be down, nor by numbers that are about to change. */
     const bool nodes_go = commands->count > 0, numbers_change = control_step_memory(control, fsm, commands);
     struct control_restless restless = {.moves = mem_new_array(bool, fsm->replicas.count)};
@@ -651,12 +688,12 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     control_step_rest(control, fsm, now_us, &restless, commands);
     control_step_retries(control, fsm, commands);
     control_step_chains(control, fsm, now_us, commands, &restless);
-    if (!control->frozen && !nodes_go && !numbers_change) {
+    if (!is_paused && !nodes_go && !numbers_change) {
         control_step_placement(control, fsm, now_us, &restless, commands);
     }
     scaling_step(control, fsm, now_us, commands);
     control_step_quality(control, fsm, now_us, commands);
-    control->idle_index = commands->count == 0 && !control->frozen && !restless.any_waits ? fsm->index : 0;
+    control->idle_index = commands->count == 0 && !is_paused && !restless.any_waits ? fsm->index : 0;
     mem_free(restless.moves);
 }
 

@@ -165,6 +165,8 @@ struct control_node {
     enum health_state health;
     bool was_down; /* at the last step, and no operator had taken it out */
     struct health_flaps flaps;
+    enum place_fault fault; /* control_hosts.c */
+    uint64_t fault_us;
     struct control_channel channel;
     struct control_engine *engines;
     size_t engines_count;
@@ -202,6 +204,9 @@ struct control_router {
     char warning[321];
     struct control_channel channel;
     struct labels labels;
+    bool tells_unreached;
+    uint32_t *unreached; /* as in router_report */
+    size_t unreached_count;
     struct tally tally;                  /* as it reported last */
     uint64_t pages_asked, pages_sent_us; /* a hash of the page indexes that it was last sent pages for, and when */
 };
@@ -247,7 +252,9 @@ struct control {
     uint64_t time_s; /* since 1970, by cluster_time.h; 0: not confirmed yet; the shell sets it before a step */
     bool leading;
     uint64_t leading_since_us;
-    bool frozen; /* too many nodes silent at once: placement stands still */
+    bool frozen;             /* too many nodes silent at once */
+    uint64_t frozen_us;      /* since when */
+    uint64_t doubt_until_us; /* some of them were marked down, and placement only adds until then; else 0 */
     size_t silent;
     uint64_t idle_index;         /* the last step found nothing to do in the state of this index; 0: it did something */
     uint64_t placed_index;       /* placement had nothing to do in the state of this index, */
@@ -263,6 +270,8 @@ struct control {
     struct fsm_table recoveries; /* struct control_recovery */
     struct fsm_table waits;      /* struct control_wait */
     struct fsm_table retries;    /* control_retries.c */
+    struct fsm_table sightings;  /* control_reachable.c */
+    struct fsm_table crashes;    /* control_hosts.c */
     struct fsm_table rests;      /* control_rest.c */
     struct fsm_table powers;     /* struct control_power */
     struct demands demands;      /* control_demand.h */
@@ -361,6 +370,10 @@ enum place_wait control_wait_of(const struct control *control, const char *repli
 const struct control_engine *control_engine(const struct control *control, const struct fsm_replica *replica,
                                             size_t stage);
 
+/* What placement may do while many nodes are silent, and for a while after routers have confirmed their loss. */
+enum control_pause { PAUSE_NONE, PAUSE_STOPS, PAUSE_ALL };
+enum control_pause control_pause(const struct control *control);
+
 /* Between the parts of the control loop. */
 struct control_command *control_add_command(struct control_commands *commands, enum proto_opcode opcode);
 /* Whether what was concluded from the state of that index still holds. Usage adds entries all the time, so a large cluster looks
@@ -376,6 +389,11 @@ struct control_restless {
     bool *moves; /* [replicas of the state]: placement finds it other nodes in this step */
     bool any_moves, any_waits;
 };
+/* control_hosts.c */
+void control_step_hosts(struct control *control, const struct fsm *fsm);
+void control_blame_host(struct control *control, const char *name, enum place_fault fault);
+void control_clear_host(struct control *control, const char *name, enum place_fault fault); /* if it has that fault */
+enum place_fault control_fault_of(const struct control *control, const struct fsm_replica *replica);
 /* control_exits.c */
 void control_step_exits(const struct control *control, const struct fsm *fsm, struct control_commands *commands);
 /* control_stops.c */

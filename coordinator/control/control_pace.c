@@ -78,7 +78,8 @@ void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t 
     for (size_t i = 0; i < actions_count; i++) {
         const struct fsm_replica *replica = fsm_replica(fsm, actions[i].replica);
         replica = replica != NULL ? replica : fsm_replica(fsm, actions[i].instead_of);
-        if (actions[i].kind == PLACE_PUT && replica != NULL && replica->state == PROTO_REPLICA_LOST) {
+        if (actions[i].kind == PLACE_PUT && replica != NULL &&
+            (replica->state == PROTO_REPLICA_LOST || control_fault_of(control, replica) != PLACE_SOUND)) {
             struct control_recovery *recovery =
                 fsm_table_put(&control->recoveries, actions[i].replica, sizeof(*recovery));
             recovery->since_us = now_us;

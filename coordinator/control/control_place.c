@@ -12,6 +12,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
@@ -152,7 +153,7 @@ bool control_is_warm(struct control *control, const struct fsm_replica *replica,
     }
     const uint64_t at_us = warming->since_us + WARM_US;
     control->place_again_us = at_us > now_us ? MIN_OF(control->place_again_us, at_us) : control->place_again_us;
-    return now_us >= at_us;
+    return now_us >= at_us && control_sight_of(control, replica) == SIGHT_REACHED;
 }
 
 static void fill_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
@@ -164,11 +165,12 @@ static void fill_replica(const struct control *control, const struct fsm *fsm, c
                                  .reason = replica->reason,
                                  .instead_of = replica->instead_of,
                                  .url = replica->url,
-                                 .serves = replica->state == PROTO_REPLICA_READY &&
+                                 .serves = control_is_ready(control, replica) &&
                                            fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave),
                                  .is_lost = replica->state == PROTO_REPLICA_LOST,
                                  .is_starting = replica->state == PROTO_REPLICA_PLACED,
-                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica),
+                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
+                                           control_sight_of(control, replica) == SIGHT_UNREACHABLE,
                                  .leaving = replica->leaving,
                                  .restarts = replica->restarts,
                                  .ended = has_ended(control, fsm, replica),
@@ -301,6 +303,7 @@ static void question_fill(struct question *question, const struct control *contr
                                 .memory_bytes = place_share(node->memory_bytes),
                                 .cores = (uint32_t)node->cores,
                                 .labels = &node->labels,
+                                .fault = heard[i] != NULL ? heard[i]->fault : PLACE_SOUND,
                                 .dials = heard[i] != NULL ? heard[i]->dials : NULL,
                                 .copies = (uint32_t)node->copies,
                                 .device_bytes = &question->device_bytes[i * FSM_DEVICES_MAX],
@@ -451,6 +454,8 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.replicas[i].moves = restless->moves[i];
         question.replicas[i].may_return = control_may_return(control, fsm, replica, now_us);
         question.replicas[i].retry = control_retry_of(control, fsm, replica);
+        question.replicas[i].fault =
+            fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave) ? control_fault_of(control, replica) : PLACE_SOUND;
         if (replica->instead_of[0] != '\0') {
             question.replicas[i].serves = control_is_warm(control, replica, now_us);
         }
@@ -458,8 +463,12 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
     if (control_versions_ask(control, fsm, now_us, question.models + fsm->models.count, question.replicas)) {
         control->place_again_us = MIN_OF(control->place_again_us, control->roll_again_us);
     }
-    question.input.knows_nodes = control_knows_nodes(control, fsm);
+    question.input.only_adds = control_pause(control) != PAUSE_NONE;
+    question.input.knows_nodes = control_knows_nodes(control, fsm) && !question.input.only_adds;
     for (size_t i = 0; i < fsm->nodes.count; i++) {
+        const struct control_node *heard = control_node(control, question.nodes[i].name);
+        const bool is_silent = question.nodes[i].sleep == PLACE_AWAKE && (heard == NULL || heard->health != HEALTH_UP);
+        question.nodes[i].usable &= !(question.input.only_adds && is_silent);
         question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
     }
     question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
@@ -616,11 +625,12 @@ static bool is_on_stopping_node(const struct fsm *fsm, const struct fsm_replica 
 }
 
 /* Whether another replica serves the model while the node is in maintenance. */
-static bool is_served_beside(const struct fsm *fsm, const struct fsm_replica *replica, const char *node)
+static bool is_served_beside(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
+                             const char *node)
 {
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *other = FSM_AT(fsm->replicas, fsm_replica, i);
-        if (strcmp(other->model, replica->model) == 0 && other->state == PROTO_REPLICA_READY && !other->leaving &&
+        if (strcmp(other->model, replica->model) == 0 && control_is_ready(control, other) && !other->leaving &&
             !fsm_replica_is_on(other, node) && !fsm_replica_rests(fsm, other) && !is_on_stopping_node(fsm, other)) {
             return true;
         }
@@ -638,7 +648,7 @@ enum status control_check_rest(const struct control *control, const struct fsm *
     char names[NAMES_BYTES] = "";
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
-        if (fsm_replica_is_on(replica, node) && !replica->leaving && !is_served_beside(fsm, replica, node)) {
+        if (fsm_replica_is_on(replica, node) && !replica->leaving && !is_served_beside(control, fsm, replica, node)) {
             const size_t used = strlen(names);
             snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->model);
         }

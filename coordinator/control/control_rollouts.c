@@ -11,6 +11,7 @@
 #include "base/format.h"
 #include "base/mem.h"
 #include "coordinator/control/control.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/release/paired.h"
@@ -141,7 +142,7 @@ static struct census count_replicas(const struct judge *judge)
         const struct fsm_replica *replica = FSM_AT(replicas, fsm_replica, i);
         if (replica->version != judge->rollout->version) {
             *(replica->retired_index == 0 && !replica->leaving ? &census.old_active : &census.old_going) += 1;
-        } else if (replica->state == PROTO_REPLICA_READY && !replica->leaving) {
+        } else if (control_is_ready(judge->control, replica) && !replica->leaving) {
             census.ready++;
             census.fits = census.fits || !control_adapters_fit(judge->control, judge->fsm, replica).is_open;
         } else if (census.unready == NULL || replica->state == PROTO_REPLICA_PENDING) {

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/control/control.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
 
 enum {
@@ -152,6 +153,9 @@ static const char *find_failure(struct control *control, const struct fsm *fsm, 
         snprintf(trial->failure, sizeof(trial->failure), "router %s can't read its tokenizer: %s",
                  objection.router->name, objection.said->reason);
         patience = UNREADABLE_US;
+    } else if (control_sight_of(control, replica) == SIGHT_UNREACHABLE) {
+        control_explain_unreachable(control, replica, trial->failure);
+        patience = MOVING_US;
     } else if (fit->lacks[0] != '\0') {
         snprintf(trial->failure, sizeof(trial->failure), "%s", fit->lacks);
         patience = MOVING_US;
@@ -203,7 +207,7 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
             const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, model);
             const bool is_untried = model->on_trial && (rollout == NULL || rollout->state.at == 0);
             replicas[i].failure = is_untried ? find_failure(control, fsm, replica, objection, &fit, now_us) : NULL;
-            is_due = is_due || (replica->state == PROTO_REPLICA_READY && !replicas[i].serves);
+            is_due = is_due || (replica->state == PROTO_REPLICA_READY && !replicas[i].serves && !replicas[i].is_out);
         }
     }
     return is_due;

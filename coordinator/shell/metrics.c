@@ -55,7 +55,7 @@ static void print(void *context, struct buf *out)
     process_facts(shell->metrics, SHOAL_VERSION, shell->options.state);
     tell_voter(shell);
     metrics_print(shell->metrics, out);
-    facts_of_cluster(&shell->fsm, cluster);
+    facts_of_cluster(&shell->fsm, &shell->control, cluster);
     if (shell->leading) {
         facts_of_scaling(&shell->fsm, &shell->control.scaling, cluster);
         facts_of_tenants(&shell->fsm, &shell->control, cluster);

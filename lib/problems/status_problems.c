@@ -103,7 +103,7 @@ PRINTF_LIKE(3, 4) static void add(struct search *search, struct finding finding,
 
 bool status_problems_is_bad(struct bytes state)
 {
-    return value_choice("failed|lost|down|silent|unfit|suspect|twice|stuck", TEXT(state)) >= 0;
+    return value_choice("failed|lost|unreachable|down|silent|unfit|suspect|twice|stuck", TEXT(state)) >= 0;
 }
 
 static const char *colon(struct bytes reason)
@@ -154,7 +154,7 @@ static void check_replica(struct search *search, const struct proto_status_row *
             "crashed %s time%s, last %s ago: %s", COUNT(life->restarts), life->restarts == 1 ? "" : "s",
             amounts_age(life->last_exit_s, now_s, age), TEXT(has_failed ? row->reason : life->last_exit));
     }
-    if (is_lost || (has_failed && !has_crashed)) {
+    if (is_lost || bytes_is(row->state, "unreachable") || (has_failed && !has_crashed)) {
         add(search, ABOUT(REPLICA, row->name, "events @", group, weight, true), "%s%s%s", TEXT(row->state),
             colon(row->reason), TEXT(row->reason));
     } else if (is_pending && row->reason.length > 0 && (resting == NULL || !resting->is_background)) {

@@ -46,7 +46,7 @@ groups:
           summary: "no router responds: no requests are served"
 
       - alert: ShoalReplicasUnreachable
-        expr: max(shoal_replicas_serving) == 0 and max(shoal_replicas{state="ready"}) > 0
+        expr: max(shoal_replicas_serving) == 0 and max(shoal_replicas{state=~"ready|unreachable"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:

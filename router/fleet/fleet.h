@@ -280,4 +280,8 @@ size_t fleet_streams(const struct fleet *fleet, const char *model); /* of this r
 /* What the replicas last reported, in Prometheus' text format: their number changes, so they are no fixed series. */
 void fleet_print(const struct fleet *fleet, struct buf *out);
 
+/* fleet_reach.c. The caller frees out->unreached. The warning is written only if there is one. */
+void fleet_report_unreached(const struct fleet *fleet, uint64_t now_us, struct proto_router_report *out);
+void fleet_warn_unreached(const struct fleet *fleet, uint64_t now_us, char *out, size_t size);
+
 #endif

@@ -364,6 +364,7 @@ void links_ask_coordinators(struct shell *shell)
     ask.router.suspects = suspects;
     ask.router.suspects_count = router_report_suspects(shell->router, suspects);
     report_counts(shell->coordinators[index], now_us, &ask.router);
+    router_report_unreached(shell->router, &ask.router);
     view_pages_tell(&router_kept_view(shell->router)->pages, page_indexes, &ask);
     struct buf frame;
     struct error error;
@@ -376,6 +377,7 @@ void links_ask_coordinators(struct shell *shell)
     buf_free(&frame);
     mem_free(traffic);
     mem_free(ask.router.counts);
+    mem_free((void *)ask.router.unreached);
 }
 
 void links_ask_leader(struct shell *shell, struct bytes frame)

@@ -2,7 +2,10 @@
  * leader gives everybody the same time that it gives itself. */
 #include "sched/placement/health.h"
 
+#include <string.h>
+
 #include "base/check.h"
+#include "base/hash.h"
 
 struct health_verdict health_judge(const struct health_config *config, struct health_node *nodes, size_t nodes_count,
                                    uint64_t leading_since_us, uint64_t now_us)
@@ -41,4 +44,9 @@ void health_returned(struct health_flaps *flaps, uint64_t now_us)
         hold_us *= 2;
     }
     flaps->held_until_us = now_us + MIN_OF(hold_us, (uint64_t)HEALTH_HOLD_MAX_US);
+}
+
+uint32_t health_replica_id(const char *name, uint64_t epoch)
+{
+    return (uint32_t)hash_xx64(name, strlen(name), epoch);
 }

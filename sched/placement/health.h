@@ -46,4 +46,7 @@ struct health_flaps {
 /* The node was down, and is up again. */
 void health_returned(struct health_flaps *flaps, uint64_t now_us);
 
+/* Identifies one epoch of a replica in routers' reports. */
+uint32_t health_replica_id(const char *name, uint64_t epoch);
+
 #endif

@@ -547,6 +547,38 @@ static void place_move(struct place_run *run, const struct place_model *model)
     }
 }
 
+/* Starts a substitute for a replica on a faulty node. Nothing is pending for it, and nothing gives way. */
+static void place_rescue(struct place_run *run, struct place_seen *seen)
+{
+    const struct place_replica *replica = seen->replica;
+    const struct place_model *model = seen->model;
+    if (replica->fault == PLACE_SOUND || !seen->holds || seen->fate > FATE_GOES || replica->is_retired ||
+        model->standing.rests || seen->heir != NULL || !has_room(run, model, NULL)) {
+        return;
+    }
+    if (seen->fate == FATE_GOES || (run->input->recoveries_max > 0 && run->recoveries >= run->input->recoveries_max)) {
+        seen->may_retry = true;
+        return;
+    }
+    char reason[PLACE_REASON_MAX + 1];
+    struct place_spot spots[PLACE_STAGES_MAX] = {0};
+    place_mark_nodes(run, model);
+    run->claim = CLAIM_NONE;
+    run->flees = replica->fault;
+    run->within = place_needed_for(run, seen);
+    seen->may_retry = place_find_room(run, model, replica, place_url(replica), spots, reason);
+    run->flees = PLACE_SOUND;
+    run->within = 0;
+    const bool is_free = seen->may_retry && place_yield_commit(run, model, replica->name, spots, reason) == 0;
+    struct place_action *action = is_free ? place_add_action(run, PLACE_PUT, replica) : NULL;
+    if (action != NULL) {
+        bytes_to_text(action->url, sizeof(action->url), place_url(replica));
+        make_substitute(run, model, action);
+        fill_put(run, model, spots, action);
+        run->recoveries++;
+    }
+}
+
 size_t place_step(const struct place_input *input, struct place_action *actions, size_t actions_max)
 {
     struct place_run run = {.input = input, .actions = actions, .actions_max = actions_max};
@@ -564,6 +596,9 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
     }
     for (size_t i = 0; i < input->models_count && goes_on; i++) {
         place_move(&run, place_model_at(&run, i));
+    }
+    for (size_t i = 0; i < input->replicas_count && goes_on; i++) {
+        place_rescue(&run, &run.seen[i]);
     }
     place_tell_covered(&run);
     place_roll_step(&run);

@@ -16,6 +16,9 @@
  * Models with `gpu_bytes` share devices. A replica on a device that is *out* goes, never without a substitute; one that is still
  * starting, there or where its starts keep failing, moves at once if other devices are free (place_devices.c).
  *
+ * A replica that shows a *fault* of its node gets a substitute if a node with a lesser fault, or none, has free room. It goes
+ * when that serves.
+ *
  * A model that another inference server runs goes only to nodes that have that kind and allow its flags. What is placed stays
  * if that changes.
  *
@@ -101,6 +104,9 @@ struct place_marks {
 uint64_t place_mark_device(struct place_marks *marks, size_t index, uint64_t memory_bytes, uint64_t foreign_bytes,
                            bool is_out, bool is_held);
 
+/* Evidence against a node, the weakest first. */
+enum place_fault { PLACE_SOUND, PLACE_FAILS_STARTS, PLACE_CRASHES, PLACE_UNREACHABLE };
+
 struct place_node {
     const char *name;
     bool usable; /* up, and neither cordoned nor draining: may get replicas */
@@ -120,7 +126,8 @@ struct place_node {
     const char *dials;                  /* patterns of the servers that it may attach to; NULL: none */
     bool is_unheard;                    /* asleep since before this leader: it may have any kind, and dial anything */
     struct place_marks marks;
-    uint32_t policy; /* its position in a model's `refusals` */
+    enum place_fault fault; /* it is chosen last */
+    uint32_t policy;        /* its position in a model's `refusals` */
     bool has_auto_power;
     enum place_sleep sleep; /* one that sleeps is not `down` */
     uint64_t boot_us;       /* until it would be awake */
@@ -228,6 +235,7 @@ struct place_replica {
     bool is_out;         /* it has failed, or rests with a node */
     bool leaving, ended; /* its engine was told to end; it has */
     struct place_retry retry;
+    enum place_fault fault; /* of its node, as this replica shows it */
     uint64_t epoch;
     uint64_t version;         /* of its model */
     bool is_retired, is_idle; /* of a former version: it gets no new requests; it has no streams */
@@ -287,6 +295,7 @@ struct place_input {
     size_t replicas_max, stages_max;
     size_t recoveries, recoveries_max; /* lost replicas that are loading elsewhere, and that may; 0: any number */
     bool knows_nodes;                  /* all have been heard: what fits on none of them now will not fit in a moment */
+    bool only_adds;                    /* many nodes are silent: no replica is stopped to make room */
     enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */
     struct place_outlook *outlooks;    /* likewise for each of the models */
     uint64_t *covered;                 /* likewise: the rules that keep a replica, or get one */

@@ -28,7 +28,7 @@ enum place_fate place_fate_of(const struct place_run *run, const struct place_se
         return FATE_REMOVED;
     }
     goes = !has_wanted_url(seen) || replica->restarts || place_is_on_bad_device(run, seen) ||
-           (seen->substitute != NULL && (replica->is_lost || replica->is_starting));
+           (seen->substitute != NULL && (replica->is_lost || replica->is_starting || replica->fault != PLACE_SOUND));
     for (uint32_t i = 0; i < replica->nodes_count; i++) {
         const struct place_node *node = place_find_node(run, replica->nodes[i]);
         goes = goes || (node != NULL && (node->drains || !place_has_labels(node, seen->model)));

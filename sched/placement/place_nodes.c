@@ -155,6 +155,9 @@ static bool is_better(const struct place_run *run, const struct place_model *mod
     if (run->preferred != 0 && count_preferred(run, model, a) != count_preferred(run, model, b)) {
         return count_preferred(run, model, a) > count_preferred(run, model, b);
     }
+    if (nodes[a].fault != nodes[b].fault) {
+        return nodes[a].fault < nodes[b].fault;
+    }
     if (nodes[a].held != nodes[b].held) {
         return !nodes[a].held;
     }
@@ -203,6 +206,9 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
 {
     const struct place_node *node = &run->input->nodes[i];
     if (!node->usable || node->down || (run->is_retry && (node->devices_count == 0 || node->sleep != PLACE_AWAKE))) {
+        return false;
+    }
+    if (run->flees != PLACE_SOUND && node->fault >= run->flees) {
         return false;
     }
     if (run->within != 0 &&

@@ -101,6 +101,7 @@ struct place_run {
     size_t recoveries;               /* with this call's */
     bool lacks_held;                 /* the last place_choose failed, and a node that is held out has room */
     bool is_retry;                   /* only nodes that are awake and have devices may be chosen */
+    enum place_fault flees;          /* if set, only nodes with a lesser fault may be chosen */
     bool takes_held;                 /* devices that are held out may be picked */
     uint32_t mark;                   /* place_use.mark of nodes that run the model that is being placed */
     struct place_spare *spare;       /* NULL: no model keeps room */

@@ -252,7 +252,7 @@ static bool clear_node(struct place_run *run, const struct place_model *model, u
 bool place_yield_clear(struct place_run *run, const struct place_model *model)
 {
     struct place_yield *yield = run->yield;
-    if (yield == NULL || run->claim == CLAIM_NONE) {
+    if (yield == NULL || run->claim == CLAIM_NONE || run->input->only_adds) {
         return false;
     }
     const size_t before = yield->victims_count;

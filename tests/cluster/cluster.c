@@ -278,7 +278,7 @@ static bool heal(void)
     os.lossy_percent = 0;
     EACH_MACHINE (machine) {
         was_ill |= machine->host.is_cut || machine->host.wall_ahead_us != 0 || !machine->process->is_alive;
-        was_ill |= machine->host.broken_gpus != 0;
+        was_ill |= machine->host.broken_gpus != 0 || machine->host.walled_routers != 0 || machine->host.kills_engines;
         machine->host = (struct os_host){.name = machine->host.name};
         if (!machine->process->is_alive) {
             start(machine, "cluster");
@@ -306,6 +306,10 @@ bool cluster_fault(const char *verb, const char *subject, int64_t amount)
         kill_engines(machine_named(subject));
     } else if (strcmp(verb, "cut") == 0) {
         machine_named(subject)->host.is_cut = true;
+    } else if (strcmp(verb, "wall") == 0) {
+        machine_named(subject)->host.walled_routers |= amount != 0 ? 1U << amount : ~0U;
+    } else if (strcmp(verb, "plague") == 0) {
+        machine_named(subject)->host.kills_engines = true;
     } else if (strcmp(verb, "fill") == 0) {
         PROMISE("script", machine_named(subject)->role == MEMBER_ROUTER, "%s has no batches", subject);
         machine_named(subject)->host.full_us = os.now_us;
@@ -335,7 +339,7 @@ uint64_t cluster_calm_us(void)
     EACH_MACHINE (machine) {
         lost[machine->role] += machine->host.is_cut || !machine->process->is_alive;
     }
-    if (os.lossy_percent != 0 || lost[MEMBER_COORDINATOR] > 1 || lost[MEMBER_NODE] > 1 || lost[MEMBER_ROUTER] > 0) {
+    if (os.lossy_percent != 0 || lost[MEMBER_COORDINATOR] > 1 || lost[MEMBER_ROUTER] > 0) {
         return 0;
     }
     return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;

@@ -23,9 +23,9 @@ struct outcome cluster_shoal(const char *format, ...) PRINTF_LIKE(1, 2);
 void cluster_write(const char *path, const char *text); /* a file for it to read */
 char *cluster_replace(const char *text, const char *old, const char *fresh);
 
-/* kill, crash, restart, cut, fill, skew, lossy, sick, break, hang or heal, as in script.h. False: it is none of these. */
+/* kill, crash, restart, cut, wall, plague, fill, skew, lossy, sick, break, hang or heal, as in script.h. False: it is none of these. */
 bool cluster_fault(const char *verb, const char *subject, int64_t amount);
-/* For how long no fault has begun or ended, and none has lasted but the loss of one node or coordinator. */
+/* For how long no fault has begun or ended, and none has lasted but the loss of nodes or of one coordinator. */
 uint64_t cluster_calm_us(void);
 
 struct os_process *cluster_process(const char *host); /* its program, which may have ended */

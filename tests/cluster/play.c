@@ -117,6 +117,8 @@ static void perform(const struct step *step)
         heal();
     } else if (bytes_is(verb, "sick") || bytes_is(verb, "break")) {
         (void)cluster_fault(words[1], words[2], abs(number(step, 3)));
+    } else if (bytes_is(verb, "wall")) {
+        (void)cluster_fault(words[1], words[2], words[3][0] == '\0' ? 0 : strcmp(words[3], "r1") == 0 ? 1 : 2);
     } else if (!bytes_is(verb, "gpus")) {
         const int amount = bytes_is(verb, "lossy") ? number(step, 2) : bytes_is(verb, "skew") ? number(step, 3) : 0;
         PROMISE("script", cluster_fault(words[1], words[2], amount), "%s: there is no such step", step->rests[0]);

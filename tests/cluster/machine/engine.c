@@ -171,6 +171,8 @@ static void show_to_test(struct foreign *engine, const struct batch_request *req
                                                        .is_pinned = request->marks_count > 0});
     if (poison != NULL) {
         die(engine, poison + strlen(SIMULATED_POISON));
+    } else if (!engine->is_over && os.current->host->kills_engines) {
+        die(engine, "exit");
     }
     buf_free(&text);
 }

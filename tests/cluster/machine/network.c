@@ -65,9 +65,11 @@ static uint16_t port_of(const char *endpoint)
     return (uint16_t)strtoul(strrchr(endpoint, ':') + 1, NULL, 10);
 }
 
-static bool is_cut(const struct os_process *a, const struct os_process *b)
+static bool is_cut(const struct os_process *client, const struct os_process *server)
 {
-    return a->host != b->host && (a->host->is_cut || b->host->is_cut);
+    const struct os_host *from = client->host, *to = server->host;
+    const bool is_walled = from->name[0] == 'r' && (to->walled_routers >> (from->name[1] - '0') & 1) != 0;
+    return from != to && (from->is_cut || to->is_cut || is_walled);
 }
 
 static struct os_process *receiver_of(const struct connection *connection, uint64_t direction)

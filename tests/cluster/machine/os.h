@@ -30,6 +30,8 @@ struct os_host {
     uint64_t sick_gpus,
         broken_gpus; /* a bit for each: its driver reports a fault; it reports none, but no engine starts */
     bool driver_hangs;
+    bool kills_engines;      /* at their first request */
+    unsigned walled_routers; /* bit N: router rN can't reach its engines */
 };
 
 struct os_thread;

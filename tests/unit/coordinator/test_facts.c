@@ -1,6 +1,7 @@
 /* What a coordinator's /metrics tell of the cluster is its applied state. */
 #include <string.h>
 
+#include "coordinator/control/control.h"
 #include "coordinator/facts.h"
 #include "tests/unit/coordinator/commands.h"
 
@@ -9,7 +10,7 @@ static void assert_said(const struct fsm *fsm, const char *line)
     struct metrics *metrics = metrics_new();
     struct buf page;
     buf_init(&page, 1 << 16);
-    facts_of_cluster(fsm, metrics);
+    facts_of_cluster(fsm, &(struct control){0}, metrics);
     metrics_print(metrics, &page);
     if (strstr(buf_text(&page), line) == NULL) {
         fail_msg("%s is not in\n%s", line, buf_text(&page));

@@ -169,7 +169,7 @@ static void assert_rolled_back(const char *signal, const char *reason)
     assert_string_equal(rollout()->results[rollout()->state.at].signal, signal);
     assert_says(model()->withdrawn_reason, reason);
     buf_init(&page, 1 << 20);
-    facts_of_cluster(&cluster.fsm, metrics);
+    facts_of_cluster(&cluster.fsm, &cluster.control, metrics);
     metrics_print(metrics, &page);
     assert_int_equal(strstr(buf_text(&page), "shoal_rollout_failed{") != NULL, signal[0] != '\0');
     buf_free(&page);

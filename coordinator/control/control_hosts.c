@@ -1,0 +1,98 @@
+/* coordinator/control/control_hosts.c: evidence of faults of whole hosts. Placement chooses such a node last, and replaces the
+ * replicas that show the fault. The evidence is soft state, and expires. */
+#include "base/check.h"
+#include "coordinator/control/control_reachable.h"
+#include "coordinator/state/fsm_table.h"
+
+enum { BLAME_US = 1800000000, CRASHES = 3, CRASHES_WITHIN_US = 600000000 };
+
+/* Of an engine that had become ready, in one epoch of its replica. */
+struct crashes {
+    char name[FSM_NAME_MAX + 1];
+    uint64_t epoch, exits;
+    uint64_t times_us[CRASHES]; /* the latest first */
+};
+
+void control_blame_host(struct control *control, const char *name, enum place_fault fault)
+{
+    struct control_node *node = fsm_table_find(&control->nodes, name);
+    if (node != NULL && fault >= node->fault) {
+        control->placed_index = fault == node->fault ? control->placed_index : 0;
+        node->fault = fault;
+        node->fault_us = control->stepped_us;
+    }
+}
+
+void control_clear_host(struct control *control, const char *name, enum place_fault fault)
+{
+    struct control_node *node = fsm_table_find(&control->nodes, name);
+    if (node != NULL && node->fault == fault) {
+        node->fault = PLACE_SOUND;
+        control->placed_index = 0;
+    }
+}
+
+static bool are_many(const struct crashes *crashes)
+{
+    return crashes != NULL && crashes->times_us[CRASHES - 1] != 0 &&
+           crashes->times_us[0] < crashes->times_us[CRASHES - 1] + CRASHES_WITHIN_US;
+}
+
+/* The crashes of a pipeline, an attached server or a version on trial say too little about one host. */
+static void count_crashes(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica)
+{
+    const struct control_engine *engine =
+        replica->stages_count == 1 && replica->url[0] == '\0' ? control_engine(control, replica, 0) : NULL;
+    const struct fsm_model *model = engine != NULL ? fsm_replica_model(fsm, replica) : NULL;
+    if (model == NULL || model->spec->on_trial) {
+        return;
+    }
+    struct crashes *crashes = fsm_table_put(&control->crashes, replica->name, sizeof(*crashes));
+    if (engine->exits > crashes->exits && engine->failed_starts == 0) {
+        for (size_t i = CRASHES - 1; i > 0; i--) {
+            crashes->times_us[i] = crashes->times_us[i - 1];
+        }
+        crashes->times_us[0] = control->stepped_us;
+        if (are_many(crashes)) {
+            control_blame_host(control, fsm_replica_node(replica), PLACE_CRASHES);
+            control->placed_index = 0;
+        }
+    }
+    crashes->epoch = replica->epoch;
+    crashes->exits = engine->exits;
+}
+
+void control_step_hosts(struct control *control, const struct fsm *fsm)
+{
+    for (size_t i = 0; i < control->nodes.count; i++) {
+        const struct control_node *node = FSM_AT(control->nodes, control_node, i);
+        if (node->fault != PLACE_SOUND &&
+            (control->stepped_us >= node->fault_us + BLAME_US || node->begun_us > node->fault_us)) {
+            control_clear_host(control, node->name, node->fault);
+        }
+    }
+    for (size_t i = control->crashes.count; i-- > 0;) {
+        const struct crashes *crashes = FSM_AT(control->crashes, crashes, i);
+        const struct fsm_replica *replica = fsm_replica(fsm, crashes->name);
+        if (replica == NULL || replica->epoch != crashes->epoch) {
+            fsm_table_remove(&control->crashes, crashes->name);
+        }
+    }
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        if (replica->life.exits > 0) {
+            count_crashes(control, fsm, replica);
+        }
+    }
+}
+
+enum place_fault control_fault_of(const struct control *control, const struct fsm_replica *replica)
+{
+    const struct crashes *crashes = fsm_table_find(&control->crashes, replica->name);
+    const enum place_fault fault = control_sight_of(control, replica) == SIGHT_UNREACHABLE ? PLACE_UNREACHABLE
+                                   : are_many(crashes) && control->stepped_us < crashes->times_us[0] + BLAME_US
+                                       ? PLACE_CRASHES
+                                       : PLACE_SOUND;
+    const struct control_node *node = fault != PLACE_SOUND ? control_node(control, fsm_replica_node(replica)) : NULL;
+    return node != NULL && node->fault >= fault ? fault : PLACE_SOUND;
+}
