@@ -15,6 +15,7 @@
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "proto/settings.h"
+#include "worker/kinds/kind.h"
 
 enum {
     ROUTER_SILENT_AFTER_US = 2000000,
@@ -197,6 +198,23 @@ static const char *why_distrusted(const struct control *control, const struct co
                                                                  : NULL;
 }
 
+/* Only of a server that some model needs. */
+static void add_old_server(struct proto_status_row *row, const struct fsm *fsm, const struct control_node *heard,
+                           struct arena *arena)
+{
+    for (size_t i = 0; heard != NULL && i < heard->kinds_count; i++) {
+        const struct control_kind *kind = &heard->kinds[i];
+        for (size_t j = 0; kind->is_too_old && j < fsm->models.count; j++) {
+            const struct bytes engine = FSM_AT(fsm->models, fsm_model, j)->spec->engine;
+            struct error *error = bytes_is(engine, kind->name) ? room_for(arena, 1, sizeof(*error)) : NULL;
+            if (error != NULL && kind_is_too_old(engine, bytes_of_text(kind->version), error)) {
+                row->reason = bytes_of_text(error->text);
+                return;
+            }
+        }
+    }
+}
+
 static void add_nodes(struct proto_status *status, const struct fsm *fsm, const struct control *control,
                       uint64_t now_us, struct arena *arena)
 {
@@ -208,6 +226,7 @@ static void add_nodes(struct proto_status *status, const struct fsm *fsm, const 
         row->reason = control_gpu_trouble(node, heard, arena);
         const char *distrust = row->reason.length == 0 ? why_distrusted(control, heard, row->state) : NULL;
         row->reason = distrust != NULL ? bytes_of_text(distrust) : row->reason;
+        add_old_server(row, fsm, heard, arena);
         char *power = node->power == PROTO_POWER_AUTO || node->sleep != PROTO_SLEEP_NONE
                           ? room_for(arena, 1, CONTROL_POWER_REASON_BYTES)
                           : NULL;

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "cli/models/forecast.h"
 #include "proto/files.h"
+#include "worker/kinds/kind.h"
 
 void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes *nodes)
 {
@@ -31,9 +32,11 @@ void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes 
         buf_init(&disk->missing, node->inventory.models_missing.length);
         buf_append_bytes(&disk->lists, node->inventory.models);
         buf_append_bytes(&disk->missing, node->inventory.models_missing);
-        for (size_t kind = 0; kind < MIN_OF(node->inventory.kinds_count, (size_t)PLACE_KINDS_MAX); kind++) {
+        for (size_t kind = 0, count = 0; kind < MIN_OF(node->inventory.kinds_count, (size_t)PLACE_KINDS_MAX); kind++) {
             const struct bytes name = node->inventory.kinds[kind].name;
-            snprintf(disk->kinds[kind], PLACE_KIND_BYTES, "%.*s", (int)name.length, (const char *)name.data);
+            if (!kind_is_too_old(name, node->inventory.kinds[kind].version, NULL)) {
+                bytes_to_text(disk->kinds[count++], PLACE_KIND_BYTES, name);
+            }
         }
     }
 }

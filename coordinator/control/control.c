@@ -13,6 +13,7 @@
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
+#include "worker/kinds/kind.h"
 
 enum { TWIN_AFTER_US = 3000000, TWIN_SILENT_US = 5000000, MANY_REPLICAS = 256, LOOK_AGAIN_US = 5000000 };
 enum { DOUBT_US = 300000000 };
@@ -174,6 +175,9 @@ static bool take_kinds(struct control_node *node, const struct proto_inventory *
     FSM_SET(node->dials, inventory->dials);
     for (size_t i = 0; i < count; i++) {
         differ = differ || !bytes_equal(bytes_of_text(node->kinds[i].name), inventory->kinds[i].name);
+        const bool is_too_old = kind_is_too_old(inventory->kinds[i].name, inventory->kinds[i].version, NULL);
+        differ = differ || is_too_old != node->kinds[i].is_too_old;
+        node->kinds[i].is_too_old = is_too_old;
         FSM_SET(node->kinds[i].name, inventory->kinds[i].name);
         FSM_SET(node->kinds[i].version, inventory->kinds[i].version);
     }

@@ -86,6 +86,7 @@ struct control_lists {
 /* An inference server that a node has. */
 struct control_kind {
     char name[PLACE_KIND_BYTES], version[48];
+    bool is_too_old; /* placement treats it as absent */
 };
 
 /* A row of a node's preflight. */

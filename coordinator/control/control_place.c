@@ -310,7 +310,7 @@ static void question_fill(struct question *question, const struct control *contr
                                 .devices_count = (uint32_t)node->devices_count};
         control_power_ask(control, node, &question->nodes[i]);
         for (size_t kind = 0; heard[i] != NULL && kind < heard[i]->kinds_count; kind++) {
-            question->nodes[i].kinds[kind] = heard[i]->kinds[kind].name;
+            question->nodes[i].kinds[kind] = heard[i]->kinds[kind].is_too_old ? "" : heard[i]->kinds[kind].name;
         }
         for (size_t device = 0; device < node->devices_count; device++) {
             question->device_bytes[i * FSM_DEVICES_MAX + device] = mark_device(node, device, &question->nodes[i].marks);

@@ -1,8 +1,11 @@
-/* coordinator/control/control_retries.c: finds GPUs that fail although their driver reports nothing.
+/* coordinator/control/control_retries.c: finds GPUs and hosts on which starts fail although nothing reports a fault.
  *
  * A replica whose start has failed twice in a row tries other GPUs, if any are free. If it starts there at the first attempt, the
  * GPUs that it has just left are held out. If it fails there too, the model is the likelier cause, and no GPU is blamed. A GPU on
- * which a replica is ready is not held out. The suspects are soft state; only the verdict goes into the log. */
+ * which a replica is ready is not held out. The suspects are soft state; only the verdict goes into the log.
+ *
+ * After failures on two sets of a node's GPUs, on all of them, or on its CPU, the replica tries another node. If it starts
+ * there, the host is blamed (control_hosts.c), and none of its GPUs. */
 #include <stdio.h>
 #include <string.h>
 
@@ -28,8 +31,9 @@ static bool is_starting(const struct fsm_replica *replica)
 
 static uint64_t failed_starts(const struct control *control, const struct fsm_replica *replica, size_t stage)
 {
-    const struct control_engine *engine =
-        replica->stages[stage].devices != 0 ? control_engine(control, replica, stage) : NULL;
+    const bool may_move =
+        replica->stages[stage].devices != 0 || (replica->stages_count == 1 && replica->url[0] == '\0');
+    const struct control_engine *engine = may_move ? control_engine(control, replica, stage) : NULL;
     return engine != NULL ? engine->failed_starts : 0;
 }
 
@@ -103,6 +107,18 @@ static void hold_out(const struct fsm *fsm, const struct place_suspect *suspect,
     propose(node, suspect->devices & ~proven(fsm, node, suspect->devices), PROTO_CORDON_HELD, commands);
 }
 
+static bool points_to_host(const struct fsm *fsm, const struct control_retry *retry,
+                           const struct place_suspect *suspect)
+{
+    const struct fsm_node *node = fsm_node(fsm, suspect->node);
+    const size_t devices = (size_t)__builtin_popcountll(suspect->devices);
+    size_t failures = 0;
+    for (size_t i = 0; i < retry->count; i++) {
+        failures += strcmp(retry->suspects[i].node, suspect->node) == 0;
+    }
+    return failures > 1 || (node != NULL && devices == node->devices_count);
+}
+
 void control_step_retries(struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
     for (size_t i = control->retries.count; i-- > 0;) {
@@ -111,7 +127,12 @@ void control_step_retries(struct control *control, const struct fsm *fsm, struct
         const bool is_gone = replica == NULL || replica->version != retry->version || replica->stages_count == 0;
         if (is_gone || replica->state == PROTO_REPLICA_READY) {
             for (size_t j = retry->blamed; !is_gone && j < retry->count; j++) {
-                hold_out(fsm, &retry->suspects[j], commands);
+                const struct place_suspect *suspect = &retry->suspects[j];
+                if (!fsm_replica_is_on(replica, suspect->node) && points_to_host(fsm, retry, suspect)) {
+                    control_blame_host(control, suspect->node, PLACE_FAILS_STARTS);
+                } else {
+                    hold_out(fsm, suspect, commands);
+                }
             }
             fsm_table_remove(&control->retries, retry->name);
         }

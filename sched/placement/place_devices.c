@@ -164,6 +164,7 @@ static void set_lifted(struct place_run *run, const struct place_seen *seen, boo
         if (place_find_node(run, retry->suspects[i].node) != NULL) {
             struct place_use *use = &run->uses[position_of(run, retry->suspects[i].node)];
             use->suspects = is_lifted ? use->suspects | retry->suspects[i].devices : 0;
+            use->failures = is_lifted ? use->failures + 1 : 0;
         }
     }
 }
@@ -175,9 +176,9 @@ static bool find_others(struct place_run *run, const struct place_seen *seen, st
     place_mark_nodes(run, seen->model);
     set_lifted(run, seen, true);
     run->within = seen->fate == FATE_STAYS ? place_needed_for(run, seen) : seen->inside;
-    run->is_retry = true;
+    run->retried = seen->replica;
     const bool fits = place_choose(run, seen->model, spots, reason);
-    run->is_retry = false;
+    run->retried = NULL;
     run->within = 0;
     for (uint32_t i = 0; fits && i < place_stages(seen->model); i++) {
         place_give_room(run, &spots[i], seen->model);

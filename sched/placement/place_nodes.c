@@ -155,6 +155,9 @@ static bool is_better(const struct place_run *run, const struct place_model *mod
     if (run->preferred != 0 && count_preferred(run, model, a) != count_preferred(run, model, b)) {
         return count_preferred(run, model, a) > count_preferred(run, model, b);
     }
+    if ((use_a->failures > 1) != (use_b->failures > 1)) {
+        return use_b->failures > 1;
+    }
     if (nodes[a].fault != nodes[b].fault) {
         return nodes[a].fault < nodes[b].fault;
     }
@@ -200,12 +203,20 @@ static bool may_run_another(const struct place_run *run, const struct place_mode
            (copies < place_copies_max(of) && (of->devices_count > 0 || has_cores(run, model, node)));
 }
 
+/* A node without devices is one place, so a replica tries it once. */
+static bool is_worth_retry(const struct place_run *run, uint32_t i)
+{
+    const struct place_node *node = &run->input->nodes[i];
+    const bool is_untried = run->uses[i].failures == 0 && strcmp(run->retried->nodes[0], node->name) != 0;
+    return node->sleep == PLACE_AWAKE && (run->retried->devices[0] != 0 ? node->devices_count > 0 : is_untried);
+}
+
 /* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */
 static bool judge_node(const struct place_run *run, const struct place_model *model, uint32_t i, uint64_t *devices,
                        struct place_lacks *lacks)
 {
     const struct place_node *node = &run->input->nodes[i];
-    if (!node->usable || node->down || (run->is_retry && (node->devices_count == 0 || node->sleep != PLACE_AWAKE))) {
+    if (!node->usable || node->down || (run->retried != NULL && !is_worth_retry(run, i))) {
         return false;
     }
     if (run->flees != PLACE_SOUND && node->fault >= run->flees) {
@@ -326,7 +337,8 @@ static void say_why(const struct place_run *run, const struct place_model *model
                  lacks->refuser->name, model->refusals[lacks->refuser->policy]);
     } else if (lacks->usable == lacks->taken && lacks->unequipped > 0) {
         snprintf(reason, PLACE_REASON_MAX + 1,
-                 "no %snode has the engine %s; install it on a node's PATH, or give the agent --engine-path %s=PROGRAM",
+                 "no %snode has the engine %s; install or upgrade it on a node's PATH, or give the agent --engine-path "
+                 "%s=PROGRAM",
                  lacks->taken > 0        ? "further "
                  : lacks->unlabelled > 0 ? "matching "
                                          : "",

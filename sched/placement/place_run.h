@@ -18,6 +18,7 @@ struct place_use {
     uint64_t shares[PLACE_DEVICES_MAX]; /* bytes of each that is shared */
     uint64_t siblings, suspects; /* devices on which the replica that is being placed has its like, or has failed */
     size_t slots;
+    uint32_t failures;     /* places on this node at which that replica has failed to start */
     uint32_t placed;       /* stages that it had before this call */
     bool is_woken;         /* by this call */
     bool in_chain;         /* the chain that is being placed has a stage here */
@@ -97,17 +98,17 @@ struct place_run {
     size_t actions_count;
     size_t actions_max;
     size_t records, stages; /* that the state has, with this call's; what goes away makes room in the next one */
-    const struct server_url *server; /* of the replica that is being placed; NULL: it is not attached */
-    size_t recoveries;               /* with this call's */
-    bool lacks_held;                 /* the last place_choose failed, and a node that is held out has room */
-    bool is_retry;                   /* only nodes that are awake and have devices may be chosen */
-    enum place_fault flees;          /* if set, only nodes with a lesser fault may be chosen */
-    bool takes_held;                 /* devices that are held out may be picked */
-    uint32_t mark;                   /* place_use.mark of nodes that run the model that is being placed */
-    struct place_spare *spare;       /* NULL: no model keeps room */
-    struct place_yield *yield;       /* NULL: all models are equal, and nothing gives way */
-    uint64_t within, preferred;      /* rules that the replica that is being placed must be inside; should be */
-    enum place_claim claim;          /* of the replica that is being placed; none: nothing gives way to it */
+    const struct server_url *server;     /* of the replica that is being placed; NULL: it is not attached */
+    size_t recoveries;                   /* with this call's */
+    bool lacks_held;                     /* the last place_choose failed, and a node that is held out has room */
+    const struct place_replica *retried; /* the replica that is moved after failed starts; else NULL */
+    enum place_fault flees;              /* if set, only nodes with a lesser fault may be chosen */
+    bool takes_held;                     /* devices that are held out may be picked */
+    uint32_t mark;                       /* place_use.mark of nodes that run the model that is being placed */
+    struct place_spare *spare;           /* NULL: no model keeps room */
+    struct place_yield *yield;           /* NULL: all models are equal, and nothing gives way */
+    uint64_t within, preferred;          /* rules that the replica that is being placed must be inside; should be */
+    enum place_claim claim;              /* of the replica that is being placed; none: nothing gives way to it */
 };
 
 static inline const struct place_node *place_find_node(const struct place_run *run, const char *name)

@@ -333,13 +333,18 @@ bool cluster_fault(const char *verb, const char *subject, int64_t amount)
     return true;
 }
 
+unsigned cluster_lost(enum member_role role)
+{
+    unsigned lost = 0;
+    EACH_MACHINE (machine) {
+        lost += machine->role == role && (machine->host.is_cut || !machine->process->is_alive);
+    }
+    return lost;
+}
+
 uint64_t cluster_calm_us(void)
 {
-    unsigned lost[MEMBER_ROLE_COUNT] = {0};
-    EACH_MACHINE (machine) {
-        lost[machine->role] += machine->host.is_cut || !machine->process->is_alive;
-    }
-    if (os.lossy_percent != 0 || lost[MEMBER_COORDINATOR] > 1 || lost[MEMBER_ROUTER] > 0) {
+    if (os.lossy_percent != 0 || cluster_lost(MEMBER_COORDINATOR) > 1 || cluster_lost(MEMBER_ROUTER) > 0) {
         return 0;
     }
     return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;

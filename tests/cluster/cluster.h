@@ -4,6 +4,7 @@
 #define SHOAL_TESTS_CLUSTER_CLUSTER_H
 
 #include "coordinator/state/fsm.h"
+#include "net/bus/identity.h"
 #include "tests/cluster/machine/os.h"
 
 #define CLUSTER_EACH(type, item, table)                                                                                \
@@ -27,6 +28,7 @@ char *cluster_replace(const char *text, const char *old, const char *fresh);
 bool cluster_fault(const char *verb, const char *subject, int64_t amount);
 /* For how long no fault has begun or ended, and none has lasted but the loss of nodes or of one coordinator. */
 uint64_t cluster_calm_us(void);
+unsigned cluster_lost(enum member_role role); /* hosts that are dead or cut off */
 
 struct os_process *cluster_process(const char *host); /* its program, which may have ended */
 const struct fsm *cluster_state(void);                /* the newest that a coordinator has had */

@@ -47,7 +47,8 @@ void oracles_answered(struct client *client, const struct simulated_call *call, 
     PROMISE("private", call->status != 200 || !is_hidden || !is_steady || oracles_quiet_us() < steady_us,
             "%s got an answer from another tenant's %s", tenant->name, client->model);
     const bool is_own_doing = strcmp(tenant->key, "none") == 0 || (call->status == 429 && tenant->was_limited);
-    if (call->status == 200 || is_own_doing || !is_steady || !could_be_served(client, PLACEMENT_BY_RIGHT)) {
+    const enum placement owed = cluster_lost(MEMBER_NODE) > 1 ? PLACEMENT_FREE : PLACEMENT_BY_RIGHT;
+    if (call->status == 200 || is_own_doing || !is_steady || !could_be_served(client, owed)) {
         client->wronged_us = 0;
         return;
     }

@@ -129,7 +129,7 @@ def test_what_would_take_something_away_is_refused(cluster):
 
 
 def test_nodes_that_are_lost_for_good_are_removed(tmp_path: Path, tiny_model: Path) -> None:
-    """Two of three are silent, so nothing is placed until an operator says that they are gone."""
+    """Two of three are silent while the engine answers, so it stays until an operator says that they are gone."""
     cluster = Cluster(tmp_path, tiny_model, "--nodes", 3, "--replicas", 1, "--coordinators", 1).up()
     stopped = []
     try:

@@ -34,6 +34,9 @@ const struct kind *kind_find(struct bytes name)
 
 /* ---- versions ---- */
 
+/* Since 1.0, llama.cpp prints "1.0.0 (build N, …)". Its server still reports N, so that is its version here. */
+#define BUILD_MARK "-build-"
+
 bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX])
 {
     const struct bytes prefix = bytes_of_text(kind->version_prefix);
@@ -45,6 +48,10 @@ bool kind_find_version(const struct kind *kind, struct bytes output, char versio
             parts_read_version(bytes_of(line.data + prefix.length, line.length - prefix.length), version);
             found = true;
         }
+    }
+    const char *build = found ? strstr(version, BUILD_MARK) : NULL;
+    if (build != NULL) {
+        memmove(version, build + strlen(BUILD_MARK), strlen(build) - strlen(BUILD_MARK) + 1);
     }
     return found;
 }
@@ -87,6 +94,16 @@ enum status kind_check_version(const struct kind *kind, const char *version, str
                          kind->version_min);
     }
     return STATUS_OK;
+}
+
+bool kind_is_too_old(struct bytes name, struct bytes version, struct error *error)
+{
+    char text[KIND_VERSION_MAX];
+    const struct kind *kind = kind_find(name);
+    bytes_to_text(text, sizeof(text), version);
+    /* Agents before 0.5.0 report llama.cpp as "1.1.0-build-N", which does not compare with a build number. */
+    return kind != NULL && isdigit((unsigned char)text[0]) && strstr(text, BUILD_MARK) == NULL &&
+           kind_check_version(kind, text, error) != STATUS_OK;
 }
 
 /* ---- command lines ---- */

@@ -225,6 +225,8 @@ const struct kind *kind_at(size_t index);        /* NULL after the last */
 bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX]);
 /* STATUS_UNSUPPORTED: it is older than version_min, or is not a version. Unnumbered builds pass. */
 MUST_CHECK enum status kind_check_version(const struct kind *kind, const char *version, struct error *error);
+/* For placement: whether a node's server is known to be too old. `error` may be NULL. */
+bool kind_is_too_old(struct bytes name, struct bytes version, struct error *error);
 
 void kind_words_add(struct kind_words *words, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Adds the words of a text that has spaces between them. */

@@ -19,13 +19,16 @@ enum {
 };
 
 static const char *const allowed_arguments[] = {
-    "-b",     "--batch-size",    "-c",        "--ctx-size",     "-cram",       "--cache-ram",
-    "-ctk",   "--cache-type-k",  "-ctv",      "--cache-type-v", "-cmoe",       "--cpu-moe",
-    "-fa",    "--flash-attn",    "-ncmoe",    "--n-cpu-moe",    "-ngl",        "--gpu-layers",
-    "-np",    "--parallel",      "-sm",       "--split-mode",   "-t",          "--threads",
-    "-tb",    "--threads-batch", "-ts",       "--tensor-split", "-ub",         "--ubatch-size",
-    "--fit",  "--mlock",         "--no-mmap", "--n-gpu-layers", "--no-warmup", "--numa",
-    "--poll", "--swa-full",      NULL,
+    "-b",        "--batch-size",    "-c",          "--ctx-size",
+    "-cram",     "--cache-ram",     "-ctk",        "--cache-type-k",
+    "-ctv",      "--cache-type-v",  "-cmoe",       "--cpu-moe",
+    "-fa",       "--flash-attn",    "-ncmoe",      "--n-cpu-moe",
+    "-ngl",      "--gpu-layers",    "-np",         "--parallel",
+    "-sm",       "--split-mode",    "-t",          "--threads",
+    "-tb",       "--threads-batch", "-ts",         "--tensor-split",
+    "-ub",       "--ubatch-size",   "--fit",       "--mlock",
+    "--no-mmap", "--n-gpu-layers",  "--no-warmup", "--numa",
+    "--poll",    "--swa-full",      "--load-mode", NULL,
 };
 
 /* The value that the operator gave a flag, by either of its names; NULL: none. */

@@ -96,6 +96,7 @@ static void add_transfer(const struct kind_launch *launch, struct kind_words *ar
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     kind_words_split(environment, "VLLM_NO_USAGE_STATS=1 " PARTS_NO_TELEMETRY);
+    kind_words_add(environment, "VLLM_USE_RUST_FRONTEND=0"); /* that front end lacks routes that we use */
     parts_add_host(launch, "VLLM_HOST_IP", environment);
     kind_words_add(arguments, "%s", launch->program);
     kind_words_add(arguments, "serve");

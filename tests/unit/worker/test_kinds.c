@@ -34,6 +34,7 @@ static void versions_are_found_and_judged(void **state)
         {"vllm", "0.1.dev1+g12345\n", "0.1.dev1+g12345", STATUS_OK},
         {"llama.cpp", "version: 10001 (abc)\nbuilt with GNU 14\n", "10001-abc", STATUS_OK},
         {"llama.cpp", "load_backend: cpu\nversion: 1 (3c585b3)\n", "1-3c585b3", STATUS_OK},
+        {"llama.cpp", "version: 1.1.0 (build 12000, commit abc)\n", "12000-commit-abc", STATUS_OK},
         {"llama.cpp", "version: 4000 (abc)\n", "4000-abc", STATUS_UNSUPPORTED},
         {"sglang", "sglang version: 1.0.1\ngit revision: N/A\n", "1.0.1", STATUS_OK},
         {"sglang", "sglang version: 0.5.6.post2\n", "0.5.6.post2", STATUS_UNSUPPORTED},
@@ -47,6 +48,7 @@ static void versions_are_found_and_judged(void **state)
         assert_int_equal(kind_check_version(kind_of(cases[i].kind), version, NULL), cases[i].status);
     }
     assert_false(kind_find_version(kind_of("llama.cpp"), BYTES_LITERAL("usage: 1\nversion: "), version));
+    assert_false(kind_is_too_old(BYTES_LITERAL("llama.cpp"), BYTES_LITERAL("1.1.0-build-12000"), NULL));
     assert_null(kind_of(KIND_OWN));
 }
 
@@ -82,6 +84,7 @@ static void command_lines_follow_the_launch(void **state)
                                  .arguments_count = COUNT_OF(arguments)};
     (void)state;
     assert_true(command_has("vllm", &launch, "VLLM_NO_USAGE_STATS=1|"));
+    assert_true(command_has("vllm", &launch, "VLLM_USE_RUST_FRONTEND=0|"));
     assert_true(command_has("vllm", &launch, "|serve|a model|--uds=job/server.sock|--tensor-parallel-size=2|"));
     assert_true(command_has("vllm", &launch, "\"endpoint\":\"ipc://job/\\\"events\""));
     assert_true(command_has("llama.cpp", &launch, "|--parallel|4|--ctx-size|65536|--no-cache-prompt|--cache-ram|0|"));

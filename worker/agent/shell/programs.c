@@ -1,7 +1,7 @@
 /* worker/agent/shell/programs.c: which other inference servers this node has.
  *
  * A kind counts from the moment its program is found. Its version follows when the program has printed it, which takes
- * vLLM many seconds, and is only shown to people: the engine asks the running server, and refuses one that is too old.
+ * vLLM many seconds, and placement avoids one that is too old. The engine also checks the running server.
  * A library's version is in the name of its file. */
 #include <glob.h>
 #include <limits.h>

@@ -67,7 +67,7 @@ static void start_process(struct little_cluster *cluster, struct little_node *no
                                        .started_us = cluster->now_us};
     cluster->starts++;
     process->lacks_file = cluster->missing_path != NULL && strcmp(engine->running.path, cluster->missing_path) == 0;
-    process->lacks_file |= (engine->running.devices & node->broken_devices) != 0;
+    process->lacks_file |= (engine->running.devices & node->broken_devices) != 0 || node->broken_devices == UINT64_MAX;
     snprintf(process->replica, sizeof(process->replica), "%s", engine->running.replica);
     memcpy(process->token, engine->token, AGENT_TOKEN_BYTES);
     agent_started(&node->agent, engine, process->pid, (uint64_t)process->pid, cluster->now_us, actions);

@@ -40,7 +40,7 @@ struct little_node {
     char name[8];
     bool exists, up; /* up: the machine runs, and so does its agent */
     enum proto_fitness fitness;
-    uint64_t broken_devices; /* engines fail there as if a file were missing */
+    uint64_t broken_devices; /* engines fail there as if a file were missing; UINT64_MAX: on its CPU, too */
     bool cut;                /* runs, but no message passes */
     uint64_t stops_in_s;     /* as in its heartbeats, until it is killed */
     uint64_t memory_bytes;

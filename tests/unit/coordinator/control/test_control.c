@@ -169,7 +169,9 @@ static void test_failing_engine_says_why(void **state)
     cluster.engine_problem = "weights are damaged";
     little_cluster_kill_engine(&cluster, 0, "m/1");
     little_cluster_await(&cluster, "m/1", PROTO_REPLICA_FAILED, 3 * SECOND);
-    little_cluster_run(&cluster, SECOND);
+    assert_string_equal(fsm_replica(&cluster.fsm, "m/1")->reason, "weights are damaged");
+    little_cluster_run(&cluster, 10 * SECOND);
+    assert_string_equal(node_of("m/1"), "n2"); /* both replicas fail, and try each node once */
     assert_string_equal(fsm_replica(&cluster.fsm, "m/1")->reason, "weights are damaged");
     little_cluster_close(&cluster);
 }

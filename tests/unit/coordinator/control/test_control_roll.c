@@ -224,7 +224,8 @@ static void a_change_whose_first_replica_fails_is_withdrawn(void **state)
     assert_string_equal((const char *)model()->path.data, "/models/x.gguf");
     assert_int_equal(model()->price_input, 7);
     assert_int_equal(model()->withdrawn, version);
-    assert_string_equal((const char *)model()->withdrawn_reason.data, "its first replica failed on n1: no such file");
+    assert_string_equal((const char *)model()->withdrawn_reason.data,
+                        "its first replica failed on n2: no such file"); /* after n1 */
     assert_string_equal(cluster.fsm.history[cluster.fsm.history_count - 1].command, "cmd_model_withdraw");
 }
 
