@@ -311,7 +311,7 @@ bool cluster_fault(const char *verb, const char *subject, int64_t amount)
     } else if (strcmp(verb, "plague") == 0) {
         machine_named(subject)->host.kills_engines = true;
     } else if (strcmp(verb, "fill") == 0) {
-        PROMISE("script", machine_named(subject)->role == MEMBER_ROUTER, "%s has no batches", subject);
+        PROMISE("script", machine_named(subject)->role != MEMBER_COORDINATOR, "%s's disk can't fill", subject);
         machine_named(subject)->host.full_us = os.now_us;
         return true; /* it excuses no failure of other requests */
     } else if (strcmp(verb, "sick") == 0) {

@@ -164,6 +164,13 @@ WRAP(ssize_t, pwrite, int fd, const void *data, size_t length, off_t offset)
     return __real_pwrite(fd, data, length, offset);
 }
 
+WRAP(enum status, file_write_atomic, const char *path, struct bytes data, unsigned mode, struct error *error)
+{
+    const bool is_full = os.current != NULL && os.current->host->full_us != 0 && os_is(os.current, "shoal-worker");
+    return is_full ? error_set(error, STATUS_IO, "%s: %s", path, strerror(ENOSPC))
+                   : __real_file_write_atomic(path, data, mode, error);
+}
+
 WRAP(int, fsync, int fd)
 {
     return 0;

@@ -26,7 +26,7 @@ struct os_host {
     const char *name;
     bool is_cut; /* from all other hosts */
     int64_t wall_ahead_us;
-    uint64_t full_us; /* since when the disk of its batches is full; 0: it is not */
+    uint64_t full_us; /* since when the disk of its batches or its agent is full; 0: it is not */
     uint64_t sick_gpus,
         broken_gpus; /* a bit for each: its driver reports a fault; it reports none, but no engine starts */
     bool driver_hangs;

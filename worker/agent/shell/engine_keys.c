@@ -10,16 +10,23 @@
 
 enum { KEY_FILE_MAX = 4096 };
 
+/* An equal copy is left alone, so that the agent starts on a full disk. */
 static enum status copy_key(const char *from, const char *to, struct error *error)
 {
-    struct buf text;
+    struct buf text, kept;
+    buf_init(&kept, KEY_FILE_MAX);
     buf_init(&text, KEY_FILE_MAX);
     enum status status = file_read(from, KEY_FILE_MAX, &text, error);
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && (file_read(to, KEY_FILE_MAX, &kept, &(struct error){0}) != STATUS_OK ||
+                                !bytes_equal(buf_bytes(&kept), buf_bytes(&text)))) {
         status = file_write_atomic(to, buf_bytes(&text), 0600, error);
     }
     crypto_wipe(text.data, text.length);
     buf_free(&text);
+    if (kept.length > 0) {
+        crypto_wipe(kept.data, kept.length);
+    }
+    buf_free(&kept);
     return status;
 }
 

@@ -151,6 +151,7 @@ void shell_examine_tell(struct shell *shell, struct proto_check *checks, struct 
     inventory->clock_offset_s = shell->clock.offset_s;
     if (examination->tell) {
         exam_tell(&examination->exam, checks, inventory);
-        examination->tell = false;
     }
+    shell_disk_tell(shell, checks, inventory);
+    examination->tell = false;
 }

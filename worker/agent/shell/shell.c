@@ -104,6 +104,7 @@ static void tick_due(struct loop_timer *timer)
     shell_supply_tick(shell);
     shell_give_tick(shell);
     shell_examine_tick(shell);
+    shell_disk_tick(shell);
     shell_devices_tick(shell);
     shell_programs_tick(shell);
     tell_manager(shell);
@@ -170,8 +171,9 @@ static enum status serve_engines(struct shell *shell, struct error *error)
         config.endpoint = shell->options.listen; /* adopted engines won't find us, and are started anew */
         status = bus_serve(shell->bus, &config, &shell->server, error);
     }
+    const bool is_new = status == STATUS_OK && !bytes_is(buf_bytes(&kept), bus_server_endpoint(shell->server));
     buf_free(&kept);
-    if (status == STATUS_OK) {
+    if (is_new) {
         char *path = file_join(shell->options.state, "endpoint");
         status = file_write_atomic(path, bytes_of_text(bus_server_endpoint(shell->server)), 0600, error);
         mem_free(path);

@@ -120,6 +120,13 @@ struct shell_examination {
     bool tell; /* with the next heartbeat: there is news, or the leader asked */
 };
 
+/* Why the last write to the state folder, and to that of the models, has failed; STATUS_OK: it has not. */
+struct shell_disk {
+    struct error state, models;
+    uint64_t tried_us;
+    bool has_failed; /* at some time: the checks have a row for it */
+};
+
 /* The devices that engines compute on. */
 struct shell_devices {
     struct proc proc; /* running: it finds out which there are */
@@ -229,6 +236,7 @@ struct shell {
     uint32_t ports_next;     /* where the next look begins */
     uint64_t ports_told_us;  /* when the leader last took a heartbeat; 0: never */
     struct shell_examination examination;
+    struct shell_disk disk;
     struct shell_devices devices;
     struct shell_program programs[SHELL_KINDS_MAX]; /* by the rows of worker/kinds */
     char dials[SERVER_PATTERNS_BYTES_MAX + 1];      /* --engine-dial, as the inventory has it */
@@ -395,5 +403,11 @@ void shell_tell_hours(struct shell *shell);
 void shell_share_memory(const struct shell *shell, struct agent_config *config);
 /* Keeps what the assignments say of the engines' siblings, and tells those that are connected. */
 void shell_take_siblings(struct shell *shell, const struct proto_assign *assign);
+
+/* disk.c */
+void shell_persist(struct shell *shell);
+bool shell_write_in_models(struct shell *shell, const char *path, struct bytes data);
+void shell_disk_tick(struct shell *shell);
+void shell_disk_tell(const struct shell *shell, struct proto_check *checks, struct proto_inventory *inventory);
 
 #endif

@@ -167,13 +167,10 @@ static void *run(void *context)
 static void keep_list(struct shell *shell, struct bytes files)
 {
     char id[PROTO_FILES_ID_BYTES];
-    struct error error = {0};
     proto_files_id(files, id);
     char *path = place_of(shell, id, ".files");
-    if (id[0] != '\0' && !file_exists(path) &&
-        (file_make_dirs(shell->models, 0755, &error) != STATUS_OK ||
-         file_write_atomic(path, files, 0600, &error) != STATUS_OK)) {
-        LOG_E("agent", "list_unwritable", "detail=%s", log_quoted(error.text)); /* the engine will miss it */
+    if (id[0] != '\0' && !file_exists(path)) {
+        (void)shell_write_in_models(shell, path, files);
     }
     mem_free(path);
 }

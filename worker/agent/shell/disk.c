@@ -1,0 +1,88 @@
+/* worker/agent/shell/disk.c: the files that the agent must write before it starts an engine. While the disk is full or
+ * read-only, running engines serve on, none is started, and the node is unfit. The write is tried again every second. */
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/utf8.h"
+#include "worker/agent/shell/shell.h"
+
+enum { STATE_FILE_MAX = 4 << 20, AGAIN_US = 1000000, CHECK_FAILED = 2 };
+
+/* `error` NULL: the write has succeeded. */
+static void note(struct shell *shell, struct error *kept, const struct error *error)
+{
+    if ((error != NULL) != (kept->status != STATUS_OK)) {
+        log_event(error != NULL ? LOG_ERROR : LOG_INFO, "agent", error != NULL ? "disk_unwritable" : "disk_writable",
+                  "detail=%s", log_quoted(error != NULL ? error->text : ""));
+        shell->disk.has_failed = shell->examination.tell = true;
+    }
+    *kept = error != NULL ? *error : (struct error){0};
+}
+
+void shell_persist(struct shell *shell)
+{
+    struct buf text;
+    struct error error;
+    buf_init(&text, STATE_FILE_MAX);
+    agent_save(&shell->agent, &text);
+    CHECK(!text.overflow);
+    char *path = file_join(shell->options.state, "agent.json");
+    note(shell, &shell->disk.state,
+         file_write_atomic(path, buf_bytes(&text), 0600, &error) == STATUS_OK ? NULL : &error);
+    mem_free(path);
+    buf_free(&text);
+}
+
+bool shell_write_in_models(struct shell *shell, const char *path, struct bytes data)
+{
+    struct error error;
+    const bool is_written = file_make_dirs(shell->models, 0755, &error) == STATUS_OK &&
+                            file_write_atomic(path, data, 0600, &error) == STATUS_OK;
+    if (!is_written) {
+        note(shell, &shell->disk.models, &error);
+    }
+    return is_written;
+}
+
+void shell_disk_tick(struct shell *shell)
+{
+    const uint64_t now_us = loop_now_us(&shell->loop);
+    if (now_us < shell->disk.tried_us + AGAIN_US) {
+        return;
+    }
+    shell->disk.tried_us = now_us;
+    if (shell->disk.state.status != STATUS_OK) {
+        shell_persist(shell);
+    }
+    if (shell->disk.models.status != STATUS_OK) {
+        char *path = file_join(shell->models, "probe");
+        if (shell_write_in_models(shell, path, BYTES_LITERAL("probe"))) {
+            (void)unlink(path);
+            note(shell, &shell->disk.models, NULL);
+            shell->agent.assigned = false; /* the leader then sends the lists of files again */
+        }
+        mem_free(path);
+    }
+}
+
+void shell_disk_tell(const struct shell *shell, struct proto_check *checks, struct proto_inventory *inventory)
+{
+    const struct error *error = shell->disk.state.status != STATUS_OK ? &shell->disk.state : &shell->disk.models;
+    struct proto_check check = {.name = BYTES_LITERAL("writes"), .found = BYTES_LITERAL("succeed again")};
+    if (error->status != STATUS_OK) {
+        inventory->fitness = PROTO_FITNESS_UNFIT;
+        check.level = CHECK_FAILED;
+        check.found = bytes_of_text(error->text);
+        check.found.length = utf8_valid_prefix(
+            bytes_of(error->text, MIN_OF(check.found.length, sizeof(((struct exam_check *)0)->found) - 1)));
+        check.advice = BYTES_LITERAL("free space on that disk or, if it is read-only, add the folder to "
+                                     "ReadWritePaths= of shoal-worker.service");
+    }
+    if (shell->disk.has_failed && shell->examination.tell) {
+        inventory->checks_count = MIN_OF(inventory->checks_count + 1, (size_t)EXAM_CHECKS_MAX);
+        checks[inventory->checks_count - 1] = check;
+    }
+}
