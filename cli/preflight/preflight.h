@@ -17,7 +17,9 @@
 
 enum { PREFLIGHT_ROWS_MAX = 32, PREFLIGHT_TEXT_MAX = 200 };
 
-#define PREFLIGHT_RESET_GPU "see dmesg; reset the GPU with nvidia-smi while shoal-worker is stopped, or reboot the host"
+#define PREFLIGHT_RESET_GPU                                                                                            \
+    "see dmesg; reset the GPU with nvidia-smi and delete the agent's xids.json while shoal-worker is stopped, or "     \
+    "reboot the host"
 
 /* A program that was tried. */
 struct preflight_trial {

@@ -76,6 +76,26 @@ void gpu_table_save(const struct gpu_table *table, const char *visible, struct b
     json_end(&json);
 }
 
+void gpu_table_save_xids(const struct gpu_table *table, const char *boot, struct buf *out)
+{
+    struct json_writer json = json_writer_of(out, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "boot", boot);
+    for (size_t i = 0; i < table->count; i++) {
+        if (table->rows[i].xid[0] != '\0') {
+            json_add_text(&json, table->rows[i].uuid, table->rows[i].xid);
+        }
+    }
+    json_end(&json);
+}
+
+void gpu_table_load_xids(struct gpu_table *table, const char *boot, const struct json *saved)
+{
+    for (size_t i = 0; boot[0] != '\0' && json_is_string(json_get(saved, "boot"), boot) && i < table->count; i++) {
+        take_text(table->rows[i].xid, sizeof(table->rows[i].xid), json_get(saved, table->rows[i].uuid));
+    }
+}
+
 /* In a container NVML's process IDs are not ours, so what others hold is measured while no engine of ours is there. */
 static void take_memory(struct gpu_row *row, uint64_t used_bytes)
 {
@@ -88,8 +108,9 @@ static void take_memory(struct gpu_row *row, uint64_t used_bytes)
     }
 }
 
-void gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, uint64_t busy)
+bool gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, uint64_t busy)
 {
+    bool has_news = false;
     for (size_t i = 0; i < table->count; i++) {
         struct gpu_row *row = &table->rows[i];
         row->busy_looks = (busy >> i & 1) != 0 ? BUSY_LOOKS : row->busy_looks - (row->busy_looks > 0);
@@ -97,14 +118,19 @@ void gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, ui
             if (strcmp(survey->list[j].uuid, row->uuid) == 0) {
                 memcpy(row->fault, survey->list[j].fault, sizeof(row->fault));
                 take_memory(row, survey->list[j].memory_used_bytes);
+                if (survey->list[j].fatal_xid != 0 && row->xid[0] == '\0') {
+                    memcpy(row->xid, row->fault, sizeof(row->xid));
+                    has_news = true;
+                }
             }
         }
     }
+    return has_news;
 }
 
 const char *gpu_table_fault(const struct gpu_row *row)
 {
-    return row->fault[0] == '\0' && row->is_missing ? "CUDA no longer lists it" : row->fault;
+    return row->fault[0] != '\0' ? row->fault : row->is_missing ? "CUDA no longer lists it" : row->xid;
 }
 
 bool gpu_table_visible(const struct gpu_table *table, uint64_t own, char out[GPU_TABLE_VISIBLE_BYTES])

@@ -13,6 +13,7 @@ enum { GPU_TABLE_MAX = 64, GPU_TABLE_VISIBLE_BYTES = 32 + GPU_TABLE_MAX * GPU_UU
 
 struct gpu_row {
     char kind[48], uuid[GPU_UUID_BYTES], fault[GPU_FAULT_BYTES];
+    char xid[GPU_FAULT_BYTES]; /* the fault, if it is an Xid: the driver reports each only once */
     uint64_t memory_bytes;
     uint64_t foreign_bytes; /* held by processes other than our engines */
     bool is_missing;
@@ -28,8 +29,11 @@ struct gpu_table {
 void gpu_table_list(struct gpu_table *table, const struct json *devices);
 /* `visible`: the CUDA_VISIBLE_DEVICES under which these numbers hold. */
 void gpu_table_save(const struct gpu_table *table, const char *visible, struct buf *out);
-/* Takes one look of NVML. `busy` has a bit for each GPU that our engines have used since the last one. */
-void gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, uint64_t busy);
+/* The Xids, for the next agent. They hold only within one `boot` of the machine. */
+void gpu_table_save_xids(const struct gpu_table *table, const char *boot, struct buf *out);
+void gpu_table_load_xids(struct gpu_table *table, const char *boot, const struct json *saved);
+/* Takes one look of NVML. `busy` has a bit for each GPU that our engines have used since the last one. True: an Xid is new. */
+bool gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, uint64_t busy);
 const char *gpu_table_fault(const struct gpu_row *row); /* "": it is healthy */
 /* Writes "CUDA_VISIBLE_DEVICES=…" with the UUIDs of `own` first. The healthy others follow, since our engine divides the host's
  * memory by their number. False: the driver tells no UUIDs. */

@@ -42,6 +42,29 @@ static void numbers_outlast_a_lost_gpu_and_its_replacement(void **state)
     assert_string_equal(visible, "CUDA_VISIBLE_DEVICES=x,a,c,y");
 }
 
+static void an_xid_outlasts_the_agent_but_not_the_boot(void **state)
+{
+    struct gpu_table before = {0}, after = {0};
+    struct json *saved;
+    struct buf text;
+    (void)state;
+    list(&before, "ab");
+    list(&after, "ba");
+    assert_true(gpu_table_look(
+        &before, &(struct gpu_survey){.count = 1, .list = {{.uuid = "b", .fault = "Xid 79", .fatal_xid = 79}}}, 0));
+    buf_init(&text, 4096);
+    gpu_table_save_xids(&before, "first", &text);
+    assert_int_equal(json_parse(buf_bytes(&text), &saved, NULL), STATUS_OK);
+    gpu_table_load_xids(&after, "second", saved);
+    assert_string_equal(gpu_table_fault(&after.rows[0]), "");
+    gpu_table_load_xids(&after, "first", saved);
+    assert_false(gpu_table_look(&after, &(struct gpu_survey){.count = 1, .list = {{.uuid = "b"}}}, 0));
+    assert_string_equal(gpu_table_fault(&after.rows[0]), "Xid 79");
+    assert_string_equal(gpu_table_fault(&after.rows[1]), "");
+    json_free(saved);
+    buf_free(&text);
+}
+
 static void only_an_idle_gpu_tells_what_others_hold(void **state)
 {
     static const uint64_t looks[][3] = {/* used, busy, held by others */
@@ -61,6 +84,7 @@ static void only_an_idle_gpu_tells_what_others_hold(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(numbers_outlast_a_lost_gpu_and_its_replacement),
+                                       cmocka_unit_test(an_xid_outlasts_the_agent_but_not_the_boot),
                                        cmocka_unit_test(only_an_idle_gpu_tells_what_others_hold)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* worker/agent/shell/devices.c: which devices the node's engines compute on, and whether they work. The engine's program lists them
  * in a process of its own, into a memory file of ours. It does so again every minute, and soon after it or an engine's start has
- * failed: only a new process notices that the driver was upgraded. Their numbers are kept in gpus.json. */
+ * failed: only a new process notices that the driver was upgraded. Their numbers are kept in gpus.json,
+ * and their fatal Xids in xids.json. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,6 +79,32 @@ static void fail(struct shell_devices *devices, const char *why)
     devices->list_fault[utf8_valid_prefix(bytes_of_text(devices->list_fault))] = '\0';
 }
 
+static void save_xids(const struct shell *shell)
+{
+    struct buf text, boot = scope_boot_id();
+    struct error error;
+    char *path = file_join(shell->options.state, "xids.json");
+    buf_init(&text, ANSWER_MAX);
+    gpu_table_save_xids(&shell->devices.table, buf_text(&boot), &text);
+    if (file_write_atomic(path, buf_bytes(&text), 0600, &error) != STATUS_OK) {
+        LOG_W("agent", "devices_not_saved", "detail=%s", log_quoted(error.text));
+    }
+    buf_free(&text);
+    buf_free(&boot);
+    mem_free(path);
+}
+
+static void load_xids(struct shell *shell)
+{
+    struct buf boot = scope_boot_id();
+    char *path = file_join(shell->options.state, "xids.json");
+    struct json *saved = read_json(path);
+    gpu_table_load_xids(&shell->devices.table, buf_text(&boot), saved);
+    json_free(saved);
+    buf_free(&boot);
+    mem_free(path);
+}
+
 /* Puts together what CUDA and NVML have told, for the core and the next heartbeat. */
 static void take_health(struct shell *shell)
 {
@@ -89,7 +116,12 @@ static void take_health(struct shell *shell)
         devices->busy |= agent->engines[i]->pid != 0 ? agent_job_devices(agent, &agent->engines[i]->running) : 0;
     }
     if (devices->is_listed && looks != devices->looks) {
-        gpu_table_look(&devices->table, &survey, devices->busy);
+        if (devices->looks == 0) {
+            load_xids(shell);
+        }
+        if (gpu_table_look(&devices->table, &survey, devices->busy)) {
+            save_xids(shell);
+        }
         devices->looks = looks;
         devices->busy = 0;
     }

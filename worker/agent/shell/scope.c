@@ -38,7 +38,7 @@ static struct buf read_text(const char *folder, const char *name)
     return text;
 }
 
-static struct buf read_boot(void)
+struct buf scope_boot_id(void)
 {
     return read_text("/proc/sys/kernel/random", "boot_id");
 }
@@ -114,7 +114,7 @@ static bool enter_cgroup(const char *cgroups, int leader, char path[PATH_BYTES])
 enum status scope_open(const char *job, int leader, const char *cgroups, struct error *error)
 {
     char cgroup[PATH_BYTES];
-    struct buf text, boot = read_boot();
+    struct buf text, boot = scope_boot_id();
     segments_begin(job);
     const bool has_cgroup = enter_cgroup(cgroups, leader, cgroup);
     LOG_I("agent", "job_scope", "pid=%d cgroup=%s", leader, log_quoted(has_cgroup ? cgroup : "none"));
@@ -139,7 +139,7 @@ enum status scope_open(const char *job, int leader, const char *cgroups, struct 
 static struct json *read_scope(const char *job)
 {
     struct json *scope = NULL;
-    struct buf text = read_text(job, file_name), boot = read_boot();
+    struct buf text = read_text(job, file_name), boot = scope_boot_id();
     if (text.length > 0 && json_parse(buf_bytes(&text), &scope, &(struct error){0}) == STATUS_OK &&
         !bytes_equal(json_string(json_get(scope, "boot")), buf_bytes(&boot))) {
         json_free(scope);

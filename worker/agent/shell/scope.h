@@ -11,6 +11,7 @@
 
 #include <stddef.h>
 
+#include "base/buf.h"
 #include "base/status.h"
 
 #define SCOPE_CGROUPS "/sys/fs/cgroup" /* has the unified hierarchy, itself or as unified/ */
@@ -23,5 +24,8 @@ size_t scope_kill(const char *job);
 void scope_watch(const char *job);
 /* Once it is empty. Also removes the shared memory that it left. */
 void scope_close(const char *job);
+
+/* Identifies this boot of the machine; empty if it can't be read. The caller frees it. */
+struct buf scope_boot_id(void);
 
 #endif
