@@ -347,6 +347,10 @@ static void add_stages(struct proto_status *status, const struct control *contro
 static struct bytes reason_of(const struct control *control, const struct fsm_replica *replica, struct arena *arena)
 {
     const enum place_wait wait = control_wait_of(control, replica->name);
+    if (wait == PLACE_WAITS_FOR_REGION) {
+        return BYTES_LITERAL("holds up the change, since no new replica serves its confined tenants: add a node in "
+                             "their region, undrain its node, or drain it with --accept-loss");
+    }
     char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
     if (text != NULL) {
         snprintf(text, WHY_BYTES, "%.200s; %s", replica->reason,

@@ -250,7 +250,7 @@ static bool waits_for_turn(const struct place_run *run, const struct place_model
            place_count_of(run, model)->work > 0 && place_unmet_rules(run, model) == 0;
 }
 
-static void note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait)
+void place_note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait)
 {
     if (replica != NULL && run->input->waits != NULL) {
         run->input->waits[replica - run->input->replicas] = wait;
@@ -299,7 +299,7 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
         return true;
     }
     if (waits_for_turn(run, model, replica)) {
-        note_wait(run, replica, PLACE_WAITS_FOR_TURN);
+        place_note_wait(run, replica, PLACE_WAITS_FOR_TURN);
         return true;
     }
     char reason[PLACE_REASON_MAX + 1] = "";
@@ -309,10 +309,10 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
     if (replica != NULL) {
         run->seen[replica - run->input->replicas].is_coming = outlook.wait_us > 0;
     }
-    note_wait(run, replica,
-              outlook.wait_us > 0 ? PLACE_WAITS_FOR_ROOM
-              : run->lacks_held   ? PLACE_WAITS_FOR_NODE
-                                  : PLACE_WAITS_NOT);
+    place_note_wait(run, replica,
+                    outlook.wait_us > 0 ? PLACE_WAITS_FOR_ROOM
+                    : run->lacks_held   ? PLACE_WAITS_FOR_NODE
+                                        : PLACE_WAITS_NOT);
     run->recoveries += fits && replica != NULL && replica->is_lost;
     if (!fits && waits_for_node(run, replica, model)) {
         return true;
@@ -470,6 +470,7 @@ static void walk_observed(struct place_run *run)
         count->keep += seen->holds && seen->fate == FATE_STAYS;
         count->work += seen->holds && seen->fate == FATE_STAYS && !seen->replica->is_out;
         count->go += seen->fate == FATE_GOES && !place_has_substitute(seen);
+        count->blocking += !place_has_substitute(seen) && place_roll_is_blocked_by(run, seen);
     }
     for (uint32_t i = 0; i < input->replicas_count; i++) {
         if (run->seen[i].fate != FATE_REMOVED && run->seen[i].holds) {
@@ -485,7 +486,7 @@ static bool place_model(struct place_run *run, const struct place_model *model, 
     char name[PLACE_NAME_MAX + 1];
     struct place_count *count = place_count_of(run, model);
     if (count->number == 0) {
-        count->missing = count->wanted - MIN_OF(count->stay, count->wanted);
+        count->missing = count->wanted - MIN_OF(count->stay + count->blocking, count->wanted);
         count->left = count->stay + count->missing;
     }
     bool goes_on = true, is_marked = false;

@@ -275,7 +275,8 @@ enum place_wait {
     PLACE_WAITS_NOT,
     PLACE_WAITS_FOR_NODE, /* that is held out */
     PLACE_WAITS_FOR_TURN,
-    PLACE_WAITS_FOR_ROOM /* that is kept for it: a node boots, or others give way */
+    PLACE_WAITS_FOR_REGION, /* an old one that has a place: for a new one inside its residency rule */
+    PLACE_WAITS_FOR_ROOM    /* that is kept for it: a node boots, or others give way */
 };
 
 /* What becomes of the first replica of a model that has none on a node. Zero: it is placed, or not wanted. */

@@ -71,6 +71,16 @@ void place_roll_count(struct place_run *run)
     }
 }
 
+bool place_roll_is_blocked_by(const struct place_run *run, const struct place_seen *seen)
+{
+    if (seen->fate != FATE_GOES || !seen->model->is_former) {
+        return false;
+    }
+    const struct place_model *current = map_get(&run->models, bytes_of_text(seen->model->name));
+    return current != NULL && !current->on_trial && place_count_of(run, current)->serve >= current->replicas &&
+           place_awaits_relief(run, seen);
+}
+
 static struct roll look_at(struct place_run *run, const struct place_model *model)
 {
     struct roll roll = {.run = run, .model = model};
@@ -157,11 +167,14 @@ static struct place_seen *least_missed(const struct roll *roll, const struct pla
     return least;
 }
 
-static void retire(const struct roll *roll, const struct place_seen *seen)
+/* False: confined tenants still need it. */
+static bool retire(const struct roll *roll, const struct place_seen *seen)
 {
-    if (!place_awaits_relief(roll->run, seen)) {
-        (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    if (place_awaits_relief(roll->run, seen)) {
+        return false;
     }
+    (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    return true;
 }
 
 /* ---- the steps --------------------------------------------------------------------------------------------------- */
@@ -177,15 +190,16 @@ static bool has_peer(const struct roll *roll, const struct place_seen *retired)
     return has;
 }
 
-/* Retired replicas stay for their version's failovers and resumptions, unless a new one needs the room. */
-static void dismiss_retired(const struct roll *roll)
+/* Retired replicas stay for their version's failovers and resumptions, unless a new one needs the room, or the roll is
+ * blocked, so that the version stays in use. */
+static void dismiss_retired(const struct roll *roll, bool is_blocked)
 {
     for (size_t i = 0; i < roll->run->input->replicas_count; i++) {
         struct place_seen *seen = &roll->run->seen[i];
         if (!is_old(roll, seen) || seen->fate > FATE_GOES || !seen->replica->is_retired || !seen->replica->is_idle) {
             continue;
         }
-        const bool may_yield = roll->pending != NULL && !is_substitute(seen);
+        const bool may_yield = is_blocked || (roll->pending != NULL && !is_substitute(seen));
         if (seen->model->is_unused || (may_yield && (!seen->replica->serves || has_peer(roll, seen)))) {
             place_dismiss(roll->run, seen);
         }
@@ -257,15 +271,19 @@ static void step(const struct roll *roll)
         return;
     }
     if (model->is_compared) {
-        dismiss_retired(roll);
+        dismiss_retired(roll, false);
         return;
     }
     if (model->on_trial && (roll->new_serving > 0 || model->replicas == 0)) {
         end_trial(roll, PLACE_PROMOTE, "");
     } else if (!model->on_trial && roll->old_active > 0 && roll->new_serving + roll->old_active > model->replicas) {
-        retire(roll, least_missed(roll, NULL));
+        const struct place_seen *least = least_missed(roll, NULL);
+        if (!retire(roll, least) && place_roll_is_blocked_by(roll->run, least)) {
+            place_note_wait(roll->run, least->replica, PLACE_WAITS_FOR_REGION);
+            dismiss_retired(roll, true);
+        }
     } else if (roll->old_going + roll->new_loading > 0) {
-        dismiss_retired(roll);
+        dismiss_retired(roll, false);
         make_more_room(roll);
     } else if (roll->pending != NULL) {
         make_room(roll);

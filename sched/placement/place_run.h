@@ -66,11 +66,12 @@ struct place_count {
     bool awaits_return; /* one of them may_return */
     bool rolls;         /* it is taking the place of former versions */
     uint32_t stay;
-    uint32_t serve; /* replicas that serve and are not leaving */
-    uint32_t go;    /* replicas that must go and have no substitute */
-    uint32_t run;   /* have a place, by this call or before */
-    uint32_t work;  /* … where they stay, and serve or are going to */
-    uint32_t keep;  /* … where they stay */
+    uint32_t serve;    /* replicas that serve and are not leaving */
+    uint32_t go;       /* replicas that must go and have no substitute */
+    uint32_t blocking; /* those of them that block a roll, and get none */
+    uint32_t run;      /* have a place, by this call or before */
+    uint32_t work;     /* … where they stay, and serve or are going to */
+    uint32_t keep;     /* … where they stay */
     /* How far this call has come with those that run nowhere: */
     uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
     uint64_t granted;               /* rules that they have found room inside */
@@ -149,6 +150,7 @@ static inline struct bytes place_url(const struct place_replica *replica)
 /* place.c */
 /* NULL: there is no room for further actions. */
 struct place_action *place_add_action(struct place_run *run, enum place_kind kind, const struct place_replica *replica);
+void place_note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait);
 /* Marks the nodes that run the model, or got it in this call, and no others. */
 void place_mark_nodes(struct place_run *run, const struct place_model *model);
 /* Finds places for all stages, whose room is then taken. `replica` is NULL for a new one. */
@@ -190,6 +192,8 @@ void place_tell_covered(const struct place_run *run);
 struct place_reach place_reach_of(const struct place_run *run, const struct place_model *model);
 
 /* place_roll.c */
+/* Whether this old replica must go, and stays only for confined tenants that the new version can't serve yet. */
+bool place_roll_is_blocked_by(const struct place_run *run, const struct place_seen *seen);
 void place_roll_count(struct place_run *run); /* what each version wants */
 void place_roll_step(struct place_run *run);  /* after all other actions */
 
