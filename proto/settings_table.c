@@ -112,10 +112,11 @@ const struct setting settings[] = {
      .help = "How special tokens in messages and prompts are read; as tokens, they let clients forge turns"},
     {ROW("tool_calls", tool_format, WORD, ROUTING),
      .words = "auto|none|hermes|mistral|llama3|granite|qwen-xml|seed|glm|minimax|deepseek-r1|deepseek-v3.1|"
-              "deepseek-v3.2|deepseek-v4|kimi|gemma4|harmony",
+              "deepseek-v3.2|deepseek-v4|kimi|gemma4|harmony|deepseek-v4.1|muse|inkling",
      .flag = "tool-calls", .value = "FORMAT", .is_in_up = true, .label = "tool calls",
      .help = "Tool call format; auto detects it from the chat template"},
-    {ROW("reasoning", reasoning_format, WORD, ROUTING), .words = "auto|none|think|mistral|seed|minimax|gemma4|harmony",
+    {ROW("reasoning", reasoning_format, WORD, ROUTING),
+     .words = "auto|none|think|mistral|seed|minimax|gemma4|harmony|muse|inkling",
      .flag = "reasoning", .value = "FORMAT", .is_in_up = true,
      .help = "Reasoning format; auto detects it from the chat template"},
     {ROW("embedding_pipeline", embedding_pipeline, WORD, ROUTING), .words = "auto|full|legacy",

@@ -15,6 +15,7 @@
 #include "cli/local/pull.h"
 #include "cli/local/reviewing.h"
 #include "model/sentence.h"
+#include "text/chat/toolcall_detect.h"
 #include "worker/engine/compute/weights.h"
 
 struct show_options {
@@ -175,6 +176,8 @@ static void print_sizes(const struct shown *shown)
     }
     printf("chat          %s\n", desc->chat_template != NULL ? "yes, with the model's own template"
                                                              : "no: it has no template, and only completes text");
+    if (toolcall_is_unreadable(desc->tool_template != NULL ? desc->tool_template : desc->chat_template))
+        puts("tool calls    unknown format: try --tool-calls or --chat-template");
 }
 
 static void print_memory(const struct shown *shown)

@@ -9,6 +9,7 @@
 #include "base/os/terminal.h"
 #include "model/builtin_templates.h"
 #include "text/chat/template.h"
+#include "text/chat/toolcall_detect.h"
 
 enum { PATH_BYTES = 4097 };
 
@@ -71,22 +72,38 @@ bool chat_template_abridge(const struct setting *setting, const void *record, st
     return true;
 }
 
+/* NULL: nothing is wrong. */
+static const char *warning_of(const struct model_desc *desc, const struct proto_view_model *model)
+{
+    if (desc->chat_template == NULL) {
+        return " has no chat template, so it serves only /v1/completions. For chats, set --chat-template to a Jinja "
+               "file or a built-in one (" BUILTIN_TEMPLATES_NAMES ")";
+    }
+    if (model->chat_template.length == 0 && builtin_templates_is_used(desc)) {
+        return " uses a built-in chat template, whose paragraph about tools differs from the publisher's. For the "
+               "publisher's wording, set --chat-template to a Jinja file";
+    }
+    const bool detects = model->tool_format.length == 0 || bytes_is(model->tool_format, "auto");
+    return detects && toolcall_is_unreadable(desc->tool_template != NULL ? desc->tool_template : desc->chat_template)
+               ? ": " TOOLCALL_UNREADABLE
+               : NULL;
+}
+
 void chat_template_warn(const struct proto_view_model *before, const struct proto_view_model *after)
 {
     struct model_desc *desc = NULL;
     struct error warning = {0};
     char path[PATH_BYTES];
-    if (after->chat_template.length > 0 || settings_are_of_adapter(after) ||
-        (before != NULL && !settings_change_weights(before, after)) ||
+    if (settings_are_of_adapter(after) || (before != NULL && !settings_change_weights(before, after)) ||
         model_open(bytes_to_text(path, sizeof(path), after->path), &(struct model_options){.vocab_only = true}, &desc,
                    &warning) != STATUS_OK) {
         return;
     }
-    if (desc->chat_template == NULL && desc->pooling == MODEL_POOLING_NONE) {
-        (void)error_set(&warning, STATUS_INVALID,
-                        "%.200s has no chat template, so it serves only /v1/completions. For chats, set "
-                        "--chat-template to a Jinja file or a built-in one (" BUILTIN_TEMPLATES_NAMES ")",
-                        path);
+    const bool chats = desc->pooling == MODEL_POOLING_NONE &&
+                       builtin_templates_apply(desc, after->chat_template, &warning) == STATUS_OK;
+    const char *text = chats ? warning_of(desc, after) : NULL;
+    if (text != NULL) {
+        (void)error_set(&warning, STATUS_INVALID, "%.200s%s", path, text);
         terminal_clean_line(warning.text);
         terminal_say("Warning", warning.text);
     }

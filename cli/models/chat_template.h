@@ -12,7 +12,8 @@ MUST_CHECK enum status chat_template_resolve(struct bytes *value, char room[CHAT
                                              struct error *error);
 /* If the setting is this one and holds source, appends its size and hash, and returns true. */
 bool chat_template_abridge(const struct setting *setting, const void *record, struct buf *out);
-/* Warns if the model generates text and can't chat, as far as this machine has its files. before: NULL for a new model. */
+/* Warns if the model generates text and can't chat, or its tool calls can't be read, as far as this machine has its files.
+ * before: NULL for a new model. */
 void chat_template_warn(const struct proto_view_model *before, const struct proto_view_model *after);
 
 #endif

@@ -197,16 +197,32 @@ static uint32_t any_call(const struct tools *tools)
     return builder_call(builder, rule);
 }
 
+/* The header of a message that goes to a tool. */
+static uint32_t address_of(const struct tools *tools)
+{
+    const struct json *list = json_get(tools->root, "tools");
+    const char *address = json_text(json_get(tools->root, "address"));
+    if (address == NULL || builder_failed(tools->builder))
+        return builder_empty(tools->builder);
+    uint32_t names[TOOLS_MAX]; /* any_call has checked their number */
+    for (size_t i = 0; i < json_count(list); i++)
+        names[i] = builder_bytes(tools->builder, json_string(json_get(json_at(list, i), "name")));
+    const uint32_t parts[] = {spell(tools, address), builder_choice(tools->builder, names, json_count(list)),
+                              spell(tools, json_text(json_get(tools->root, "addressed")))};
+    return builder_sequence(tools->builder, parts, COUNT_OF(parts));
+}
+
 static uint32_t build(const struct tools *tools, bool behind)
 {
     struct builder *builder = tools->builder;
     const struct form *form = &tools->form;
     const bool many = json_bool(json_get(tools->root, "many"), false) && form->next != NULL;
     const uint32_t call = any_call(tools), another = builder_pair(builder, spell(tools, form->next), call);
-    const uint32_t parts[] = {spell(tools, behind ? NULL : form->trigger), spell(tools, form->first), call,
-                              many ? builder_repeat(builder, another, 0, SCHEMA_TOOLS_CALLS_MAX - 1)
-                                   : builder_empty(builder),
-                              spell(tools, form->close)};
+    const uint32_t parts[] = {
+        behind ? builder_empty(builder) : builder_pair(builder, address_of(tools), spell(tools, form->trigger)),
+        spell(tools, form->first), call,
+        many ? builder_repeat(builder, another, 0, SCHEMA_TOOLS_CALLS_MAX - 1) : builder_empty(builder),
+        spell(tools, form->close)};
     return builder_sequence(builder, parts, COUNT_OF(parts));
 }
 

@@ -53,3 +53,9 @@ enum status builtin_templates_apply(struct model_desc *desc, struct bytes chosen
     buf_free(&source);
     return desc->chat_template != NULL ? STATUS_OK : desc_no_memory(error);
 }
+
+bool builtin_templates_is_used(const struct model_desc *desc)
+{
+    return bytes_ends_with(bytes_of(desc->chat_template, desc->chat_template_length),
+                           bytes_of_text((const char *)builtin_templates_deepseek));
+}

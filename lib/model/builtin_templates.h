@@ -12,6 +12,7 @@ bool builtin_templates_write(struct bytes name, struct buf *out);
 /* `chosen` is a built-in's name or Jinja source, and replaces the model's templates. If it is empty, a model that has none gets
  * its family's, if there is one. */
 MUST_CHECK enum status builtin_templates_apply(struct model_desc *desc, struct bytes chosen, struct error *error);
+bool builtin_templates_is_used(const struct model_desc *desc);
 
 extern const uint8_t builtin_templates_deepseek[]; /* made by the build */
 

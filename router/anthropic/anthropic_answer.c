@@ -136,16 +136,17 @@ static void write_signature(struct buf *out, const struct anthropic *anthropic)
 }
 
 /* Templates and tools want an object, and a model may have written anything, or not have come to the end. */
-static void write_input(struct buf *out, struct bytes arguments)
+static bool is_object(struct bytes arguments)
 {
     struct json *parsed = NULL;
-    struct error why;
-    if (json_parse(arguments, &parsed, &why) == STATUS_OK && json_kind(parsed) == JSON_OBJECT) {
-        buf_append_bytes(out, arguments);
-    } else {
-        buf_append_text(out, "{}");
-    }
+    const bool is = json_parse(arguments, &parsed, &(struct error){0}) == STATUS_OK && json_kind(parsed) == JSON_OBJECT;
     json_free(parsed);
+    return is;
+}
+
+static void write_input(struct buf *out, struct bytes arguments)
+{
+    buf_append_bytes(out, is_object(arguments) ? arguments : BYTES_LITERAL("{}"));
 }
 
 /* The open block, with its text so far. */
@@ -204,6 +205,7 @@ static void close_block(struct anthropic *anthropic, const struct openai_answer 
         return;
     }
     anthropic->open = false;
+    anthropic->has_broken_call |= anthropic->kind == PART_CALL && !is_object(buf_bytes(&anthropic->text));
     if (events == NULL) {
         buf_append_text(&anthropic->content, anthropic->content.length > 0 ? "," : "");
         write_block(&anthropic->content, anthropic, answer, false);
@@ -227,9 +229,11 @@ static void add_text(struct anthropic *anthropic, struct bytes text, struct buf 
     static const char *const deltas[][2] = {[PART_CONTENT] = {"text_delta", "text"},
                                             [PART_REASONING] = {"thinking_delta", "thinking"},
                                             [PART_CALL] = {"input_json_delta", "partial_json"}};
-    if (events == NULL || is_sealed(anthropic)) {
+    const bool is_held = events == NULL || is_sealed(anthropic);
+    if (is_held || anthropic->kind == PART_CALL) {
         buf_append_bytes(&anthropic->text, text);
-    } else if (text.length > 0) {
+    }
+    if (!is_held && text.length > 0) {
         write_delta(events, anthropic, deltas[anthropic->kind][0], deltas[anthropic->kind][1], text);
     }
 }
@@ -261,6 +265,9 @@ static const char *reason_of(const struct anthropic *anthropic, const struct ope
     }
     if (strcmp(choice->finish, "length") == 0) {
         return choice->is_full ? "model_context_window_exceeded" : "max_tokens";
+    }
+    if (anthropic->has_broken_call) { /* SDKs complete partial input, so only this tells a client not to run the tool */
+        return "max_tokens";
     }
     return anthropic->called ? "tool_use" : choice->stop.length > 0 ? "stop_sequence" : "end_turn";
 }

@@ -163,6 +163,13 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->prediction = (struct ids){0};
     request->pins.prefixes = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
+    if (request->asked.tools.choice != OPENAI_CHOOSE_NONE &&
+        text_model_calls(request->words, &request->asked) == TOOLCALL_NONE) {
+        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_text(&router->actions->payload,
+                        "x-shoal-warning: tool calls are not parsed; see the model's tool_calls setting\r\n");
+        actions_close(router->actions);
+    }
     if (encoded->spells_specials) {
         actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
         buf_append_text(&router->actions->payload, "x-shoal-warning: special tokens in the prompt were read as text; "

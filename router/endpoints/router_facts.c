@@ -14,6 +14,7 @@
 #include "router/fleet/fleet_index.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_signals.h"
+#include "text/chat/toolcall_detect.h"
 
 void facts_health(struct router *router, const struct router_event *event, const struct api_call *call)
 {
@@ -47,13 +48,29 @@ static bool has_tokenizer(const struct router *router, const char *name)
 }
 
 /* The gravest first. */
-enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLES };
+enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLE_CALLS, TROUBLES };
+
+static bool has_unreadable_calls(const struct router *router, const struct router_model *model)
+{
+    const struct text_model *words = model->texts.words;
+    if (model->texts.state != WORDS_READY || words->template == NULL ||
+        !template_names(words->tool_template != NULL ? words->tool_template : words->template, "tools") ||
+        words->toolcall != TOOLCALL_NONE || words->desc->pooling != MODEL_POOLING_NONE) {
+        return false;
+    }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model->name));
+    return entry != NULL && entry->weights == model->weights &&
+           (entry->tool_format.length == 0 || bytes_is(entry->tool_format, "auto"));
+}
 
 /* Why the model has that trouble; NULL: it doesn't. An operator who has chosen the legacy pipeline is not warned of it. */
 static const char *trouble_of(const struct router *router, const struct router_model *model, enum trouble trouble)
 {
     if (trouble == TROUBLE_TOKENIZER) {
         return model->texts.why; /* also while it tries again */
+    }
+    if (trouble == TROUBLE_CALLS) {
+        return has_unreadable_calls(router, model) ? TOOLCALL_UNREADABLE : NULL;
     }
     if (model->texts.state != WORDS_READY || model->texts.words->desc->sentence == NULL) {
         return NULL;
@@ -68,16 +85,17 @@ static const char *trouble_of(const struct router *router, const struct router_m
     return fault != NULL || trouble == TROUBLE_PIPELINE ? fault : model->texts.words->difference;
 }
 
-void facts_warn(const struct router *router, char *out, size_t out_size)
+/* The gravest trouble in [from, to), unless `out` has a warning already. */
+static void warn_of_models(const struct router *router, enum trouble from, enum trouble to, char *out, size_t out_size)
 {
     static const char *const texts[TROUBLES][2] = {
         [TROUBLE_TOKENIZER] = {"can't read the tokenizer of", ""},
         [TROUBLE_PIPELINE] = {"can't serve", ""},
+        [TROUBLE_CALLS] = {"can't parse the tool calls of", ""},
         [TROUBLE_LEGACY] = {
             "keeps the output of 0.3.0 for",
             " until `shoal model set --embedding-pipeline` says full (then index again) or legacy; it ignores"}};
-    out[0] = '\0';
-    for (enum trouble trouble = 0; trouble < TROUBLES && out[0] == '\0'; trouble++) {
+    for (enum trouble trouble = from; trouble < to && out[0] == '\0'; trouble++) {
         const struct router_model *first = NULL;
         size_t others = 0;
         char more[48] = "";
@@ -96,6 +114,12 @@ void facts_warn(const struct router *router, char *out, size_t out_size)
                               trouble_of(router, first, trouble));
         }
     }
+}
+
+void facts_warn(const struct router *router, char *out, size_t out_size)
+{
+    out[0] = '\0';
+    warn_of_models(router, TROUBLE_TOKENIZER, TROUBLE_CALLS, out, out_size);
     if (out[0] == '\0') {
         (void)format_into(out, out_size, "%s", regions_warning(router));
     }
@@ -111,6 +135,7 @@ void facts_warn(const struct router *router, char *out, size_t out_size)
                           "raise --prefix-index-mib from %zu",
                           router->fleet.sampled, router->fleet.by_name.count, router->config.index_bytes_max >> 20);
     }
+    warn_of_models(router, TROUBLE_CALLS, TROUBLES, out, out_size);
     while (!utf8_valid(bytes_of_text(out))) { /* it was cut within a character, or a path is not UTF-8 */
         out[strlen(out) - 1] = '\0';
     }

@@ -2,14 +2,16 @@
 written with control tokens, and forced on a model of random weights."""
 
 import json
+import subprocess
 import sys
 
 import anthropic
 import jinja2
 import jsonschema
+import openai
 import pytest
 
-from tests.e2e.cluster import ROOT
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import KEYS, Fleet
 
 sys.path.insert(0, str(ROOT / "tests/support"))
@@ -30,6 +32,7 @@ TOOLS = [{"type": "function", "function": {"name": "tide", "description": "d", "
 THOUGHTS = {
     "qwen-xml": "<think>Hm.</think>",
     "gemma4": "<|channel>thought\nHm.<channel|>",
+    "muse": " to=self<|message|>Hm.<|eom|><|start|>assistant",
     "harmony": "<|channel|>analysis<|message|>Hm.<|end|><|start|>assistant",
 }
 CONTROL = 3
@@ -135,6 +138,32 @@ def test_a_forced_call_fits_its_schema(random_weights, form):
         call, = choice.message.tool_calls
         assert (choice.finish_reason, choice.message.content, call.function.name) == ("tool_calls", None, "tide")
         jsonschema.validate(json.loads(call.function.arguments), SCHEMA)
+
+
+@pytest.mark.parametrize("form", ["muse", "inkling"])
+def test_a_forced_call_follows_the_header_of_its_message(random_weights, form):
+    message = chat(random_weights, tools=TOOLS, tool_choice="required", parallel_tool_calls=False, seed=1, max_tokens=900, logprobs=True,
+                   logit_bias={random_weights.ids["t"]: 100}, extra_body={"tool_call_format": form, "reasoning_format": form}).choices[0]
+    assert "".join(one.token for one in message.logprobs.content).removeprefix(" to=").startswith("tide<|")
+    assert message.message.content is None
+    jsonschema.validate(json.loads(message.message.tool_calls[0].function.arguments), SCHEMA)
+
+
+def test_an_unknown_format_is_never_silent(tmp_path, tiny_model):
+    path = tmp_path / "odd.gguf"
+    ScriptModel({"A": "[tide()]"}, "{{ tools }}{{ messages }}{{ messages[-1].content }}").write(path)
+    assert "--tool-calls" in subprocess.run([BIN / "shoal", "show", path], capture_output=True, text=True, check=True).stdout
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1, "--replicas", 1).up()
+    try:
+        assert "--tool-calls" in cluster.shoal("model add", path, "--name", "odd").stderr
+        answer = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key).chat.completions.with_raw_response.create(
+            model="odd", messages=[{"role": "user", "content": "A"}], tools=TOOLS, temperature=0)
+        assert "not parsed" in answer.headers["x-shoal-warning"] and answer.parse().choices[0].message.content == "[tide()]"
+        wait_for("the warning", lambda: "tool calls of odd" in cluster.shoal("status", check=False).stdout)
+        cluster.shoal("model set", "odd", "--tool-calls", "none")
+        wait_for("no warning", lambda: "tool calls of odd" not in cluster.shoal("status", check=False).stdout)
+    finally:
+        cluster.down()
 
 
 @pytest.mark.parametrize("thinks", [False, True])

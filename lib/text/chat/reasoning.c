@@ -15,7 +15,14 @@ static const struct reasoning_syntax formats[REASONING_FORMAT_COUNT] = {
     [REASONING_GEMMA4] = {"gemma4", "<|channel>thought", "<channel|>", .marks = {"<|channel>", "<channel|>"}},
     [REASONING_HARMONY] = {"harmony", "<|channel|>analysis<|message|>", "<|end|><|start|>assistant",
                            .marks = {"<|start|>", "<|channel|>", "<|constrain|>", "<|message|>", "<|end|>"},
-                           .answer = "<|channel|>final<|message|>"},
+                           .answer = "<|channel|>final<|message|>", .sign = "<|channel|>final<|message|>"},
+    [REASONING_MUSE] = {"muse", " to=self<|message|>", "<|eom|><|start|>assistant",
+                        .marks = {"<|start|>", "<|message|>", "<|eom|>"}, .answer = " to=user<|message|>",
+                        .sign = "to=self<|message|>"},
+    [REASONING_INKLING] = {"inkling", "<|content_thinking|>", "<|end_message|><|message_model|>",
+                           .marks = {"<|message_model|>", "<|content_thinking|>", "<|content_text|>",
+                                     "<|content_invoke_tool_json|>", "<|end_message|>"},
+                           .answer = "<|content_text|>", .sign = "<|content_thinking|>"},
 };
 
 const struct reasoning_syntax *reasoning_syntax(enum reasoning_format format)
@@ -42,12 +49,13 @@ struct bytes reasoning_close_tag(enum reasoning_format format)
 enum reasoning_format reasoning_format_of(struct bytes chat_template)
 {
     /* Templates with tags of their own often mention </think> as well, to clean up a client's history. */
-    static const enum reasoning_format order[] = {REASONING_HARMONY, REASONING_GEMMA4, REASONING_MINIMAX,
-                                                  REASONING_SEED,    REASONING_THINK,  REASONING_MISTRAL};
+    static const enum reasoning_format order[] = {REASONING_HARMONY, REASONING_MUSE,    REASONING_INKLING,
+                                                  REASONING_GEMMA4,  REASONING_MINIMAX, REASONING_SEED,
+                                                  REASONING_THINK,   REASONING_MISTRAL};
     _Static_assert(COUNT_OF(order) == REASONING_FORMAT_COUNT - 1, "every format has its place");
     for (size_t i = 0; i < COUNT_OF(order) && chat_template.length > 0; i++) {
         const struct reasoning_syntax *syntax = &formats[order[i]];
-        const char *sign = syntax->answer != NULL ? syntax->answer : syntax->close;
+        const char *sign = syntax->sign != NULL ? syntax->sign : syntax->close;
         if (memmem(chat_template.data, chat_template.length, sign, strlen(sign)) != NULL)
             return order[i];
     }

@@ -26,6 +26,8 @@ enum reasoning_format {
     REASONING_MINIMAX,
     REASONING_GEMMA4,
     REASONING_HARMONY,
+    REASONING_MUSE,
+    REASONING_INKLING,
     REASONING_FORMAT_COUNT
 };
 
@@ -36,6 +38,7 @@ struct reasoning_syntax {
     const char *open, *close;
     const char *marks[REASONING_MARKS_MAX]; /* parts of the markup that a vocabulary may have as control tokens */
     const char *answer; /* what opens the content, in a format of channels (reasoning_channels.h); else NULL */
+    const char *sign;   /* by which its chat templates are recognised; NULL: `close` */
 };
 
 const struct reasoning_syntax *reasoning_syntax(enum reasoning_format format);

@@ -7,21 +7,39 @@
 #include "text/chat/toolcall_format.h"
 #include "text/chat/toolcall_head.h"
 
-enum { HEADER_MAX = 320 };
+enum { HEADER_MAX = 320, PIECES_MAX = 15, PIECE_NONE = -1, PIECE_OPEN = -2 };
 
-#define RECIPIENT "to=functions."
-#define BODY      "<|message|>"
-
-/* What a header is made of. The first ones can start it, and of those all but the first end a body. */
-static const char *const pieces[] = {RECIPIENT,    "<|start|>",     "<|channel|>", "<|end|>",   "<|call|>",
-                                     "<|return|>", "<|constrain|>", BODY,          "assistant", "analysis",
-                                     "commentary", "final",         "json",        " ",         "\n"};
-enum { STARTS = 8, BODY_ENDS = 6, PIECE_NONE = -1, PIECE_OPEN = -2 };
+/* clang-format off */
+static const struct channels {
+    enum toolcall_format calls;
+    const char *pieces[PIECES_MAX]; /* what a header is made of; the first one addresses a tool */
+    int body_ends, starts;          /* pieces [1, body_ends) end a body, and [0, starts) can start a header */
+    const char *header_ends[3];
+    const char *thinks;             /* in a header of thoughts */
+    const char *others[3];          /* recipients that are not tools */
+    bool leads_with_name;           /* a call's header starts with the tool's name */
+} formats[REASONING_FORMAT_COUNT] = {
+    [REASONING_HARMONY] = {TOOLCALL_HARMONY,
+        {"to=functions.", "<|start|>", "<|channel|>", "<|end|>", "<|call|>", "<|return|>", "<|constrain|>", "<|message|>",
+         "assistant", "analysis", "commentary", "final", "json", " ", "\n"},
+        .body_ends = 6, .starts = 8, .header_ends = {"<|message|>"}, .thinks = "analysis"},
+    [REASONING_MUSE] = {TOOLCALL_MUSE,
+        {"to=", "<|start|>", "<|eom|>", "<|eot|>", "<|message|>", "assistant", " ", "\n"},
+        .body_ends = 4, .starts = 5, .header_ends = {"<|message|>"}, .thinks = "to=self",
+        .others = {"self", "user", "commentary"}},
+    [REASONING_INKLING] = {TOOLCALL_INKLING,
+        {"<|content_invoke_tool_json|>", "<|message_model|>", "<|end_message|>", "<|content_model_end_sampling|>",
+         "<|content_thinking|>", "<|content_text|>"},
+        .body_ends = 4, .starts = 6, .thinks = "<|content_thinking|>", .leads_with_name = true,
+        .header_ends = {"<|content_invoke_tool_json|>", "<|content_thinking|>", "<|content_text|>"}},
+};
+/* clang-format on */
 
 /* The piece in [first, end) that the text starts with. PIECE_OPEN: the text is the start of one. */
-static int piece_at(struct bytes text, int first, int end)
+static int piece_at(const struct reasoning *reasoning, struct bytes text, int first, int end)
 {
-    for (int i = first; i < end; i++) {
+    const char *const *pieces = formats[reasoning->format].pieces;
+    for (int i = first; i < end && pieces[i] != NULL; i++) {
         if (bytes_starts_with(text, bytes_of_text(pieces[i])))
             return i;
         if (bytes_starts_with(bytes_of_text(pieces[i]), text))
@@ -61,10 +79,10 @@ static void begin_body(struct reasoning *reasoning, enum reasoning_state state)
 static void drop_header(struct reasoning *reasoning, struct buf *content)
 {
     struct bytes rest = buf_bytes(&reasoning->held);
-    int piece = piece_at(after_blanks(rest), 0, STARTS);
+    int piece = piece_at(reasoning, after_blanks(rest), 0, formats[reasoning->format].starts);
     const bool is_header = piece >= 0 || (piece == PIECE_OPEN && reasoning->begun);
-    while (is_header && (piece = piece_at(rest, 0, COUNT_OF(pieces))) >= 0) {
-        rest = after(rest, strlen(pieces[piece]));
+    while (is_header && (piece = piece_at(reasoning, rest, 0, PIECES_MAX)) >= 0) {
+        rest = after(rest, strlen(formats[reasoning->format].pieces[piece]));
         rest = after(rest, piece == 0 ? name_at(rest).length : 0);
     }
     if (!is_header || piece == PIECE_NONE)
@@ -75,26 +93,38 @@ static void drop_header(struct reasoning *reasoning, struct buf *content)
 static void end_header(struct reasoning *reasoning, struct buf *content)
 {
     const struct bytes header = buf_bytes(&reasoning->held);
-    const uint8_t *recipient = memmem(header.data, header.length, RECIPIENT, strlen(RECIPIENT));
-    if (recipient != NULL) {
-        const struct toolcall_syntax *call = toolcall_syntax(TOOLCALL_HARMONY);
+    const struct channels *format = &formats[reasoning->format];
+    const struct toolcall_syntax *call = toolcall_syntax(format->calls);
+    const size_t length = strlen(format->pieces[0]);
+    const uint8_t *recipient = memmem(header.data, header.length, format->pieces[0], length);
+    bool is_call = recipient != NULL;
+    const struct bytes name =
+        name_at(after(header, is_call ? (size_t)(recipient - header.data) + length : header.length));
+    for (size_t i = 0; i < COUNT_OF(format->others) && format->others[i] != NULL; i++)
+        is_call = is_call && !bytes_is(name, format->others[i]);
+    if (is_call && call->style == TOOLCALL_JSON) /* its trigger is a part of the header */
         buf_append_text(content, call->trigger);
-        buf_append_bytes(content, name_at(after(header, (size_t)(recipient - header.data) + strlen(RECIPIENT))));
+    if (is_call && call->address == NULL) { /* and so is its only name */
+        buf_append_bytes(content, name);
         buf_append_text(content, call->named);
     }
-    const bool thinks = recipient == NULL && memmem(header.data, header.length, "analysis", strlen("analysis")) != NULL;
-    begin_body(reasoning, thinks ? REASONING_INSIDE : REASONING_OUTSIDE);
-    reasoning->in_call = recipient != NULL;
+    begin_body(reasoning, !is_call && bytes_contains(header, format->thinks) ? REASONING_INSIDE : REASONING_OUTSIDE);
+    reasoning->in_call = is_call;
+    reasoning->matched = 0;
     reasoning->begun = true;
 }
 
 static void read_header(struct reasoning *reasoning, struct buf *content)
 {
     const struct bytes header = buf_bytes(&reasoning->held);
-    if (header.length >= HEADER_MAX || piece_at(after_blanks(header), 0, STARTS) == PIECE_NONE)
+    const struct channels *format = &formats[reasoning->format];
+    const struct bytes start = after_blanks(after(header, format->leads_with_name ? name_at(header).length : 0));
+    bool ends = false;
+    for (size_t i = 0; i < COUNT_OF(format->header_ends) && format->header_ends[i] != NULL; i++)
+        ends = ends || bytes_ends_with(header, bytes_of_text(format->header_ends[i]));
+    if (header.length >= HEADER_MAX || piece_at(reasoning, start, 0, format->starts) == PIECE_NONE)
         drop_header(reasoning, content);
-    else if (header.length >= strlen(BODY) &&
-             bytes_equal(after(header, header.length - strlen(BODY)), BYTES_LITERAL(BODY)))
+    else if (ends)
         end_header(reasoning, content);
 }
 
@@ -102,12 +132,21 @@ static void read_header(struct reasoning *reasoning, struct buf *content)
 static void read_body(struct reasoning *reasoning, uint8_t byte, struct buf *out)
 {
     struct buf *held = &reasoning->held;
-    if (reasoning->in_call) {
+    const struct toolcall_syntax *call = toolcall_syntax(formats[reasoning->format].calls);
+    if (reasoning->in_call &&
+        call->style == TOOLCALL_TAGS) { /* all but what directly follows `close` counts as a string */
+        const char *close = call->close + strspn(call->close, "\n");
+        if (close[reasoning->matched] != '\0' || (held->length == 1 && byte != '<' && !bytes_is_blank(byte)))
+            reasoning->matched =
+                byte != 0 && byte == (uint8_t)close[reasoning->matched] ? reasoning->matched + 1 : byte == '<';
+        reasoning->in_string = close[reasoning->matched] != '\0';
+    } else if (reasoning->in_call) {
         reasoning->in_string ^= byte == '"' && !reasoning->escaped;
         reasoning->escaped = reasoning->in_string && !reasoning->escaped && byte == '\\';
     }
     const bool may_end = held->data[0] == '<' && !reasoning->in_string;
-    const int piece = may_end ? piece_at(buf_bytes(held), 1, BODY_ENDS) : PIECE_NONE;
+    const int piece =
+        may_end ? piece_at(reasoning, buf_bytes(held), 1, formats[reasoning->format].body_ends) : PIECE_NONE;
     if (piece >= 0) {
         reasoning->state = reasoning->state == REASONING_INSIDE ? REASONING_BEHIND : REASONING_START;
         reasoning->begun = true;

@@ -1,6 +1,6 @@
-/* text/chat/reasoning_channels: the messages of an answer in Harmony (gpt-oss), sorted into thoughts and content.
+/* text/chat/reasoning_channels: the messages of an answer in Harmony, Muse or Inkling, sorted into thoughts and content.
  *
- * An answer is a series of messages, each a header and a body:
+ * An answer is a series of messages, each a header and a body. In Harmony (gpt-oss):
  *
  *   <|channel|>analysis<|message|>…<|end|><|start|>assistant<|channel|>final<|message|>…
  *

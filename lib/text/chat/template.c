@@ -15,14 +15,14 @@ struct template
     bool takes_null; /* as a message's content */
 };
 
-/* What a chat with null as an assistant's content comes to. False: the template fails on it. */
-static bool try_null(const struct template *template, const char *assistant, struct template_result *result)
+/* What a question and these further messages come to. False: the template fails on it. */
+static bool try_chat(const struct template *template, const char *messages, struct template_result *result)
 {
     struct json *root;
     struct buf chat;
     struct error ignored = {0};
     buf_init(&chat, 1024);
-    buf_printf(&chat, "{\"messages\": [{\"role\": \"user\", \"content\": \"q\"}, %s]}", assistant);
+    buf_printf(&chat, "{\"messages\": [{\"role\": \"user\", \"content\": \"q\"}, %s]}", messages);
     CHECK(json_parse(buf_bytes(&chat), &root, &ignored) == STATUS_OK);
     const struct template_context context = {.root = root, .bos_token = "", .eos_token = ""};
     const bool ok = template_render(template, &context, result, &ignored) == STATUS_OK;
@@ -42,10 +42,25 @@ static bool takes_null(const struct template *template)
     bool takes = true;
     for (size_t i = 0; i < COUNT_OF(assistants) && takes; i++) {
         struct template_result result;
-        takes = try_null(template, assistants[i], &result) && strstr(buf_text(&result.text), "None") == NULL;
+        takes = try_chat(template, assistants[i], &result) && strstr(buf_text(&result.text), "None") == NULL;
         template_result_free(&result);
     }
     return takes;
+}
+
+/* Finds the loops over content that its text doesn't show, such as one over a macro's argument. */
+static bool renders_parts(const struct template *template)
+{
+    static const char turns[] = "{\"role\": \"assistant\", \"content\": \"a\"}, {\"role\": \"user\", \"content\": "
+                                "[{\"type\": \"text\", \"text\": \"zqa\", \"zqdumped\": 1}, {\"type\": \"image\"}, "
+                                "{\"type\": \"text\", \"text\": \"zqb\"}]}";
+    struct template_result result;
+    const bool does = try_chat(template, turns, &result) && bytes_contains(buf_bytes(&result.text), "zqa") &&
+                      bytes_contains(buf_bytes(&result.text), "zqb") &&
+                      !bytes_contains(buf_bytes(&result.text), "zqazqb") &&
+                      !bytes_contains(buf_bytes(&result.text), "zqdumped");
+    template_result_free(&result);
+    return does;
 }
 
 enum status template_parse(struct bytes source, struct template **out, struct error *error)
@@ -57,6 +72,8 @@ enum status template_parse(struct bytes source, struct template **out, struct er
         return status;
     }
     template->content = content_form_of(&template->jinja);
+    if (template->content == CONTENT_TEXT && template_names(template, "messages") && renders_parts(template))
+        template->content = CONTENT_EITHER;
     template->takes_null = !template_names(template, "messages") || takes_null(template);
     *out = template;
     return STATUS_OK;

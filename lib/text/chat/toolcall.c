@@ -23,6 +23,7 @@ void toolcall_init(struct toolcall *toolcall, const struct toolcall_options *opt
 void toolcall_free(struct toolcall *toolcall)
 {
     buf_free(&toolcall->held);
+    json_free(toolcall->keys);
     buf_free(&toolcall->word);
     buf_free(&toolcall->content);
     buf_free(&toolcall->args);
@@ -48,6 +49,8 @@ static void put_content(struct toolcall *toolcall, struct bytes bytes)
     if (toolcall->args.length > 0)
         flush(toolcall);
     buf_append_bytes(&toolcall->content, bytes);
+    if (toolcall->options.format != TOOLCALL_NONE)
+        markdown_push(&toolcall->markdown, bytes);
     toolcall->started = true;
     toolcall->behind_call = false;
 }
@@ -55,7 +58,7 @@ static void put_content(struct toolcall *toolcall, struct bytes bytes)
 void toolcall_clear_held(struct toolcall *toolcall)
 {
     buf_clear(&toolcall->held);
-    toolcall->trigger = 0;
+    toolcall->trigger = toolcall->judged = 0;
 }
 
 static void release_held(struct toolcall *toolcall)
@@ -68,22 +71,30 @@ void toolcall_begin_call(struct toolcall *toolcall, struct bytes name)
 {
     flush(toolcall);
     toolcall->started = true;
+    toolcall->markdown = (struct markdown){0};
     toolcall->out.begin(toolcall->out.owner, toolcall->calls++, name);
+}
+
+void toolcall_replay(struct toolcall *toolcall, const char *before, size_t from)
+{
+    const size_t count = toolcall->held.length - from;
+    uint8_t *rest = mem_dup(buf_text(&toolcall->held) + from, count);
+    toolcall_clear_held(toolcall);
+    for (; *before != '\0' && !toolcall->done; before++)
+        toolcall_feed(toolcall, (uint8_t)*before);
+    for (size_t i = 0; i < count && !toolcall->done; i++)
+        toolcall_feed(toolcall, rest[i]);
+    mem_free(rest);
 }
 
 /* The bytes are few: every state that comes here holds at most a head. */
 void toolcall_read_again(struct toolcall *toolcall, size_t from)
 {
     CHECK(toolcall->held.length - from <= TOOLCALL_HEAD_MAX + TOOLCALL_BLANKS_MAX);
-    size_t count = toolcall->held.length - from;
-    uint8_t *rest = mem_dup(toolcall->held.data + from, count);
-    toolcall->held.length = from;
-    release_held(toolcall);
+    put_content(toolcall, bytes_of(toolcall->held.data, from));
     toolcall->state = TOOLCALL_OUTSIDE;
     toolcall->in_list = false;
-    for (size_t i = 0; i < count; i++)
-        toolcall_feed(toolcall, rest[i]);
-    mem_free(rest);
+    toolcall_replay(toolcall, "", from);
 }
 
 /* All that is held was no call. */
@@ -131,6 +142,48 @@ static bool ends_with_tag(const struct toolcall *toolcall)
 
 static void read_head(struct toolcall *toolcall, uint8_t byte);
 
+static const struct markdown *look_ahead(struct toolcall *toolcall)
+{
+    toolcall->ahead = toolcall->markdown;
+    markdown_push(&toolcall->ahead, buf_bytes(&toolcall->held));
+    return &toolcall->ahead;
+}
+
+static void take_trigger(struct toolcall *toolcall)
+{
+    const struct markdown *at = look_ahead(toolcall);
+    if (at->fence > 0 && !toolcall->ignores_code) {
+        toolcall->state = TOOLCALL_FENCED;
+    } else if (at->span > 0 && at->span_bytes == toolcall->held.length - toolcall->trigger) {
+        release_held(toolcall);
+    } else {
+        toolcall->trigger = toolcall->held.length;
+        toolcall->state = toolcall->syntax->style == TOOLCALL_OBJECT ? TOOLCALL_HEAD : TOOLCALL_NAME;
+        toolcall->bare = toolcall->in_list = toolcall->by_name = false;
+    }
+}
+
+/* The byte that shows the block to be closed is not a part of it. */
+static void fenced(struct toolcall *toolcall, uint8_t byte)
+{
+    buf_append_u8(&toolcall->held, byte);
+    markdown_push(&toolcall->ahead, bytes_of(&byte, 1));
+    if (toolcall->ahead.fence == 0 || toolcall->held.length >= TOOLCALL_HELD_MAX)
+        toolcall_read_again(toolcall, toolcall->held.length - 1);
+}
+
+/* A model that ends its answer inside a code block has forgotten to close it before the call. */
+static void finish_fenced(struct toolcall *toolcall, bool is_cut)
+{
+    markdown_push(&toolcall->ahead, BYTES_LITERAL("\n"));
+    toolcall->state = TOOLCALL_OUTSIDE;
+    toolcall->ignores_code = true;
+    if (is_cut || toolcall->ahead.fence == 0)
+        release_held(toolcall);
+    else
+        toolcall_replay(toolcall, "", 0);
+}
+
 static void outside(struct toolcall *toolcall, uint8_t byte)
 {
     if (toolcall->options.either && toolcall->started && toolcall->calls == 0) {
@@ -141,11 +194,15 @@ static void outside(struct toolcall *toolcall, uint8_t byte)
     size_t matched = toolcall->held.length - toolcall->trigger;
     if (byte == trigger.data[matched]) {
         buf_append_u8(&toolcall->held, byte);
-        if (matched + 1 == trigger.length) {
-            toolcall->trigger = toolcall->held.length;
-            toolcall->state = toolcall->syntax->style == TOOLCALL_OBJECT ? TOOLCALL_HEAD : TOOLCALL_NAME;
-            toolcall->bare = toolcall->in_list = toolcall->by_name = false;
-        }
+        if (matched + 1 == trigger.length)
+            take_trigger(toolcall);
+        return;
+    }
+    if (matched > 0 && toolcall->syntax->drops_trigger && look_ahead(toolcall)->column == matched &&
+        toolcall->ahead.fence == 0) {
+        toolcall->state = TOOLCALL_UNOPENED;
+        toolcall->judged = toolcall->trigger;
+        toolcall_feed(toolcall, byte);
         return;
     }
     if (matched > 0) { /* no trigger has its first byte anywhere else in it */
@@ -314,8 +371,9 @@ static void rest(struct toolcall *toolcall, uint8_t byte)
 {
     bool first = toolcall->trigger == 0; /* nothing but blanks so far */
     bool ends = byte == '}' && !toolcall->at.in_string && toolcall->at.depth == 0;
-    if (ends) {
+    if (ends || (first && byte == '<' && ends_with_tag(toolcall))) { /* or only the outer brace is missing */
         toolcall_end_call(toolcall);
+        toolcall_replay(toolcall, ends ? "" : "<", 0);
         return;
     }
     buf_append_u8(&toolcall->held, byte);
@@ -389,6 +447,9 @@ void toolcall_feed(struct toolcall *toolcall, uint8_t byte)
     case TOOLCALL_CLOSE:
         close_call(toolcall, byte);
         break;
+    case TOOLCALL_FENCED:
+        fenced(toolcall, byte);
+        break;
     default:
         toolcall_named_feed(toolcall, byte);
     }
@@ -423,6 +484,8 @@ static bool begins_call(const struct toolcall *toolcall)
 
 void toolcall_finish(struct toolcall *toolcall, bool is_cut)
 {
+    if (toolcall->state == TOOLCALL_FENCED)
+        finish_fenced(toolcall, is_cut);
     if (toolcall->state >= TOOLCALL_NAME)
         toolcall_named_finish(toolcall, is_cut);
     bool blanks = toolcall->state == TOOLCALL_OUTSIDE && toolcall->held.length == toolcall->trigger;

@@ -12,6 +12,7 @@
  *
  * In every format a call is reported once its name and the start of its arguments are there, and the arguments follow as
  * JSON while they are written. What only looked like a call is content, to the byte; blanks next to a call belong to it.
+ * A trigger in a code block or at the start of inline code is a quotation, unless the block is never closed (FENCED).
  * The result depends on the bytes alone, not on how they are cut (one byte at a time inside). Pure; memory is bounded by
  * TOOLCALL_HELD_MAX, and time is linear. */
 #ifndef SHOAL_TEXT_CHAT_TOOLCALL_H
@@ -23,6 +24,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "text/chat/markdown.h"
 #include "text/chat/toolcall_format.h"
 #include "text/chat/toolcall_value.h"
 
@@ -61,7 +63,9 @@ enum toolcall_state {
     TOOLCALL_ARGUMENTS,
     TOOLCALL_REST,
     TOOLCALL_CLOSE,
+    TOOLCALL_FENCED,
     TOOLCALL_NAME, /* from here on: toolcall_named.c */
+    TOOLCALL_UNOPENED,
     TOOLCALL_MEMBER,
     TOOLCALL_VALUE,
     TOOLCALL_LITERAL,
@@ -87,19 +91,25 @@ struct toolcall {
     size_t trigger;     /* so many of the held bytes are blanks (OUTSIDE), or blanks and trigger (HEAD, WHOLE) */
     size_t object;      /* WHOLE: where in the held bytes the object begins */
     size_t calls;
-    bool bare;        /* the trigger was a mere brace */
-    bool in_list;     /* Mistral's array */
-    bool by_name;     /* Mistral's name{…}: no object around it */
-    bool started;     /* something but blanks came: a leading brace is none any more */
-    bool behind_call; /* nothing but blanks came since a call */
-    bool done;        /* calls_max is reached: what comes is ignored */
+    bool bare;                /* the trigger was a mere brace */
+    bool in_list;             /* Mistral's array */
+    bool by_name;             /* Mistral's name{…}: no object around it */
+    bool started;             /* something but blanks came: a leading brace is none any more */
+    bool behind_call;         /* nothing but blanks came since a call */
+    bool done;                /* calls_max is reached: what comes is ignored */
+    struct markdown markdown; /* after the content so far */
+    struct markdown ahead;    /* FENCED: after the held bytes */
+    bool ignores_code;        /* an unclosed block is being read again */
 
     /* Of a call that starts with its name. */
     struct buf word;          /* its name or a key, terminated for look-ups */
     const struct json *types; /* of its parameters */
     size_t members;           /* arguments so far */
     unsigned value_types;     /* VALUE: what it may still be; TOOLCALL_STRING alone once its opening quote is out */
-    size_t matched;           /* VALUE: bytes of its closing tag */
+    struct json *keys;        /* the declared ones among them; NULL: none */
+    size_t judged;            /* VALUE, UNOPENED: so many held bytes are known not to begin the markup that ends it */
+    size_t nested;            /* VALUE: keys that it quotes and has not closed */
+    bool quotes_markup;       /* VALUE: it has some of the format's own tags */
     bool value_starts;        /* VALUE: none of it has come */
     struct toolcall_literal literal;
 };

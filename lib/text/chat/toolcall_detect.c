@@ -132,3 +132,13 @@ enum toolcall_format toolcall_detect(const struct template *template, struct byt
     template_result_free(&prompt);
     return found != TOOLCALL_NONE ? found : mentioned;
 }
+
+bool toolcall_is_unreadable(const char *source)
+{
+    struct template *template = NULL;
+    const bool is_unreadable =
+        source != NULL && template_parse(bytes_of_text(source), &template, &(struct error){0}) == STATUS_OK &&
+        template_names(template, "tools") && toolcall_detect(template, bytes_of_text(source)) == TOOLCALL_NONE;
+    template_free(template);
+    return is_unreadable;
+}

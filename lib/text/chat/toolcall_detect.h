@@ -13,4 +13,10 @@ enum toolcall_format toolcall_detect(const struct template *template, struct byt
 /* The format that a chat template's text mentions. */
 enum toolcall_format toolcall_format_of(struct bytes source);
 
+/* For the warnings about a template that takes tools and has no known format. */
+#define TOOLCALL_UNREADABLE                                                                                            \
+    "its chat template has no known format of tool calls, so clients get them as text. Try --tool-calls FORMAT or "    \
+    "--chat-template; --tool-calls none accepts it"
+bool toolcall_is_unreadable(const char *source); /* NULL: false */
+
 #endif

@@ -9,8 +9,8 @@
  *
  *   key KEY text_value VALUE value_end
  *
- * In a row's texts `^` is an optional line break and `#` is a number. The parser accepts any white space, or none,
- * wherever a text has some and between two texts; the grammar allows only what is written. */
+ * In a row's texts `~` is an optional space, `^` an optional line break and `#` a number. The parser accepts any white
+ * space, or none, wherever a text has some and between two texts; the grammar allows only what is written. */
 #ifndef SHOAL_TEXT_CHAT_TOOLCALL_FORMAT_H
 #define SHOAL_TEXT_CHAT_TOOLCALL_FORMAT_H
 
@@ -36,6 +36,9 @@ enum toolcall_format {
     TOOLCALL_KIMI,
     TOOLCALL_GEMMA4,
     TOOLCALL_HARMONY,
+    TOOLCALL_DEEPSEEK_V41,
+    TOOLCALL_MUSE,
+    TOOLCALL_INKLING,
     TOOLCALL_FORMAT_COUNT
 };
 
@@ -66,6 +69,12 @@ struct toolcall_syntax {
     bool short_ids;          /* the template demands call ids of nine letters and digits */
     bool named_ids;          /* the template writes a call's id where the model expects "functions.NAME:NUMBER" */
     const char *thoughts;    /* the member of a message in which the template expects reasoning_content; NULL: that */
+    const char *address, *addressed; /* around the tool's name in the header of a call's message; NULL: it has none */
+
+    /* Slips that models make. The parser accepts them, and the grammar does not. */
+    bool drops_trigger;      /* TAGS: calls may begin with `first`, which has the trigger's first byte */
+    const char *loose_first; /* in place of `first` */
+    const char *loose_value; /* in place of text_value; the tool's schema then decides the type */
 };
 
 const struct toolcall_syntax *toolcall_syntax(enum toolcall_format format);

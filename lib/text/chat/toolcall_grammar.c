@@ -55,6 +55,8 @@ void toolcall_grammar_write(struct buf *out, enum toolcall_format calls, enum re
         write_text(json, "think", reasoning->open);
         write_text(json, "think_end", reasoning->close);
         write_text(json, "answer", reasoning->answer);
+        write_text(json, "address", toolcall_syntax(calls)->address);
+        write_text(json, "addressed", toolcall_syntax(calls)->addressed);
     } else if (!spelled) {
         return;
     }

@@ -7,7 +7,8 @@
  *                └───────────────────────────────next───────────────────────┘
  *
  * Markup is held until it is complete, at most TOOLCALL_HEAD_MAX bytes of it, and matched from its start with each
- * byte. Where it doesn't match, the call is over and the held bytes are read again as content. */
+ * byte. Where it doesn't match, the call is over and the held bytes are read again as content.
+ * Calls without their trigger are held whole in UNOPENED, and read from there once they prove to be calls. */
 #include <string.h>
 
 #include "base/check.h"
@@ -25,11 +26,15 @@ struct scan {
     enum match match;
 };
 
+static struct scan scan_from(const struct toolcall *toolcall, size_t at)
+{
+    return (struct scan){buf_bytes(&toolcall->held), at,
+                         toolcall->held.length - at < TOOLCALL_HEAD_MAX ? MATCH_YES : MATCH_NO};
+}
+
 static struct scan scan_held(const struct toolcall *toolcall)
 {
-    const struct buf *held = &toolcall->held;
-    return (struct scan){buf_bytes(held), toolcall->trigger,
-                         held->length - toolcall->trigger < TOOLCALL_HEAD_MAX ? MATCH_YES : MATCH_NO};
+    return scan_from(toolcall, toolcall->trigger);
 }
 
 static struct bytes take_run(struct scan *scan, bool (*belongs)(int))
@@ -54,7 +59,7 @@ static bool is_key_byte(int byte)
 static void take_text(struct scan *scan, const char *text)
 {
     for (bool spaced = true; *text != '\0' && scan->match == MATCH_YES; text++) {
-        if (*text == '^' || bytes_is_blank((uint8_t)*text)) {
+        if (*text == '^' || *text == '~' || bytes_is_blank((uint8_t)*text)) {
             spaced = true;
             continue;
         }
@@ -79,21 +84,55 @@ static struct bytes take_word(struct scan *scan, bool (*belongs)(int))
     return word;
 }
 
-static enum match followed_by(struct scan scan, const char *text)
+/* NULL matches nothing. */
+static struct scan after(struct scan scan, const char *text)
 {
     if (text == NULL)
-        return MATCH_NO;
-    take_text(&scan, text);
-    return scan.match;
+        scan.match = MATCH_NO;
+    else
+        take_text(&scan, text);
+    return scan;
+}
+
+static enum match followed_by(struct scan scan, const char *text)
+{
+    return after(scan, text).match;
+}
+
+static enum match either(enum match one, enum match other)
+{
+    return one > other ? one : other;
+}
+
+static enum match provided(enum match match, bool condition)
+{
+    return match == MATCH_YES && !condition ? MATCH_NO : match;
+}
+
+/* `before`, and the name of an offered tool. */
+static enum match known_call(const struct toolcall *toolcall, struct scan scan, const char *before)
+{
+    take_text(&scan, before);
+    const struct bytes name = take_word(&scan, toolcall_is_name_byte);
+    return provided(scan.match, scan.match == MATCH_YES && toolcall_is_known(toolcall, name));
+}
+
+/* Moves `judged` to the next tag. False: the held bytes have none. */
+static bool find_tag(struct toolcall *toolcall)
+{
+    while (toolcall->judged < toolcall->held.length && toolcall->held.data[toolcall->judged] != '<')
+        toolcall->judged++;
+    return toolcall->judged < toolcall->held.length;
+}
+
+static const char *terminated(struct toolcall *toolcall, struct bytes word)
+{
+    buf_clear(&toolcall->word);
+    buf_append_bytes(&toolcall->word, word);
+    return buf_text(&toolcall->word);
 }
 
 /* ---- between calls */
-
-static void feed_text(struct toolcall *toolcall, const char *text)
-{
-    for (; *text != '\0' && !toolcall->done; text++)
-        toolcall_feed(toolcall, (uint8_t)*text);
-}
 
 /* `before`, a name, and the start of its arguments, without which a name may be any word. */
 static enum match read_name(struct toolcall *toolcall, const char *before)
@@ -115,17 +154,69 @@ static enum match read_name(struct toolcall *toolcall, const char *before)
     if (match != MATCH_YES)
         return match;
     toolcall_begin_call(toolcall, name);
-    buf_clear(&toolcall->word);
-    buf_append_bytes(&toolcall->word, name);
-    toolcall->types = json_get(toolcall->options.types, buf_text(&toolcall->word));
+    toolcall->types = json_get(toolcall->options.types, terminated(toolcall, name));
+    json_free(toolcall->keys);
+    toolcall->keys = json_new_object();
     toolcall_clear_held(toolcall);
     toolcall->members = 0;
     toolcall->at = (struct toolcall_depth){0};
     toolcall->literal = (struct toolcall_literal){0};
     toolcall->state = tags ? TOOLCALL_MEMBER : syntax->style == TOOLCALL_JSON ? TOOLCALL_ARGUMENTS : TOOLCALL_LITERAL;
     buf_append_text(&toolcall->args, tags ? "{" : "");
-    feed_text(toolcall, start);
+    toolcall_replay(toolcall, start, 0);
     return MATCH_YES;
+}
+
+static enum match read_either_name(struct toolcall *toolcall, const char *before, const char *other)
+{
+    const enum match match = read_name(toolcall, before);
+    return match == MATCH_YES ? match : either(match, read_name(toolcall, other));
+}
+
+static void open_calls(struct toolcall *toolcall)
+{
+    toolcall->state = TOOLCALL_NAME;
+    toolcall_replay(toolcall, "", toolcall->trigger);
+}
+
+/* The start of a call that read_name is certain to accept. */
+static enum match unopened_call(const struct toolcall *toolcall, struct scan scan)
+{
+    const struct toolcall_syntax *syntax = toolcall->syntax;
+    const enum match known = known_call(toolcall, scan, syntax->first);
+    if (known != MATCH_YES)
+        return known;
+    take_text(&scan, syntax->first);
+    (void)take_word(&scan, toolcall_is_name_byte);
+    take_text(&scan, syntax->named);
+    return provided(either(followed_by(scan, syntax->key), followed_by(scan, syntax->end)),
+                    toolcall->calls < TOOLCALL_CALLS_MAX);
+}
+
+/* Without a trigger, each call must name an offered tool and be complete, and no prose may follow before `close`. */
+static void read_unopened(struct toolcall *toolcall)
+{
+    const struct toolcall_syntax *syntax = toolcall->syntax;
+    for (; find_tag(toolcall); toolcall->judged++) {
+        const struct scan tag = scan_from(toolcall, toolcall->judged), ended = after(tag, syntax->end);
+        const bool is_first = toolcall->judged == toolcall->trigger;
+        const enum match last =
+            is_first ? MATCH_NO : either(followed_by(ended, syntax->close), followed_by(ended, syntax->trigger));
+        const enum match call = unopened_call(toolcall, is_first ? tag : ended),
+                         trigger = followed_by(tag, syntax->trigger);
+        if (last == MATCH_YES) {
+            open_calls(toolcall);
+            return;
+        }
+        if (either(either(last, call), trigger) == MATCH_OPEN && toolcall->held.length < TOOLCALL_HELD_MAX)
+            return;
+        if (trigger == MATCH_YES || (call == MATCH_NO && (is_first || ended.match == MATCH_YES))) {
+            toolcall_read_again(toolcall, toolcall->judged + is_first);
+            return;
+        }
+    }
+    if (toolcall->held.length >= TOOLCALL_HELD_MAX)
+        toolcall_read_again(toolcall, toolcall->held.length);
 }
 
 static void read_end(struct toolcall *toolcall)
@@ -144,10 +235,12 @@ static void read_after(struct toolcall *toolcall)
     const struct toolcall_syntax *syntax = toolcall->syntax;
     const bool encloses = syntax->close[0] != '\0'; /* else another call has a trigger of its own */
     const enum match close = encloses ? followed_by(scan_held(toolcall), syntax->close) : MATCH_NO;
-    if (close == MATCH_YES) {
+    const enum match surplus = followed_by(scan_held(toolcall), syntax->style == TOOLCALL_TAGS ? syntax->end : NULL);
+    if (either(close, surplus) == MATCH_YES) {
         toolcall_clear_held(toolcall);
-        toolcall->state = TOOLCALL_OUTSIDE;
-    } else if (read_name(toolcall, encloses ? syntax->next : NULL) == MATCH_NO && close == MATCH_NO) {
+        toolcall->state = close == MATCH_YES ? TOOLCALL_OUTSIDE : TOOLCALL_AFTER;
+    } else if ((!encloses || read_either_name(toolcall, syntax->next, syntax->first) == MATCH_NO) &&
+               either(close, surplus) == MATCH_NO) {
         toolcall_read_again(toolcall, 0);
     }
 }
@@ -173,21 +266,21 @@ static void append_escaped(struct buf *out, struct bytes text)
         toolcall_escape(out, text.data[i]);
 }
 
-static void begin_value(struct toolcall *toolcall, struct bytes key, bool is_json)
+/* With `types` 0 the tool's schema decides. The held bytes from `from` on belong to the value. */
+static void begin_value(struct toolcall *toolcall, struct bytes key, unsigned types, size_t from)
 {
-    buf_clear(&toolcall->word);
-    buf_append_bytes(&toolcall->word, key);
-    toolcall->value_types = toolcall->syntax->json_value == NULL
-                                ? toolcall_types_get(toolcall->types, buf_text(&toolcall->word))
-                            : is_json ? TOOLCALL_ANY & ~TOOLCALL_STRING
-                                      : TOOLCALL_STRING;
+    const char *name = terminated(toolcall, key);
+    toolcall->value_types = types != 0 ? types : toolcall_types_get(toolcall->types, name);
+    if (json_get(toolcall->types, name) != NULL)
+        json_put(toolcall->keys, key, json_new_bool(true));
     buf_append_text(&toolcall->args, toolcall->members++ > 0 ? ",\"" : "\"");
     append_escaped(&toolcall->args, key);
     buf_append_text(&toolcall->args, toolcall->value_types == TOOLCALL_STRING ? "\":\"" : "\":");
-    toolcall_clear_held(toolcall);
-    toolcall->matched = 0;
+    toolcall->nested = 0;
+    toolcall->quotes_markup = false;
     toolcall->value_starts = true;
     toolcall->state = TOOLCALL_VALUE;
+    toolcall_replay(toolcall, "", from);
 }
 
 static void read_member(struct toolcall *toolcall)
@@ -198,14 +291,20 @@ static void read_member(struct toolcall *toolcall)
     take_text(&scan, syntax->key);
     const struct bytes key = take_word(&scan, is_key_byte);
     const enum match text = followed_by(scan, syntax->text_value), json = followed_by(scan, syntax->json_value);
-    if (text == MATCH_YES || json == MATCH_YES) {
-        begin_value(toolcall, key, json == MATCH_YES);
+    const struct scan loose = after(scan, syntax->loose_value);
+    const enum match close = followed_by(scan_held(toolcall), syntax->close[0] != '\0' ? syntax->close : NULL);
+    if (json == MATCH_YES) {
+        begin_value(toolcall, key, TOOLCALL_ANY & ~TOOLCALL_STRING, toolcall->held.length);
+    } else if (text == MATCH_YES) {
+        begin_value(toolcall, key, syntax->json_value != NULL ? TOOLCALL_STRING : 0, toolcall->held.length);
+    } else if (loose.match == MATCH_YES && text == MATCH_NO) {
+        begin_value(toolcall, key, 0, loose.at);
     } else if (end == MATCH_YES) {
         buf_append_u8(&toolcall->args, '}');
         toolcall_end_call(toolcall);
         toolcall->state = TOOLCALL_AFTER;
-    } else if (end == MATCH_NO && text == MATCH_NO && json == MATCH_NO) {
-        buf_append_u8(&toolcall->args, '}');
+    } else if (close == MATCH_YES || either(either(end, close), either(either(text, json), loose.match)) == MATCH_NO) {
+        buf_append_text(&toolcall->args, close == MATCH_YES ? "}" : "");
         break_off(toolcall);
     }
 }
@@ -222,32 +321,112 @@ static void pass_string(struct toolcall *toolcall, size_t keep)
         buf_consume(&toolcall->held, count);
 }
 
+/* A key and the markup after it. `must_be_new`: one that the tool declares and that the call has not had. */
+static enum match next_key(struct toolcall *toolcall, struct scan scan, bool must_be_new)
+{
+    const struct toolcall_syntax *syntax = toolcall->syntax;
+    take_text(&scan, syntax->key);
+    const char *key = terminated(toolcall, take_word(&scan, is_key_byte));
+    const enum match value = either(followed_by(scan, syntax->text_value), followed_by(scan, syntax->json_value));
+    return provided(either(value, followed_by(scan, syntax->loose_value)),
+                    !must_be_new || (json_get(toolcall->types, key) != NULL && json_get(toolcall->keys, key) == NULL));
+}
+
+/* The call's end, and another call of an offered tool. Stays open if the answer ends instead. */
+static enum match next_call(const struct toolcall *toolcall, struct scan scan)
+{
+    return known_call(toolcall, after(scan, toolcall->syntax->end), toolcall->syntax->next);
+}
+
+/* The call's end and `close`, and then only blanks. */
+static enum match last_call(const struct toolcall *toolcall, struct scan scan)
+{
+    scan = after(after(scan, toolcall->syntax->end), toolcall->syntax->close);
+    (void)take_run(&scan, bytes_is_blank);
+    return provided(scan.match, scan.at == scan.text.length);
+}
+
+/* Whether a tag ends the value. These formats have no escapes, so only what follows can tell. More is demanded where the
+ * closing tag may belong to a key that the value quotes, and where it is missing. */
+static enum match ends_value(struct toolcall *toolcall, struct scan tag, bool has_own_line)
+{
+    const struct toolcall_syntax *syntax = toolcall->syntax;
+    const struct scan closed = after(tag, syntax->value_end), ended = after(closed, syntax->end);
+    if (closed.match == MATCH_OPEN || toolcall->options.forced) /* the grammar allows the tag nowhere else */
+        return closed.match;
+    if (closed.match == MATCH_YES && toolcall->nested == 0) {
+        const enum match more = either(followed_by(ended, syntax->first),
+                                       either(followed_by(ended, syntax->end), followed_by(ended, syntax->trigger)));
+        const enum match close = either(followed_by(ended, syntax->close),
+                                        followed_by(closed, syntax->close[0] != '\0' ? syntax->close : NULL));
+        return either(next_key(toolcall, closed, false), either(more, close));
+    }
+    if (closed.match == MATCH_NO && (!has_own_line || toolcall->quotes_markup))
+        return MATCH_NO;
+    const struct scan rest = closed.match == MATCH_YES ? closed : tag;
+    return either(either(next_key(toolcall, rest, true), next_call(toolcall, rest)),
+                  last_call(toolcall, rest) != MATCH_NO ? MATCH_OPEN : MATCH_NO);
+}
+
+/* Whether the byte before `judged` is a line break that the format would count as markup. */
+static bool follows_own_break(const struct toolcall *toolcall)
+{
+    return toolcall->syntax->value_end[0] == '\n' && toolcall->judged > 0 &&
+           toolcall->held.data[toolcall->judged - 1] == '\n';
+}
+
+/* At `judged`. */
+static void end_value(struct toolcall *toolcall)
+{
+    const struct scan closed = after(scan_from(toolcall, toolcall->judged), toolcall->syntax->value_end);
+    const size_t rest = toolcall->held.length - (closed.match == MATCH_YES ? closed.at : toolcall->judged);
+    const struct bytes value = bytes_of(toolcall->held.data, toolcall->judged - follows_own_break(toolcall));
+    if (toolcall->value_types == TOOLCALL_STRING || !toolcall_convert(value, toolcall->value_types, &toolcall->args)) {
+        pass_string(toolcall, toolcall->held.length - value.length);
+        buf_append_u8(&toolcall->args, '"');
+    }
+    toolcall->state = TOOLCALL_MEMBER;
+    toolcall_replay(toolcall, "", toolcall->held.length - rest);
+}
+
 /* Strings are passed on as they come. A value that may be something else is held until it ends or is too long for that. */
 static void read_value(struct toolcall *toolcall, uint8_t byte)
 {
+    const struct toolcall_syntax *syntax = toolcall->syntax;
     struct buf *held = &toolcall->held;
-    const bool own_lines = toolcall->syntax->value_end[0] == '\n'; /* those two line breaks are markup */
-    const char *tag = toolcall->syntax->value_end + own_lines;
-    if (toolcall->value_starts && own_lines && byte == '\n')
+    if (toolcall->value_starts && syntax->value_end[0] == '\n' && byte == '\n')
         buf_clear(held);
     toolcall->value_starts = false;
-    toolcall->matched = byte == (uint8_t)tag[toolcall->matched] ? toolcall->matched + 1 : byte == (uint8_t)tag[0];
-    size_t markup = toolcall->matched;
-    markup += own_lines && held->length > markup && held->data[held->length - markup - 1] == '\n';
-    if (toolcall->matched > 0 && byte == '>') {
-        held->length -= markup;
-        if (toolcall->value_types == TOOLCALL_STRING ||
-            !toolcall_convert(buf_bytes(held), toolcall->value_types, &toolcall->args)) {
-            pass_string(toolcall, 0);
-            buf_append_u8(&toolcall->args, '"');
+    for (; find_tag(toolcall); toolcall->judged++) {
+        const struct scan tag = scan_from(toolcall, toolcall->judged);
+        const enum match ends = ends_value(toolcall, tag, follows_own_break(toolcall)),
+                         opens = next_key(toolcall, tag, false);
+        const enum match closes = followed_by(tag, syntax->value_end), calls = followed_by(tag, syntax->first);
+        if (ends == MATCH_YES) {
+            end_value(toolcall);
+            return;
         }
-        toolcall_clear_held(toolcall);
-        toolcall->state = TOOLCALL_MEMBER;
-        return;
+        if (ends == MATCH_OPEN || opens == MATCH_OPEN || calls == MATCH_OPEN)
+            break;
+        toolcall->quotes_markup |= either(either(opens, closes), calls) == MATCH_YES;
+        toolcall->nested += opens == MATCH_YES;
+        toolcall->nested -= closes == MATCH_YES && toolcall->nested > 0;
     }
     const bool nests = (toolcall->value_types & (TOOLCALL_ARRAY | TOOLCALL_MAPPING)) != 0;
-    if (toolcall->value_types == TOOLCALL_STRING || held->length >= (nests ? TOOLCALL_HELD_MAX : TOOLCALL_WORD_MAX))
-        pass_string(toolcall, markup);
+    if (toolcall->value_types == TOOLCALL_STRING ||
+        (nests ? held->length >= TOOLCALL_HELD_MAX : toolcall->judged >= TOOLCALL_WORD_MAX)) {
+        const size_t certain = toolcall->judged - follows_own_break(toolcall);
+        pass_string(toolcall, held->length - certain);
+        toolcall->judged -= certain;
+    }
+}
+
+/* Whether the tag that is still undecided when the answer ends was the value's end. */
+static bool has_ended_value(struct toolcall *toolcall, bool is_cut)
+{
+    const struct scan tag = scan_from(toolcall, toolcall->judged), closed = after(tag, toolcall->syntax->value_end);
+    return (closed.match == MATCH_YES && toolcall->nested == 0) ||
+           (!is_cut && last_call(toolcall, closed.match == MATCH_YES ? closed : tag) == MATCH_YES);
 }
 
 /* ---- arguments as a literal */
@@ -286,8 +465,11 @@ void toolcall_named_feed(struct toolcall *toolcall, uint8_t byte)
     buf_append_u8(&toolcall->held, byte);
     switch (toolcall->state) {
     case TOOLCALL_NAME:
-        if (read_name(toolcall, toolcall->syntax->first) == MATCH_NO)
+        if (read_either_name(toolcall, toolcall->syntax->first, toolcall->syntax->loose_first) == MATCH_NO)
             toolcall_read_again(toolcall, toolcall->trigger);
+        break;
+    case TOOLCALL_UNOPENED:
+        read_unopened(toolcall);
         break;
     case TOOLCALL_MEMBER:
         read_member(toolcall);
@@ -313,13 +495,21 @@ void toolcall_named_feed(struct toolcall *toolcall, uint8_t byte)
 void toolcall_named_finish(struct toolcall *toolcall, bool is_cut)
 {
     const struct toolcall_syntax *syntax = toolcall->syntax;
+    if (toolcall->state == TOOLCALL_UNOPENED && !is_cut &&
+        followed_by(scan_from(toolcall, toolcall->judged), syntax->end) == MATCH_YES) {
+        open_calls(toolcall);
+    }
+    if (toolcall->state == TOOLCALL_VALUE && has_ended_value(toolcall, is_cut))
+        end_value(toolcall);
+    if (toolcall->state == TOOLCALL_UNOPENED)
+        toolcall_read_again(toolcall, toolcall->held.length);
     const char *awaited = toolcall->state == TOOLCALL_AFTER ? syntax->close : syntax->end;
     if (toolcall->state == TOOLCALL_VALUE) {
         pass_string(toolcall, 0);
     } else if (toolcall->state == TOOLCALL_LITERAL) {
         (void)pass_literal(toolcall, 0);
         toolcall_literal_flush(&toolcall->literal, &toolcall->args);
-    } else if (toolcall->state != TOOLCALL_NAME && followed_by(scan_held(toolcall), awaited) != MATCH_NO) {
+    } else if (toolcall->state > TOOLCALL_NAME && followed_by(scan_held(toolcall), awaited) != MATCH_NO) {
         buf_append_text(&toolcall->args, toolcall->state == TOOLCALL_MEMBER && !is_cut ? "}" : "");
         toolcall_clear_held(toolcall);
     }

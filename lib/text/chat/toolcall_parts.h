@@ -10,6 +10,8 @@ void toolcall_feed(struct toolcall *toolcall, uint8_t byte);
 void toolcall_begin_call(struct toolcall *toolcall, struct bytes name);
 void toolcall_end_call(struct toolcall *toolcall); /* drops the held bytes */
 void toolcall_clear_held(struct toolcall *toolcall);
+/* Feeds `before`, and then the held bytes from `from` on, in the current state. Drops the other held bytes. */
+void toolcall_replay(struct toolcall *toolcall, const char *before, size_t from);
 /* The held bytes before `from` are content; the others are read again, outside of any call. */
 void toolcall_read_again(struct toolcall *toolcall, size_t from);
 

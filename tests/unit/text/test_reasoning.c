@@ -60,6 +60,11 @@ static void sections(void **state)
         {REASONING_HARMONY, false, ANALYSIS "a <|b\n" NEXT "<|channel|>final<|message|>c<<|return|>", "a <|b\n", "c<"},
         {REASONING_HARMONY, false, "<|channel|>commentary<|message|>a" NEXT ANALYSIS "b", "b", "a"},
         {REASONING_HARMONY, false, "<|channel|>final <|constrain|>json<|message|>{}", "", "{}"},
+        {REASONING_MUSE, false, " to=self<|message|>Hm.<|eom|><|start|>assistant to=user<|message|>Done.", "Hm.",
+         "Done."},
+        {REASONING_INKLING, false,
+         "<|content_thinking|>Hm.<|end_message|><|message_model|><|content_text|>Done.<|end_message|>", "Hm.", "Done."},
+        {REASONING_INKLING, false, "No header", "", "No header"},
         /* Calls, in the ways that models write them. */
         {REASONING_HARMONY, false, ANALYSIS "a" NEXT CALL "{\"\\\"<|end|>\"}<|call|>", "a", CALL "{\"\\\"<|end|>\"}"},
         {REASONING_HARMONY, false, " to=functions.f<|channel|>commentary json<|message|>{}", "", CALL "{}"},

@@ -173,7 +173,7 @@ static void hermes(void **state)
         {"<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1", "«0:f:{\"a\": 1»"},
         {"<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1}}</tool_", "«0:f:{\"a\": 1}»"},
         {"<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1}}", "«0:f:{\"a\": 1}»"},
-        {"<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1}\n</tool_call>", "«0:f:{\"a\": 1}»\n</tool_call>"},
+        {"<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1}\n</tool_call>", "«0:f:{\"a\": 1}»"},
         {
             "<tool_call>{\"name\": \"f\", \"arguments\": {\"a\": 1\n</tool_call>.",
             "«0:f:{\"a\": 1\n».",
@@ -281,7 +281,7 @@ static void broken_tags_lose_no_text(void **state)
         {"<tool_call><function=f></function> and so", "«0:f:{}» and so"},
         {"<tool_call><function=f>" MEMBER("n", "1") "</tool_call>", "«0:f:{\"n\":1}»"},
         {"<tool_call><function=f>" MEMBER("n", "1"), "«0:f:{\"n\":1}»"},
-        {"<tool_call><function=f>" MEMBER("n", "1") "Oh.", "«0:f:{\"n\":1}»\nOh."},
+        {"<tool_call><function=f>" MEMBER("n", "1") "Oh.", "«0:f:{\"n\":\"1\\n</parameter>\\nOh.»"},
         {"<tool_call><function=f><parameter=s>\nhalf\n</para", "«0:f:{\"s\":\"half\\n</para»"},
         {"<tool_call><function=f><parameter=l>\n[1", "«0:f:{\"l\":\"[1»"},
         {"<tool_call><function=f> is how", "<tool_call><function=f> is how"},
@@ -289,6 +289,55 @@ static void broken_tags_lose_no_text(void **state)
         {"<tool_call>" QWEN(""), "<tool_call>«0:f:{}»"},
     };
     check(TOOLCALL_QWEN_XML, examples, COUNT_OF(examples));
+}
+
+#define UNOPENED(name) "<function=" name ">\n" MEMBER("n", "1") "</function>"
+#define ONE(index)     "«" #index ":f:{\"n\":1}»"
+
+static void slips_are_recovered(void **state)
+{
+    (void)state;
+    static const struct example qwen[] = {
+        {QWEN(MEMBER("s", "<a><parameter>1</parameter></a>")), "«0:f:{\"s\":\"<a><parameter>1</parameter></a>\"}»"},
+        {QWEN(MEMBER("s", "<parameter=") MEMBER("r", "<parameter=x>")),
+         "«0:f:{\"s\":\"<parameter=\",\"r\":\"<parameter=x>\"}»"},
+        {"So:\n" UNOPENED("f") "\n</tool_call>", "So:" ONE(0)},
+        {UNOPENED("f") "\n" UNOPENED("f") "\n", ONE(0) ONE(1)},
+        {UNOPENED("f") "\n" QWEN(MEMBER("n", "1")), ONE(0) ONE(1)},
+        {QWEN("<parameter=s>\nsrc\n" MEMBER("n", "2")), "«0:f:{\"s\":\"src\",\"n\":2}»"},
+        {QWEN("<parameter=n>\n1\n"), ONE(0)},
+        {"<tool_call>" UNOPENED("f") UNOPENED("f") "</tool_call>", ONE(0) ONE(1)},
+        {QWEN(MEMBER("n", "1") "</function>\n"), ONE(0)},
+        {"```\nopen\n" QWEN(MEMBER("n", "1")), "```\nopen" ONE(0)},
+        {"```\nx\n```" QWEN(MEMBER("n", "1")) "`a`" QWEN(MEMBER("n", "1")), "```\nx\n```" ONE(0) "`a`" ONE(1)},
+        {"<tool_call><function=f><parameter=<", "«0:f:{»<parameter=<"},
+    };
+    check(TOOLCALL_QWEN_XML, qwen, COUNT_OF(qwen));
+    check(
+        TOOLCALL_DEEPSEEK_V4,
+        &(struct example){
+            "<｜DSML｜invoke name=\"f\"><｜DSML｜parameter name=\"n\">1</｜DSML｜parameter></｜DSML｜invoke>", ONE(0)},
+        1);
+    check(TOOLCALL_GEMMA4, &(struct example){"<|tool_call>:f{n:1}<tool_call|>", ONE(0)}, 1);
+    check(TOOLCALL_GLM, &(struct example){"<tool_call>f<arg_key>n</arg_key>1</arg_value></tool_call>", ONE(0)}, 1);
+}
+
+static void a_quoted_call_is_content(void **state)
+{
+    (void)state;
+    static const char *const texts[] = {("Write " UNOPENED("f")),
+                                        (UNOPENED("f") "\nis how."),
+                                        (UNOPENED("g")),
+                                        (UNOPENED("f") UNOPENED("g")),
+                                        ("    " UNOPENED("f")),
+                                        ("<function=f>\n" MEMBER("n", "1")),
+                                        ("```\n" UNOPENED("f") "</tool_call>\n```"),
+                                        ("```xml\n" QWEN("") "\n```"),
+                                        ("````\n```\n" QWEN("") "\n```\n````\n"),
+                                        ("~~~\n" QWEN("") "\n~~~\nSo."),
+                                        "Use `<tool_call><function=f></function></tool_call>`."};
+    for (size_t i = 0; i < COUNT_OF(texts); i++)
+        check(TOOLCALL_QWEN_XML, &(struct example){texts[i], texts[i]}, 1);
 }
 
 static void variants_of_other_formats(void **state)
@@ -349,7 +398,7 @@ static void build_from_row(struct rng *rng, const struct toolcall_syntax *row, s
     for (size_t i = 0; i < count; i++) {
         const char *piece = i < MIN_OF(ordered, COUNT_OF(head)) ? head[i] : pieces[rng_below(rng, COUNT_OF(pieces))];
         for (; piece != NULL && *piece != '\0'; piece++)
-            buf_append_u8(out, *piece == '^' ? '\n' : *piece == '#' ? '0' : (uint8_t)*piece);
+            buf_append_u8(out, *piece == '^' || *piece == '~' ? '\n' : *piece == '#' ? '0' : (uint8_t)*piece);
     }
     buf_append_text(out, "FIN");
 }
@@ -651,6 +700,8 @@ int main(void)
         cmocka_unit_test(llama3),
         cmocka_unit_test(arguments_in_tags_get_their_types_from_the_schema),
         cmocka_unit_test(broken_tags_lose_no_text),
+        cmocka_unit_test(slips_are_recovered),
+        cmocka_unit_test(a_quoted_call_is_content),
         cmocka_unit_test(variants_of_other_formats),
         cmocka_unit_test(broken_output_of_any_format_loses_no_text),
         cmocka_unit_test(endless_arguments_take_bounded_memory),

@@ -317,7 +317,7 @@ static void assert_blocks(enum openai_thoughts thoughts, const char *expected)
     anthropic_part(it, &answer, PART_ARGUMENTS, 0, BYTES_LITERAL("{\"x\": 1}"), NULL);
     anthropic_part(it, &answer, PART_CALL, 1, BYTES_LITERAL("g"), NULL);
     anthropic_finish(it, &answer, &(struct openai_choice){.finish = "stop"}, NULL);
-    assert_string_equal(it->reason, "tool_use");
+    assert_string_equal(it->reason, "max_tokens"); /* the arguments of g never came */
     assert_string_equal(buf_text(&it->content), expected);
     anthropic_free(it);
 }

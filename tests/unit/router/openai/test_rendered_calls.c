@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "base/rng.h"
 #include "model/builtin_templates.h"
+#include "tests/support/seeds.h"
 #include "tests/support/shared_data.h"
 #include "tests/unit/router/support.h"
 #include "text/chat/reasoning.h"
@@ -26,14 +27,40 @@ static struct json *parsed(const char *text)
     return json;
 }
 
+static const struct toolcall_syntax *quoted_row; /* whose markup random texts have */
+
+/* One of the format's tags, or a whole argument. A letter follows, since a run of tags is ambiguous without escapes. */
+static void random_markup(struct rng *rng, struct buf *out)
+{
+    const struct toolcall_syntax *row = quoted_row;
+    const char *const choices[][8] = {{row->trigger},
+                                      {row->first},
+                                      {row->end},
+                                      {row->close},
+                                      {row->value_end},
+                                      {row->key},
+                                      {"<|eom|><|end|><|end_message|>"},
+                                      {"\n```\n"},
+                                      {row->key, "k", row->text_value, "v", row->value_end},
+                                      {row->key, "k", row->text_value, "v", row->value_end, row->end, row->close}};
+    const char *const *chosen = choices[rng_below(rng, COUNT_OF(choices))];
+    for (; *chosen != NULL; chosen++)
+        for (const char *at = *chosen; *at != '\0'; at++)
+            toolcall_escape(out, *at == '^' ? '\n' : (uint8_t)*at);
+    buf_append_text(out, "x<");
+}
+
 static void random_text(struct rng *rng, struct buf *out)
 {
     static const char *const pieces[] = {"a", " ",  "\\n", "\\\"", "\\\\",        "'",           "<",      "</",
                                          ">", "<|", "}",   "[",    ":",           ",",           "12",     "true",
                                          "é", "｜", "🐟",   "\\t",  "</function>", "<tool_call>", "\\u0001"};
     buf_append_u8(out, '"');
-    for (size_t count = rng_below(rng, 7); count > 0; count--)
+    for (size_t count = rng_below(rng, 7); count > 0; count--) {
+        if (quoted_row != NULL && rng_below(rng, 3) == 0)
+            random_markup(rng, out);
         buf_append_text(out, pieces[rng_below(rng, COUNT_OF(pieces))]);
+    }
     buf_append_u8(out, '"');
 }
 
@@ -212,7 +239,7 @@ static void check_template(const struct sample *sample, size_t rounds)
     struct template *template = NULL;
     struct error error = {0};
     struct rng rng;
-    rng_init(&rng, 11 + sample->format);
+    quoted_row = sample->own ? toolcall_syntax(sample->format) : NULL;
     buf_init(&source, 1 << 20);
     if ((!builtin_templates_write(bytes_of_text(sample->path), &source) &&
          file_read(sample->path, 1 << 20, &source, &error) != STATUS_OK) ||
@@ -222,8 +249,11 @@ static void check_template(const struct sample *sample, size_t rounds)
     if (found != sample->format || reasoning_format_of(buf_bytes(&source)) != sample->thinking)
         fail_msg("%s is taken for %s and %s", sample->path, toolcall_format_name(found),
                  reasoning_format_name(reasoning_format_of(buf_bytes(&source))));
-    for (size_t round = 0; round < rounds && sample->calls_max > 0; round++)
-        check_round_trip(sample, template, &rng);
+    FOR_EACH_SEED (seed, 1, rounds) {
+        rng_init(&rng, seed * TOOLCALL_FORMAT_COUNT + sample->format);
+        if (sample->calls_max > 0)
+            check_round_trip(sample, template, &rng);
+    }
     template_free(template);
     buf_free(&source);
 }
@@ -236,7 +266,10 @@ static void a_rendered_call_is_read_back_in_every_format(void **state)
     for (enum toolcall_format format = TOOLCALL_HERMES; format < TOOLCALL_FORMAT_COUNT; format++) {
         char path[128];
         (void)format_into(path, sizeof path, "tests/unit/text/call_templates/%s.jinja", toolcall_format_name(format));
-        const enum reasoning_format thinking = format == TOOLCALL_HARMONY ? REASONING_HARMONY : REASONING_NONE;
+        const enum reasoning_format thinking = format == TOOLCALL_HARMONY   ? REASONING_HARMONY
+                                               : format == TOOLCALL_MUSE    ? REASONING_MUSE
+                                               : format == TOOLCALL_INKLING ? REASONING_INKLING
+                                                                            : REASONING_NONE;
         check_template(&(struct sample){path, format, thinking, .calls_max = 2, .own = true}, 300);
     }
 }
@@ -301,6 +334,26 @@ static void markup_that_only_resembles_a_format_has_none(void **state)
     }
 }
 
+static void a_loop_in_a_macro_gets_the_parts_of_content(void **state)
+{
+    (void)state;
+    static const char source[] =
+        "{% macro show(x) %}{% for p in x %}{{ p.text or '<img>' }}{% endfor %}{% endmacro %}"
+        "{% for m in messages %}{{ m.content if m.content is string else show(m.content) }}{% endfor %}";
+    struct json *chat = parsed("{\"messages\":[{\"content\":[{\"type\":\"image\"}]}]}");
+    struct template *template = NULL;
+    struct template_result result;
+    struct error error;
+    assert_int_equal(template_parse(BYTES_LITERAL(source), &template, &error), STATUS_OK);
+    assert_int_equal(
+        template_render(template, &(struct template_context){.root = chat, .fit_content = true}, &result, &error),
+        STATUS_OK);
+    assert_string_equal(buf_text(&result.text), "<img>");
+    template_result_free(&result);
+    template_free(template);
+    json_free(chat);
+}
+
 static void the_history_is_fitted_to_the_format(void **state)
 {
     (void)state;
@@ -327,6 +380,7 @@ int main(void)
         cmocka_unit_test(the_publishers_templates_are_read_back),
         cmocka_unit_test(the_publishers_newer_templates_are_read_back),
         cmocka_unit_test(markup_that_only_resembles_a_format_has_none),
+        cmocka_unit_test(a_loop_in_a_macro_gets_the_parts_of_content),
         cmocka_unit_test(the_history_is_fitted_to_the_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
