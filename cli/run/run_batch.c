@@ -348,6 +348,7 @@ bool run_batch_line_token(struct run_batch_line *line, const struct batch_event 
                                                      .predicted_rejected = drafts->predicted_rejected});
     if (scores != NULL && !line->request->asked.only_scores)
         run_batch_line_scored(line, scores);
+    line->request->asked.thinking_budget = 0; /* a line is never submitted again */
     if (stream_take(stream, stream->ids.count, &event->id, 1) != STREAM_STOPPED)
         return false;
     complete(line, "stop", stream_new_tokens(line->request->streams[0]));

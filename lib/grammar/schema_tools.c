@@ -226,15 +226,18 @@ static uint32_t build(const struct tools *tools, bool behind)
     return builder_sequence(builder, parts, COUNT_OF(parts));
 }
 
-/* The thoughts that may precede the output. They contain nothing that starts as their end does. */
+/* The thoughts that may precede the output. In a format of channels, which has no gap, any tag would end them, so they
+ * contain nothing that starts as their end does. */
 static uint32_t after_thoughts(const struct tools *tools, uint32_t output)
 {
     struct builder *builder = tools->builder;
     const struct bytes end = json_string(json_get(tools->root, "think_end"));
+    const char *gap = json_text(json_get(tools->root, "gap"));
     if (end.length < 2)
-        return output;
+        return gap != NULL ? builder_pair(builder, spell(tools, gap), output) : output;
     const uint32_t parts[] = {spell(tools, json_text(json_get(tools->root, "think"))),
-                              text_without(builder, bytes_of(end.data, 2)), spell(tools, (const char *)end.data)};
+                              text_without(builder, gap != NULL ? end : bytes_of(end.data, 2)),
+                              spell(tools, (const char *)end.data), spell(tools, gap)};
     return builder_pair(builder, builder_optional(builder, builder_sequence(builder, parts, COUNT_OF(parts))), output);
 }
 

@@ -17,7 +17,8 @@
  * "marks": [{"text", "id"}…] for the parts of these texts that are special tokens. In the texts `~` is an optional space,
  * `^` an optional line break and `#` a number. Where the model opens each part of its answer itself, "think" and
  * "think_end" enclose thoughts that may come first, and "answer" precedes the other output; "form": "none" leaves only that.
- * Calls then follow "address", a tool's name and "addressed", if the source has these.
+ * "gap" follows the thoughts, or starts the output if there is no "think_end".
+ * Calls follow "address", a tool's name and "addressed", if the source has these.
  *
  * Arguments are an object, also where the schema doesn't say so; a tool without one takes any. strict: what its schema
  * says and can't be enforced is refused. Pure; bounded as grammar/schema/schema is. */

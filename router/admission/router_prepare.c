@@ -151,6 +151,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
     openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    asked->has_old_engines = bound_is_wanted(asked) && fleet_has_old_engines(&router->fleet);
     asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
                                                .is_foreign = settings_are_foreign(version)};
     signals_begin(router, request, caller.key);

@@ -51,8 +51,8 @@ static bool has_one_answer(const struct stream *stream)
 {
     const struct openai_request *asked = &stream->request->asked;
     const bool has_scores = asked->scores > 0 || asked->best_of > asked->n;
-    return asked->kind == OPENAI_EMBEDDING ||
-           (!asked->only_scores && !has_scores && (asked->sampling.temperature == 0 || asked->sampling.has_seed));
+    return asked->kind == OPENAI_EMBEDDING || (!asked->only_scores && !has_scores && asked->thinking_budget == 0 &&
+                                               (asked->sampling.temperature == 0 || asked->sampling.has_seed));
 }
 
 /* False: the question is too long to be one. */

@@ -41,6 +41,7 @@ static const char *const names[][2] = {
     {"response_format.json_schema", "output_config.format"}, /* before its beginning */
     {"response_format", "output_config"},
     {"reasoning_effort", "effort"},
+    {"thinking_token_budget", "budget_tokens"},
     {"tool_choice.function.name", "tool_choice.name"},
     {"].function.parameters", "].input_schema"},
     {"].function.", "]."},
@@ -212,7 +213,6 @@ static bool write_thinking(struct openai_request *request, const char *name, con
 {
     static const char *const known[] = {"type", "budget_tokens", "display"};
     static const char *const thinks[] = {"enabled", "adaptive", "between_tools"};
-    (void)chat;
     if (json_kind(value) != JSON_OBJECT) {
         return openai_wrong_type(error, name, "an object", openai_kind_name(value));
     }
@@ -225,6 +225,9 @@ static bool write_thinking(struct openai_request *request, const char *name, con
         if (json_is_string(type, thinks[i])) {
             request->thoughts =
                 json_is_string(json_get(value, "display"), "omitted") ? OPENAI_THOUGHTS_SEALED : OPENAI_THOUGHTS_SHOWN;
+            if (json_get(value, "budget_tokens") != NULL) {
+                openai_put(chat, "thinking_token_budget", json_share(json_get(value, "budget_tokens")));
+            }
             return true;
         }
     }

@@ -188,6 +188,8 @@ static void take_ahead(struct router *router, struct stream *stream, const uint3
         } else if (!money_goes_on(router, stream)) {
             list_remove(&stream->queue.node);
             money_park(router, stream);
+        } else if (stream->ids.data[stream->ids.count - 1] != ids[i]) { /* its thinking budget has ended */
+            return;
         }
     }
 }

@@ -329,6 +329,7 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->batch_streams = hello->batch_streams;
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
+    replica->is_old = ((hello->features | hello->lacks) & PROTO_FEATURE_IMAGES) == 0;
     replica->lacks =
         hello->lacks | ((PROTO_FEATURE_ADAPTERS | PROTO_FEATURE_POOLING | PROTO_FEATURE_IMAGES) & ~hello->features);
     replica->adapters_count = 0;
@@ -558,4 +559,14 @@ uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain
     uint64_t tokens;
     route_prefix_match(&held, 1, chain, ids, ids_count, cache_key, replica->cache_salt, &tokens);
     return tokens / PREFIX_BLOCK_TOKENS;
+}
+
+bool fleet_has_old_engines(const struct fleet *fleet)
+{
+    LIST_FOR_EACH (node, &fleet->replicas) {
+        if (LIST_ENTRY(node, struct replica, node)->is_old) {
+            return true;
+        }
+    }
+    return false;
 }

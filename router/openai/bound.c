@@ -56,14 +56,18 @@ static void write_tool(struct buf *out, const struct openai_tool *tool, bool wit
 enum schemas { SCHEMAS_NONE, SCHEMAS_STRICT, SCHEMAS_ALL };
 
 /* The source of GRAMMAR_TOOLS (grammar/schema_tools.h). behind: the grammar begins behind the form's opening. */
-static void write_tools(struct buf *out, const struct text_model *text, const struct openai_request *request,
+static void write_tools(struct bound *bound, const struct text_model *text, const struct openai_request *request,
                         enum toolcall_format form, enum schemas schemas, bool behind)
 {
     const struct openai_tools *tools = &request->tools;
+    struct buf *out = &bound->source;
     const bool named = tools->choice == OPENAI_CHOOSE_NAMED;
     const size_t end = form == TOOLCALL_NONE ? 0 : named ? tools->named + 1 : tools->count;
     buf_append_u8(out, '{');
     toolcall_grammar_write(out, form, text_model_reasoning(text, request), &text->marks);
+    if (bound->section != BOUND_NO_SECTION && !behind) {
+        toolcall_grammar_write_section(out, text_model_reasoning(text, request), bound->section == BOUND_AFTER_SECTION);
+    }
     buf_append_text(out, ", \"tools\": [");
     for (size_t i = named ? tools->named : 0; i < end; i++) {
         buf_append_text(out, i > 0 && !named ? ", " : "");
@@ -89,9 +93,10 @@ static void note_loose(const char *param, const char *pointers, struct openai_ig
 
 /* Strictly where the client asks for it; an engine need not know, as what passes means the same to it. `loose` may be
  * NULL. */
-static bool compiles(const struct text_model *text, const struct openai_format *format, enum proto_grammar kind,
+static bool compiles(const struct text_model *text, const struct openai_request *request, enum proto_grammar kind,
                      const struct buf *source, struct openai_ignored *loose, struct error *why)
 {
+    const struct openai_format *format = &request->format;
     const struct grammar_options options = {.space = (enum grammar_space)format->space, .strict = format->strict};
     struct grammar *grammar;
     if (grammar_maker_get(text->grammars, (enum grammar_kind)(kind - 1), buf_bytes(source), &options, &grammar, why) !=
@@ -99,19 +104,21 @@ static bool compiles(const struct text_model *text, const struct openai_format *
         return false;
     }
     if (loose != NULL) {
-        note_loose(kind == PROTO_GRAMMAR_TOOLS ? "tools" : format->param, grammar_loose(grammar), loose);
+        note_loose(kind == PROTO_GRAMMAR_TOOLS && request->tools.choice != OPENAI_CHOOSE_NONE ? "tools" : format->param,
+                   grammar_loose(grammar), loose);
     }
     grammar_unref(grammar);
     return true;
 }
 
 /* Calls, or what the format says. */
-static void write_either(struct buf *out, const struct text_model *text, const struct openai_request *request,
+static void write_either(struct bound *bound, const struct text_model *text, const struct openai_request *request,
                          enum toolcall_format form, enum schemas schemas)
 {
+    struct buf *out = &bound->source;
     buf_clear(out);
     buf_append_text(out, "{\"calls\": ");
-    write_tools(out, text, request, form, schemas, false);
+    write_tools(bound, text, request, form, schemas, false);
     buf_append_text(out, ", \"or\": {\"kind\": ");
     json_write_text(out, grammar_kind_name((enum grammar_kind)(request->format.kind - 1)));
     buf_append_text(out, ", \"source\": ");
@@ -131,9 +138,9 @@ static bool choose(const struct text_model *text, const struct openai_request *r
     buf_clear(&out->source);
     const bool only_format =
         has_format && (tools->choice == OPENAI_CHOOSE_NONE || (model_decides && form == TOOLCALL_NONE));
-    if (only_format && reasoning_syntax(text_model_reasoning(text, request))->answer != NULL) {
-        write_either(&out->source, text, request, TOOLCALL_NONE,
-                     SCHEMAS_NONE); /* the model must open its answer first */
+    if (only_format &&
+        (out->section != BOUND_NO_SECTION || reasoning_syntax(text_model_reasoning(text, request))->answer != NULL)) {
+        write_either(out, text, request, TOOLCALL_NONE, SCHEMAS_NONE); /* something may precede the answer */
     } else if (only_format) {
         out->kind = request->format.kind;
         openai_format_write(&request->format, &out->source);
@@ -145,12 +152,12 @@ static bool choose(const struct text_model *text, const struct openai_request *r
     } else if (has_format && model_decides) {
         /* Nobody asked for the schemas of tools that are not strict: they bind as far as they can. */
         struct error ignored;
-        write_either(&out->source, text, request, form, most);
-        if (!compiles(text, &request->format, out->kind, &out->source, NULL, &ignored)) {
-            write_either(&out->source, text, request, form, MIN_OF(most, SCHEMAS_STRICT));
+        write_either(out, text, request, form, most);
+        if (!compiles(text, request, out->kind, &out->source, NULL, &ignored)) {
+            write_either(out, text, request, form, MIN_OF(most, SCHEMAS_STRICT));
         }
     } else {
-        write_tools(&out->source, text, request, form, MIN_OF(most, model_decides ? SCHEMAS_STRICT : SCHEMAS_ALL),
+        write_tools(out, text, request, form, MIN_OF(most, model_decides ? SCHEMAS_STRICT : SCHEMAS_ALL),
                     model_decides);
         out->trigger = model_decides ? toolcall_trigger(form) : (struct bytes){0};
         out->leads = model_decides && toolcall_syntax(form)->bare; /* a mere brace */
@@ -164,7 +171,7 @@ static bool has_too_many(const struct text_model *text, const struct openai_requ
     struct error why = {0};
     return bound->source.length > GRAMMAR_SOURCE_MAX ||
            (request->tools.count > OPENAI_TOOLS_MAX && bound->kind == PROTO_GRAMMAR_TOOLS &&
-            !compiles(text, &request->format, bound->kind, &bound->source, NULL, &why) && why.status == STATUS_LIMIT);
+            !compiles(text, request, bound->kind, &bound->source, NULL, &why) && why.status == STATUS_LIMIT);
 }
 
 /* The schemas of hundreds of tools are more than a grammar holds. Then fewer are bound, and the client is told. */
@@ -195,7 +202,7 @@ static bool compile(const struct text_model *text, const struct openai_request *
     const struct openai_format *format = &request->format;
     const char *param = format->param;
     struct error why = {0};
-    if (compiles(text, format, bound->kind, &bound->source, &bound->loose, &why)) {
+    if (compiles(text, request, bound->kind, &bound->source, &bound->loose, &why)) {
         return true;
     }
     if (bound->kind == PROTO_GRAMMAR_TOOLS) { /* it's the format's fault if that doesn't compile alone */
@@ -203,7 +210,7 @@ static bool compile(const struct text_model *text, const struct openai_request *
         struct error ignored;
         buf_init(&alone, JSON_LENGTH_MAX);
         openai_format_write(format, &alone);
-        if (format->kind == PROTO_GRAMMAR_NONE || compiles(text, format, format->kind, &alone, NULL, &ignored)) {
+        if (format->kind == PROTO_GRAMMAR_NONE || compiles(text, request, format->kind, &alone, NULL, &ignored)) {
             param = "tools";
         }
         buf_free(&alone);
@@ -218,6 +225,15 @@ bool bound_make(const struct text_model *text, const struct openai_request *requ
     if (!bound_is_wanted(request)) {
         return true;
     }
+    const enum reasoning_format thinking = text_model_reasoning(text, request);
+    const bool is_open = text_model_thinks(text, thinking, prompt);
+    const bool asks = json_bool(json_get(request->context, "thinking"),
+                                json_bool(json_get(request->context, "enable_thinking"), request->thinking_budget > 1));
+    if (thinking != REASONING_NONE && reasoning_syntax(thinking)->answer == NULL && !request->has_old_engines) {
+        out->section = is_open                                    ? BOUND_AFTER_SECTION
+                       : asks && !request->continue_final_message ? BOUND_WITH_SECTION
+                                                                  : BOUND_NO_SECTION;
+    }
     buf_init(&out->source, JSON_LENGTH_MAX);
     if (!choose_what_fits(text, request, out, error)) {
         bound_free(out);
@@ -228,8 +244,7 @@ bool bound_make(const struct text_model *text, const struct openai_request *requ
         *out = (struct bound){.loose = out->loose};
         return true;
     }
-    const enum reasoning_format thinking = text_model_reasoning(text, request);
-    if (out->trigger.length == 0 && text_model_thinks(text, thinking, prompt)) {
+    if (out->trigger.length == 0 && is_open) {
         out->trigger = reasoning_close_tag(thinking);
     }
     if (!compile(text, request, out, error)) {

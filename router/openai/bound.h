@@ -6,6 +6,8 @@
  *   auto, with strict tools          free until the form's opening; then a call of one of the tools
  *   auto, and response_format        calls, or what response_format says; behind the thinking section
  *
+ * If the request asks for reasoning and the prompt opens no section, the model may write one first.
+ *
  * It is compiled here once, so that the client gets its 400 before any engine is asked, and again by the engine, which
  * decides alike: all limits count states and bytes. Any thread. */
 #ifndef SHOAL_ROUTER_OPENAI_BOUND_H
@@ -20,8 +22,9 @@
 struct bound {
     enum proto_grammar kind; /* NONE: nothing; the rest is empty */
     struct buf source;
-    struct bytes trigger; /* lives on */
-    bool leads;           /* grammar_trigger_leads */
+    struct bytes trigger;                                                       /* lives on */
+    bool leads;                                                                 /* grammar_trigger_leads */
+    enum { BOUND_NO_SECTION, BOUND_AFTER_SECTION, BOUND_WITH_SECTION } section; /* of thoughts in tags */
     uint64_t space;
     struct openai_ignored loose; /* what the source demands, and nothing enforces */
 };

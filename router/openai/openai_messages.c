@@ -443,9 +443,7 @@ bool openai_context_build(struct openai_request *request, struct openai_error *e
     const struct json *effort = json_get(request->root, "reasoning_effort");
     if (json_kind(effort) == JSON_STRING) {
         openai_put(request->context, "reasoning_effort", json_share(effort));
-    }
-    if (json_is_string(effort, "none")) { /* as most templates that can do without thinking want to be told */
-        openai_put(request->context, "enable_thinking", json_new_bool(false));
+        openai_put(request->context, "enable_thinking", json_new_bool(!json_is_string(effort, "none")));
     }
     return add_kwargs(json_get(request->root, "chat_template_kwargs"), request->context, error);
 }

@@ -26,8 +26,8 @@ typedef bool field_read(struct openai_request *request, const char *name, const 
                         struct openai_error *error);
 
 static field_read read_messages, read_template_kwargs, read_stream, read_stream_options, read_max_tokens, read_sampling,
-    read_stop;
-static field_read only_false, only_empty, only_text_modality, only_no_call, ignored;
+    read_stop, read_budget;
+static field_read only_false, only_empty, only_text_modality, only_no_call, ignored, listed;
 static field_read read_tools, read_generation_prompt, read_continue, read_tool_format, read_reasoning_format,
     read_format_field, read_effort, read_logprobs, read_top_logprobs, read_n, read_best_of, read_echo, read_first_token;
 
@@ -79,6 +79,7 @@ static const struct field {
     {"add_generation_prompt", FOR_CHAT, read_generation_prompt},
     {"continue_final_message", FOR_CHAT, read_continue},
     {"documents", FOR_CHAT, openai_read_documents},
+    {"thinking_token_budget", FOR_CHAT, read_budget},
     {"tool_call_format", FOR_CHAT, read_tool_format},
     {"reasoning_format", FOR_CHAT, read_reasoning_format},
     {"guided_json", FOR_BOTH, read_format_field},
@@ -126,6 +127,8 @@ static const struct field {
     {"prompt_cache_retention", FOR_BOTH, ignored}, /* all three by openai_marks_read */
     {"prompt_cache_options", FOR_ALL, ignored},
     {"cache_control", FOR_ALL, ignored},
+    /* Where they mean nothing, these count as unknown rather than as a mistake. */
+    {"thinking_token_budget", FOR_ALL, listed},
 };
 
 static int place_of(const struct openai_request *request)
@@ -690,4 +693,22 @@ static bool read_effort(struct openai_request *request, const char *name, const 
 {
     (void)request;
     return json_kind(value) == JSON_STRING || openai_wrong_type(error, name, "a string", openai_kind_name(value));
+}
+
+/* -1 is no limit, as in vLLM. */
+static bool read_budget(struct openai_request *request, const char *name, const struct json *value,
+                        struct openai_error *error)
+{
+    int64_t number = 0;
+    const bool read = openai_read_integer(&number, -1, INT32_MAX, name, value, error);
+    request->thinking_budget = (uint32_t)(number + 1);
+    return read;
+}
+
+static bool listed(struct openai_request *request, const char *name, const struct json *value,
+                   struct openai_error *error)
+{
+    (void)value, (void)error;
+    openai_ignore(&request->ignored, "", bytes_of_text(name));
+    return true;
 }

@@ -98,6 +98,7 @@ struct openai_request {
     int tool_format;               /* chat: enum toolcall_format; -1: as the model's template has it */
     int reasoning_format;          /* chat: enum reasoning_format; -1: likewise */
     bool client_specials;          /* the model's entry says so: special tokens in messages and prompts are tokens */
+    bool has_old_engines;          /* from before 0.4.0, which may refuse a grammar with a thinking section */
     struct bytes model;
     const struct json *other_models; /* names: who may answer instead, the first one first; NULL: nobody */
     struct openai_prompt *prompts;   /* [prompts_count]; a chat has none, and one prompt all the same */
@@ -108,12 +109,13 @@ struct openai_request {
     bool echo;           /* completion: the answer begins with the prompt */
     bool only_scores;    /* max_tokens 0, or an embedding: what is drawn is no answer */
     bool stream;
-    bool include_usage;      /* stream_options.include_usage */
-    uint32_t max_tokens;     /* 0: not given */
-    uint32_t first_token_ms; /* the first token is wanted within so long; 0: not given */
-    enum fair_class tier;    /* service_tier: the highest that it wants */
-    bool tells_tier;         /* the answer says which it had */
-    uint8_t below_tier;      /* priority: so many lower than its key's */
+    bool include_usage;       /* stream_options.include_usage */
+    uint32_t max_tokens;      /* 0: not given */
+    uint32_t thinking_budget; /* 1 + thinking_token_budget; 0: not given */
+    uint32_t first_token_ms;  /* the first token is wanted within so long; 0: not given */
+    enum fair_class tier;     /* service_tier: the highest that it wants */
+    bool tells_tier;          /* the answer says which it had */
+    uint8_t below_tier;       /* priority: so many lower than its key's */
     struct openai_sampling sampling;
     uint32_t scores; /* 0: no log-probabilities; else 1, for each token, + how many of the likeliest */
     struct bytes stop[OPENAI_STOPS_MAX];

@@ -81,6 +81,7 @@ static bool write_record(const struct stream *stream, struct buf *out)
         .weights = request->weights,
         .weights_id = stream->weights_id,
         .adapter_version = request->adapter.version,
+        .thinking_budget = asked->thinking_budget,
         .thoughts = asked->thoughts,
         .wants_thoughts = asked->wants_thoughts,
         .repeated = buf_bytes(&repeated),
@@ -192,6 +193,7 @@ static void read_asked(struct openai_request *asked, const struct proto_stream_r
     asked->reasoning_format = (int)record->reasoning_format - 1;
     asked->format.kind = (enum proto_grammar)record->format;
     asked->thoughts = (enum openai_thoughts)record->thoughts;
+    asked->thinking_budget = (uint32_t)record->thinking_budget;
     asked->wants_thoughts = record->wants_thoughts;
     asked->stop_count = record->stops_count;
     for (size_t i = 0; i < record->stops_count; i++) {

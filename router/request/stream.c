@@ -76,6 +76,7 @@ void stream_free(struct stream *stream)
     parts_free(&stream->said);
     flaws_free(&stream->flaws);
     logprobs_free(&stream->logprobs);
+    ids_free(&stream->closing);
     mem_free(stream->tool_names);
     mem_free(stream->vector);
     mem_free(stream);
@@ -212,6 +213,7 @@ static void begin_parts(struct stream *stream)
         };
     }
     stream->shows_marks = options.reasoning != REASONING_NONE || options.toolcall.format != TOOLCALL_NONE;
+    stop_skip_thoughts(stream->stop, options.reasoning, options.reasoning_open);
     parts_init(&stream->parts, &options);
 }
 
@@ -439,7 +441,7 @@ static void take_id(struct stream *stream, uint32_t id, struct buf *scratch)
     detok_push(&stream->detok, id, scratch);
     buf_clear(&stream->text);
     if (stream_new_tokens(stream) <= stream->request->asked.sampling.min_tokens) {
-        buf_append_bytes(&stream->text, buf_bytes(scratch));
+        stop_pass(stream->stop, buf_bytes(scratch), &stream->text);
     } else {
         stop_push(stream->stop, buf_bytes(scratch), &stream->text);
     }
@@ -465,15 +467,18 @@ enum stream_took stream_take(struct stream *stream, uint64_t position, const uin
     /* Beyond max_tokens nothing is taken, whatever an engine sends. */
     size_t end = (size_t)stream->prompt_tokens + stream->max_tokens;
     for (size_t i = stream->ids.count - position; i < count && took == STREAM_TOOK && stream->ids.count < end; i++) {
-        if (ids_push(&stream->ids, ids[i]) != STATUS_OK) {
+        const uint32_t id = thinking_budget_steer(stream, ids[i]);
+        if (ids_push(&stream->ids, id) != STATUS_OK) {
             break;
         }
         if (stream->request->asked.only_scores) {
             continue;
         }
-        take_id(stream, ids[i], &scratch);
+        take_id(stream, id, &scratch);
         if (stop_hit(stream->stop) || parts_done(&stream->parts)) {
             took = STREAM_STOPPED;
+        } else if (id != ids[i]) {
+            took = STREAM_STEERED;
         }
     }
     buf_free(&scratch);

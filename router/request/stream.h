@@ -79,6 +79,8 @@ struct stream {
     double predicted_s;   /* from the submit to the first token; 0: nobody knows */
 
     /* Its answer. */
+    struct ids closing;  /* that end its thoughts (thinking_budget.c), */
+    size_t closing_left; /* and how many of them are yet to be taken */
     struct detok detok;
     struct stop *stop;
     struct buf text;          /* of one id, on its way to the parts */
@@ -153,9 +155,12 @@ bool stream_awaits(const struct stream *stream, const struct replica *replica, u
 enum stream_took {
     STREAM_TOOK,    /* some or none were new; text grew accordingly */
     STREAM_GAP,     /* ids are missing before these */
+    STREAM_STEERED, /* the last id that was taken is not the engine's (thinking_budget.c) */
     STREAM_STOPPED, /* a stop string is complete, and the text ends before it; or the one call that was wanted is */
 };
 enum stream_took stream_take(struct stream *stream, uint64_t position, const uint32_t *ids, size_t count);
+/* The id that the stream takes next, where its engine has drawn `id`. */
+uint32_t thinking_budget_steer(struct stream *stream, uint32_t id);
 /* The text is over, for the engine's reason ("stop" or "length"): what was held back comes out. */
 void stream_flush(struct stream *stream, const char *reason);
 

@@ -169,6 +169,10 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
         stream->since_us = router->now_us;
     } else if (!money_goes_on(router, stream)) {
         await_money(router, stream);
+    } else if (took == STREAM_STEERED) {
+        stream_cancel(stream, router->actions);
+        moves_remember_holder(stream);
+        queue_enter(router, stream);
     }
 }
 

@@ -178,3 +178,21 @@ def test_harmony_may_think_before_a_call_or_a_document(random_weights, thinks, c
     message = answer.choices[0].message
     jsonschema.validate(json.loads(message.tool_calls[0].function.arguments if calls else message.content), SCHEMA)
     assert (answer.usage.completion_tokens_details.reasoning_tokens > 0) == thinks
+
+
+def test_reasoning_with_a_schema_and_a_budget(tmp_path):
+    thoughts = "Is </b> low water before noon, or much later?"
+    template = "{# </think> #}{{ messages[-1].content }}"
+    fleet = serve(tmp_path, ScriptModel({"A": f'<think>{thoughts}</think>\n\n"ebb"'}, template))
+    schema = {"enum": ["flood", "ebb"]}
+    asked = {"temperature": 0, "response_format": {"type": "json_schema", "json_schema": {"name": "x", "schema": schema}}}
+    try:
+        assert "reasoning_content" not in chat(fleet, **asked).choices[0].message.model_extra
+        message = chat(fleet, reasoning_effort="low", **asked).choices[0].message
+        assert (message.reasoning_content, message.content) == (thoughts, '"ebb"')
+        thought, answer = anthropic.Anthropic(base_url=fleet.url, api_key=KEYS["default"], max_retries=0).messages.create(
+            model="tiny", messages=[{"role": "user", "content": "A"}], max_tokens=99, thinking={"type": "enabled", "budget_tokens": 3},
+            output_config={"format": {"type": "json_schema", "schema": schema}}, extra_body={"temperature": 0}).content
+        assert thoughts[:-1].startswith(thought.thinking) and json.loads(answer.text) in schema["enum"]
+    finally:
+        fleet.stop()

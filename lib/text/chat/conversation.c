@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "base/mem.h"
 #include "text/chat/adapt.h"
+#include "text/chat/effort.h"
 #include "text/chat/images.h"
 #include "text/chat/message.h"
 #include "text/chat/toolcall_history.h"
@@ -199,7 +200,11 @@ static enum status climb(const struct conversation_fit *fit, const struct templa
 enum status conversation_render(const struct conversation_fit *fit, const struct template_context *context,
                                 struct template_result *result, struct error *error)
 {
-    enum status status = climb(fit, context, result, error);
+    struct json *fitted = effort_fit(fit->template, fit->efforts, context->root);
+    struct template_context own = *context;
+    own.root = fitted != NULL ? fitted : context->root;
+    enum status status = climb(fit, &own, result, error);
+    json_free(fitted);
     if (status != STATUS_OK && result->fault == TEMPLATE_RAISED &&
         json_get(context->root, "reasoning_effort") != NULL) {
         struct json *root = message_copy(context->root, "reasoning_effort");
@@ -328,6 +333,7 @@ static void add_rung(struct conversation_fit *fit, unsigned adaptations)
 void conversation_probe(struct conversation_fit *fit, const struct template *template, enum toolcall_format format)
 {
     *fit = (struct conversation_fit){.template = template, .format = format, .rungs_count = 1};
+    fit->efforts = effort_probe(template, format);
     if (!template_names(template, "tools")) {
         const bool writes_calls = toolcall_syntax(format)->unlisted;
         fit->format = writes_calls ? format : TOOLCALL_HERMES;

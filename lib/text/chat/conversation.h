@@ -26,13 +26,14 @@ struct conversation_fit {
     enum toolcall_format format;
     unsigned rungs[CONVERSATION_RUNGS_MAX]; /* sets of enum adaptation, each one different */
     size_t rungs_count;
+    unsigned efforts;   /* of effort_probe */
     bool needs_outline; /* false: the first rung took every sample, so whatever it renders is taken to be whole */
 };
 
 /* `format`: how the model writes calls. */
 void conversation_probe(struct conversation_fit *fit, const struct template *template, enum toolcall_format format);
 /* As template_render. Where no rung shows everything, the result or the error is that of the first one. A
- * `reasoning_effort` that the template refuses is left out. */
+ * `reasoning_effort` becomes the nearest level (effort.h), and is left out if the template still refuses it. */
 MUST_CHECK enum status conversation_render(const struct conversation_fit *fit, const struct template_context *context,
                                            struct template_result *result, struct error *error);
 

@@ -12,7 +12,8 @@ static const struct reasoning_syntax formats[REASONING_FORMAT_COUNT] = {
     [REASONING_MISTRAL] = {"mistral", "[THINK]", "[/THINK]", .marks = {"[THINK]", "[/THINK]"}},
     [REASONING_SEED] = {"seed", "<seed:think>", "</seed:think>", .marks = {"<seed:think>", "</seed:think>"}},
     [REASONING_MINIMAX] = {"minimax", "<mm:think>", "</mm:think>", .marks = {"<mm:think>", "</mm:think>"}},
-    [REASONING_GEMMA4] = {"gemma4", "<|channel>thought", "<channel|>", .marks = {"<|channel>", "<channel|>"}},
+    [REASONING_GEMMA4] = {"gemma4", "<|channel>thought", "<channel|>", .marks = {"<|channel>", "<channel|>"},
+                          .quote = "<|\"|>"},
     [REASONING_HARMONY] = {"harmony", "<|channel|>analysis<|message|>", "<|end|><|start|>assistant",
                            .marks = {"<|start|>", "<|channel|>", "<|constrain|>", "<|message|>", "<|end|>"},
                            .answer = "<|channel|>final<|message|>", .sign = "<|channel|>final<|message|>"},
@@ -82,6 +83,28 @@ void reasoning_free(struct reasoning *reasoning)
     buf_free(&reasoning->held);
 }
 
+/* Where a section may open again, holds the start of its tag or of a quote. */
+static void outside(struct reasoning *reasoning, struct bytes text, struct buf *content)
+{
+    const char *quote = formats[reasoning->format].quote;
+    buf_append_bytes(quote != NULL ? &reasoning->held : content, text);
+    while (quote != NULL && reasoning->held.length > 0) {
+        const struct bytes held = buf_bytes(&reasoning->held),
+                           open = reasoning->in_string ? (struct bytes){0} : reasoning_open_tag(reasoning->format);
+        if (bytes_equal(held, open)) {
+            buf_clear(&reasoning->held);
+            *reasoning = (struct reasoning){reasoning->format, REASONING_INSIDE, .held = reasoning->held};
+            return;
+        }
+        if (bytes_is(held, quote))
+            reasoning->in_string = !reasoning->in_string;
+        else if (bytes_starts_with(open, held) || bytes_starts_with(bytes_of_text(quote), held))
+            return;
+        buf_append_u8(content, held.data[0]);
+        buf_consume(&reasoning->held, 1);
+    }
+}
+
 /* No tag has a proper prefix that is also its suffix's start beyond its first byte, so a mismatch restarts at the byte
  * that broke the match. */
 static void start(struct reasoning *reasoning, uint8_t byte, struct buf *content)
@@ -89,6 +112,7 @@ static void start(struct reasoning *reasoning, uint8_t byte, struct buf *content
     struct bytes open = reasoning_open_tag(reasoning->format);
     if (byte == open.data[reasoning->matched]) {
         if (++reasoning->matched == open.length) {
+            buf_clear(&reasoning->held);
             reasoning->matched = 0;
             reasoning->state = REASONING_INSIDE;
         }
@@ -100,8 +124,9 @@ static void start(struct reasoning *reasoning, uint8_t byte, struct buf *content
     }
     buf_append_bytes(content, buf_bytes(&reasoning->held));
     buf_append(content, open.data, reasoning->matched);
-    buf_append_u8(content, byte);
+    buf_clear(&reasoning->held);
     reasoning->state = REASONING_OUTSIDE;
+    outside(reasoning, bytes_of(&byte, 1), content);
 }
 
 static void release_newlines(struct reasoning *reasoning, struct buf *thoughts)
@@ -154,6 +179,10 @@ void reasoning_push(struct reasoning *reasoning, struct bytes text, struct buf *
             reasoning->state = REASONING_OUTSIDE;
             /* fall through */
         case REASONING_OUTSIDE:
+            if (formats[reasoning->format].quote != NULL) {
+                outside(reasoning, bytes_of(text.data + i, 1), content);
+                break;
+            }
             buf_append(content, text.data + i, text.length - i);
             return;
         }
@@ -170,6 +199,9 @@ void reasoning_finish(struct reasoning *reasoning, struct buf *thoughts, struct 
     } else if (reasoning->state == REASONING_INSIDE) {
         release_newlines(reasoning, thoughts);
         buf_append(thoughts, reasoning_close_tag(reasoning->format).data, reasoning->matched);
+    } else {
+        buf_append_bytes(content, buf_bytes(&reasoning->held));
     }
+    buf_clear(&reasoning->held);
     reasoning->state = REASONING_OUTSIDE;
 }

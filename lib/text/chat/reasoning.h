@@ -5,7 +5,8 @@
  *
  * A prompt that ends with the opening tag starts it INSIDE. The tags, and the newlines around the section (behind the
  * opening tag, on both sides of the closing one), are in neither part; every other byte is in exactly one. A tag counts
- * only at the answer's start: later ones are content. What comes out depends on the bytes alone, not on how they are
+ * only at the answer's start: later ones are content, except in Gemma 4.
+ * What comes out depends on the bytes alone, not on how they are
  * cut. Pure; holds a few bytes, and the newlines that may turn out to be the section's last. */
 #ifndef SHOAL_TEXT_CHAT_REASONING_H
 #define SHOAL_TEXT_CHAT_REASONING_H
@@ -39,6 +40,7 @@ struct reasoning_syntax {
     const char *marks[REASONING_MARKS_MAX]; /* parts of the markup that a vocabulary may have as control tokens */
     const char *answer; /* what opens the content, in a format of channels (reasoning_channels.h); else NULL */
     const char *sign;   /* by which its chat templates are recognised; NULL: `close` */
+    const char *quote;  /* a section may open again, except between two of these; NULL: it may not */
 };
 
 const struct reasoning_syntax *reasoning_syntax(enum reasoning_format format);

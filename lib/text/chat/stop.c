@@ -27,6 +27,9 @@ struct stop {
     bool hit;
     size_t matched;               /* then: so many bytes of `held` are what ended the text */
     uint8_t held[STOP_BYTES_MAX]; /* the text that may still become a stop string: the state's own bytes */
+    struct reasoning reasoning;   /* reads the text before any of it is held back */
+    struct buf unused;            /* its output */
+    size_t answer_bytes;          /* since the last byte of a thinking section */
 };
 
 static uint16_t find_child(const struct stop *stop, uint16_t node, uint8_t byte)
@@ -118,6 +121,8 @@ void stop_free(struct stop *stop)
         return;
     if (!stop->borrows_nodes)
         mem_free(stop->nodes);
+    reasoning_free(&stop->reasoning);
+    buf_free(&stop->unused);
     mem_free(stop);
 }
 
@@ -126,6 +131,47 @@ static void release(struct stop *stop, size_t held, size_t count, struct buf *ou
 {
     buf_append(out, stop->held, count);
     memmove(stop->held, stop->held + count, held - count);
+}
+
+void stop_skip_thoughts(struct stop *stop, enum reasoning_format format, bool is_open)
+{
+    buf_init(&stop->unused, REASONING_BLANKS_MAX);
+    reasoning_init(&stop->reasoning, stop->count > 1 ? format : REASONING_NONE, is_open);
+}
+
+bool stop_is_in_thoughts(const struct stop *stop)
+{
+    return stop->reasoning.format == REASONING_NONE || stop->reasoning.state == REASONING_INSIDE;
+}
+
+static void follow(struct stop *stop, uint8_t byte)
+{
+    if (stop->reasoning.format != REASONING_NONE) {
+        reasoning_push(&stop->reasoning, bytes_of(&byte, 1), &stop->unused, &stop->unused);
+        buf_clear(&stop->unused);
+    }
+    const bool thinks = stop->reasoning.state == REASONING_INSIDE || stop->reasoning.state == REASONING_BEHIND;
+    stop->answer_bytes = thinks ? 0 : stop->answer_bytes + 1;
+}
+
+void stop_pass(struct stop *stop, struct bytes text, struct buf *out)
+{
+    for (size_t i = 0; i < text.length; i++)
+        follow(stop, text.data[i]);
+    buf_append_bytes(out, text);
+}
+
+/* The length of the longest stop string that counts, among those that end the held bytes; 0: none. */
+static size_t counted_match(const struct stop *stop)
+{
+    const size_t held = stop->nodes[stop->state].depth;
+    for (const struct stop_node *node = &stop->nodes[stop->state]; node->match > 0; node = &stop->nodes[node->fail]) {
+        const char *close = reasoning_syntax(stop->reasoning.format)->close;
+        if (node->match <= stop->answer_bytes ||
+            memmem(stop->held + held - node->match, node->match, close, strcspn(close, ">]") + 1) != NULL)
+            return node->match;
+    }
+    return 0;
 }
 
 void stop_push(struct stop *stop, struct bytes text, struct buf *out)
@@ -138,14 +184,7 @@ void stop_push(struct stop *stop, struct bytes text, struct buf *out)
         size_t held = stop->nodes[stop->state].depth;
         stop->state = step(stop, stop->state, text.data[i]);
         const struct stop_node *node = &stop->nodes[stop->state];
-        if (node->match > 0) {
-            stop->hit = true;
-            /* held + 1 bytes end in the match; what stands in front of it is text */
-            release(stop, held, held + 1 - node->match, out);
-            stop->matched = node->match;
-            stop->held[stop->matched - 1] = text.data[i];
-            return;
-        }
+        follow(stop, text.data[i]);
         if (node->depth == 0) {
             release(stop, held, held, out);
             buf_append_u8(out, text.data[i]);
@@ -153,6 +192,10 @@ void stop_push(struct stop *stop, struct bytes text, struct buf *out)
             release(stop, held, held + 1 - node->depth, out);
             stop->held[node->depth - 1] = text.data[i];
         }
+        stop->matched = counted_match(stop);
+        stop->hit = stop->matched > 0;
+        if (stop->hit) /* what stands in front of the match is text */
+            release(stop, node->depth, node->depth - stop->matched, out);
     }
 }
 

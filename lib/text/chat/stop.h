@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/status.h"
+#include "text/chat/reasoning.h"
 
 enum { STOP_STRINGS_MAX = 128, STOP_BYTES_MAX = 256 };
 
@@ -23,6 +24,12 @@ MUST_CHECK enum status stop_new(const struct bytes *strings, size_t count, struc
 struct stop *stop_share(const struct stop *other);
 void stop_free(struct stop *stop);
 void stop_push(struct stop *stop, struct bytes text, struct buf *out);
+/* Before any text: in a thinking section, only strings that contain its closing tag count. */
+void stop_skip_thoughts(struct stop *stop, enum reasoning_format format, bool is_open);
+/* False: the text that is held back has closed the section. */
+bool stop_is_in_thoughts(const struct stop *stop);
+/* In place of stop_push, for the start of a text in which no stop string counts. */
+void stop_pass(struct stop *stop, struct bytes text, struct buf *out);
 void stop_finish(struct stop *stop, struct buf *out); /* the stream ended: what was held back comes out */
 bool stop_hit(const struct stop *stop);
 /* The stop string that did; empty: none. It lives as long as the stop. */

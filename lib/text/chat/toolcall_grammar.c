@@ -57,12 +57,12 @@ void toolcall_grammar_write(struct buf *out, enum toolcall_format calls, enum re
         write_text(json, "answer", reasoning->answer);
         write_text(json, "address", toolcall_syntax(calls)->address);
         write_text(json, "addressed", toolcall_syntax(calls)->addressed);
-    } else if (!spelled) {
+    } else if (!spelled && thinking == REASONING_NONE) {
         return;
     }
     json_begin_array(json, "marks");
     for (const struct mark *mark = marks->list; mark < marks->list + marks->count; mark++) {
-        if (mark_is_of(mark, calls, thinking)) {
+        if (mark_is_of(mark, spelled ? calls : TOOLCALL_NONE, thinking)) {
             json_begin_object(json, NULL);
             json_add_count(json, "id", mark->id);
             write_text(json, "text", mark->text);
@@ -70,4 +70,13 @@ void toolcall_grammar_write(struct buf *out, enum toolcall_format calls, enum re
         }
     }
     json_end(json);
+}
+
+void toolcall_grammar_write_section(struct buf *out, enum reasoning_format thinking, bool is_open)
+{
+    buf_append_text(out, ", ");
+    struct json_writer members = json_writer_of(out, JSON_SPACED);
+    write_text(&members, "gap", "^^");
+    write_text(&members, "think", is_open ? NULL : reasoning_syntax(thinking)->open);
+    write_text(&members, "think_end", is_open ? NULL : reasoning_syntax(thinking)->close);
 }

@@ -10,5 +10,8 @@
 /* Appends the members that describe how an answer is written, without braces. With TOOLCALL_NONE it has no calls. */
 void toolcall_grammar_write(struct buf *out, enum toolcall_format calls, enum reasoning_format thinking,
                             const struct marks *marks);
+/* Appends further members for a thinking section in tags: one that the prompt has opened, after which the grammar begins, or else one
+ * that the model may write first. Either may be followed by a blank line. */
+void toolcall_grammar_write_section(struct buf *out, enum reasoning_format thinking, bool is_open);
 
 #endif

@@ -351,9 +351,26 @@ static void what_no_probe_foresaw_renders_too(void **state)
     expect("picky", "{\"mode\":\"odd\",\"messages\":[" Q "]}", "no such mode");
 }
 
+static void an_effort_becomes_the_nearest_level(void **state)
+{
+    (void)state;
+    static const char *const cases[][3] = {
+        {"refusing_effort", "\"minimal\"", "low"}, {"refusing_effort", "\"high\"", "xhigh"},
+        {"refusing_effort", "\"max\"", "xhigh"},   {"refusing_effort", "\"high\",\"enable_thinking\":false", "none"},
+        {"default_effort", "\"none\"", "low"},     {"default_effort", "\"minimal\"", "low"},
+        {"default_effort", "\"medium\"", "high"},  {"default_effort", "\"xhigh\"", "Max"}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        char chat[256], wanted[32];
+        (void)format_into(chat, sizeof(chat), "{\"reasoning_effort\":%s,\"messages\":[" Q "]}", cases[i][1]);
+        (void)format_into(wanted, sizeof(wanted), "%s:user(q)", cases[i][2]);
+        expect(cases[i][0], chat, wanted);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_effort_becomes_the_nearest_level),
         cmocka_unit_test(our_templates_show_every_text),
         cmocka_unit_test(the_publishers_templates_show_every_text),
         cmocka_unit_test(the_publishers_newer_templates_show_every_text),
