@@ -160,8 +160,7 @@ LIMITS = {
         "PLAN_ADAPTERS_MAX": "Adapters that a replica holds at once",
     },
     "Tools and structured output": {
-        "OPENAI_TOOLS_MAX": "Tools in a chat completion",
-        "OPENAI_AGENT_TOOLS_MAX": "Tools in a request to `/v1/responses` or `/v1/messages`",
+        "OPENAI_AGENT_TOOLS_MAX": "Tools in a request",
         "OPENAI_TOOL_NAME_MAX": "Size of a tool's name",
         "TOOLCALL_CALLS_MAX": "Tool calls in a response",
         "GRAMMAR_SOURCE_MAX": "Size of a schema, pattern or grammar",

@@ -5,7 +5,10 @@
 
 #include "base/check.h"
 #include "grammar/automaton/builder.h"
+#include "text/chat/message.h"
 #include "text/chat/toolcall_grammar.h"
+
+enum { MANY_TOOLS = 128 };
 
 static bool is_strict(const struct openai_tools *tools)
 {
@@ -36,7 +39,30 @@ void bound_free(struct bound *bound)
     *bound = (struct bound){0};
 }
 
-static void write_tool(struct buf *out, const struct openai_tool *tool, bool with_schema)
+/* Whether `properties` has all the arguments that the schema speaks of. */
+static bool declares_all(const struct json *schema)
+{
+    static const char *const others[] = {"additionalProperties",
+                                         "patternProperties",
+                                         "unevaluatedProperties",
+                                         "minProperties",
+                                         "allOf",
+                                         "anyOf",
+                                         "oneOf",
+                                         "$ref"};
+    const struct json *properties = json_get(schema, "properties"), *required = json_get(schema, "required");
+    bool does = json_kind(properties) == JSON_OBJECT;
+    for (size_t i = 0; i < COUNT_OF(others); i++) {
+        does = does && json_get(schema, others[i]) == NULL;
+    }
+    for (size_t i = 0; does && i < json_count(required); i++) {
+        const char *name = json_text(json_at(required, i));
+        does = name != NULL && json_get(properties, name) != NULL;
+    }
+    return does;
+}
+
+static void write_tool(struct buf *out, const struct openai_tool *tool, bool with_schema, bool is_forced)
 {
     buf_append_text(out, "{\"name\": ");
     json_write_string(out, tool->name);
@@ -44,6 +70,11 @@ static void write_tool(struct buf *out, const struct openai_tool *tool, bool wit
         buf_append_text(out, ", \"schema\": ");
         if (json_count(tool->parameters) == 0) { /* a function without parameters */
             buf_append_text(out, "{\"type\": \"object\", \"additionalProperties\": false}");
+        } else if (is_forced && declares_all(tool->parameters)) { /* a model that must call would invent others */
+            struct json *closed = message_copy(tool->parameters, NULL);
+            message_put(closed, "additionalProperties", json_new_bool(false));
+            json_write_value(out, closed);
+            json_free(closed);
         } else {
             json_write_value(out, tool->parameters);
         }
@@ -71,7 +102,8 @@ static void write_tools(struct bound *bound, const struct text_model *text, cons
     buf_append_text(out, ", \"tools\": [");
     for (size_t i = named ? tools->named : 0; i < end; i++) {
         buf_append_text(out, i > 0 && !named ? ", " : "");
-        write_tool(out, &tools->tools[i], schemas >= (tools->tools[i].strict ? SCHEMAS_STRICT : SCHEMAS_ALL));
+        write_tool(out, &tools->tools[i], schemas >= (tools->tools[i].strict ? SCHEMAS_STRICT : SCHEMAS_ALL),
+                   tools->choice >= OPENAI_CHOOSE_REQUIRED);
     }
     buf_printf(out, "], \"many\": %s, \"behind\": %s", tools->parallel && !named ? "true" : "false",
                behind ? "true" : "false");
@@ -170,7 +202,7 @@ static bool has_too_many(const struct text_model *text, const struct openai_requ
 {
     struct error why = {0};
     return bound->source.length > GRAMMAR_SOURCE_MAX ||
-           (request->tools.count > OPENAI_TOOLS_MAX && bound->kind == PROTO_GRAMMAR_TOOLS &&
+           (request->tools.count > MANY_TOOLS && bound->kind == PROTO_GRAMMAR_TOOLS &&
             !compiles(text, request, bound->kind, &bound->source, NULL, &why) && why.status == STATUS_LIMIT);
 }
 

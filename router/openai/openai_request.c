@@ -17,7 +17,7 @@
 #include "text/chat/reasoning.h"
 #include "text/chat/toolcall.h"
 
-enum { CHAT_TOP_MAX = 20, COMPLETION_TOP_MAX = 5 };
+enum { CHAT_TOP_MAX = 20, COMPLETION_TOP_MAX = 20 };
 enum { FOR_CHAT = 1, FOR_COMPLETION = 2, FOR_BOTH = 3, FOR_EMBEDDING = 4, FOR_IDS = 8, FOR_TEXT = 16 };
 enum { FOR_RERANK = 32, FOR_PROMPTS = FOR_BOTH | FOR_EMBEDDING | FOR_RERANK, FOR_ALL = 63 };
 
@@ -26,7 +26,7 @@ typedef bool field_read(struct openai_request *request, const char *name, const 
                         struct openai_error *error);
 
 static field_read read_messages, read_template_kwargs, read_stream, read_stream_options, read_max_tokens, read_sampling,
-    read_stop, read_budget;
+    read_stop, read_budget, read_skip_specials, read_include_stop, read_return_ids;
 static field_read only_false, only_empty, only_text_modality, only_no_call, ignored, listed;
 static field_read read_tools, read_generation_prompt, read_continue, read_tool_format, read_reasoning_format,
     read_format_field, read_effort, read_logprobs, read_top_logprobs, read_n, read_best_of, read_echo, read_first_token;
@@ -80,6 +80,9 @@ static const struct field {
     {"continue_final_message", FOR_CHAT, read_continue},
     {"documents", FOR_CHAT, openai_read_documents},
     {"thinking_token_budget", FOR_CHAT, read_budget},
+    {"skip_special_tokens", FOR_BOTH, read_skip_specials},
+    {"include_stop_str_in_output", FOR_BOTH, read_include_stop},
+    {"return_token_ids", FOR_BOTH, read_return_ids},
     {"tool_call_format", FOR_CHAT, read_tool_format},
     {"reasoning_format", FOR_CHAT, read_reasoning_format},
     {"guided_json", FOR_BOTH, read_format_field},
@@ -113,7 +116,7 @@ static const struct field {
     {"grammar", FOR_BOTH, only_empty},
     {"json_schema", FOR_BOTH, only_empty},
     /* Of /tokenize, beside those of a chat or a completion; of /detokenize. */
-    {"add_special_tokens", FOR_IDS, openai_read_special_tokens},
+    {"add_special_tokens", FOR_IDS | FOR_COMPLETION, openai_read_special_tokens},
     {"return_token_strs", FOR_IDS, openai_read_token_strings},
     {"tokens", FOR_TEXT, openai_read_tokens},
     /* Hints, and what changes nothing about the answer. */
@@ -129,6 +132,10 @@ static const struct field {
     {"cache_control", FOR_ALL, ignored},
     /* Where they mean nothing, these count as unknown rather than as a mistake. */
     {"thinking_token_budget", FOR_ALL, listed},
+    {"skip_special_tokens", FOR_ALL, listed},
+    {"include_stop_str_in_output", FOR_ALL, listed},
+    {"return_token_ids", FOR_ALL, listed},
+    {"add_special_tokens", FOR_ALL, listed},
 };
 
 static int place_of(const struct openai_request *request)
@@ -384,8 +391,7 @@ static bool read_tools(struct openai_request *request, const char *name, const s
                              COUNT_OF(known_inside));
     }
     openai_tools_free(&request->tools);
-    return openai_tools_read(&request->tools, request->root,
-                             request->original != NULL ? OPENAI_AGENT_TOOLS_MAX : OPENAI_TOOLS_MAX, error);
+    return openai_tools_read(&request->tools, request->root, OPENAI_AGENT_TOOLS_MAX, error);
 }
 
 static bool read_format_field(struct openai_request *request, const char *name, const struct json *value,
@@ -711,4 +717,24 @@ static bool listed(struct openai_request *request, const char *name, const struc
     (void)value, (void)error;
     openai_ignore(&request->ignored, "", bytes_of_text(name));
     return true;
+}
+
+static bool read_skip_specials(struct openai_request *request, const char *name, const struct json *value,
+                               struct openai_error *error)
+{
+    request->shows_specials = !json_bool(value, true);
+    return openai_read_bool(&(bool){false}, name, value, error);
+}
+
+static bool read_include_stop(struct openai_request *request, const char *name, const struct json *value,
+                              struct openai_error *error)
+{
+    return openai_read_bool(&request->shows_stop, name, value, error);
+}
+
+static bool read_return_ids(struct openai_request *request, const char *name, const struct json *value,
+                            struct openai_error *error)
+{
+    return request->original != NULL ? listed(request, name, value, error)
+                                     : openai_read_bool(&request->returns_ids, name, value, error);
 }

@@ -109,6 +109,9 @@ struct openai_request {
     bool echo;           /* completion: the answer begins with the prompt */
     bool only_scores;    /* max_tokens 0, or an embedding: what is drawn is no answer */
     bool stream;
+    bool shows_specials;      /* skip_special_tokens is false */
+    bool shows_stop;          /* include_stop_str_in_output */
+    bool returns_ids;         /* return_token_ids */
     bool include_usage;       /* stream_options.include_usage */
     uint32_t max_tokens;      /* 0: not given */
     uint32_t thinking_budget; /* 1 + thinking_token_budget; 0: not given */
@@ -122,7 +125,7 @@ struct openai_request {
     size_t stop_count;
     uint32_t dimensions;     /* of embeddings; 0: the model's */
     bool base64;             /* so they are written */
-    bool bare;               /* tokenize: without the tokens that the model wants around a text */
+    bool bare;               /* without the tokens that the model wants around a text */
     bool token_strings;      /* tokenize: each token's text, too */
     struct census arguments; /* chat: of earlier tool calls, which are JSON within strings */
     struct openai_truncation truncation;

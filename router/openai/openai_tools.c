@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_values.h"
+#include "text/chat/toolcall_head.h"
 #include "text/chat/toolcall_value.h"
 
 static bool is_bool(const struct json *value)
@@ -17,9 +18,7 @@ static bool is_bool(const struct json *value)
 static bool is_name(struct bytes name)
 {
     for (size_t i = 0; i < name.length; i++) {
-        uint8_t c = name.data[i];
-        bool fine = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '-';
-        if (!fine) {
+        if (!toolcall_is_name_byte(name.data[i])) {
             return false;
         }
     }
@@ -51,7 +50,7 @@ static bool read_name(struct openai_tools *tools, const struct json *value, cons
     if (!is_name(*out)) {
         return openai_fail(error, 400, "invalid_value", param,
                            "Invalid '%s': string does not match pattern. Expected a string that matches the pattern "
-                           "'^[a-zA-Z0-9_-]{1,128}$'.",
+                           "'^[a-zA-Z0-9_.-]{1,128}$'.",
                            param);
     }
     if (find_tool(tools, *out) < tools->count) {

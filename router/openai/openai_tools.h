@@ -12,11 +12,7 @@
 #include "base/json/json.h"
 #include "router/openai/openai_error.h"
 
-enum {
-    OPENAI_TOOLS_MAX = 128,        /* in a chat completion, as in OpenAI's */
-    OPENAI_AGENT_TOOLS_MAX = 2048, /* in the other APIs */
-    OPENAI_TOOL_NAME_MAX = 128
-};
+enum { OPENAI_AGENT_TOOLS_MAX = 2048, OPENAI_TOOL_NAME_MAX = 128 };
 
 enum openai_tool_choice {
     OPENAI_CHOOSE_NONE,     /* no tools, or none shall be called: the template doesn't see them either */

@@ -15,9 +15,9 @@ enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
 static bool is_wanted(const struct request *request)
 {
     const struct openai_request *asked = &request->asked;
-    return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->only_scores &&
-           !asked->images.are_shown && openai_request_prompts(asked) == 1 && asked->best_of == asked->n &&
-           asked->n <= EVENT_IDS_CHOICES_MAX;
+    return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->returns_ids &&
+           !asked->only_scores && !asked->images.are_shown && openai_request_prompts(asked) == 1 &&
+           asked->best_of == asked->n && asked->n <= EVENT_IDS_CHOICES_MAX;
 }
 
 /* 1 + what its client was told of the prompt's cached tokens; 0: nothing yet. */
@@ -82,6 +82,8 @@ static bool write_record(const struct stream *stream, struct buf *out)
         .weights_id = stream->weights_id,
         .adapter_version = request->adapter.version,
         .thinking_budget = asked->thinking_budget,
+        .shows_specials = asked->shows_specials,
+        .shows_stop = asked->shows_stop,
         .thoughts = asked->thoughts,
         .wants_thoughts = asked->wants_thoughts,
         .repeated = buf_bytes(&repeated),
@@ -194,6 +196,8 @@ static void read_asked(struct openai_request *asked, const struct proto_stream_r
     asked->format.kind = (enum proto_grammar)record->format;
     asked->thoughts = (enum openai_thoughts)record->thoughts;
     asked->thinking_budget = (uint32_t)record->thinking_budget;
+    asked->shows_specials = record->shows_specials;
+    asked->shows_stop = record->shows_stop;
     asked->wants_thoughts = record->wants_thoughts;
     asked->stop_count = record->stops_count;
     for (size_t i = 0; i < record->stops_count; i++) {

@@ -438,12 +438,17 @@ static void take_id(struct stream *stream, uint32_t id, struct buf *scratch)
     stream->detok.show_control =
         stream->shows_marks && text_model_is_mark(stream->request->words, id, stream->parts.toolcall.options.format,
                                                   stream->parts.reasoning.format);
+    stream->detok.show_control |=
+        stream->request->asked.shows_specials && !text_model_is_end(stream->request->words, id);
     detok_push(&stream->detok, id, scratch);
     buf_clear(&stream->text);
     if (stream_new_tokens(stream) <= stream->request->asked.sampling.min_tokens) {
         stop_pass(stream->stop, buf_bytes(scratch), &stream->text);
     } else {
         stop_push(stream->stop, buf_bytes(scratch), &stream->text);
+    }
+    if (stream->request->asked.shows_stop) {
+        buf_append_bytes(&stream->text, stop_matched(stream->stop));
     }
     bool thought = parts_reasoning(&stream->parts);
     parts_push(&stream->parts, buf_bytes(&stream->text));
@@ -513,13 +518,15 @@ const char *stream_finish_reason(const struct stream *stream, const char *reason
 struct openai_choice stream_choice(struct stream *stream, size_t index)
 {
     const bool has_scores = stream->request->asked.scores > 0;
-    return (struct openai_choice){.index = index,
-                                  .parts = &stream->parts,
-                                  .logprobs = has_scores ? &stream->logprobs : NULL,
-                                  .finish = stream->finish,
-                                  .stop = stop_matched(stream->stop),
-                                  .is_full = stream->max_tokens != stream->request->asked.max_tokens &&
-                                             !stream->money.is_lacking};
+    return (struct openai_choice){
+        .index = index,
+        .parts = &stream->parts,
+        .logprobs = has_scores ? &stream->logprobs : NULL,
+        .finish = stream->finish,
+        .ids = {stream->request->asked.returns_ids ? stream->ids.data : NULL, stream->prompt_tokens,
+                stream->request->asked.only_scores ? stream->prompt_tokens : stream->ids.count, &stream->ids_written},
+        .stop = stop_matched(stream->stop),
+        .is_full = stream->max_tokens != stream->request->asked.max_tokens && !stream->money.is_lacking};
 }
 
 void stream_find_flaws(struct stream *stream)

@@ -81,6 +81,7 @@ struct stream {
     /* Its answer. */
     struct ids closing;  /* that end its thoughts (thinking_budget.c), */
     size_t closing_left; /* and how many of them are yet to be taken */
+    size_t ids_written;  /* for return_token_ids */
     struct detok detok;
     struct stop *stop;
     struct buf text;          /* of one id, on its way to the parts */

@@ -43,6 +43,9 @@ static const struct {
 } repeated[] = {
     {"instructions", "null"},
     {"max_output_tokens", "null"},
+    {"max_tool_calls", "null"},
+    {"prompt_cache_key", "null"},
+    {"safety_identifier", "null"},
     {"metadata", "{}"},
     {"parallel_tool_calls", "true"},
     {"reasoning", "{\"effort\":null,\"summary\":null}"},
@@ -51,6 +54,35 @@ static const struct {
     {"tools", "[]"},
 };
 
+/* The Open Responses schema requires members that a client may leave out of an object. They are taken from `defaults`. */
+static void write_completed(struct buf *out, const struct json *value, const char *defaults)
+{
+    struct json *all = NULL;
+    if (json_kind(value) == JSON_OBJECT && defaults[0] == '{') {
+        CHECK(json_parse(bytes_of_text(defaults), &all, &(struct error){0}) == STATUS_OK);
+    }
+    void *at = NULL;
+    struct bytes key;
+    const struct json *member;
+    while (all != NULL && json_next(value, &at, &key, &member)) {
+        json_put(all, key, json_share(member));
+    }
+    json_write_value(out, all != NULL ? all : value);
+    json_free(all);
+}
+
+static void write_tools(struct buf *out, const struct json *tools)
+{
+    static const char function[] = "{\"description\":null,\"parameters\":null,\"strict\":false}";
+    buf_append_u8(out, '[');
+    for (size_t i = 0; i < json_count(tools); i++) {
+        buf_append_text(out, i > 0 ? "," : "");
+        write_completed(out, json_at(tools, i),
+                        json_is_string(json_get(json_at(tools, i), "type"), "function") ? function : "");
+    }
+    buf_append_u8(out, ']');
+}
+
 static void write_repeated(struct json_writer *json, const struct openai_request *asked)
 {
     for (size_t i = 0; i < COUNT_OF(repeated); i++) {
@@ -58,8 +90,10 @@ static void write_repeated(struct json_writer *json, const struct openai_request
         struct buf *out = json_add_raw(json, repeated[i].name);
         if (json_kind(value) == JSON_NULL) {
             buf_append_text(out, repeated[i].otherwise);
+        } else if (strcmp(repeated[i].name, "tools") == 0) {
+            write_tools(out, value);
         } else {
-            json_write_value(out, value);
+            write_completed(out, value, repeated[i].otherwise);
         }
     }
 }
@@ -100,6 +134,11 @@ static void write_response(struct buf *out, const struct responses *responses, c
     json_add_text(&json, "id", answer->id);
     json_add_text(&json, "object", "response");
     json_add_count(&json, "created_at", answer->created_s);
+    if (strcmp(status, "completed") == 0) {
+        json_add_count(&json, "completed_at", answer->completed_s);
+    } else {
+        json_add_null(&json, "completed_at");
+    }
     json_add_text(&json, "status", status);
     json_add_bytes(&json, "model", answer->model);
     json_begin_array(&json, "output");
@@ -122,6 +161,8 @@ static void write_response(struct buf *out, const struct responses *responses, c
                     strcmp(status, "incomplete") == 0 ? "{\"reason\":\"max_output_tokens\"}" : "null");
     json_add_number(&json, "temperature", sampling->temperature);
     json_add_number(&json, "top_p", sampling->top_p);
+    json_add_number(&json, "presence_penalty", sampling->presence_penalty);
+    json_add_number(&json, "frequency_penalty", sampling->frequency_penalty);
     write_repeated(&json, responses->asked);
     json_add_bool(&json, "background", false);
     json_add_null(&json, "previous_response_id");

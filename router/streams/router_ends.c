@@ -31,7 +31,7 @@ enum {
     PING_US = 10000000,
     PIECE_BYTES = 256 << 10,   /* of a response: what the loop formats or sends in one turn */
     FREED_BYTES_MAX = 1 << 20, /* by the loop, for one request */
-    COMMENT_US = 30000000      /* for dialects without a ping, while a replica loads; proxies give up after 60 s */
+    COMMENT_US = 30000000      /* for dialects without a ping, and while a replica loads; proxies give up after 60 s */
 };
 
 /* ---- memory */
@@ -358,6 +358,8 @@ void ends_respond(struct router *router, struct request *request)
 /* All its streams have finished. */
 static void complete(struct router *router, struct request *request)
 {
+    request->answer.completed_s =
+        MAX_OF(request->answer.created_s, (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000);
     for (size_t i = 0; i < request->streams_count; i++) {
         usage_end(router, request->streams[i]);
     }
@@ -421,12 +423,18 @@ static void ping(struct router *router, struct request *request, const struct st
         buf_append_text(&router->actions->payload, ": waiting for a replica\n\n");
         say(router, request, NULL);
     }
-    if (request->answer.dialect->ping == NULL || !request->asked.stream || !is_on_its_way || since_us < PING_US) {
+    const bool has_ping = request->answer.dialect->ping != NULL;
+    if (!request->asked.stream || !is_on_its_way ||
+        router->now_us - MAX_OF(request->said_us, request->arrived_us) < (has_ping ? PING_US : COMMENT_US)) {
         return;
     }
     ends_begin(router, request);
     actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
-    request->answer.dialect->ping(&router->actions->payload);
+    if (has_ping) {
+        request->answer.dialect->ping(&router->actions->payload);
+    } else {
+        buf_append_text(&router->actions->payload, ": keep-alive\n\n");
+    }
     say(router, request, NULL);
 }
 

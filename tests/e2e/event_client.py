@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 BROKEN = (OSError, http.client.HTTPException)
 # What is another's with each request: ids, times, how much of the prompt was cached, and what was drafted.
-OTHERS = [(re.compile(r"[0-9a-f]{20,}"), "ID"), (re.compile(r'"(created|created_at)":\d+'), '"created":0'),
+OTHERS = [(re.compile(r"[0-9a-f]{20,}"), "ID"), (re.compile(r'"(created|created_at|completed_at)":\d+'), '"created":0'),
           (re.compile(r'"(cached_tokens|cache_read_input_tokens|input_tokens)":\d+'), '"cached":0'),
           (re.compile(r',"(accepted|rejected)_draft_tokens":\d+'), "")]
 

@@ -196,3 +196,17 @@ def test_reasoning_with_a_schema_and_a_budget(tmp_path):
         assert thoughts[:-1].startswith(thought.thinking) and json.loads(answer.text) in schema["enum"]
     finally:
         fleet.stop()
+
+
+def test_a_forced_call_invents_no_arguments(random_weights):
+    tools = [{"type": "function", "function": {"name": "clock.now", "parameters": {"type": "object", "properties": {}}}}]
+    call, = chat(random_weights, tools=tools, tool_choice="required", parallel_tool_calls=False, max_tokens=200, seed=1,
+                 logit_bias={random_weights.ids['"']: 50}).choices[0].message.tool_calls
+    assert (call.function.name, call.function.arguments) == ("clock.now", "{}")
+
+
+def test_special_tokens_on_request(random_weights):
+    usual, asked = (random_weights.client().completions.create(
+        model="tiny", prompt="A", max_tokens=1, logit_bias={random_weights.ids["<arg_key>"]: 100},
+        extra_body={"skip_special_tokens": on, "add_special_tokens": on, "return_token_ids": True}).choices[0] for on in (True, False))
+    assert (usual.text, asked.text, asked.prompt_token_ids) == ("", "<arg_key>", [random_weights.ids["A"]])

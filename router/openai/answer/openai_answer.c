@@ -4,8 +4,10 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/hash.h"
 #include "base/json/json.h"
+#include "base/json/writer.h"
 
 static void write_head(struct buf *out, const struct openai_answer *answer, const char *object)
 {
@@ -34,6 +36,46 @@ static void write_logprobs(struct buf *out, struct logprobs *logprobs)
     } else {
         buf_append_text(out, "null");
     }
+}
+
+static void write_id_list(struct buf *out, const char *name, const uint32_t *ids, size_t from, size_t to)
+{
+    buf_append_u8(out, ',');
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_array(&json, name);
+    for (size_t i = from; i < to && !out->overflow; i++) {
+        json_add_count(&json, NULL, ids[i]);
+    }
+    json_end(&json);
+}
+
+/* Once for a choice. As in vLLM, a chat has them beside its choices, and a completion in each. */
+static void write_prompt_ids(struct buf *out, const struct openai_ids *ids)
+{
+    if (ids->all != NULL && *ids->written == 0) {
+        write_id_list(out, "prompt_token_ids", ids->all, 0, ids->prompt_count);
+    }
+}
+
+/* Those since the last part. */
+static void write_ids(struct buf *out, const struct openai_answer *answer, const struct openai_ids *ids)
+{
+    if (answer->kind != OPENAI_CHAT) {
+        write_prompt_ids(out, ids);
+    }
+    if (ids->all != NULL) {
+        write_id_list(out, "token_ids", ids->all, MAX_OF(*ids->written, ids->prompt_count), ids->count);
+        *ids->written = ids->count;
+    }
+}
+
+/* `first` may be NULL. */
+static void begin_choices(struct buf *out, const struct openai_answer *answer, const struct openai_choice *first)
+{
+    if (first != NULL && answer->kind == OPENAI_CHAT) {
+        write_prompt_ids(out, &first->ids);
+    }
+    buf_append_text(out, ",\"choices\":[");
 }
 
 void openai_drafts_add(struct proto_draft_verdicts *sum, const struct proto_draft_verdicts *more)
@@ -151,6 +193,7 @@ static void write_choice(struct buf *out, const struct openai_answer *answer, co
     } else {
         write_joined(out, choice->parts, PART_CONTENT, 0);
     }
+    write_ids(out, answer, &choice->ids);
     end_choice(out, choice);
 }
 
@@ -158,7 +201,7 @@ void openai_write_completion(struct buf *out, const struct openai_answer *answer
                              size_t count, const struct openai_usage *usage)
 {
     write_head(out, answer, answer->kind == OPENAI_CHAT ? "chat.completion" : "text_completion");
-    buf_append_text(out, ",\"choices\":[");
+    begin_choices(out, answer, count > 0 ? choices : NULL);
     for (size_t i = 0; i < count; i++) {
         buf_append_text(out, i > 0 ? "," : "");
         write_choice(out, answer, &choices[i]);
@@ -183,11 +226,11 @@ void openai_write_next_turn(struct buf *out, const struct openai_answer *answer,
 }
 
 /* From "data: " to where the choices stand. */
-static void chunk_begin(struct buf *out, const struct openai_answer *answer)
+static void chunk_begin(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
 {
     buf_append_text(out, "data: ");
     write_head(out, answer, answer->kind == OPENAI_CHAT ? "chat.completion.chunk" : "text_completion");
-    buf_append_text(out, ",\"choices\":[");
+    begin_choices(out, answer, choice);
 }
 
 static void chunk_end(struct buf *out, const struct openai_answer *answer)
@@ -197,7 +240,7 @@ static void chunk_end(struct buf *out, const struct openai_answer *answer)
 
 void openai_write_begin(struct buf *out, const struct openai_answer *answer, size_t index)
 {
-    chunk_begin(out, answer);
+    chunk_begin(out, answer, NULL);
     buf_printf(out,
                "{\"index\":%zu,\"delta\":{\"role\":\"assistant\",\"content\":%s,\"refusal\":null},"
                "\"logprobs\":null,\"finish_reason\":null}",
@@ -227,7 +270,7 @@ static void write_call_delta(struct buf *out, const struct openai_answer *answer
 void openai_write_part(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice,
                        const struct part *part)
 {
-    chunk_begin(out, answer);
+    chunk_begin(out, answer, choice);
     buf_printf(out, "{\"index\":%zu,", choice->index);
     if (answer->kind == OPENAI_COMPLETION) {
         buf_append_text(out, "\"text\":");
@@ -242,6 +285,7 @@ void openai_write_part(struct buf *out, const struct openai_answer *answer, cons
         }
         buf_append_u8(out, '}');
     }
+    write_ids(out, answer, &choice->ids);
     write_logprobs(out, part->kind != PART_REASONING ? choice->logprobs : NULL);
     buf_append_text(out, ",\"finish_reason\":null}");
     chunk_end(out, answer);
@@ -249,8 +293,9 @@ void openai_write_part(struct buf *out, const struct openai_answer *answer, cons
 
 void openai_write_finish(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choice)
 {
-    chunk_begin(out, answer);
+    chunk_begin(out, answer, choice);
     buf_printf(out, "{\"index\":%zu,%s", choice->index, answer->kind == OPENAI_CHAT ? "\"delta\":{}" : "\"text\":\"\"");
+    write_ids(out, answer, &choice->ids);
     end_choice(out, choice);
     chunk_end(out, answer);
 }
@@ -260,7 +305,7 @@ void openai_write_usage(struct buf *out, const struct openai_answer *answer, con
     if (!answer->include_usage) {
         return;
     }
-    chunk_begin(out, answer);
+    chunk_begin(out, answer, NULL);
     buf_append_text(out, "],\"usage\":");
     write_usage(out, usage);
     buf_append_text(out, "}\n\n");

@@ -37,15 +37,22 @@ struct openai_answer {
     const struct dialect *dialect; /* that writes it, */
     void *state;                   /* and what that keeps meanwhile; NULL: nothing */
     enum openai_kind kind;
-    const char *id;     /* "chatcmpl-..." or "cmpl-..." */
-    struct bytes model; /* as it is called */
-    uint64_t created_s;
-    uint64_t fingerprint;      /* system_fingerprint; 0: not known */
-    const char *tier;          /* that it is served in; NULL: nobody wants to know */
-    bool include_usage;        /* streams: every chunk has "usage": null, and one more has the usage */
-    bool may_call;             /* tools are there: the content may turn out to be null */
-    struct openai_usage begun; /* streams: what was known when the first choice began */
-    bool short_ids;            /* calls' ids have nine letters and digits, as Mistral's templates demand */
+    const char *id;                  /* "chatcmpl-..." or "cmpl-..." */
+    struct bytes model;              /* as it is called */
+    uint64_t created_s, completed_s; /* the second is 0 until then */
+    uint64_t fingerprint;            /* system_fingerprint; 0: not known */
+    const char *tier;                /* that it is served in; NULL: nobody wants to know */
+    bool include_usage;              /* streams: every chunk has "usage": null, and one more has the usage */
+    bool may_call;                   /* tools are there: the content may turn out to be null */
+    struct openai_usage begun;       /* streams: what was known when the first choice began */
+    bool short_ids;                  /* calls' ids have nine letters and digits, as Mistral's templates demand */
+};
+
+/* For return_token_ids. */
+struct openai_ids {
+    const uint32_t *all; /* the prompt's, then the answer's; NULL: nobody asked */
+    size_t prompt_count, count;
+    size_t *written; /* so many of them the client has */
 };
 
 struct openai_choice {
@@ -55,6 +62,7 @@ struct openai_choice {
     const char *finish;        /* "stop", "length" or "tool_calls"; NULL: it goes on */
     struct bytes stop;         /* the stop string that ended it; empty: none did */
     bool is_full;              /* "length" is that of the context, which ends before max_tokens */
+    struct openai_ids ids;
 };
 
 void openai_write_completion(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choices,

@@ -154,7 +154,7 @@ static void agents_have_more_tools_than_chats(void **state)
     static const struct {
         const char *path, *start, *before_name, *after_name;
         size_t count_max;
-    } apis[] = {{CHAT, "'messages':[" Q "]", "'type':'function','function':{", "}", OPENAI_TOOLS_MAX},
+    } apis[] = {{CHAT, "'messages':[" Q "]", "'type':'function','function':{", "}", OPENAI_AGENT_TOOLS_MAX},
                 {RESPONSES, "'input':'q'", "'type':'function',", "", OPENAI_AGENT_TOOLS_MAX},
                 {MESSAGES, "'messages':[" Q "]", "'input_schema':{},", "", OPENAI_AGENT_TOOLS_MAX}};
     for (size_t i = 0; i < 2 * COUNT_OF(apis); i++) {

@@ -264,7 +264,7 @@ static void what_would_change_the_result_is_refused_by_name(void **state)
         {"\"bad_words\":[\"no\"]", "bad_words", "unsupported_parameter"},
         {"\"grammar\":\"root ::= \\\"a\\\"\"", "grammar", "unsupported_parameter"},
         {"\"json_schema\":{\"type\":\"object\"}", "json_schema", "unsupported_parameter"},
-        {"\"logprobs\":6", "logprobs", "integer_above_max_value"},
+        {"\"logprobs\":21", "logprobs", "integer_above_max_value"},
         {"\"messages\":[]", "messages", "unknown_parameter"},
     };
     for (size_t i = 0; i < COUNT_OF(completions); i++) {

@@ -53,7 +53,7 @@ static bool read_tools(const char *body, struct openai_tools *out, struct json *
     struct error why;
     error = (struct openai_error){0};
     assert_int_equal(json_parse(bytes_of_text(body), root, &why), STATUS_OK);
-    return openai_tools_read(out, *root, OPENAI_TOOLS_MAX, &error);
+    return openai_tools_read(out, *root, OPENAI_AGENT_TOOLS_MAX, &error);
 }
 
 static void a_choice_is_a_word_or_a_name(void **state)
@@ -115,27 +115,6 @@ static void rules(void **state)
     }
 }
 
-static void there_may_be_128(void **state)
-{
-    (void)state;
-    char members[1 << 14];
-    for (int count = 128; count <= 129; count++) {
-        int at = snprintf(members, sizeof(members), "\"tools\":[");
-        for (int i = 0; i < count; i++) {
-            at += snprintf(members + at, sizeof(members) - (size_t)at,
-                           "%s"
-                           "{\"type\":\"function\",\"function\":{\"name\":\"t%d\"}}",
-                           i > 0 ? "," : "", i);
-        }
-        (void)snprintf(members + at, sizeof(members) - (size_t)at, "]");
-        assert_int_equal(chat_with(members), count == 128);
-        if (count == 128) {
-            openai_request_free(&request);
-        }
-    }
-    assert_string_equal(error.code, "array_above_max_length");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -143,7 +122,6 @@ int main(void)
         cmocka_unit_test(none_hides_them),
         cmocka_unit_test(a_choice_is_a_word_or_a_name),
         cmocka_unit_test(rules),
-        cmocka_unit_test(there_may_be_128),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
