@@ -38,10 +38,6 @@ const char *images_why_not(const struct router *router, const struct proto_view_
 
 static bool can_show(const struct openai_request *asked, struct openai_error *error)
 {
-    if (asked->images.fault != NULL) {
-        *error = *asked->images.fault;
-        return false;
-    }
     if (asked->images.file_bytes * asked->best_of > IMAGES_CHOICES_BYTES_MAX) {
         return openai_fail(error, 400, "invalid_value", "n",
                            "Invalid 'n': the images' size times 'n' may be at most %d MiB; ask for fewer choices.",
@@ -55,10 +51,17 @@ bool images_settle(struct router *router, struct request *request, struct openai
                    struct openai_error *error)
 {
     struct openai_images *images = &request->asked.images;
+    const struct proto_view_model *host =
+        images->count > 0 ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
+    if (host != NULL && bytes_is(host->engine, "llama.cpp")) { /* it would refuse the whole request */
+        openai_images_drop_results(images, "webp");
+    }
+    openai_images_name_dropped(images, ignored);
     if (images->count == 0) {
+        images->are_shown = false;
+        request->image_tokens = 0;
         return true;
     }
-    const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
     const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
     const char *why = images_why_not(router, version != NULL ? version : host);
     images->are_shown = why == NULL;
@@ -92,9 +95,14 @@ bool images_are_too_long(const struct stream *stream, struct bytes refusal, stru
     static const char *const words[] = {"too long", "model length", "context length", "context size"};
     for (size_t i = 0; stream->request->asked.images.are_shown && i < COUNT_OF(words); i++) {
         if (bytes_contains(refusal, words[i])) {
-            return !openai_fail(error, 400, "context_length_exceeded", "messages",
-                                "The prompt is too long with its images; send fewer or smaller ones: %.*s",
-                                (int)MIN_OF(refusal.length, 300U), (const char *)refusal.data);
+            const uint64_t capacity = stream->replica->capacity_tokens;
+            struct openai_error usual; /* clients match the dialect's wording */
+            stream->request->answer.dialect->too_long(&usual, "messages", MAX_OF(stream_input_tokens(stream), capacity),
+                                                      0, capacity);
+            return !openai_fail(
+                error, 400, usual.code, "messages",
+                "The prompt is too long with its images; send fewer or smaller ones: %.*s. By estimate: %.200s",
+                (int)MIN_OF(refusal.length, 200U), (const char *)refusal.data, usual.message);
         }
     }
     return false;
@@ -104,6 +112,22 @@ bool images_may_send(const struct router *router, const struct stream *stream, c
 {
     return !stream->request->asked.images.are_shown ||
            (router->actions->payload.length < STEP_BYTES && replica->image_bytes < UNCONFIRMED_BYTES);
+}
+
+static void send_file(struct router *router, const struct stream *stream, struct replica *replica, uint64_t attempt,
+                      const struct openai_image *image)
+{
+    const struct bytes file = buf_bytes(&image->file);
+    const bool is_split = file.length > IMAGE_PIECE_BYTES;
+    struct proto_image message = {
+        .stream = stream->number, .attempt = attempt, .digest = bytes_of(image->digest, IMAGE_DIGEST_BYTES)};
+    for (size_t at = 0; is_split && at < file.length; at += message.data.length) {
+        message.data = bytes_of(file.data + at, MIN_OF(file.length - at, (size_t)IMAGE_PIECE_BYTES));
+        replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
+    }
+    message.type = bytes_of_text(image->type);
+    message.data = is_split ? (struct bytes){0} : file;
+    replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
 }
 
 /* In the order of the prompt, which an adaptation to the template may have changed. */
@@ -121,13 +145,8 @@ void images_send(struct router *router, const struct stream *stream, struct repl
             CHECK(i < images->count);
         }
         is_sent[i] = true;
-        const struct proto_image message = {.stream = stream->number,
-                                            .attempt = attempt,
-                                            .digest = bytes_of(images->items[i].digest, IMAGE_DIGEST_BYTES),
-                                            .type = bytes_of_text(images->items[i].type),
-                                            .data = buf_bytes(&images->items[i].file)};
-        replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
-        replica->image_bytes += message.data.length;
+        send_file(router, stream, replica, attempt, &images->items[i]);
+        replica->image_bytes += images->items[i].file.length;
         replica->image_submit = replica->submits + 1;
     }
 }

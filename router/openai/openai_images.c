@@ -33,17 +33,11 @@ static struct bytes base64_of(const struct json *part)
                : (struct bytes){0};
 }
 
-static bool decode(struct openai_images *images, struct openai_image *image, struct bytes text,
-                   struct openai_error *error)
+static bool decode(struct openai_image *image, struct bytes text, struct openai_error *error)
 {
     const char *at = image->at;
     struct image_file file;
     struct error why = {0};
-    if (images->count > IMAGES_MAX) {
-        return openai_fail(error, 400, "too_many_images", at,
-                           "Invalid '%s': a request may have at most %d images; leave out earlier ones.", at,
-                           IMAGES_MAX);
-    }
     if (text.length == 0) {
         return openai_fail(error, 400, "invalid_image_url", at,
                            "'%s' is an image without inline data. URLs, paths and file IDs are not supported: send %s.",
@@ -58,22 +52,78 @@ static bool decode(struct openai_images *images, struct openai_image *image, str
         return openai_fail(error, 400, status == STATUS_LIMIT ? "image_too_large" : "invalid_image_format", at,
                            "Invalid '%s': %.300s.", at, why.text);
     }
-    images->file_bytes += bytes.length;
+    image->pixels = (uint64_t)file.width * file.height;
+    image->type = file.type;
+    crypto_blake2b(image->digest, (struct bytes){0}, &bytes, 1);
+    return true;
+}
+
+static bool check_limits(const struct openai_images *images, const char *at, struct openai_error *error)
+{
+    if (images->count > IMAGES_MAX) {
+        return openai_fail(error, 400, "too_many_images", at,
+                           "Invalid '%s': a request may have at most %d images; leave out earlier ones.", at,
+                           IMAGES_MAX);
+    }
     if (images->file_bytes > IMAGES_BYTES_MAX) {
         return openai_fail(error, 400, "image_too_large", at,
                            "Invalid '%s': a request's images may have at most %d MiB together; leave out earlier ones.",
                            at, IMAGES_BYTES_MAX >> 20);
     }
-    images->pixels += (uint64_t)file.width * file.height;
     if (images->pixels > IMAGES_PIXELS_MAX) {
         return openai_fail(
             error, 400, "image_too_large", at,
             "Invalid '%s': a request's images may have at most %d megapixels together; send fewer or smaller ones.", at,
             IMAGES_PIXELS_MAX / 1000000);
     }
-    image->type = file.type;
-    crypto_blake2b(image->digest, (struct bytes){0}, &bytes, 1);
     return true;
+}
+
+static void drop(struct openai_images *images, size_t index)
+{
+    struct openai_image *image = &images->items[index];
+    images->file_bytes -= image->file.length;
+    images->pixels -= image->pixels;
+    buf_free(&image->file);
+    *ARRAY_PUSH(&images->dropped) = *image;
+    images->count--;
+    memmove(image, image + 1, (images->count - index) * sizeof(*image));
+}
+
+/* Drops the oldest quarter of the results at a time, so that the next turns begin alike and find their prefix cached. */
+static bool make_room(struct openai_images *images, const char *at, struct openai_error *error)
+{
+    while (!check_limits(images, at, error)) {
+        const size_t had = images->count;
+        for (size_t i = 0; i + 1 < images->count && images->count > had * 3 / 4;) {
+            if (images->items[i].is_result) {
+                drop(images, i);
+            } else {
+                i++;
+            }
+        }
+        if (images->count == had) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void openai_images_drop_results(struct openai_images *images, const char *type)
+{
+    for (size_t i = images->count; i-- > 0;) {
+        if (images->items[i].is_result && strcmp(images->items[i].type, type) == 0) {
+            drop(images, i);
+        }
+    }
+}
+
+void openai_images_name_dropped(const struct openai_images *images, struct openai_ignored *ignored)
+{
+    for (size_t i = 0; ignored != NULL && i < images->dropped.count; i++) {
+        const struct openai_image *image = &images->dropped.items[i];
+        openai_ignore(ignored, image->at, json_string(json_get(image->part, "type")));
+    }
 }
 
 struct json *openai_images_add(struct openai_images *images, const struct json *part, const char *at, bool is_result,
@@ -86,15 +136,19 @@ struct json *openai_images_add(struct openai_images *images, const struct json *
     (void)format_into(image->at, sizeof(image->at), "%s", at);
     images->text_bytes += text.length;
     images->are_required |= !is_result;
-    if (images->fault == NULL && !decode(images, image, text, &fault)) {
-        images->fault = mem_dup(&fault, sizeof(fault));
-    }
-    if (images->fault != NULL && images->are_required) {
-        *error = *images->fault;
+    const bool is_read = decode(image, text, &fault);
+    images->file_bytes += image->file.length;
+    images->pixels += image->pixels;
+    const bool fits = is_read && make_room(images, at, &fault);
+    if (!fits && !is_result) {
+        *error = fault;
         return NULL;
     }
     struct json *note = openai_note(json_get(part, "type"));
-    image->note = note;
+    images->items[images->count - 1].note = note;
+    if (!fits) {
+        drop(images, images->count - 1);
+    }
     return note;
 }
 
@@ -104,7 +158,7 @@ void openai_images_free(struct openai_images *images)
         buf_free(&images->items[i].file);
     }
     mem_free(images->items);
-    mem_free(images->fault);
+    ARRAY_FREE(&images->dropped);
 }
 
 bool openai_images_omit(const struct openai_images *images, struct bytes model, const char *why,

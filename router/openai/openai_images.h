@@ -6,6 +6,7 @@
 #ifndef SHOAL_ROUTER_OPENAI_OPENAI_IMAGES_H
 #define SHOAL_ROUTER_OPENAI_OPENAI_IMAGES_H
 
+#include "base/array.h"
 #include "proto/image.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_ignored.h"
@@ -18,7 +19,7 @@ struct openai_image {
     const struct json *part;
     const struct json *note; /* the very value that stands for it in the messages */
     bool is_result;          /* of a tool */
-    /* Unless there is a fault: */
+    uint64_t pixels;
     struct buf file;
     const char *type;
     uint8_t digest[IMAGE_DIGEST_BYTES];
@@ -29,17 +30,21 @@ struct openai_images {
     size_t count, capacity;
     size_t file_bytes, text_bytes; /* of all: decoded, and in the body */
     uint64_t pixels;
-    bool are_required;          /* one is the user's, so notes won't do */
-    struct openai_error *fault; /* the first one, which matters only if they are shown; NULL: none */
+    bool are_required;                  /* one is the user's, so notes won't do */
+    ARRAY(struct openai_image) dropped; /* results that stay notes for every model, without their files */
     /* Once the model is chosen: */
     bool are_shown;
     uint64_t guessed_tokens; /* that they will add to the prompt's ids */
 };
 
-/* Takes a part of type image_url, input_image or image, and returns its note. NULL: *error says why not. */
+/* Takes a part of type image_url, input_image or image, and returns its note. NULL: *error says why not.
+ * A tool's result that is unreadable is dropped instead, and so are the oldest ones when a limit is reached. */
 struct json *openai_images_add(struct openai_images *images, const struct json *part, const char *at, bool is_result,
                                struct openai_error *error);
 void openai_images_free(struct openai_images *images);
+void openai_images_drop_results(struct openai_images *images, const char *type);
+void openai_images_name_dropped(const struct openai_images *images,
+                                struct openai_ignored *ignored); /* it may be NULL */
 /* For a model that can't see, for that reason: names them in `ignored` (if not NULL), or refuses the user's. */
 bool openai_images_omit(const struct openai_images *images, struct bytes model, const char *why,
                         struct openai_ignored *ignored, struct openai_error *error);

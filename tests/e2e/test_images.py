@@ -103,6 +103,11 @@ def test_later_turns_find_their_prefix_and_other_images_do_not(cluster):
     assert turn(png(7, 500)) < 0.1
 
 
+def test_a_phones_photo_arrives_whole(cluster):
+    images = [png(11, size=6 << 20), png(12)]
+    assert cluster.chat(messages=show(*images)).choices[0].message.content == recital(images)
+
+
 def test_refusals_name_their_cause(cluster):
     for image, code in [(cluster.url + "/cat.png", "invalid_image_url"), (cluster.model.as_uri(), "invalid_image_url"),
                         (b"<svg/>", "invalid_image_format"), (png(1, side=9000), "image_too_large"),

@@ -1,6 +1,6 @@
 // The playground: real requests to one model, or to two side by side.
 
-const IMAGE_TYPES = ["image/png", "image/jpeg", "image/webp", "image/gif"], IMAGE_BYTES_MAX = 5 << 20;
+const IMAGE_TYPES = ["image/png", "image/jpeg", "image/webp", "image/gif"], IMAGE_BYTES_MAX = 20 << 20;
 const HINTS = { embeddings: "One text a line. Shift+Enter adds a line.", rerank: "A query, then one document a line. Shift+Enter adds a line." };
 
 // A turn is {text, images, answers}, with an answer for each of `models`, which are {name, task}.

@@ -32,6 +32,7 @@ static void must_read(const char *path, const char *members)
 static void expect(const char *path, const char *members, const char *tools, const char *messages, const char *ignored)
 {
     must_read(path, members);
+    openai_images_name_dropped(&request.images, &request.ignored);
     assert_true(openai_images_omit(&request.images, request.model, "", &request.ignored, &error));
     struct buf out;
     buf_init(&out, 1 << 16);
@@ -148,7 +149,7 @@ static void tools_change_within_a_conversation(void **state)
            "assistant:f()|tool:You can call g.", "");
 }
 
-static void agents_have_more_tools_than_chats(void **state)
+static void every_api_has_the_same_limit_of_tools(void **state)
 {
     (void)state;
     static const struct {
@@ -262,7 +263,7 @@ int main(void)
         cmocka_unit_test(a_choice_finds_its_tools),
         cmocka_unit_test(what_only_the_vendor_reads_leaves_a_note),
         cmocka_unit_test(tools_change_within_a_conversation),
-        cmocka_unit_test(agents_have_more_tools_than_chats),
+        cmocka_unit_test(every_api_has_the_same_limit_of_tools),
         cmocka_unit_test(too_many_strict_schemas_are_named_and_not_refused),
         cmocka_unit_test(marks_in_a_raw_prompt_are_tokens_where_the_model_says_so),
     };

@@ -17,24 +17,40 @@ static const char *type_of(struct bytes name)
     return *type;
 }
 
+/* False: a piece was lost. */
+static bool has_digest(struct bytes file, struct bytes wanted)
+{
+    uint8_t digest[IMAGE_DIGEST_BYTES];
+    crypto_blake2b(digest, (struct bytes){0}, &file, 1);
+    return bytes_equal(bytes_of(digest, sizeof(digest)), wanted);
+}
+
 void images_add(struct images **images, const struct proto_image *image)
 {
     if (*images == NULL || (*images)->stream != image->stream || (*images)->attempt != image->attempt) {
         images_free(*images);
         *images = mem_new(struct images);
+        buf_init(&(*images)->pieces, IMAGE_BYTES_MAX);
     }
     struct images *all = *images;
     all->stream = image->stream;
     all->attempt = image->attempt;
-    if (all->count == IMAGES_MAX || all->bytes + image->data.length > IMAGES_BYTES_MAX || image->data.length == 0 ||
-        image->digest.length != IMAGE_DIGEST_BYTES || type_of(image->type) == NULL) {
+    if (image->type.length == 0) {
+        buf_append_bytes(&all->pieces, image->data);
         return;
     }
-    char *base64 = mem_alloc(crypto_base64_bytes(image->data.length));
-    crypto_base64(base64, image->data.data, image->data.length);
-    memcpy(all->digests[all->count], image->digest.data, IMAGE_DIGEST_BYTES);
-    all->list[all->count++] = (struct kind_image){.type = type_of(image->type), .base64 = bytes_of_text(base64)};
-    all->bytes += image->data.length;
+    const struct bytes file = image->data.length > 0 || all->pieces.overflow ? image->data : buf_bytes(&all->pieces);
+    if (all->count < IMAGES_MAX && all->bytes + file.length <= IMAGES_BYTES_MAX && file.length > 0 &&
+        image->digest.length == IMAGE_DIGEST_BYTES && type_of(image->type) != NULL &&
+        (image->data.length > 0 || has_digest(file, image->digest))) {
+        char *base64 = mem_alloc(crypto_base64_bytes(file.length));
+        crypto_base64(base64, file.data, file.length);
+        memcpy(all->digests[all->count], image->digest.data, IMAGE_DIGEST_BYTES);
+        all->list[all->count++] = (struct kind_image){.type = type_of(image->type), .base64 = bytes_of_text(base64)};
+        all->bytes += file.length;
+    }
+    buf_free(&all->pieces);
+    buf_init(&all->pieces, IMAGE_BYTES_MAX);
 }
 
 bool images_claim(struct images *images, const struct proto_submit *submit)
@@ -63,6 +79,9 @@ void images_free(struct images *images)
 {
     for (uint32_t i = 0; images != NULL && i < images->count; i++) {
         mem_free((void *)images->list[i].base64.data);
+    }
+    if (images != NULL) {
+        buf_free(&images->pieces);
     }
     mem_free(images);
 }

@@ -10,7 +10,8 @@ struct images {
     uint64_t stream, attempt;
     uint32_t placeholder;
     uint32_t count;
-    size_t bytes; /* of the files */
+    size_t bytes;      /* of the files */
+    struct buf pieces; /* of the next file */
     struct kind_image list[IMAGES_MAX];
     uint8_t digests[IMAGES_MAX][IMAGE_DIGEST_BYTES];
 };

@@ -134,16 +134,42 @@ static void what_is_refused_is_named(void **state)
     (void)state;
     struct lab *lab = seeing_lab(1);
     expect(lab, show_many(lab, 101, 0, 1), 400, "content[100]': a request may have at most 100 images");
-    expect(lab, show_many(lab, 1, 6, 1), 400, "the maximum is 5 MiB");
+    expect(lab, show_many(lab, 1, 21, 1), 400, "the maximum is 20 MiB");
     expect(lab, show_many(lab, 9, 5, 1), 400, "40 MiB together");
     expect(lab, show_many(lab, 1, 2, 81), 400, "Invalid 'n'");
     expect(lab, lab_chat(lab, LAB_SHOW(LAB_IMAGE("!"))), 400, "invalid_base64");
-    expect(lab, lab_chat(lab, "'messages':[" RESULT("c", LINK) "]"), 400, "invalid_image_url");
+    expect(lab, lab_chat(lab, LAB_SHOW(LINK)), 400, "invalid_image_url");
     expect(lab, lab_chat(lab, "'truncate_prompt_tokens':1," ONE), 400, "not supported with images");
     expect(lab, lab_chat(lab, LAB_SHOW(LAB_IMAGE("") ",{'type':'text','text':'@'}")), 400, "spells @");
     assert_int_equal(lab->engines[0].submits_count, 0);
     assert_int_equal(lab_where(lab, show_many(lab, 100, 0, 1)), 0);
     lab_free(lab);
+}
+
+static void bad_and_surplus_results_become_notes(void **state)
+{
+    (void)state;
+    struct lab *lab = seeing_lab(1);
+    const uint64_t request = lab_chat(lab, "'messages':[" RESULT("c", LINK "," LAB_IMAGE("")) "]");
+    assert_string_equal(lab_of(lab, request)->header, "x-shoal-ignored: messages[0].content[0].image_url\r\n");
+    assert_int_equal(lab->engines[0].images, 1);
+    lab_free(lab);
+    struct openai_images images = {0};
+    struct openai_error error;
+    struct json *part = NULL;
+    assert_int_equal(
+        json_parse(BYTES_LITERAL("{\"type\":\"image_url\",\"image_url\":\"data:;base64," LAB_GIF("") "\"}"), &part,
+                   &(struct error){0}),
+        STATUS_OK);
+    for (size_t i = 0; i < 110; i++) {
+        struct json *note = openai_images_add(&images, part, i < 27 ? "old" : "new", i > 0, &error);
+        assert_non_null(note);
+        json_free(note);
+    }
+    assert_true(images.count == 84 && !images.items[0].is_result);
+    assert_string_equal(images.items[1].at, "new");
+    openai_images_free(&images);
+    json_free(part);
 }
 
 static void an_engine_that_cannot_see_gets_notes_or_nothing(void **state)
@@ -225,6 +251,7 @@ static void a_shadow_of_any_dialect_has_the_images(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(bad_and_surplus_results_become_notes),
         cmocka_unit_test(a_failover_sends_the_images_again_and_bills_them_once),
         cmocka_unit_test(the_decoder_gets_the_images_after_a_prefill),
         cmocka_unit_test(a_replica_that_has_the_image_is_worth_a_wait),
