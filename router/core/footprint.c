@@ -12,6 +12,7 @@ enum {
     TOKEN_BYTES = 6,      /* its ID, and its part of a block's hash */
     STOP_NODE_BYTES = 12, /* for each byte of a stop string */
     NUMBER_BYTES = 16,    /* of an embedding, as text */
+    ID_BYTES = 7,         /* for return_token_ids */
     BASE64_BYTES = 6,
     SCORE_BYTES = 300 /* in a dialect that keeps log-probabilities itself */
 };
@@ -68,6 +69,8 @@ static void add_streams(struct footprint *sum, const struct request *request)
         const struct logprobs *logprobs = &stream->logprobs;
         const size_t own_ids = stream->borrows_ids ? 0 : stream->ids.capacity; /* a truncated prompt keeps its room */
         sum->memory_bytes += MAX_OF(stream->ids.count * TOKEN_BYTES, own_ids * sizeof(uint32_t));
+        const size_t ids = request->asked.kind == OPENAI_CHAT && i > 0 ? stream_new_tokens(stream) : stream->ids.count;
+        sum->response_bytes += request->asked.returns_ids ? ids * ID_BYTES : 0;
         text += stream->parts.data.length;
         scores += logprobs->tokens.length + logprobs->values.length + logprobs->tops.length + logprobs->offsets.length +
                   stream_new_tokens(stream) * token_scores;
