@@ -23,13 +23,15 @@ struct table *table_new(size_t columns)
 struct table *table_headed(const char *headings)
 {
     struct table *table = table_new(1);
-    const char *cells[TABLE_COLUMNS_MAX];
+    const char *cells[TABLE_COLUMNS_MAX] = {0};
     char *rest = *ARRAY_PUSH(&table->texts) = mem_strdup(headings);
-    for (table->columns = 0; rest != NULL; table->columns++) {
-        CHECK(table->columns < TABLE_COLUMNS_MAX);
-        table->is_number[table->columns] = rest[0] == '#';
-        cells[table->columns] = strsep(&rest, "|") + table->is_number[table->columns];
+    size_t count = 0;
+    for (; rest != NULL; count++) {
+        CHECK(count < TABLE_COLUMNS_MAX);
+        table->is_number[count] = rest[0] == '#';
+        cells[count] = strsep(&rest, "|") + table->is_number[count];
     }
+    table->columns = count;
     table_add(table, cells);
     return table;
 }
