@@ -68,7 +68,7 @@ class Sizes:
 
 def chat(sizes: Sizes) -> Body:
     return {"messages": sizes.messages(lambda url: {"type": "image_url", "image_url": {"url": url}}),
-            "tools": [{"type": "function", "function": tool} for tool in sizes.tools("OPENAI_TOOLS_MAX", "parameters")]}
+            "tools": [{"type": "function", "function": tool} for tool in sizes.tools("OPENAI_AGENT_TOOLS_MAX", "parameters")]}
 
 
 def completion(sizes: Sizes) -> Body:
