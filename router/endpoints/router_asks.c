@@ -179,6 +179,7 @@ static bool read_ask(const struct router_event *event, const struct api_call *ca
     } else if (ask->question.opcode == PROTO_REQUESTS_ASK) {
         any->requests_ask = (struct proto_requests_ask){.id = bytes_of_text(ask->name),
                                                         .tenant = bytes_of_text(ask->tenant),
+                                                        .key = bytes_of_text(ask->key),
                                                         .model = bytes_of_text(ask->model),
                                                         .only_failed = only == 1,
                                                         .only_slow = only == 2};
@@ -379,7 +380,7 @@ void asks_requests(struct router *router, const struct router_event *event, cons
     }
 }
 
-/* The key's own, without the names of routers and replicas. */
+/* The key's own, without the names of routers and replicas. Routers of release 0.4.0 send all keys' requests. */
 static void keep_own(const struct ask *ask, struct proto_requests *found)
 {
     size_t count = 0;

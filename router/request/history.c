@@ -20,7 +20,7 @@ enum { LANE_UNTROUBLED, LANE_NO_TENANT, LANE_FIRST_HASHED };
 struct entry {
     struct list in_ring, in_lane;
     uint64_t came_us, ended_us;
-    uint64_t id, tenant, model; /* hashes, so that a search decodes only what it finds */
+    uint64_t id, tenant, key, model; /* hashes, so that a search decodes only what it finds */
     uint16_t ring, lane, frame_bytes;
     bool has_failed, is_slow;
     uint8_t frame[]; /* REQUESTS, with one record */
@@ -94,6 +94,7 @@ void history_add(struct history *history, struct proto_request_record *record)
                             .ended_us = record->came_us + record->total_us,
                             .id = hash_of(record->id),
                             .tenant = hash_of(record->tenant),
+                            .key = hash_of(record->key),
                             .model = hash_of(record->model),
                             .frame_bytes = (uint16_t)frame->length,
                             .has_failed = record->status >= 400,
@@ -124,13 +125,14 @@ static int newest_first(const void *left, const void *right)
 enum status history_answer(struct history *history, const struct proto_requests_ask *ask, struct buf *out,
                            struct error *error)
 {
-    const uint64_t id = hash_of(ask->id), tenant = hash_of(ask->tenant), model = hash_of(ask->model);
+    const uint64_t id = hash_of(ask->id), tenant = hash_of(ask->tenant), model = hash_of(ask->model),
+                   key = hash_of(ask->key);
     const struct entry **found = mem_alloc_array((size_t)HISTORY_RINGS * HISTORY_RING_RECORDS, sizeof(void *));
     size_t count = 0, bytes = out->length + ANSWER_HEAD_BYTES;
     for (size_t i = 0; i < HISTORY_RINGS; i++) {
         LIST_FOR_EACH (node, &history->rings[i]) {
             const struct entry *one = LIST_ENTRY(node, struct entry, in_ring);
-            if ((id == 0 || id == one->id) && (tenant == 0 || tenant == one->tenant) &&
+            if ((id == 0 || id == one->id) && (tenant == 0 || tenant == one->tenant) && (key == 0 || key == one->key) &&
                 (model == 0 || model == one->model) && (!ask->only_failed || one->has_failed) &&
                 (!ask->only_slow || one->is_slow) && one->ended_us >= ask->since_us) {
                 found[count++] = one;

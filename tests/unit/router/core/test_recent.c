@@ -244,6 +244,19 @@ static void counts_are_bounded_complete_and_last_five_minutes(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static void a_key_is_searched_before_the_list_is_cut(void **state)
+{
+    struct lab *lab = *state;
+    for (uint64_t i = 0; i < 5; i++) {
+        history_add(&lab->router->history,
+                    &(struct proto_request_record){
+                        .came_us = i, .status = 200, .key = bytes_of_text(i == 0 ? "quiet" : "busy")});
+    }
+    const struct proto_requests found = ASK(lab, .key = BYTES_LITERAL("quiet"), .count = 2);
+    assert_int_equal(found.requests_count, 1);
+    assert_is(found.requests[0].key, "quiet");
+}
+
 static void a_servers_refusal_of_images_is_not_recorded(void **state)
 {
     struct lab *lab = *state;
@@ -269,6 +282,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_slow_request_shows_its_waits_and_replicas_while_open_and_after),
         TEST(a_servers_refusal_of_images_is_not_recorded),
+        TEST(a_key_is_searched_before_the_list_is_cut),
         TEST(a_refusal_names_its_gate),
         TEST(a_prompt_that_is_too_long_is_not_output),
         TEST(only_operators_learn_whose_key_has_ended),
