@@ -46,6 +46,7 @@ def waits_ms(port: int, request: tuple[str, bytes] | None, seconds: float) -> tu
 
 
 def measure(name: str, port: int, options: argparse.Namespace) -> None:
+    waits_ms(port, None, 1)  # tokenizers may still be loading
     ttft_alone, gap_alone, _ = waits_ms(port, None, options.seconds)
     print(f"{name} alone: p99 TTFT {ttft_alone:.0f} ms, longest gap {gap_alone:.0f} ms")
     ttfts, gaps = [], []
