@@ -402,7 +402,7 @@ static void scanning_all_messages_for_each_one_takes_linear_memory(void **state)
     static const char source[] = "{% set ns = namespace(n=0) %}{% for m in messages %}"
                                  "{% for i in range(loop.index0, -1, -1) %}{% break %}{% endfor %}"
                                  "{% for later in messages[loop.index:] %}{% break %}{% endfor %}"
-                                 "{% for i in range(250) %}{% set ns.n = ns.n + 1 %}{% endfor %}{% endfor %}{{ ns.n }}";
+                                 "{% for i in range(350) %}{% set ns.n = ns.n + 1 %}{% endfor %}{% endfor %}{{ ns.n }}";
     struct json *root = json_new_object(), *messages = json_new_array();
     struct template *template = NULL;
     struct template_result result;
@@ -413,7 +413,7 @@ static void scanning_all_messages_for_each_one_takes_linear_memory(void **state)
     assert_int_equal(template_parse(BYTES_LITERAL(source), &template, &error), STATUS_OK);
     if (template_render(template, &(struct template_context){.root = root}, &result, &error) != STATUS_OK)
         fail_msg("%s", error.text);
-    assert_string_equal(buf_text(&result.text), "1750000");
+    assert_string_equal(buf_text(&result.text), "2450000");
     template_result_free(&result);
     template_free(template);
     json_free(root);
