@@ -235,6 +235,12 @@ def variables(home, environment):
     return dict(zip(names, said.split()))
 
 
+def test_the_readme_finds_shoal_where_quickstart_links_it(home):
+    folder, environment = home
+    run('shoal up; mkdir -p ~/.local/bin; ln -s "$(command -v shoal)" ~/.local/bin', *home)
+    play(ROOT / "README.md", folder, {**environment, "PATH": "/usr/bin:/bin"})
+
+
 @pytest.mark.timeout(600)  # all of a page's examples together; each has its own 120 s
 @pytest.mark.parametrize("page", [pytest.param(page, marks=pytest.mark.long if page.stem in SLOW_PAGES else ())
                                   for page in PAGES if runnable(page)], ids=name_of)
@@ -262,12 +268,6 @@ def play(page, folder, environment, without=r"\Z"):
             said = run(example.text, folder, {**environment, **variables(folder, environment)}, [sys.executable])
         else:
             said = run(re.sub(without, "", example.text, flags=re.M), folder, environment)
-
-
-def test_the_readme_finds_shoal_where_quickstart_links_it(home):
-    folder, environment = home
-    run('shoal up; mkdir -p ~/.local/bin; ln -s "$(command -v shoal)" ~/.local/bin', *home)
-    play(ROOT / "README.md", folder, {**environment, "PATH": "/usr/bin:/bin"})
 
 
 def test_the_reference_has_every_metric_that_a_cluster_serves(home):
