@@ -107,12 +107,16 @@ void suspects_count_death(struct router *router, struct stream *stream, bool hed
     const bool is_certain = replica->failed || replica->stalled || replica->isolated == 0;
     const bool is_guilty =
         stream->failover.is_alone && is_certain && (is_isolated(stream) || ++failover->doubts == DOUBTS_MAX);
-    if (stream->failover.is_alone && !is_certain) {
-        failover->inquiry = (struct failover_inquiry){.until_us = router->now_us + INQUIRY_US,
-                                                      .epoch = replica->epoch,
-                                                      .incarnation = replica->incarnation,
-                                                      .breaks = replica->breaks,
-                                                      .was_isolated = is_isolated(stream)};
+    /* If this engine has outlived the request's last loss, that was only a broken connection. */
+    const bool was_break = failover->loss != router->losses && failover->inquiry.incarnation == replica->incarnation &&
+                           strcmp(failover->inquiry.replica, replica->name) == 0;
+    if (!is_certain && (stream->failover.is_alone || failover->inquiry.until_us == 0)) {
+        failover->inquiry =
+            (struct failover_inquiry){.until_us = stream->failover.is_alone ? router->now_us + INQUIRY_US : 0,
+                                      .epoch = replica->epoch,
+                                      .incarnation = replica->incarnation,
+                                      .breaks = replica->breaks,
+                                      .was_isolated = is_isolated(stream) && !was_break};
         memcpy(failover->inquiry.replica, replica->name, sizeof(replica->name));
     }
     failover->loss = router->losses;
