@@ -239,7 +239,16 @@ static void a_lock_is_one_process_at_a_time(void **state)
 static void test_a_listing_is_sorted_and_says_why_it_is_empty(void **state)
 {
     (void)state;
-    struct file_names names = file_list("tests/releases/0.2.0");
+    char *listed = in_folder("listed");
+    assert_int_equal(mkdir(listed, 0700), 0);
+    const char *const entries[] = {"listed/c", "listed/a", "listed/e", "listed/b", "listed/d"};
+    for (size_t i = 0; i < 5; i++) {
+        char *path = in_folder(entries[i]);
+        assert_int_equal(mkdir(path, 0700), 0);
+        mem_free(path);
+    }
+    struct file_names names = file_list(listed);
+    mem_free(listed);
     assert_true(names.count == 5 && names.failure == 0);
     for (size_t i = 1; i < names.count; i++)
         assert_true(strcmp(names.items[i - 1], names.items[i]) < 0);
