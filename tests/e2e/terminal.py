@@ -63,6 +63,11 @@ class Terminal:
     def resize(self, columns, lines=24):
         self.tmux("resize-window", "-x", columns, "-y", lines)
 
+    def echoes(self):
+        """Whether the terminal itself shows what is typed."""
+        device = self.tmux("display-message", "-p", "#{pane_tty}").strip()
+        return "echo" in subprocess.check_output(["stty", "-a", "-F", device], text=True).split()
+
     def screen(self):
         """What is seen, without the blanks at the ends of lines and the empty lines below."""
         return self.tmux("capture-pane", "-p").rstrip("\n")

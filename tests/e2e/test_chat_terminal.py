@@ -170,7 +170,8 @@ def test_an_answer_survives_ctrl_z(api, tmp_path):
         shell.press("C-z")
         shell.until("Stopped")
         say(shell, "clear; fg; echo over")
-        shell.until("shoal chat --url")
+        shell.until("shoal chat --url")  # bash prints that before it wakes the program
+        wait_for("the program to switch the echo off again", lambda: not shell.echoes())
         say(shell, "next")
         goes_on.set()
         screen = shell.until(lambda screen: screen.endswith("\n>") and "Yes." in screen)
