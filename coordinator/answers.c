@@ -534,6 +534,9 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
                                   .view_index = fsm->view_index,
                                   .tells_level = true,
                                   .wall_s = control->time_s,
+                                  .hour = fsm->hour,
+                                  .refused_keys = leader->refused_keys,
+                                  .refused_keys_count = leader->refused_keys_count,
                                   .relays = true,
                                   .level = fsm->level,
                                   .is_settled = control_is_settled(control, fsm)};
@@ -574,6 +577,9 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     struct proto_suspect quarantined[QUARANTINE_MAX];
     answer.quarantined = quarantined;
     answer.quarantined_count = quarantine_tell(&control->quarantine, QUARANTINE_REFUSED, now_us, quarantined);
+    struct proto_key_block blocks[QUARANTINE_MAX / 2];
+    answer.blocked_keys = blocks;
+    answer.blocked_keys_count = quarantine_tell_blocks(&control->quarantine, now_us, blocks);
     struct tally requests = sum_requests(control, now_us);
     answer.request_counts = tally_tell(&requests, now_us, &answer.request_counts_count);
     enum status status = proto_encode(out, PROTO_STATUS, &answer, error);

@@ -26,7 +26,9 @@ struct answer_leader {
     const struct roster *roster; /* NULL: which routers there should be isn't told */
     const struct peers *peers;   /* NULL: nor are the coordinators' disks and warnings */
     const struct purses *purses; /* NULL: nor are the leases of silent routers */
-    const char *level_held_by;   /* who keeps the format level from rising; NULL: nobody */
+    struct proto_name *refused_keys;
+    size_t refused_keys_count;
+    const char *level_held_by; /* who keeps the format level from rising; NULL: nobody */
 };
 MUST_CHECK enum status answer_status(const struct fsm *fsm, const struct control *control,
                                      const struct answer_leader *leader, uint64_t request, uint64_t now_us,

@@ -325,6 +325,9 @@ static void describe(struct events *events, enum proto_opcode opcode, const unio
         add(events, of_node(any->cmd_node_sleep.name),
             any->cmd_node_sleep.sleep == PROTO_SLEEP_STUCK ? "!power" : "power", "%s",
             sleeps[any->cmd_node_sleep.sleep]);
+    } else if (opcode == PROTO_CMD_QUORUM_BACK) {
+        add(events, (struct subject){0}, "!quorum", "the coordinators had no quorum for %" PRIu64 " s",
+            any->cmd_quorum_back.lost_s);
     } else if (opcode == PROTO_CMD_NODE_REMOVE) {
         add(events, of_node(any->cmd_node_remove.name), "removed", "%s", "");
     }

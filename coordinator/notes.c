@@ -326,6 +326,12 @@ static void describe_cluster(struct note *note, const struct proto_cmd_cluster *
     note->action = "restore";
 }
 
+static void describe_hour_reset(struct note *note, const struct proto_cmd_hour_reset *command)
+{
+    note->action = "coordinator.reset-time";
+    add_number(note, "hour", command->hour);
+}
+
 /* ---- any command ------------------------------------------------------------------------------------------------- */
 
 /* The changes of a cmd_apply that its note has no room for. */

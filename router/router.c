@@ -149,6 +149,7 @@ void router_free(struct router *router)
     history_free(&router->history);
     tally_free(&router->tally);
     ARRAY_FREE(&router->quarantine);
+    ARRAY_FREE(&router->exposed_keys);
     paid_pins_close(router);
     meter_close(&router->meter);
     wallet_close(&router->wallet);
@@ -590,7 +591,8 @@ static void on_tick(struct router *router, const struct router_event *event)
     pacing_tick(router);
     golden_runs_tick(router, (int64_t)event->wall_s);
     shadows_tick(router);
-    batches_tick(router, event->wall_s, event->awaits_time);
+    router->wall_s = event->wall_s;
+    batches_tick(router, event);
     files_tick(router);
     usage_tick(router);
     signals_tick(router);

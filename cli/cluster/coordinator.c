@@ -4,11 +4,13 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/utc.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "net/address.h"
+#include "proto/clocks.h"
 
 struct coordinator_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -279,10 +281,50 @@ static int coordinator_transfer(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, transfer);
 }
 
+static enum status reset_time(struct manage *manage, struct error *error)
+{
+    const struct proto_status *answer;
+    char what[256], from[UTC_BYTES], to[UTC_BYTES];
+    enum status status = manage_status(manage, &answer, error);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (!clocks_is_hour_ahead(answer->hour, answer->wall_s)) {
+        return error_set(
+            error, STATUS_CONFLICT,
+            "the cluster's time is not ahead of the coordinators' clocks; if those are wrong, set them first");
+    }
+    const struct proto_cmd_hour_reset command = {.hour = answer->wall_s / 3600};
+    snprintf(
+        what, sizeof(what),
+        "The cluster's time will go back from %s to %s. Tenants may spend this day's and month's budgets once more.",
+        utc_text(answer->hour * 3600, from), utc_text(answer->wall_s, to));
+    if ((status = manage_confirm(manage, what, error)) == STATUS_OK &&
+        (status = manage_propose(manage, PROTO_CMD_HOUR_RESET, &command, error)) == STATUS_OK) {
+        fprintf(stderr, "The cluster's time is %s\n", to);
+    }
+    return status;
+}
+
+static int coordinator_reset_time(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_YES, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal coordinator reset-time [options]",
+        .summary = "Sets the cluster's time back to the coordinators' clocks, after it has followed wrong ones.",
+        .details = "Usage that was recorded meanwhile keeps its wrong date.\n\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal coordinator reset-time",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries)};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, reset_time);
+}
+
 const struct command coordinator_commands[] = {
     {"ls", "List coordinators and their Raft roles", coordinator_ls},
     {"add", "Add a coordinator by its public key", coordinator_add},
     {"remove", "Remove a coordinator", coordinator_remove},
     {"transfer", "Transfer leadership", coordinator_transfer},
+    {"reset-time", "Set the cluster's time back", coordinator_reset_time},
     {NULL, NULL, NULL},
 };

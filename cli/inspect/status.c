@@ -87,6 +87,17 @@ static void write_quarantined(struct json_writer *json, const struct proto_statu
         json_end(json);
     }
     json_end(json);
+    json_begin_array(json, "blocked_keys");
+    for (size_t i = 0; i < status->blocked_keys_count; i++) {
+        json_begin_object(json, NULL);
+        json_add_bytes(json, "key", status->blocked_keys[i].key);
+        json_add_bytes(json, "tenant", status->blocked_keys[i].tenant);
+        json_add_bytes(json, "model", status->blocked_keys[i].model);
+        json_add_text(json, "state", status->blocked_keys[i].is_refused ? "refused" : "confined");
+        json_add_count(json, "left_s", status->blocked_keys[i].left_ms / 1000);
+        json_end(json);
+    }
+    json_end(json);
 }
 
 static void write_unserved(struct json_writer *json, const struct proto_status *status)

@@ -370,6 +370,34 @@ static int key_revoke(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, revoke_key);
 }
 
+static enum status unblock_key(struct manage *manage, struct error *error)
+{
+    char id[KEY_ID_BYTES] = "", what[256];
+    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
+    const struct proto_cmd_key_unblock command = {.id = bytes_of_text(id)};
+    if (status == STATUS_OK && (status = manage_propose(manage, PROTO_CMD_KEY_UNBLOCK, &command, error)) == STATUS_OK) {
+        fprintf(stderr, "%s is not blocked now; routers follow within a second\n", what);
+    }
+    return status;
+}
+
+static int key_unblock(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {
+        .usage = "shoal key unblock [options] ID",
+        .summary = "Lifts the block of a key whose requests have crashed a model's replicas.",
+        .details =
+            "`shoal status` lists blocked keys. The requests themselves stay quarantined.\n\n" COMMAND_EXIT_CODES,
+        .examples = "  shoal key unblock 9f2c41d07ab3",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_min = 1,
+        .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, unblock_key);
+}
+
 /* ---- hash: for files that shall hold no secret ------------------------------------------------------------------- */
 
 static int key_hash(int argc, char **argv)
@@ -415,6 +443,7 @@ const struct command key_commands[] = {
     {"set", "Set a key's service tier", key_set},
     {"rotate", "Replace a key with a new one", key_rotate},
     {"revoke", "Revoke a key", key_revoke},
+    {"unblock", "Unblock a key that crashed replicas", key_unblock},
     {"hash", "Hash an externally generated key", key_hash},
     {NULL, NULL, NULL},
 };

@@ -73,6 +73,11 @@ static bool is_active(const struct control *control, const struct control_need *
     return control->stepped_us < need->demand->active_until_us && !model->standing.is_background;
 }
 
+static bool is_recent(const struct control *control, const struct control_need *need)
+{
+    return (need->demand->until_us - control->stepped_us) / 1000 >= DEMAND_MS - DEMAND_ACTIVE_MS;
+}
+
 void control_survey_open(struct control_survey *survey, const struct control *control, const struct fsm *fsm,
                          const struct place_input *input, struct place_model *models)
 {
@@ -96,6 +101,7 @@ void control_survey_open(struct control_survey *survey, const struct control *co
     for (struct control_need *need = survey->needs; need < survey->needs + survey->needs_count; need++) {
         need->rule =
             place_rules_add(&survey->rules[need->model], need->within, is_active(control, need, &models[need->model]));
+        survey->rules[need->model].recent |= is_recent(control, need) ? need->rule : 0;
     }
     for (size_t i = 0; i < input->models_count; i++) {
         const size_t at = fsm_table_bound(&fsm->models, models[i].name);
@@ -247,12 +253,12 @@ void control_tell_unserved(const struct control *control, const struct fsm *fsm,
         const struct control_need *need = &survey.needs[i];
         const char *reason = why_unserved(&survey, fsm, need);
         if (reason != NULL) {
-            status->unserved[status->unserved_count++] = (struct proto_unserved){
-                .tenant = bytes_of_text(need->demand->tenant),
-                .within = bytes_of_text(need->within),
-                .model = bytes_of_text(need->demand->model),
-                .reason = bytes_of_text(reason),
-                .is_idle = (need->demand->until_us - control->stepped_us) / 1000 < DEMAND_MS - DEMAND_ACTIVE_MS};
+            status->unserved[status->unserved_count++] =
+                (struct proto_unserved){.tenant = bytes_of_text(need->demand->tenant),
+                                        .within = bytes_of_text(need->within),
+                                        .model = bytes_of_text(need->demand->model),
+                                        .reason = bytes_of_text(reason),
+                                        .is_idle = !is_recent(control, need)};
         }
     }
     control_survey_free(&survey);

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/clocks.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
 
@@ -16,6 +17,7 @@ enum {
     IN_CONTACT_US = 3000000,
     COMMAND_ARENA_BYTES = 64 << 20,
     HOUR_S = 3600,
+    DAY_S = 86400,
     HOUR_LATE_S = 10,
     INCARNATION_DRAWN_BITS = 20,
     INCARNATION_BITS = 52 /* no number of restores leads further, and JSON keeps it whole */
@@ -160,12 +162,20 @@ enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, u
     return status;
 }
 
-size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t time_s, const struct fsm_key **out, size_t count_max)
+uint64_t upkeep_expiry_from_s(struct upkeep_clock *clock, uint64_t time_s, uint64_t now_us)
+{
+    clock->leap_us = time_s > clock->time_s + CLOCKS_TOLERANCE_S ? now_us : clock->leap_us;
+    clock->time_s = time_s;
+    return (now_us - clock->leap_us) / 1000000 >= DAY_S ? 0 : time_s - MIN_OF(time_s, (uint64_t)CLOCKS_TOLERANCE_S);
+}
+
+size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t from_s, uint64_t time_s, const struct fsm_key **out,
+                           size_t count_max)
 {
     size_t count = 0;
     for (const struct fsm_key_page *page = fsm->keys.pages; page < fsm->keys.pages + KEY_PAGES; page++) {
         for (size_t i = 0; i < page->count && count < count_max; i++) {
-            if (page->keys[i]->expires_s != 0 && page->keys[i]->expires_s <= time_s) {
+            if (page->keys[i]->expires_s > from_s && page->keys[i]->expires_s <= time_s) {
                 out[count++] = page->keys[i];
             }
         }
@@ -175,7 +185,7 @@ size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t time_s, const struct 
 
 uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s)
 {
-    const uint64_t hour = time_s > HOUR_LATE_S ? (time_s - HOUR_LATE_S) / HOUR_S : 0;
+    const uint64_t hour = (time_s - MIN_OF(time_s % DAY_S, (uint64_t)HOUR_LATE_S)) / HOUR_S; /* budgets renew on time */
     return fsm->level > 0 && hour > fsm->hour && hour <= UINT32_MAX ? hour : 0;
 }
 

@@ -25,7 +25,14 @@ MUST_CHECK enum status upkeep_check_operator(const struct fsm *fsm, struct bytes
                                              struct error *error);
 
 /* Up to count_max keys that have expired at that time (cluster_time.h); returns how many. May look at every key. */
-size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t time_s, const struct fsm_key **out, size_t count_max);
+size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t from_s, uint64_t time_s, const struct fsm_key **out,
+                           size_t count_max);
+/* Keys that expired up to the returned time stay for now. If the cluster's time has leapt over a key's expiry, it may be wrong, so
+ * the key is only refused until the time has run steadily for a day. */
+struct upkeep_clock {
+    uint64_t time_s, leap_us;
+};
+uint64_t upkeep_expiry_from_s(struct upkeep_clock *clock, uint64_t time_s, uint64_t now_us);
 
 /* The hour that the state should be told at that time (cluster_time.h); 0: it knows. It comes a moment late, so that the
  * routers' last batches of an hour still find it open. */

@@ -231,7 +231,8 @@ static void remove_expired_keys(struct shell *shell)
     if (time_s == shell->unexpired_s) {
         return;
     }
-    const size_t count = upkeep_expired_keys(&shell->fsm, time_s, keys, COUNT_OF(keys));
+    const uint64_t from_s = upkeep_expiry_from_s(&shell->clock, time_s, loop_now_us(&shell->loop));
+    const size_t count = upkeep_expired_keys(&shell->fsm, from_s, time_s, keys, COUNT_OF(keys));
     shell->unexpired_s = count == 0 ? time_s : 0;
     for (size_t i = 0; i < count; i++) {
         const struct proto_cmd_key_remove command = {.hash = bytes_of(keys[i]->hash, sizeof(keys[i]->hash)),
@@ -239,6 +240,15 @@ static void remove_expired_keys(struct shell *shell)
         LOG_I("control", "key_expired", "key=%s tenant=%s", keys[i]->id, log_quoted(keys[i]->tenant));
         propose_command(shell, PROTO_CMD_KEY_REMOVE, &command);
     }
+}
+
+static void tell_lost_quorum(struct shell *shell)
+{
+    const uint64_t election_s = 4 + 4 * (uint64_t)shell->options.election_ms / 1000; /* at the most */
+    if (shell->quorum_lost_s > election_s && shell->fsm.level >= PROTO_COMMAND_LEVEL(cmd_quorum_back)) {
+        propose_command(shell, PROTO_CMD_QUORUM_BACK, &(struct proto_cmd_quorum_back){shell->quorum_lost_s});
+    }
+    shell->quorum_lost_s = 0;
 }
 
 /* What the log itself needs: a higher format level, keys that expire, the hour, members. */
@@ -257,6 +267,9 @@ static void step_upkeep(struct shell *shell)
     const struct proto_cmd_hour hour = {.hour = upkeep_hour(fsm, shell->control.time_s)};
     if (hour.hour != 0) {
         propose_command(shell, PROTO_CMD_HOUR, &hour);
+    }
+    if (shell->control.time_s != 0) {
+        tell_lost_quorum(shell);
     }
     rise_above(shell);
     propose_members(shell);

@@ -92,6 +92,7 @@ static void fsm_applied(void *context, uint64_t index, struct bytes command)
     if (outcome->outcome.must_end) {
         shell_fatal(shell, outcome->outcome.status, outcome->outcome.detail);
     }
+    quarantine_unblock(&shell->control.quarantine, outcome->outcome.unblocked);
     shell_take_closed(shell);
     hasher_applied(&shell->hasher, &shell->reports, &shell->fsm, before);
 }
@@ -146,6 +147,7 @@ static void on_role(void *context, bool leading, uint64_t leader, uint64_t term)
           (unsigned long long)term);
     if (shell->leading != leading) {
         shell->leading = leading;
+        shell->quorum_lost_s = shell->quorum_us != 0 ? (loop_now_us(&shell->loop) - shell->quorum_us) / 1000000 : 0;
         control_lead(&shell->control, leading, loop_now_us(&shell->loop));
         shell_close_power(shell);
         purses_lead(&shell->purses, leading, loop_now_us(&shell->loop));

@@ -40,6 +40,13 @@ bool shell_lacks_time(const struct shell *shell)
     return shell->fsm.level > 0 && peers_time_s(&shell->reports) == 0;
 }
 
+static void note_quorum(struct shell *shell, uint64_t age_ms, uint64_t now_us)
+{
+    if (age_ms < UINT64_MAX / 1000) { /* otherwise never */
+        shell->quorum_us = MAX_OF(shell->quorum_us, now_us - MIN_OF(1000 * age_ms, now_us - 1));
+    }
+}
+
 void shell_send_reports(struct shell *shell)
 {
     const uint64_t now_us = loop_now_us(&shell->loop);
@@ -58,6 +65,8 @@ void shell_send_reports(struct shell *shell)
         shell->space_us = now_us;
         (void)process_facts_disk(shell->options.state, &shell->space.size_bytes, &shell->space.free_bytes);
     }
+    note_quorum(shell, shell_contact_ms(shell, now_us), now_us);
+    report.quorum_ms = shell->quorum_us != 0 ? 1 + (now_us - shell->quorum_us) / 1000 : 0;
     report.disk = shell->space;
     report.warning = bytes_of_text(shell->warning);
     peers_fill(&shell->reports, &report);
@@ -95,6 +104,7 @@ static void take_report(struct shell *shell, const struct member *from, const st
             peers_report(&shell->reports, i, report, loop_now_us(&shell->loop));
         }
     }
+    note_quorum(shell, report->quorum_ms - 1, loop_now_us(&shell->loop));
     shell_hear_directory(shell, &report->directory);
     compare_states(shell);
 }

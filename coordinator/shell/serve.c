@@ -310,6 +310,14 @@ static void on_status_ask(struct shell *shell, uint64_t channel, const struct pr
                                    .peers = &shell->reports,
                                    .purses = &shell->purses,
                                    .level_held_by = obstacle.may_pass ? NULL : obstacle.text};
+    struct proto_name refused[BUS_REFUSALS_MAX];
+    leader.refused_keys = refused;
+    for (size_t i = 0; i < BUS_REFUSALS_MAX; i++) {
+        const char *key = bus_refused_key(shell->bus, i);
+        if (key != NULL) {
+            refused[leader.refused_keys_count++].name = bytes_of_text(key);
+        }
+    }
     struct buf frame;
     struct error error;
     buf_init(&frame, PROTO_STATE_BYTES_MAX);

@@ -20,6 +20,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/control/peers.h"
 #include "coordinator/control/roster.h"
+#include "coordinator/control/upkeep.h"
 #include "coordinator/control/voters.h"
 #include "coordinator/givers.h"
 #include "coordinator/shell/backup.h"
@@ -147,9 +148,12 @@ struct shell {
     struct peers reports; /* in the order of `peers` */
     struct healing healing;
     bool leading;
-    uint64_t ticked_us;        /* the control timer's last time */
-    uint64_t led_us;           /* the last message of the leader that this coordinator follows */
-    size_t control_awaits;     /* proposals under way: its own, and removals of nodes */
+    uint64_t ticked_us;     /* the control timer's last time */
+    uint64_t led_us;        /* the last message of the leader that this coordinator follows */
+    size_t control_awaits;  /* proposals under way: its own, and removals of nodes */
+    uint64_t quorum_us;     /* when any coordinator last knew of a quorum; 0: not known */
+    uint64_t quorum_lost_s; /* for how long there was none before this leader, until that is proposed */
+    struct upkeep_clock clock;
     uint64_t unexpired_s;      /* no key had expired by this time; 0: not known */
     uint64_t outranked_by;     /* the highest incarnation that a member obeys in the place of ours */
     struct shell_reads *reads; /* NULL: nobody has asked yet */

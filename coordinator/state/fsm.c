@@ -114,6 +114,12 @@ void fsm_apply_level(struct fsm *fsm, const struct proto_cmd_level *command, str
     fsm_touch(fsm);
 }
 
+/* Only the event around it is kept. */
+void fsm_apply_quorum_back(struct fsm *fsm, const struct proto_cmd_quorum_back *command, struct fsm_outcome *outcome)
+{
+    (void)fsm, (void)command, (void)outcome;
+}
+
 #define CALL_PLAIN(name, handler)      handler(fsm, &message->any.name, outcome);
 #define CALL_WITH_ENTRY(name, handler) handler(fsm, &message->any.name, entry, outcome);
 #define CALL_PER_MODEL(name, handler)                                                                                  \

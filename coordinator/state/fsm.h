@@ -396,8 +396,9 @@ struct fsm {
 
 struct fsm_outcome {
     enum status status;
-    uint64_t index; /* where the command was applied: earlier than asked where it is a repetition */
-    bool must_end;  /* the log needs a newer program than this one, which must not go on; detail says which */
+    uint64_t index;     /* where the command was applied: earlier than asked where it is a repetition */
+    bool must_end;      /* the log needs a newer program than this one, which must not go on; detail says which */
+    char unblocked[13]; /* the id of a key, for the quarantine table, which is soft state */
     char detail[ERROR_TEXT_MAX];
 };
 

@@ -343,3 +343,11 @@ void fsm_apply_key_scope(struct fsm *fsm, const struct proto_cmd_key_scope *comm
 {
     change_key(fsm, command->id, NULL, &command->scope, outcome);
 }
+
+void fsm_apply_key_unblock(struct fsm *fsm, const struct proto_cmd_key_unblock *command, struct fsm_outcome *outcome)
+{
+    FSM_SET(outcome->unblocked, command->id);
+    if (fsm_keys_of_id(&fsm->keys, outcome->unblocked, 0) == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
+    }
+}

@@ -300,7 +300,8 @@ void fsm_budgets_turn(struct fsm *fsm)
     size_t kept = 0;
     for (size_t i = 0; i < fsm->windows.count; i++) {
         struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
-        if (window->window + 1 < purse_window(window->kind, fsm->hour) ||
+        const uint64_t current = purse_window(window->kind, fsm->hour);
+        if (window->window + 1 < current || window->window > current ||
             (window->leaves_hour != 0 && window->leaves_hour <= fsm->hour)) {
             free_window(fsm, window);
         } else {

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "coordinator/state/fsm_table.h"
 #include "coordinator/state/usage_block.h"
 
 enum { CLOSED_BYTES_MAX = 64 << 20 }; /* more than all rows of the state take */
@@ -79,6 +80,21 @@ void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struc
     }
     if (over > 0) {
         close_rows(fsm, over);
+    }
+    fsm_budgets_turn(fsm);
+}
+
+void fsm_apply_hour_reset(struct fsm *fsm, const struct proto_cmd_hour_reset *command, struct fsm_outcome *outcome)
+{
+    if (command->hour == 0 || command->hour >= fsm->hour) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "the cluster's time is not ahead of its clocks");
+        return;
+    }
+    fsm->hour = command->hour;
+    fsm->restored_hour = MIN_OF(fsm->restored_hour, fsm->hour);
+    for (size_t i = 0; i < fsm->ledgers.count; i++) {
+        struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
+        ledger->hour = MIN_OF(ledger->hour, fsm->hour);
     }
     fsm_budgets_turn(fsm);
 }

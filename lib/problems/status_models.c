@@ -145,6 +145,7 @@ void status_models_narrow(struct proto_status *status, const struct status_model
     KEEP(request_counts, bytes_equal(item.model, model->name));
     KEEP(adapters, is_about(model, item.model) || bytes_equal(item.base, model->name));
     KEEP(quarantined, is_about(model, item.model));
+    KEEP(blocked_keys, is_about(model, item.model));
     KEEP(withdrawals, is_about(model, item.model));
     KEEP(scalings, is_about(model, item.model));
     KEEP(rollouts, is_about(model, item.model));

@@ -15,6 +15,7 @@
 #include "problems/disk_space.h"
 #include "problems/status_models.h"
 #include "proto/capacity.h"
+#include "proto/clocks.h"
 
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
 enum { CRITICAL_ONE_IN = 10 }; /* a tenant or a model with more failed requests is failing */
@@ -30,6 +31,7 @@ enum kind {
     CRASH,
     REPLICA,
     UNSERVED,
+    BLOCK,
     QUARANTINE,
     FAILED,
     LATE,
@@ -46,6 +48,7 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [CRASH] = {"crash", "Replica", true},
                                             [REPLICA] = {"replica", "Replica", true},
                                             [UNSERVED] = {"unserved", NULL, false},
+                                            [BLOCK] = {"blocked_key", NULL, false},
                                             [QUARANTINE] = {"quarantine", NULL, false},
                                             [FAILED] = {"failed_requests", NULL, false},
                                             [LATE] = {"late_requests", "Model", false},
@@ -60,6 +63,8 @@ struct search {
     struct map groups;
     struct problem_rules rules;
     size_t findings;
+    struct bytes absent; /* a node or router that does not report */
+    size_t absent_count;
 };
 
 struct finding {
@@ -124,6 +129,10 @@ static void check_member(struct search *search, const struct proto_status_row *r
             "%s%s%s", TEXT(row->state), colon(row->reason), TEXT(row->reason));
     } else if (row->reason.length > 0) {
         add(search, ABOUT(kind, row->name, kind == NODE ? "node show @" : "logs -n 50 @"), "%s", TEXT(row->reason));
+    }
+    if (kind != COORDINATOR && value_choice("down|silent|suspect", TEXT(row->state)) >= 0) {
+        search->absent = row->name;
+        search->absent_count++;
     }
     if (row->wrong_clock_s != 0) {
         add(search, ABOUT(kind, row->name, "doctor --all", "clock", .is_critical = true),
@@ -237,11 +246,19 @@ static void check_requests(struct search *search)
             "Tenant %s can't use %s within %s: %s", TEXT(one->tenant),
             one->model.length > 0 ? TEXT(one->model) : "any model", TEXT(one->within), TEXT(one->reason));
     }
+    for (size_t i = 0; i < search->status->blocked_keys_count; i++) {
+        const struct proto_key_block *one = &search->status->blocked_keys[i];
+        add(search, ABOUT(BLOCK, one->key, "key unblock @", .is_critical = true),
+            "Key %s of tenant %s keeps crashing replicas of %s, and is %s for another %" PRIu64 " min", TEXT(one->key),
+            TEXT(one->tenant), TEXT(one->model), one->is_refused ? "refused there" : "confined to a third of them",
+            (one->left_ms + 59999) / 60000);
+    }
     for (size_t i = 0; i < search->status->quarantined_count; i++) {
         const struct proto_suspect *one = &search->status->quarantined[i];
         add(search, ABOUT(QUARANTINE, one->model, "logs --previous @"),
-            "Request %s of tenant %s crashed replicas of %s, and is quarantined for another %" PRIu64 " min",
-            TEXT(one->request_id), TEXT(one->tenant), TEXT(one->model), (one->left_ms + 59999) / 60000);
+            "Request %s of tenant %s crashed replicas of %s, and is quarantined%s for another %" PRIu64 " min",
+            TEXT(one->request_id), TEXT(one->tenant), TEXT(one->model), one->place != 0 ? " on one node" : "",
+            (one->left_ms + 59999) / 60000);
     }
 }
 
@@ -294,6 +311,27 @@ static void check_models(struct search *search, const struct proto_status *statu
     }
 }
 
+/* A refused peer never gets to say its name, and may be a stranger. So its key matters only while a member is missing. */
+static void check_refusals(struct search *search, const struct proto_status *status)
+{
+    for (size_t i = 0; status->refused_keys_count > 0 && i < status->routers_count; i++) {
+        size_t row = 0;
+        while (row < status->rows_count && !bytes_equal(status->rows[row].name, status->routers[i].name)) {
+            row++;
+        }
+        search->absent = row == status->rows_count ? status->routers[i].name : search->absent;
+        search->absent_count += row == status->rows_count;
+    }
+    for (size_t i = 0; search->absent_count > 0 && i < status->refused_keys_count; i++) {
+        add(search, ABOUT(CLUSTER, .next = "member ls", .is_critical = true),
+            "The coordinators refuse the key '%s', while %s%s missing. If a member's own log shows that key, as after "
+            "a "
+            "restore, run the command given there",
+            TEXT(status->refused_keys[i].name), TEXT(search->absent),
+            search->absent_count > 1 ? " and others are" : " is");
+    }
+}
+
 static void check_cluster(struct search *search, const struct proto_status *status, size_t replicas)
 {
     for (size_t i = 0; i < status->awaited_count; i++) {
@@ -309,6 +347,11 @@ static void check_cluster(struct search *search, const struct proto_status *stat
             "a silent usage journal holds part of a budget, which tenants can't spend. If the router has rebooted or "
             "is gone, `shoal budget release %s` frees it",
             id);
+    }
+    if (clocks_is_hour_ahead(status->hour, status->wall_s)) {
+        add(search, ABOUT(CLUSTER, .next = "coordinator reset-time", .is_critical = true),
+            "The cluster has followed its clocks to %s, but they have gone back since. No budget renews before then",
+            utc_text(status->hour * 3600, (char[UTC_BYTES]){0}));
     }
     if (replicas >= CAPACITY_REPLICAS) {
         add(search, ABOUT(CLUSTER, .next = "model ls"),
@@ -379,6 +422,7 @@ struct status_problems status_problems_of(const struct proto_status *status, str
     }
     check_requests(&search);
     check_models(&search, status);
+    check_refusals(&search, status);
     check_cluster(&search, status, replicas);
     for (size_t i = 0; i < search.found.count; i++) {
         finish(search.found.items[i], rules.flags != NULL ? rules.flags : "");

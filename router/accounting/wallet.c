@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "proto/clocks.h"
 #include "router/accounting/wallet_page.h"
 
 enum { GRACE_AFTER_US = 1000000 }; /* without an answer: longer than an election takes */
@@ -363,7 +364,7 @@ void wallet_hear(struct wallet *wallet, uint64_t incarnation)
     wallet->page->incarnation = incarnation;
 }
 
-/* Advances the hour. Waiting holds ask again, since the window may have changed. */
+/* Sets the hour. Waiting holds ask again, since the window may have changed. */
 static void turn(struct wallet *wallet, uint64_t hour)
 {
     if (purse_window(PURSE_DAY, hour) != wallet->windows[PURSE_DAY]) {
@@ -374,6 +375,18 @@ static void turn(struct wallet *wallet, uint64_t hour)
     LIST_FOR_EACH (node, &wallet->waiting) {
         ask_again(wallet, LIST_ENTRY(node, struct wallet_hold, node));
     }
+}
+
+void wallet_turn_back(struct wallet *wallet, uint64_t hour, uint64_t time_s)
+{
+    if (clocks_is_hour_ahead(wallet->page->hour, time_s) && hour == time_s / 3600) {
+        turn(wallet, hour);
+    }
+}
+
+uint64_t wallet_billed_hour(const struct wallet *wallet, uint64_t hour)
+{
+    return hour % 24 == 0 && hour == wallet->page->hour + 1 ? hour - 1 : hour;
 }
 
 /* An overdraft ends with the first answer: of it, only what is spent or reserved stays. It counts against the grace amount

@@ -165,6 +165,10 @@ enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hol
 void wallet_hear(struct wallet *wallet, uint64_t incarnation);
 /* Takes the answer to any ask. Retry waiting holds before the next wallet_ask, which may return the grant. */
 void wallet_take(struct wallet *wallet, const struct proto_purse_answer *answer);
+/* Follows the log's hour back, if the router's time confirms it: a deposed leader or a restored log may merely be late. */
+void wallet_turn_back(struct wallet *wallet, uint64_t hour, uint64_t time_s);
+/* The hour in which to bill what is spent in `hour`: the one before, while the log's day has not turned yet. */
+uint64_t wallet_billed_hour(const struct wallet *wallet, uint64_t hour);
 /* The id under which the leases are held: the journal's own, or a derived one after a release. */
 struct bytes wallet_ledger(const struct wallet *wallet);
 /* After a release: what the hold has reserved counts as spent, whether it will be or not. Nothing new is reserved, */

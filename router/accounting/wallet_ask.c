@@ -129,8 +129,8 @@ static void add_wants(struct wallet *wallet, const struct wallet_hold *hold)
 static bool is_over(const struct wallet *wallet, const struct wallet_purse *purse)
 {
     const uint32_t window = wallet->windows[purse->name.kind];
-    return mind_of(wallet, purse)->reserved == 0 && purse->name.window < window &&
-           (is_settled(wallet, purse) || purse->name.window + 1 < window);
+    return mind_of(wallet, purse)->reserved == 0 && purse->name.window != window &&
+           (is_settled(wallet, purse) || purse->name.window + 1 != window);
 }
 
 /* A leader that recalls nothing must hear of all that is held. */

@@ -588,6 +588,7 @@ bool money_answered(struct router *router, const struct proto_purse_answer *answ
     if (!bytes_equal(answer->ledger, wallet_ledger(&router->wallet))) {
         return false; /* one that was released */
     }
+    wallet_turn_back(&router->wallet, answer->hour, router->wall_s);
     wallet_take(&router->wallet, answer);
     if (router->wallet.is_released && !was_released) {
         LOG_W("router", "ledger_released", "consequence=\"budgets will be served from a new ledger in a moment\"");

@@ -14,7 +14,8 @@ static uint64_t wall_s_of(const struct router *router, const struct request *req
 
 static uint64_t hour_of(const struct router *router, const struct request *request)
 {
-    return wall_s_of(router, request) / 3600;
+    const uint64_t hour = wall_s_of(router, request) / 3600;
+    return request->money != NULL ? wallet_billed_hour(&router->wallet, hour) : hour;
 }
 
 /* The stream has the first id of its prompt's answers, or the end of one that has none. */

@@ -9,6 +9,8 @@
 #include "base/mem.h"
 
 #define STORAGE_FULL "The tenant's files, or the router's disk, left no room for more results."
+#define DEADLY_CODE  "batch_quarantined"
+#define DEADLY       "The batch was stopped because its requests keep crashing the model's servers. Check their parameters."
 
 static void keep_receipts(struct progress *progress)
 {
@@ -80,17 +82,30 @@ void progress_validated(struct progress *progress, const struct batch_input *inp
     }
 }
 
-void progress_stop(struct progress *progress, enum proto_job_outcome outcome, uint64_t wall_s)
+/* False: it has stopped already, or has nothing left to do. */
+static bool stop(struct progress *progress, enum proto_job_outcome outcome, uint64_t wall_s)
 {
     struct proto_kept_batch *record = &progress->record;
     const bool has_work = record->state == PROTO_JOB_VALIDATING || record->completed + record->failed < record->total;
     if (record->outcome != PROTO_JOB_COMPLETED || !has_work) {
-        return;
+        return false;
     }
     progress->is_changed = true;
     record->outcome = outcome;
     record->cancelling_s = outcome == PROTO_JOB_CANCELLED ? wall_s : 0;
-    if (outcome == PROTO_JOB_FAILED) {
+    return true;
+}
+
+void progress_stop_deadly(struct progress *progress)
+{
+    if (stop(progress, PROTO_JOB_FAILED, 0)) {
+        object_write_error(&progress->errors, DEADLY_CODE, 0, "", DEADLY);
+    }
+}
+
+void progress_stop(struct progress *progress, enum proto_job_outcome outcome, uint64_t wall_s)
+{
+    if (stop(progress, outcome, wall_s) && outcome == PROTO_JOB_FAILED) {
         object_write_error(&progress->errors, "storage_full", 0, "", STORAGE_FULL);
     }
 }
@@ -193,7 +208,9 @@ void progress_skip(struct progress *progress, const struct batch_line *line)
         [PROTO_JOB_EXPIRED] = {"batch_expired", "The batch expired before this request was answered."},
         [PROTO_JOB_CANCELLED] = {"batch_cancelled", "The batch was cancelled before this request was answered."},
     };
-    const char *const *reason = reasons[progress->record.outcome];
+    static const char *const deadly[] = {DEADLY_CODE, DEADLY};
+    const char *const *reason =
+        strstr(buf_text(&progress->errors), DEADLY_CODE) != NULL ? deadly : reasons[progress->record.outcome];
     char id[64];
     CHECK(reason[0] != NULL);
     progress_line_id(progress, line, id, sizeof(id));

@@ -35,6 +35,7 @@ void progress_close(struct progress *progress);
 void progress_validated(struct progress *progress, const struct batch_input *input, uint64_t wall_s);
 /* No more lines start; the first reason stays. For FAILED, the tenant's storage is full. */
 void progress_stop(struct progress *progress, enum proto_job_outcome outcome, uint64_t wall_s);
+void progress_stop_deadly(struct progress *progress); /* FAILED, because its lines kill engines */
 /* Moves on to FINALIZING, or from there to OVER, if it is time for that. What came before is committed. */
 void progress_advance(struct progress *progress, uint64_t wall_s);
 

@@ -88,7 +88,9 @@ struct router {
     struct shares shares;
     struct book *own_book; /* the meter's, where the shell gave none */
     struct shared shared;
+    uint64_t wall_s; /* as of the last tick */
     struct quarantine quarantine;
+    ARRAY(struct key_failover) exposed_keys;
     uint64_t losses; /* how often the streams of a replica had to leave it */
     struct wakes wakes;
     struct paid_pins pins;

@@ -18,6 +18,7 @@
 #include "router/endpoints/router_receipts.h"
 #include "router/selection/router_aliases.h"
 #include "router/streams/router_ends.h"
+#include "router/streams/router_sources.h"
 
 enum {
     POLL_US = 1000000,
@@ -41,6 +42,7 @@ struct run {
     const struct dialect_endpoint *endpoint;
     struct batch_input *input; /* NULL: it waits for its turn */
     struct lanes lanes;
+    struct batch_failover failover;
     struct list attempts;
     size_t attempts_count;
     uint64_t ticket;        /* of its next commit: router_receipts.h */
@@ -210,6 +212,14 @@ static void attempt_free(struct attempt *attempt)
     mem_free(attempt);
 }
 
+/* The request may outlive its batch. */
+static void detach(struct request *request)
+{
+    request->account.aside = NULL;
+    request->failover.batch = NULL;
+    list_remove(&request->failover.line);
+}
+
 static void line_ended(struct router *router, struct request *request, unsigned http_status)
 {
     struct batches *batches = router->batches;
@@ -240,7 +250,7 @@ static void line_ended(struct router *router, struct request *request, unsigned 
         metric_add(http_status == 200 ? batches->completed : batches->failed, 1);
         batch_line_free(attempt->line);
     }
-    request->account.aside = NULL;
+    detach(request);
     attempt_free(attempt);
 }
 
@@ -251,7 +261,7 @@ static void recall_lines(struct router *router, struct run *run)
         struct request *request = map_get_u64(&router->requests_by_number, attempt->request);
         request->watch = (struct request_watch){0};
         ends_abort(router, request);
-        request->account.aside = NULL;
+        detach(request);
         lane_push(attempt->lane, attempt->line);
         attempt_free(attempt);
     }
@@ -268,6 +278,8 @@ static void start_line(struct router *router, struct run *run, struct lane *lane
     lane->newest = request->number;
     lane->started_us = router->now_us;
     request->batch_charge = &attempt->charge;
+    request->failover.batch = &run->failover;
+    list_push_back(&run->failover.lines, &request->failover.line);
     request->watch = (struct request_watch){.ended = line_ended, .context = attempt};
     request->wall_s = (int64_t)router->batches->wall_s;
     request->seed = hash_xx64(run->job.id, strlen(run->job.id), line->index);
@@ -316,7 +328,7 @@ static bool try_lane(struct router *router, struct run *run, struct lane *lane)
     struct view_caller caller;
     if (list_empty(&lane->lines) || run->is_dropped || run->progress.record.outcome != PROTO_JOB_COMPLETED ||
         run->attempts_count == ATTEMPTS_MAX || router->now_us < lane->paused_us || is_backed_up(run) ||
-        capacity_awaits(router, lane->newest)) {
+        capacity_awaits(router, lane->newest) || sources_hold_line(&run->failover, NULL)) {
         return false;
     }
     if (!find_caller(router, run, &caller)) {
@@ -326,7 +338,7 @@ static bool try_lane(struct router *router, struct run *run, struct lane *lane)
         return false;
     }
     const size_t body_bytes = LIST_ENTRY(lane->lines.next, struct batch_line, node)->body.length;
-    if (!capacity_is_idle(router, model_for(router, &caller, lane->model), run->within) ||
+    if (!capacity_is_idle(router, model_for(router, &caller, lane->model), run->within, &run->failover) ||
         !own_enter(router, body_bytes)) {
         return false;
     }
@@ -433,6 +445,9 @@ static void stop_if_due(struct router *router, struct run *run)
     if (router->batches->wall_s >= progress->record.expires_s) {
         progress_stop(progress, PROTO_JOB_EXPIRED, router->batches->wall_s);
     }
+    if (sources_is_deadly(&run->failover)) {
+        progress_stop_deadly(progress);
+    }
     if (run->is_dropped || router->ending || !runs_lines(run)) {
         recall_lines(router, run);
     }
@@ -535,6 +550,7 @@ static void take_claim(struct router *router, const struct store_found *found)
     memcpy(run->job.tenant, found->tenant, sizeof(found->tenant));
     memcpy(run->job.id, found->id, sizeof(found->id));
     list_init(&run->attempts);
+    list_init(&run->failover.lines);
     list_push_back(&batches->runs, &run->node);
     metric_set(batches->open, (double)++batches->runs_count);
     run->endpoint =
@@ -634,13 +650,15 @@ void batches_poll_soon(struct router *router)
     router->batches->poll_us = 0;
 }
 
-void batches_tick(struct router *router, uint64_t wall_s, bool awaits_time)
+void batches_tick(struct router *router, const struct router_event *tick)
 {
+    const uint64_t wall_s = tick->wall_s;
     struct batches *batches = router->batches;
     batches->wall_s = wall_s;
+    batches->sweep_s = MIN_OF(batches->sweep_s, wall_s + SWEEP_S); /* the time may have been set back */
     router->batches_are_due = batches->runs_count > 0;
     if (router->config.batches_bytes_max == 0 || router->ending || router->prepares || router->view.now.index == 0 ||
-        awaits_time) {
+        tick->awaits_time) {
         return;
     }
     if (!batches->has_begun) {
@@ -651,7 +669,8 @@ void batches_tick(struct router *router, uint64_t wall_s, bool awaits_time)
         batches->poll_us = router->now_us + POLL_US;
         ask_for_batches(router);
     }
-    if (!batches->sweep.is_out && (batches->sweep.tenant[0] != '\0' || wall_s >= batches->sweep_s)) {
+    if (!batches->sweep.is_out && !tick->is_clock_behind &&
+        (batches->sweep.tenant[0] != '\0' || wall_s >= batches->sweep_s)) {
         batches->sweep_s = wall_s + MIN_OF(router->config.batches_keep_s, (uint64_t)SWEEP_S);
         batches_ask_store(router, &batches->sweep, STORE_SWEEP);
     }

@@ -14,7 +14,7 @@
 void batches_open(struct router *router); /* after the meter */
 void batches_close(struct router *router);
 void batches_follow_view(struct router *router); /* gives up those whose tenant's region this router is outside of */
-void batches_tick(struct router *router, uint64_t wall_s, bool awaits_time);
+void batches_tick(struct router *router, const struct router_event *tick);
 void batches_run(struct router *router); /* after a step in which there may be something to do */
 void batches_stored(struct router *router, struct store_job *job);
 void batches_poll_soon(struct router *router);      /* the folder has news */

@@ -1,6 +1,8 @@
 /* router_capacity: see router_capacity.h. */
 #include "router/endpoints/router_capacity.h"
 
+#include "router/streams/router_sources.h"
+
 enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
 
 /* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
@@ -15,16 +17,19 @@ static bool is_idle(const struct replica *replica)
     return replica_open(replica) && 4 * streams < (streams > lines ? slots : 3 * slots);
 }
 
-bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within)
+bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within,
+                      const struct batch_failover *batch)
 {
     const struct proto_view_model *host = view_host(&router->view, entry);
     const struct router_model *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
     if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
         return true;
     }
+    const struct fleet_fence fence = sources_fence(&router->fleet, batch, model->name);
     bool any_decodes = false, prefill_is_idle = false; /* a prefill replica also decodes where it is alone */
     FLEET_FOR_EACH (replica, &router->fleet, model->name) {
-        if (model->waiting > 0 || !replica_is_within(replica, within)) {
+        if (model->waiting > 0 || !replica_is_within(replica, within) ||
+            (replica->role != PROTO_ROLE_DECODE && !fleet_fence_allows(&fence, replica))) {
             continue;
         }
         if (replica->role == PROTO_ROLE_PREFILL) {

@@ -6,7 +6,8 @@
 #include "router/core/router_internal.h"
 
 /* Without a replica one line goes ahead: it wakes the model, waits for it, or is told that there is none. */
-bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within);
+bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within,
+                      const struct batch_failover *batch);
 /* The replicas' load does not show that request yet. */
 bool capacity_awaits(const struct router *router, uint64_t number);
 /* Another model waits for the room of the replica that runs the request. */

@@ -80,7 +80,8 @@ void coordinators_answered(struct coordinators *coordinators, size_t index, cons
 uint64_t coordinators_time_s(const struct coordinators *coordinators, uint64_t own_s, uint64_t now_us)
 {
     const uint64_t cluster_s = coordinators->cluster_s + (now_us - coordinators->cluster_us) / 1000000;
-    return coordinators->cluster_s != 0 && own_s > cluster_s + CLOCKS_TOLERANCE_S ? cluster_s : own_s;
+    const uint64_t apart_s = MAX_OF(own_s, cluster_s) - MIN_OF(own_s, cluster_s);
+    return coordinators->cluster_s != 0 && apart_s > CLOCKS_TOLERANCE_S ? cluster_s : own_s;
 }
 
 bool coordinators_await_time(const struct coordinators *coordinators, uint64_t now_us)

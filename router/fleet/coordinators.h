@@ -44,7 +44,7 @@ void coordinators_unsent(struct coordinators *coordinators, size_t index);
  * their contact: theirs is taken for fresh. */
 void coordinators_answered(struct coordinators *coordinators, size_t index, const struct proto_view_same *same,
                            uint64_t now_us);
-/* The time by which keys, files and batches expire: this host's, `own_s`, unless that is far ahead of the cluster's. */
+/* The time by which keys, files and batches expire: this host's, `own_s`, unless that is far from the cluster's. */
 uint64_t coordinators_time_s(const struct coordinators *coordinators, uint64_t own_s, uint64_t now_us);
 /* Whether the router has just started, and a leader may yet contradict its clock. */
 bool coordinators_await_time(const struct coordinators *coordinators, uint64_t now_us);

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "router/fleet/fleet_index.h"
@@ -241,6 +242,8 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     copy_text(replica->key, sizeof(replica->key), seen->key);
     replica->epoch = seen->epoch;
     replica->is_attached = seen->url.length > 0;
+    const struct bytes place = replica->is_attached ? seen->url : seen->node;
+    replica->place = hash_xx64(place.data, place.length, 0) | 1;
     replica->failed_starts += replica->view_state == PROTO_REPLICA_PLACED && seen->state == PROTO_REPLICA_FAILED;
     replica->view_state_us = replica->view_state != seen->state || new_epoch ? now_us : replica->view_state_us;
     replica->view_state = seen->state;

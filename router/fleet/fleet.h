@@ -107,6 +107,8 @@ struct replica {
     uint64_t alone_us;
     size_t others_first;
     uint64_t abandoned; /* the fingerprint of a suspect whose client left, if there has been no step since; else 0 */
+    uint64_t place;     /* a hash of its node, or of the server that it is attached to; never 0 */
+    uint64_t deaths;    /* under this router's streams, since one of them last made progress here */
     /* Whether it will be back. */
     bool is_attached;       /* to a server that others run */
     unsigned failed_starts; /* since its last hello */
@@ -199,6 +201,14 @@ void replica_send(const struct replica *replica, const struct residency *residen
 uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
                         const uint8_t cache_key[32]);
 
+/* The only replicas that a stream may go to, because its request or batch puts as many at risk as it may. None: any. */
+enum { FLEET_FENCE_MAX = 4 };
+struct fleet_fence {
+    const struct replica *replicas[FLEET_FENCE_MAX];
+    size_t count;
+};
+bool fleet_fence_allows(const struct fleet_fence *fence, const struct replica *replica);
+
 /* What a stream needs. */
 struct fleet_need {
     const char *model;
@@ -227,9 +237,13 @@ struct fleet_need {
     uint64_t adapter_bytes;
     const uint64_t *not_links; /* that refused it */
     size_t not_links_count;
-    const void *alone; /* not NULL: this suspect wants to be the only one that may be harmful */
-    bool others_wait;  /* who are no suspects, for a place: after each suspect comes their turn */
-    uint64_t leaves;   /* so many of the last places, to others (sched/fair) */
+    const void *alone;      /* not NULL: this suspect wants to be the only one that may be harmful */
+    uint64_t last_place;    /* where it last lost an engine: a suspect prefers another */
+    uint64_t not_place;     /* where it may not run */
+    bool is_confined;       /* to a third of the replicas, which is the same for all keys and routers */
+    const char *first_name; /* of that third; fleet_pick.c sets it */
+    bool others_wait;       /* who are no suspects, for a place: after each suspect comes their turn */
+    uint64_t leaves;        /* so many of the last places, to others (sched/fair) */
 };
 /* Besides the replica: what it has to compute, and who else holds more of the ids in blocks that it could fetch (the
  * most first). */
@@ -248,6 +262,8 @@ struct fleet_choice {
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
 /* Whether an open replica could run it, given a place. */
 bool fleet_suits(const struct fleet *fleet, const struct fleet_need *need);
+/* The same, counting the replicas that load or restart. */
+bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need);
 /* One more holder, known for certain; before the others. */
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks);
 /* Is there an open replica of the model in that role? */

@@ -1,6 +1,8 @@
 /* fleet_pick: which replica a stream goes to; see fleet.h. Whoever was present when engines died has its turn alone. */
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -37,17 +39,76 @@ static bool has_weights(const struct fleet *fleet, const struct fleet_need *need
            fleet_active(fleet, need->model, need->version, need->within) == 0;
 }
 
+bool fleet_fence_allows(const struct fleet_fence *fence, const struct replica *replica)
+{
+    bool allows = fence->count == 0;
+    for (size_t i = 0; i < fence->count; i++) {
+        allows |= fence->replicas[i] == replica;
+    }
+    return allows;
+}
+
+static bool will_serve(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
+{
+    return (replica_open(replica) || replica_may_return(replica, fleet->tick_us)) &&
+           replica_is_within(replica, need->within) && has_weights(fleet, need, replica);
+}
+
+static int by_name(const void *left, const void *right)
+{
+    return strcmp(*(const char *const *)left, *(const char *const *)right);
+}
+
+/* Replicas that restart stay in the third, or a confined key would kill the others one by one. */
+static struct fleet_need confine(const struct fleet *fleet, const struct fleet_need *need)
+{
+    struct fleet_need confined = *need;
+    ARRAY(const char *) names = {0};
+    if (!need->is_confined) {
+        return confined;
+    }
+    FLEET_FOR_EACH (replica, fleet, need->model) {
+        if (replica->open_us != 0 && will_serve(fleet, need, replica)) {
+            *ARRAY_PUSH(&names) = replica->name;
+        }
+    }
+    if (names.count > 1) {
+        qsort(names.items, names.count, sizeof(*names.items), by_name);
+        confined.first_name = names.items[names.count - MAX_OF(names.count / 3, (size_t)1)];
+    }
+    ARRAY_FREE(&names);
+    return confined;
+}
+
+static bool is_allowed(const struct fleet_need *need, const struct replica *replica)
+{
+    return replica->place != need->not_place &&
+           (need->first_name == NULL || strcmp(replica->name, need->first_name) >= 0);
+}
+
 /* Whatever its load. */
 static bool suits(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
 {
-    return replica_open(replica) && replica_is_within(replica, need->within) &&
+    return replica_open(replica) && replica_is_within(replica, need->within) && is_allowed(need, replica) &&
            (need->features & ~replica->features) == 0 && has_weights(fleet, need, replica);
+}
+
+bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need)
+{
+    const struct fleet_need confined = confine(fleet, need);
+    FLEET_FOR_EACH (replica, fleet, need->model) {
+        if (will_serve(fleet, need, replica) && is_allowed(&confined, replica)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool fleet_suits(const struct fleet *fleet, const struct fleet_need *need)
 {
+    const struct fleet_need confined = confine(fleet, need);
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (suits(fleet, need, replica) && replica->capacity_tokens >= need->capacity_tokens) {
+        if (suits(fleet, &confined, replica) && replica->capacity_tokens >= need->capacity_tokens) {
             return true;
         }
     }
@@ -81,8 +142,17 @@ static bool spares_last(const struct fleet *fleet, const struct fleet_need *need
     return open < 2 && awaits;
 }
 
-/* A suspect's turn: its reserved replica, once nobody else there may be harmful. One suspect per model at a time; the
- * replica with the fewest streams is reserved for it. NULL while it must wait. */
+/* Where a death would say the most about a suspect, and then where it would hit the fewest streams. */
+static bool is_better_alone(const struct fleet_need *need, const struct replica *one, const struct replica *other)
+{
+    if ((one->place == need->last_place) != (other->place == need->last_place)) {
+        return one->place != need->last_place;
+    }
+    return one->deaths != other->deaths ? one->deaths < other->deaths : one->streams_count < other->streams_count;
+}
+
+/* A suspect's turn: its reserved replica, once nobody else there may be harmful. One suspect per model at a time.
+ * NULL while it must wait. */
 static struct replica *find_alone(struct fleet *fleet, const struct fleet_need *need)
 {
     struct replica *best = NULL;
@@ -101,7 +171,7 @@ static struct replica *find_alone(struct fleet *fleet, const struct fleet_need *
         }
         if (eligible(fleet, need, replica) && replica->capacity_tokens >= need->capacity_tokens &&
             (replica->others_first == 0 || !need->others_wait) &&
-            (best == NULL || replica->streams_count < best->streams_count)) {
+            (best == NULL || is_better_alone(need, replica, best))) {
             best = replica;
         }
     }
@@ -372,13 +442,14 @@ static bool is_spread(const struct fleet *fleet, const struct fleet_need *need)
 
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice)
 {
+    const struct fleet_need confined = confine(fleet, need);
     const bool has_choice = fleet->config.labels.count > 0 && need->alone == NULL && is_spread(fleet, need);
-    struct replica *near = has_choice ? pick_among(fleet, need, true, choice) : NULL;
+    struct replica *near = has_choice ? pick_among(fleet, &confined, true, choice) : NULL;
     if (near != NULL && (need->class_id == 0 || need->class_id == near->class_id) &&
         (need->late_s == 0 || choice->is_guess || choice->first_s <= need->late_s)) {
         return near;
     }
-    return pick_among(fleet, need, false, choice);
+    return pick_among(fleet, &confined, false, choice);
 }
 
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks)

@@ -338,6 +338,9 @@ struct fleet_need stream_need(struct stream *stream)
         .not_links = stream->failover.refused_links,
         .not_links_count = stream->failover.refused_count,
         .alone = stream_is_suspect(stream) ? stream : NULL,
+        .last_place = stream->request->failover.losses[0].place,
+        .not_place = stream->request->failover.barred_place,
+        .is_confined = stream->request->failover.block_us != 0 && !stream->failover.is_cleared,
     };
 }
 
@@ -553,7 +556,8 @@ uint64_t stream_input_tokens(const struct stream *stream)
 
 bool stream_is_suspect(const struct stream *stream)
 {
-    return stream->request->failover.deaths >= STREAM_SUSPECT_DEATHS && !stream->failover.is_cleared;
+    const struct request_failover *failover = &stream->request->failover;
+    return (failover->deaths >= STREAM_SUSPECT_DEATHS || failover->is_watched) && !stream->failover.is_cleared;
 }
 
 bool stream_is_over(const struct stream *stream)

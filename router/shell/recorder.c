@@ -44,6 +44,8 @@ struct recorder {
     struct metric *written, *full, *failed;
     struct background *thread;
     atomic_size_t queued_bytes;
+    _Atomic int64_t behind_s;
+    atomic_bool knows_time;
     _Atomic(struct retentions *) next; /* NULL: nothing new */
     /* The thread's own: */
     struct retentions *retentions; /* NULL: they are not known */
@@ -199,16 +201,18 @@ static void run(void *context, struct list *job)
     take_retentions(recorder);
     char tenant[FILE_NAME_BYTES];
     write_record(recorder, file_name_of(bytes_of_text(record->text), tenant), strchr(record->text, '\0') + 1,
-                 clock_wall_us() / 1000000);
+                 clock_wall_us() / 1000000 + (uint64_t)recorder->behind_s);
     mem_free(record);
 }
 
 static uint64_t tick(void *context)
 {
     struct recorder *recorder = context;
-    const uint64_t now_us = clock_wall_us();
+    const bool knows_time = recorder->knows_time;
+    const int64_t behind_s = recorder->behind_s;
+    const uint64_t now_us = knows_time ? clock_wall_us() - (behind_s < 0 ? (uint64_t)-behind_s * 1000000 : 0) : 0;
     take_retentions(recorder);
-    if (recorder->sweep_s <= now_us / 1000000) {
+    if (recorder->sweep_s <= now_us / 1000000 || recorder->sweep_s > now_us / 1000000 + SWEEP_S_MAX) {
         sweep(recorder, now_us / 1000000);
     }
     return recorder->sweep_s * 1000000 - now_us;
@@ -251,6 +255,14 @@ void recorder_follow(struct recorder *recorder, const struct proto_view *view)
     qsort(next->items, next->count, sizeof(struct retention), by_tenant);
     mem_free(atomic_exchange(&recorder->next, next));
     background_wake(recorder->thread);
+}
+
+void recorder_set_clock(struct recorder *recorder, int64_t behind_s)
+{
+    recorder->behind_s = behind_s;
+    if (!atomic_exchange(&recorder->knows_time, true)) {
+        background_wake(recorder->thread);
+    }
 }
 
 void recorder_take(struct recorder *recorder, struct bytes record)

@@ -25,6 +25,8 @@ struct recorder *recorder_open(const char *state, struct metrics *metrics);
 void recorder_close(struct recorder *recorder); /* writes what waits; NULL is fine */
 /* Takes the tenants' retentions. Until the first call, files expire only by their names. */
 void recorder_follow(struct recorder *recorder, const struct proto_view *view);
+/* By how much this host's clock is behind the cluster's time. Nothing expires before the first call, or before both say so. */
+void recorder_set_clock(struct recorder *recorder, int64_t behind_s);
 /* The payload of a ROUTER_RECORD. */
 void recorder_take(struct recorder *recorder, struct bytes record);
 

@@ -320,6 +320,11 @@ static void tick_due(struct loop_timer *timer)
     struct router_event event = {.kind = ROUTER_TICK,
                                  .wall_s = clock_wall_us() / 1000000,
                                  .awaits_time = coordinators_await_time(&shell->asking, now_us)};
+    const int64_t behind_s = (int64_t)(coordinators_time_s(&shell->asking, event.wall_s, now_us) - event.wall_s);
+    event.is_clock_behind = behind_s > 0;
+    if (!event.awaits_time) {
+        recorder_set_clock(shell->recorder, behind_s);
+    }
     shell_step(shell, &event);
     links_ask_coordinators(shell);
     words_tick(shell->words);

@@ -198,6 +198,8 @@ static void turn_away(struct router *router, struct stream *stream, const char *
     if (stream->failover.refused_count < STREAM_REFUSED_MAX) {
         stream->failover.refused_links[stream->failover.refused_count++] = stream->replica->link;
     }
+    stream->failover.was_refused = true;
+    fleet_release(&router->fleet, stream_model(stream), stream);
     moves_submit_again(router, stream, why);
 }
 

@@ -110,6 +110,7 @@ static void evacuate(struct router *router, struct replica *replica, const char 
     const bool death = is_death(router, replica, why);
     const uint64_t apart = death ? find_apart(router, replica) : 0;
     router->losses++;
+    replica->deaths += death;
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
         if (may_recover &&

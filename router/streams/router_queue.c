@@ -157,14 +157,15 @@ static bool others_wait(const struct queue *queue)
 {
     LIST_FOR_EACH (node, &queue->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
-        if (!stream_is_over(stream) && !stream_is_suspect(stream)) {
+        if (!stream_is_over(stream) && !stream_is_suspect(stream) && !suspects_hold(stream) &&
+            stream->request->failover.block_us == 0) {
             return true;
         }
     }
     return false;
 }
 
-static bool has_place_inside(const struct suspects_fence *fence)
+static bool has_place_inside(const struct fleet_fence *fence)
 {
     bool has = fence->count == 0;
     for (size_t i = 0; i < fence->count; i++) {
@@ -173,18 +174,21 @@ static bool has_place_inside(const struct suspects_fence *fence)
     return has;
 }
 
-/* In place of one outside of the fence: the less busy one inside that has its role. */
-static struct replica *pick_inside(struct router *router, const struct suspects_fence *fence, struct replica *picked,
+/* In place of one outside of the fence: the least busy one inside that has its role. */
+static struct replica *pick_inside(struct router *router, const struct fleet_fence *fence, struct replica *picked,
                                    struct fleet_need *need, struct fleet_choice *choice)
 {
-    if (picked == NULL || fence->count == 0 || picked == fence->replicas[0] || picked == fence->replicas[1]) {
+    if (picked == NULL || fleet_fence_allows(fence, picked)) {
         return picked;
     }
-    const size_t first = fence->count > 1 && fence->replicas[1]->streams_count < fence->replicas[0]->streams_count;
+    size_t first = 0;
+    for (size_t i = 1; i < fence->count; i++) {
+        first = fence->replicas[i]->streams_count < fence->replicas[first]->streams_count ? i : first;
+    }
     struct replica *inside = NULL;
     need->roles = 1U << picked->role;
     for (size_t i = 0; i < fence->count && inside == NULL; i++) {
-        need->link = fence->replicas[i ^ first]->link;
+        need->link = fence->replicas[(first + i) % fence->count]->link;
         inside = fleet_pick(&router->fleet, need, choice);
     }
     return inside;
@@ -192,8 +196,8 @@ static struct replica *pick_inside(struct router *router, const struct suspects_
 
 struct replica *queue_pick(struct router *router, struct stream *stream, struct fleet_choice *choice)
 {
-    const struct suspects_fence fence = suspects_fence(stream);
-    if (!has_place_inside(&fence)) {
+    const struct fleet_fence fence = suspects_fence(&router->fleet, stream);
+    if (suspects_hold(stream) || !has_place_inside(&fence)) {
         return NULL;
     }
     struct fleet_need need = stream_need(stream);
@@ -294,7 +298,7 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     story_placed(stream, choice, router->now_us);
     access_placed(&stream->request->access, replica->name, router->now_us);
     count_submission(router, stream);
-    stream->failover.resuming = stream->failover.is_retry = false;
+    stream->failover.resuming = stream->failover.is_retry = stream->failover.was_refused = false;
     stream->failover.is_alone = stream_is_suspect(stream);
     stream->failover.apart_link = 0;
     if (!stream->copies.prefills) {
@@ -358,8 +362,11 @@ static bool place_suspects(struct router *router, const struct queue *queue)
     const void *turn = fleet_suspect(&router->fleet, queue->model);
     LIST_FOR_EACH (node, &queue->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
-        if (stream_is_over(stream) || !stream_is_suspect(stream) || router->now_us < stream->queue.retry_us ||
-            stream->request->failover.inquiry.until_us != 0) {
+        if (stream_is_over(stream) || !stream_is_suspect(stream) || router->now_us < stream->queue.retry_us) {
+            continue;
+        }
+        if (suspects_hold(stream)) {
+            fleet_release(&router->fleet, queue->model, stream);
             continue;
         }
         if (turn == NULL || turn == stream) {
@@ -440,10 +447,13 @@ static bool clock_runs(const struct router *router, const struct clock *clock, s
     if (is_new && clock->reach.is_loading && admit_is_half_full(&router->admit)) {
         return true;
     }
-    if (clock->reach.is_loading && request_has_client(stream->request) && !(is_new && clock->reach.serves)) {
+    const struct request_failover *failover = &stream->request->failover;
+    const bool awaits_load = request_has_client(stream->request) ? !(is_new && clock->reach.serves)
+                                                                 : failover->batch != NULL && failover->deaths > 0;
+    if ((clock->reach.is_loading && awaits_load) || router->now_us < failover->verdict_us) {
         return false;
     }
-    return stream_is_suspect(stream) ? is_stranded(router, stream)
+    return stream_is_suspect(stream) ? stream->failover.was_refused || is_stranded(router, stream)
                                      : !clock->has_suspect || (clock->within[0] != '\0' && !clock->reach.serves);
 }
 
@@ -470,7 +480,10 @@ static void judge_wait(struct router *router, const struct proto_view_model *hos
     } else if (is_removed && stream_new_tokens(stream) == 0) {
         openai_fail(&error, 404, "model_not_found", NULL, "The model `%s` has been removed.", stream->request->model);
         ends_fail(router, stream, &error);
-    } else if (host != NULL && host->version != stream->version && !versions_follow(router, stream)) {
+    } else if (host == NULL) { /* it would hold up the queue of a new model of that name */
+        openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The model `%s` has been removed.", stream->request->model);
+        ends_fail(router, stream, &error);
+    } else if (host->version != stream->version && !versions_follow(router, stream)) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S,
                            "The weights of `%s` have changed, and no replica has those that the request began with.",
                            stream_model(stream));

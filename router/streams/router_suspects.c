@@ -3,12 +3,15 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "base/hash.h"
 #include "base/log.h"
+#include "router/streams/router_sources.h"
 
 enum {
     DOUBTS_MAX = 3, /* its submit itself may be what kills */
     INQUIRY_US = 10000000,
-    STUCK_US = 2000000 /* without a step: a client that leaves now may leave a hang behind */
+    VERDICT_US = 10000000, /* the leader places a substitute after three crashes, well within this time */
+    STUCK_US = 2000000     /* without a step: a client that leaves now may leave a hang behind */
 };
 
 void suspects_open(struct router *router)
@@ -24,13 +27,13 @@ void suspects_open(struct router *router)
 void suspects_hear(struct router *router, const struct proto_view_same *told)
 {
     for (size_t i = 0; i < told->suspects_count; i++) {
-        const uint64_t raises = router->quarantine.raises;
+        const uint64_t verdicts = router->quarantine.verdicts;
         quarantine_note(&router->quarantine, &told->suspects[i], false, router->now_us);
         const struct quarantine_entry *news =
-            router->quarantine.raises != raises
+            router->quarantine.verdicts != verdicts
                 ? quarantine_find(&router->quarantine, told->suspects[i].fingerprint, router->now_us)
                 : NULL;
-        if (news != NULL && news->deaths == QUARANTINE_DEATHS) {
+        if (news != NULL) {
             LOG_I("router", "quarantine_learned", "tenant=%s model=%s req=%s", news->tenant, news->model,
                   log_quoted(news->request_id));
         }
@@ -67,29 +70,100 @@ static uint64_t fingerprint_of(struct request *request)
     return request->failover.fingerprint;
 }
 
-static void note(struct router *router, uint64_t fingerprint, unsigned deaths, const char *tenant, const char *model,
-                 const char *id)
+/* The texts end with a zero. */
+static void note(struct router *router, struct proto_suspect suspect)
 {
-    const struct proto_suspect suspect = {.fingerprint = fingerprint,
-                                          .deaths = deaths,
-                                          .left_ms = QUARANTINE_MS,
-                                          .tenant = bytes_of_text(tenant),
-                                          .model = bytes_of_text(model),
-                                          .request_id = bytes_of_text(id)};
-    if (deaths == QUARANTINE_DEATHS) {
+    suspect.left_ms = QUARANTINE_MS;
+    if (suspect.deaths == QUARANTINE_DEATHS) {
         metric_add(router->metrics.quarantined, 1);
-        LOG_E("router", "request_quarantined", "deaths=%u tenant=%s model=%s req=%s", deaths, tenant, model,
-              log_quoted(id));
+        LOG_E("router", "request_quarantined", "deaths=%d tenant=%s model=%s req=%s", QUARANTINE_DEATHS,
+              (const char *)suspect.tenant.data, (const char *)suspect.model.data,
+              log_quoted((const char *)suspect.request_id.data));
     }
-    if (tenant[0] != '\0') { /* the router does not repeat its own requests */
+    if (suspect.tenant.length > 0) { /* the router does not repeat its own requests */
         quarantine_note(&router->quarantine, &suspect, true, router->now_us);
     }
 }
 
-static void remember(struct router *router, struct request *request)
+static void remember(struct router *router, struct request *request, uint64_t place)
 {
-    note(router, fingerprint_of(request), request->failover.deaths, request->access.tenant, request->model,
-         request->access.id);
+    note(router, (struct proto_suspect){.fingerprint = fingerprint_of(request),
+                                        .deaths = request->failover.deaths,
+                                        .place = place,
+                                        .key = bytes_of_text(request->access.key),
+                                        .tenant = bytes_of_text(request->access.tenant),
+                                        .model = bytes_of_text(request->model),
+                                        .request_id = bytes_of_text(request->access.id)});
+}
+
+static uint64_t engine_of(const struct replica *replica)
+{
+    return hash_xx64(replica->name, strlen(replica->name), 0) + replica->incarnation;
+}
+
+static void add_loss(struct request_failover *failover, uint64_t place, uint64_t engine)
+{
+    memmove(failover->losses + 1, failover->losses, sizeof(failover->losses) - sizeof(failover->losses[0]));
+    failover->losses[0] = (struct failover_loss){place, engine};
+    failover->losses_count += failover->losses_count < COUNT_OF(failover->losses);
+}
+
+/* Drops the losses that were only broken connections: their engine still serves, or is `dying` only now. */
+static void drop_breaks(const struct router *router, struct request *request, const struct replica *dying)
+{
+    struct request_failover *failover = &request->failover;
+    size_t kept = 0;
+    for (size_t i = 0; i < failover->losses_count; i++) {
+        bool was_break = false;
+        FLEET_FOR_EACH (replica, &router->fleet, request->host) {
+            was_break |=
+                (replica == dying || replica_open(replica)) && engine_of(replica) == failover->losses[i].engine;
+        }
+        failover->losses[kept] = failover->losses[i];
+        kept += !was_break;
+    }
+    failover->losses_count = kept;
+}
+
+/* The one place of all its losses; 0: there are several. */
+static uint64_t place_of(const struct request_failover *failover)
+{
+    for (size_t i = 1; i < failover->losses_count; i++) {
+        if (failover->losses[i].place != failover->losses[0].place) {
+            return 0;
+        }
+    }
+    return failover->losses[0].place;
+}
+
+static void convict(struct router *router, struct request *request, uint64_t place)
+{
+    const struct quarantine_entry *known =
+        quarantine_find(&router->quarantine, fingerprint_of(request), router->now_us);
+    request->failover.deaths = QUARANTINE_DEATHS;
+    request->failover.barred_place = 0;
+    if (known == NULL || known->deaths < QUARANTINE_DEATHS || known->place != place) {
+        sources_count_quarantine(request);
+        remember(router, request, place);
+    }
+}
+
+/* An engine has died under it, and nothing else that ran there explains that. One such death alone may be chance. */
+static void accuse(struct router *router, struct request *request)
+{
+    struct request_failover *failover = &request->failover;
+    if (failover->losses_count > 1 && place_of(failover) == 0) {
+        convict(router, request, 0);
+    } else if (failover->losses_count > 1) {
+        failover->barred_place = place_of(failover);
+        failover->verdict_us = router->now_us + (router->view.now.nodes_count > 1 ? VERDICT_US : 0);
+    }
+}
+
+static void doubt(const struct router *router, struct request_failover *failover)
+{
+    failover->doubts++;
+    failover->verdict_us = router->now_us + VERDICT_US;
 }
 
 /* Another router's suspect may have had its turn first. Engines before 0.4.0 don't say. */
@@ -105,24 +179,30 @@ void suspects_count_death(struct router *router, struct stream *stream, bool hed
     const unsigned before = failover->deaths, deaths = before + (failover->loss != router->losses) + hedge_died_too;
     const struct replica *replica = stream->replica;
     const bool is_certain = replica->failed || replica->stalled || replica->isolated == 0;
-    const bool is_guilty =
-        stream->failover.is_alone && is_certain && (is_isolated(stream) || ++failover->doubts == DOUBTS_MAX);
-    /* If this engine has outlived the request's last loss, that was only a broken connection. */
-    const bool was_break = failover->loss != router->losses && failover->inquiry.incarnation == replica->incarnation &&
-                           strcmp(failover->inquiry.replica, replica->name) == 0;
-    if (!is_certain && (stream->failover.is_alone || failover->inquiry.until_us == 0)) {
-        failover->inquiry =
-            (struct failover_inquiry){.until_us = stream->failover.is_alone ? router->now_us + INQUIRY_US : 0,
-                                      .epoch = replica->epoch,
-                                      .incarnation = replica->incarnation,
-                                      .breaks = replica->breaks,
-                                      .was_isolated = is_isolated(stream) && !was_break};
-        memcpy(failover->inquiry.replica, replica->name, sizeof(replica->name));
+    const bool is_on_trial = stream->failover.is_alone && before >= STREAM_SUSPECT_DEATHS;
+    if (failover->loss != router->losses) {
+        drop_breaks(router, stream->request, replica);
+        add_loss(failover, replica->place, replica->failed || replica->stalled ? 0 : engine_of(replica));
     }
     failover->loss = router->losses;
-    stream_expose(stream, is_guilty ? QUARANTINE_DEATHS : MIN_OF(deaths, (unsigned)STREAM_SUSPECT_DEATHS));
+    stream_expose(stream, MIN_OF(deaths, (unsigned)STREAM_SUSPECT_DEATHS));
+    if (!stream->failover.harmless) {
+        sources_count_death(router, stream->request);
+    }
     if (failover->deaths > before && !stream->failover.harmless) {
-        remember(router, stream->request);
+        remember(router, stream->request, place_of(failover));
+    }
+    if (is_on_trial && !is_certain) {
+        failover->inquiry = (struct failover_inquiry){.until_us = router->now_us + INQUIRY_US,
+                                                      .epoch = replica->epoch,
+                                                      .incarnation = replica->incarnation,
+                                                      .breaks = replica->breaks,
+                                                      .was_isolated = is_isolated(stream)};
+        memcpy(failover->inquiry.replica, replica->name, sizeof(replica->name));
+    } else if (is_on_trial && is_isolated(stream)) {
+        accuse(router, stream->request);
+    } else if (is_on_trial) {
+        doubt(router, failover);
     }
 }
 
@@ -143,16 +223,37 @@ static void inquire(struct router *router, struct request *request)
     inquiry->until_us = 0;
     /* After a second break, the engine may have died of another request. */
     const bool is_guilty = has_died && inquiry->was_isolated && replica->breaks == inquiry->breaks;
-    if (!is_excused && (is_guilty || ++request->failover.doubts == DOUBTS_MAX)) {
-        request->failover.deaths = QUARANTINE_DEATHS;
-        remember(router, request);
+    if (is_guilty) {
+        accuse(router, request);
+    } else if (!is_excused) {
+        doubt(router, &request->failover);
+    }
+}
+
+/* Gives the verdicts that had to wait. */
+static void review(struct router *router, struct request *request)
+{
+    struct request_failover *failover = &request->failover;
+    if (failover->verdicts != router->quarantine.verdicts) { /* another request explains those deaths */
+        failover->verdicts = router->quarantine.verdicts;
+        failover->doubts = 0;
+    }
+    if (failover->doubts >= DOUBTS_MAX && router->now_us >= failover->verdict_us) {
+        failover->doubts = 0;
+        accuse(router, request);
+    }
+    if (failover->barred_place != 0 && failover->inquiry.until_us == 0 && router->now_us >= failover->verdict_us) {
+        const struct fleet_need need = stream_need(request->streams[0]);
+        if (!fleet_will_suit(&router->fleet, &need)) {
+            convict(router, request, failover->barred_place);
+        }
     }
 }
 
 static void acquit(struct router *router, struct request *request)
 {
     request->failover.exposed = request->failover.deaths = request->failover.doubts = 0;
-    request->failover.inquiry.until_us = 0;
+    request->failover.inquiry.until_us = request->failover.barred_place = request->failover.losses_count = 0;
     for (size_t i = 0; i < request->streams_count; i++) {
         request->streams[i]->failover.is_exposed = request->streams[i]->failover.is_alone = false;
         fleet_release(&router->fleet, request->host, request->streams[i]);
@@ -168,12 +269,20 @@ void suspects_clear(struct router *router, struct stream *stream)
         quarantine_clear(&router->quarantine, failover->fingerprint, router->now_us);
     }
     stream->failover.is_exposed = stream->failover.is_alone = false;
+    if (stream->replica != NULL) {
+        stream->replica->deaths = 0;
+    }
+    sources_count_progress(router, stream->request);
 }
 
 /* Clients often give up before a hang is detected, and try again. That is enough for suspicion; the verdict waits for the death. */
 void suspects_abandon(struct router *router, struct stream *stream)
 {
     struct request *request = stream->request;
+    if (request->failover.barred_place != 0 &&
+        stream->replica == NULL) { /* its retry must not kill that engine again */
+        convict(router, request, request->failover.barred_place);
+    }
     if (stream->replica == NULL || request->failover.deaths == QUARANTINE_DEATHS ||
         stream->replica->load_us < MAX_OF(stream->replica->step_us, stream->heard_us) + STUCK_US) {
         return;
@@ -182,7 +291,8 @@ void suspects_abandon(struct router *router, struct stream *stream)
         stream->replica->abandoned = fingerprint_of(request);
     }
     stream_expose(stream, MIN_OF(request->failover.deaths + 1, (unsigned)STREAM_SUSPECT_DEATHS));
-    remember(router, request);
+    add_loss(&request->failover, stream->replica->place, 0);
+    remember(router, request, place_of(&request->failover));
 }
 
 void suspects_tick(struct router *router)
@@ -193,9 +303,16 @@ void suspects_tick(struct router *router)
             continue;
         }
         const struct quarantine_entry *found = quarantine_find(&router->quarantine, replica->abandoned, router->now_us);
-        if (found != NULL && found->deaths == STREAM_SUSPECT_DEATHS) {
+        if (found != NULL &&
+            (found->deaths == STREAM_SUSPECT_DEATHS || (found->deaths == QUARANTINE_DEATHS && found->place != 0))) {
             const struct quarantine_entry entry = *found;
-            note(router, entry.fingerprint, QUARANTINE_DEATHS, entry.tenant, entry.model, entry.request_id);
+            note(router, (struct proto_suspect){.fingerprint = entry.fingerprint,
+                                                .deaths = QUARANTINE_DEATHS,
+                                                .place = entry.place == replica->place ? entry.place : 0,
+                                                .key = bytes_of_text(entry.key),
+                                                .tenant = bytes_of_text(entry.tenant),
+                                                .model = bytes_of_text(entry.model),
+                                                .request_id = bytes_of_text(entry.request_id)});
         }
         replica->abandoned = 0;
     }
@@ -216,23 +333,38 @@ static void look_up(struct router *router, struct request *request)
     if (entry == NULL || entry->deaths <= request->failover.deaths) {
         return;
     }
+    const uint64_t barred_place = entry->deaths == QUARANTINE_DEATHS ? entry->place : 0;
+    bool applies = false;
     for (size_t i = 0; i < request->streams_count; i++) {
         if (!stream_is_over(request->streams[i]) &&
             (!request->is_started || stream_new_tokens(request->streams[i]) == 0)) {
-            stream_expose(request->streams[i], entry->deaths);
+            stream_expose(request->streams[i], barred_place != 0 ? STREAM_SUSPECT_DEATHS : entry->deaths);
+            applies = true;
         }
+    }
+    if (applies) {
+        request->failover.barred_place = barred_place;
+        add_loss(&request->failover, entry->place, 0);
     }
 }
 
 /* The failure itself is a 500 with x-should-retry: false. Clients that retry all the same get a 400, which ends that. */
 bool suspects_is_quarantined(struct router *router, struct request *request, struct openai_error *error)
 {
+    const struct request_failover *failover = &request->failover;
+    const bool has_news = failover->raises != router->quarantine.raises;
+    if (!has_news && failover->deaths == 0 && failover->block_us == 0 && !failover->is_watched &&
+        router->exposed_keys.count == 0) {
+        return false; /* each tick asks this of every stream that waits */
+    }
     if (request->failover.inquiry.until_us != 0) {
         inquire(router, request);
     }
+    const bool is_refused = sources_refuse_key(router, request, has_news, error);
     look_up(router, request);
+    review(router, request);
     if (request->failover.deaths < QUARANTINE_DEATHS) {
-        return false;
+        return is_refused;
     }
     openai_fail(
         error, request->is_started ? 500 : 400, "request_quarantined", NULL,
@@ -251,19 +383,31 @@ enum gate_verdict suspects_gate(struct router *router, struct request *request, 
     return GATE_REFUSE;
 }
 
-bool suspects_may_hedge(const struct request *request)
+static bool may_spread(const struct request *request)
 {
     return request->failover.deaths == 0 && (request->streams_count == 1 || request->failover.has_progress);
 }
 
-struct suspects_fence suspects_fence(const struct stream *stream)
+bool suspects_may_hedge(const struct request *request)
+{
+    return may_spread(request) && !request->failover.is_watched && request->failover.batch == NULL;
+}
+
+bool suspects_hold(const struct stream *stream)
+{
+    const struct request_failover *failover = &stream->request->failover;
+    return !stream->failover.is_cleared && (failover->inquiry.until_us != 0 || failover->doubts >= DOUBTS_MAX ||
+                                            sources_hold_line(failover->batch, failover));
+}
+
+struct fleet_fence suspects_fence(const struct fleet *fleet, const struct stream *stream)
 {
     const struct request *request = stream->request;
-    struct suspects_fence fence = {0};
-    if (suspects_may_hedge(request) || stream->failover.is_cleared || stream_is_suspect(stream)) {
+    struct fleet_fence fence = {0};
+    if (stream->failover.is_cleared || stream_is_suspect(stream)) {
         return fence;
     }
-    for (size_t i = 0; i < request->streams_count; i++) {
+    for (size_t i = 0; !may_spread(request) && i < request->streams_count; i++) {
         const struct replica *replica = request->streams[i]->replica;
         if (replica == NULL || replica == stream->replica || replica == fence.replicas[0] ||
             request->streams[i]->failover.harmless) {
@@ -274,5 +418,7 @@ struct suspects_fence suspects_fence(const struct stream *stream)
             return fence;
         }
     }
-    return (struct suspects_fence){0};
+    const bool is_risky_line =
+        request->failover.batch != NULL && (stream_new_tokens(stream) == 0 || stream->failover.is_exposed);
+    return is_risky_line ? sources_fence(fleet, request->failover.batch, request->host) : (struct fleet_fence){0};
 }

@@ -3,6 +3,7 @@
  *   0 deaths ──▶ 1 ──▶ 2: a suspect, which runs alone ──a death there──▶ quarantined
  *       ▲────────┴─────┘ progress
  *
+ * If all its deaths were in one place, the host may be at fault. It is then tried elsewhere, and refused only while it can't be.
  * The count is also kept by fingerprint (proto/quarantine), so a client's retry goes on where its last try ended, at any router.
  * This module only judges: router_moves reports deaths, fleet_pick isolates, and router_queue ends the request. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_SUSPECTS_H
@@ -25,12 +26,9 @@ gate_check suspects_gate;
 /* Takes over what is known of equal requests. True: *error is its answer. */
 bool suspects_is_quarantined(struct router *router, struct request *request, struct openai_error *error);
 
-/* The only replicas that a stream may go to, because its request puts as many at risk as it may. None: it may go anywhere. */
-struct suspects_fence {
-    const struct replica *replicas[STREAM_SUSPECT_DEATHS];
-    size_t count;
-};
-struct suspects_fence suspects_fence(const struct stream *stream);
+/* Whether it may not start now, because a verdict on its request or its batch is near. */
+bool suspects_hold(const struct stream *stream);
+struct fleet_fence suspects_fence(const struct fleet *fleet, const struct stream *stream);
 bool suspects_may_hedge(const struct request *request);
 
 #endif

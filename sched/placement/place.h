@@ -163,6 +163,7 @@ struct place_rules {
     const char *labels[PLACE_RULES_MAX];
     uint32_t count;
     uint64_t active; /* those with clients now: other models give way only to these, or to a model's first replica */
+    uint64_t recent; /* those with clients or batches now */
 };
 
 /* How a model, in all its versions, stands towards its rules. */

@@ -177,6 +177,7 @@ static bool find_move(struct place_run *run, const struct place_model *model, ui
 bool place_find_move(struct place_run *run, const struct place_model *model, struct place_spot *spots, char *reason)
 {
     return find_move(run, model, UINT64_MAX, spots, reason) ||
+           find_move(run, model, model->rules->recent, spots, reason) ||
            find_move(run, model, model->rules->active, spots, reason);
 }
 

@@ -22,6 +22,10 @@ static bool matters_less(const struct place_run *run, const struct place_seen *a
     if (((for_a & active) != 0) != ((for_b & active) != 0)) {
         return (for_b & active) != 0;
     }
+    const uint64_t recent = for_a != 0 ? a->model->rules->recent : 0;
+    if (((for_a & recent) != 0) != ((for_b & recent) != 0)) {
+        return (for_b & recent) != 0;
+    }
     if (a->replica->is_out != b->replica->is_out) {
         return a->replica->is_out;
     }

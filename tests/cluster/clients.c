@@ -227,7 +227,8 @@ struct deadly {
     char prompt[96];
     uint64_t begin_us;
     bool has_versions; /* each has a quarantine of its own */
-    unsigned kills;
+    unsigned kills, first_host_kills;
+    const struct os_host *first_host;
     struct request *last;
 };
 
@@ -274,10 +275,13 @@ void clients_count_kill(const struct simulated_stream *stream)
         struct deadly *deadly = deadlies.items[i];
         const uint64_t age_us = os.now_us - deadly->begin_us;
         if (strstr(stream->text, deadly->prompt) != NULL && strcmp(stream->model, deadly->model) == 0) {
+            deadly->first_host = deadly->kills == 0 ? os.current->host : deadly->first_host;
+            deadly->first_host_kills += deadly->kills < DEADLY_KILLS_MAX && os.current->host == deadly->first_host;
             deadly->kills++;
             os_log("%s kills engine number %u", deadly->prompt, deadly->kills);
             /* An engine that is told to leave hands it on before it dies. */
-            const unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us);
+            const unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
+                                  (deadly->first_host_kills == DEADLY_KILLS_MAX);
             PROMISE("contained",
                     deadly->kills <= most || deadly->has_versions || oracles_quiet_us() < age_us ||
                         cluster_calm_us() < age_us + ORACLES_SETTLE_US,

@@ -1,5 +1,6 @@
 """A wrong clock, a restore and a failed write cost clients nothing, and `status` names them. The programs run as services, each with its own clock."""
 
+import contextlib
 import json
 import re
 import shlex
@@ -63,6 +64,32 @@ def test_a_clock_that_leaps_a_year_deletes_nothing(site, monkeypatch, name):
     assert client.files.content(file.id).text == line
 
 
+def test_a_leap_of_all_clocks_can_be_set_back(site, monkeypatch):
+    def ask(key):
+        with contextlib.suppress(openai.APIStatusError):
+            return openai.OpenAI(base_url=site.url, api_key=key, max_retries=0).completions.create(model="tiny", prompt="a", max_tokens=2)
+
+    def restart_all():
+        for service in site.services.values():
+            restart(service)
+
+    site.shoal("tenant add", "daily", "--timeout", 60)
+    site.shoal("budget set", "--tenant", "daily", "--tokens-day", 500, "--timeout", 60)
+    lasting, expiring = (site.shoal("key create", "--tenant", "daily", *flags).stdout.strip() for flags in ([], ["--expires", "30d"]))
+    assert "not ahead" in site.shoal("coordinator reset-time", "--yes", check=False).stderr
+    with monkeypatch.context() as ahead:
+        ahead.setenv("SHOAL_CLOCK_AHEAD_S", str(YEAR_S))
+        restart_all()
+    wait_for("the key to expire", lambda: not ask(expiring), every=0.5)
+    wait_for("a lease of next year", lambda: ask(lasting))
+    restart_all()
+    wait_for("the advice", lambda: "reset-time" in site.shoal("status", check=False).stdout)
+    site.shoal("coordinator reset-time", "--yes", "--timeout", 60)
+    wait_for("the key and the budget to work", lambda: ask(expiring))
+    assert "reset-time" not in site.shoal("status", check=False).stdout
+    site.shoal("tenant remove", "daily", "--yes", "--timeout", 60)
+
+
 def test_a_restore_keeps_matching_engines_and_its_advice_admits_a_rotated_node(site, tiny_model, tmp_path):
     def answers(model):
         return client.completions.create(model=model, prompt="They swim", max_tokens=2).usage.total_tokens
@@ -95,6 +122,8 @@ def test_a_restore_keeps_matching_engines_and_its_advice_admits_a_rotated_node(s
     subprocess.run([*coordinator.words, "--restore", file, "--restore-key", tmp_path / "backup.key"], check=True, capture_output=True)
     coordinator.start().hear("READY=1", 60)
     words = wait_for("the node's advice", lambda: answers("tiny") and advice())[1]
+    refused = shlex.split(words)[5]
+    wait_for("status to name it", lambda: f"'{refused}', while n1 is missing" in " ".join(site.shoal("status", check=False).stdout.split()))
     site.shoal("member add", *shlex.split(words), "--timeout", 60)
     site.ready(2)
     assert answers("changed") and answers("tiny")
@@ -138,3 +167,4 @@ def test_status_names_a_certificate_that_expires_soon(site, tmp_path):
     site.services["r1"].write(tls_cert=certificate, tls_key=key)
     restart(site.services["r1"])
     wait_for("the warning", lambda: "its TLS certificate expires at" in site.shoal("status", check=False).stdout)
+    assert "certificate expires at" in " ".join(site.shoal("doctor", check=False).stdout.split())

@@ -32,6 +32,11 @@ def test_a_script_keeps_every_promise(simulate, script):
 
 
 @pytest.mark.long
+def test_a_confined_batch_takes_an_idle_replica_after_15_minutes(simulate):
+    assert "1 of 1 histories held" in simulate("--no-shrink", SCRIPTS[0].parents[1] / "long/batch_takes_idle_replica.txt")
+
+
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_200_replicas_with_loads_of_five_minutes_roll_within_an_hour(simulate):
     assert "1 of 1 histories held" in simulate("--no-shrink", SCRIPTS[0].parents[1] / "long/roll_200_replicas.txt")

@@ -412,6 +412,15 @@ uint64_t bus_refused(const struct bus *bus)
     return bus->refused;
 }
 
+const char *bus_refused_key(const struct bus *bus, size_t position)
+{
+    const struct bus_refusal *refusal = &bus->refusals[position];
+    uint8_t key[CURVE_KEY_BYTES];
+    const bool is_recent = loop_now_us(bus->loop) < refusal->until_us;
+    return is_recent && crypto_z85_decode(key, refusal->key) == STATUS_OK && !bus_allows(bus, key) ? refusal->key
+                                                                                                   : NULL;
+}
+
 static bool part_is(zmq_msg_t *part, const char *text)
 {
     return bytes_equal(bytes_of_part(part), bytes_of_text(text));
@@ -429,8 +438,16 @@ static bool zap_judge(struct bus *bus, zmq_msg_t *parts, size_t count, char user
     return bus_allows(bus, key);
 }
 
-static void zap_count_refusal(struct bus *bus, const char *user_id)
+static void zap_count_refusal(struct bus *bus, const char user_id[CURVE_TEXT_BYTES])
 {
+    enum { REFUSAL_US = 60000000 };
+    struct bus_refusal *slot = bus->refusals; /* the key's own, or else the oldest */
+    for (size_t i = 1; i < BUS_REFUSALS_MAX && strcmp(slot->key, user_id) != 0; i++) {
+        struct bus_refusal *one = &bus->refusals[i];
+        slot = strcmp(one->key, user_id) == 0 || one->until_us < slot->until_us ? one : slot;
+    }
+    memcpy(slot->key, user_id, sizeof(slot->key));
+    slot->until_us = loop_now_us(bus->loop) + REFUSAL_US;
     bus->refused++;
     GARBAGE_DROP(GARBAGE_KEY, "net", "peer_refused", "key=%s", user_id);
 }

@@ -47,6 +47,9 @@ void bus_close(struct bus *bus);
 void bus_allow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES]);
 void bus_disallow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES]);
 uint64_t bus_refused(const struct bus *bus); /* handshakes that the allow-list refused */
+/* The Z85 text of one of the keys that it has refused in the last minute, and still would. NULL: none has that position. */
+enum { BUS_REFUSALS_MAX = 8 };
+const char *bus_refused_key(const struct bus *bus, size_t position);
 
 /* Who sent: the authenticated key, and the channel (one per connection, unique in the process's life). */
 struct bus_peer {

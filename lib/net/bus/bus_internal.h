@@ -83,6 +83,10 @@ struct bus {
     struct loop_timer beat;
     uint64_t accepted, passed, refused, failed; /* connections to its servers, and what came of their handshakes */
     uint64_t accepted_before;                   /* some beats ago */
+    struct bus_refusal {
+        char key[CURVE_TEXT_BYTES];
+        uint64_t until_us;
+    } refusals[BUS_REFUSALS_MAX];
     uint64_t beats;
     uint64_t monitors; /* so far; makes their names */
 };

@@ -3,10 +3,10 @@
 const EVENTS_MAX = 500; // CONSOLE_EVENTS_MAX
 
 const useEvents = (name, only) => use("ui/events", { name, only }, { every: 2 * POLL_MS });
-const subjectOf = (event) => event.replica ?? event.model ?? names(event.nodes)[0];
+const subjectOf = (event) => event.replica ?? event.model ?? names(event.nodes)[0] ?? "cluster";
 
 const EVENT_COLUMNS = [
-  ["About", (event) => (event.replica ? replicaLink : event.model ? modelLink : nodeLink)(subjectOf(event)), subjectOf],
+  ["About", (event) => (event.replica ? replicaLink : event.model ? modelLink : event.kind === "quorum" ? String : nodeLink)(subjectOf(event)), subjectOf],
   ["Event", (event) => pill(event.kind, event.is_warning ? "bad" : ["started", "up"].includes(event.kind) ? "good" : "plain"), (event) => event.kind],
   ["Node", (event) => event.model && spaced(names(event.nodes).map(nodeLink))],
   ["~Reason", (event) => event.reason],

@@ -265,6 +265,11 @@ enum status bus_client_send(struct bus_client *client, struct bytes frame)
 const char *bus_server_endpoint(const struct bus_server *server) { return server->endpoint; }
 bool bus_client_connected(const struct bus_client *client) { return client->peer.channel != 0; }
 bool bus_client_refused(const struct bus_client *client) { return false; }
+const char *bus_refused_key(const struct bus *bus, size_t position)
+{
+    return NULL;
+}
+
 void bus_allow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES]) {}
 void bus_disallow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES]) {}
 /* clang-format on */

@@ -301,7 +301,7 @@ static void set_replica(struct proto_view_replica *replica, struct lab *lab, siz
     *replica = (struct proto_view_replica){
         .name = bytes_of_text(names[index]),
         .model = BYTES_LITERAL("m"),
-        .node = BYTES_LITERAL("n"),
+        .node = bytes_of_text(lab->has_nodes ? names[index] : "n"),
         .epoch = lab->engines[index].epoch,
         .state = state,
         .endpoint = bytes_of_text(lab->engines[index].endpoint),

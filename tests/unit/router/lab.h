@@ -125,6 +125,7 @@ struct lab {
     bool has_no_former;        /* or gone */
     bool on_trial;
     struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */
+    bool has_nodes;                    /* each replica is on a node of its own */
     bool has_other;                    /* there is a model "o", too, without replicas */
     const char *alias;                 /* of "m"; NULL: none */
     uint64_t other_weight;             /* of "o", which shares the alias then; 0: it doesn't */

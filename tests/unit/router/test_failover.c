@@ -1,6 +1,6 @@
 /* The router holds the stream: engines that die, fall silent, stall, forget, drain, restart or refuse, each as a
  * scenario. */
-#include "tests/unit/router/lab.h"
+#include "tests/unit/router/lab_pair.h"
 
 /* An unseeded request gets a seed once, and a resume carries the same. */
 static void an_engines_death_is_a_pause(void **state)
@@ -561,6 +561,20 @@ static void an_engine_that_restarted_loses_its_streams(void **state)
     lab_free(lab);
 }
 
+static void a_begun_stream_ends_with_its_model(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    const uint64_t request = lab_complete(lab, "abc", "");
+    lab_tokens(lab, 0, request, 0, "x");
+    struct proto_view view = *router_view(lab->router);
+    view.models_count = view.replicas_count = 0;
+    lab_offer_view(lab, view);
+    lab_pass(lab, 50000);
+    assert_over(lab, request, 503);
+    lab_free(lab);
+}
+
 /* Twice dead with little in between: alone on the third try, then quarantined; bystanders go on. */
 static void a_poisoned_request_ends_alone(void **state)
 {
@@ -685,6 +699,7 @@ int main(void)
         cmocka_unit_test(streams_that_leave_go_to_different_replicas),
         cmocka_unit_test(an_engine_of_another_epoch_gets_nothing),
         cmocka_unit_test(an_engine_that_restarted_loses_its_streams),
+        cmocka_unit_test(a_begun_stream_ends_with_its_model),
         cmocka_unit_test(a_poisoned_request_ends_alone),
         cmocka_unit_test(progress_clears_a_suspect),
         cmocka_unit_test(fifty_streams_spread_and_survive),

@@ -230,11 +230,16 @@ static void test_keys_expire_by_the_time_given(void **state)
     struct proto_cmd_key_put key = {.key = {.hash = bytes_of(bytes, 32), .tenant = BYTES_LITERAL("t")}};
     assert_int_equal(apply(&fsm, PROTO_CMD_TENANT_PUT, &tenant), STATUS_OK);
     assert_int_equal(apply(&fsm, PROTO_CMD_KEY_PUT, &key), STATUS_OK);
-    assert_int_equal(upkeep_expired_keys(&fsm, UINT64_MAX, &expired, 1), 0); /* it never ends */
+    assert_int_equal(upkeep_expired_keys(&fsm, 0, UINT64_MAX, &expired, 1), 0); /* it never ends */
     key.key.expires_s = 100;
     assert_int_equal(apply(&fsm, PROTO_CMD_KEY_PUT, &key), STATUS_OK);
-    assert_int_equal(upkeep_expired_keys(&fsm, 99, &expired, 1), 0);
-    assert_int_equal(upkeep_expired_keys(&fsm, 100, &expired, 1), 1);
+    assert_int_equal(upkeep_expired_keys(&fsm, 0, 99, &expired, 1), 0);
+    struct upkeep_clock clock = {0};
+    for (uint64_t s = 0; s <= 86400; s += 100) { /* after a leap over its expiry, it stays for a day */
+        const uint64_t from_s = upkeep_expiry_from_s(&clock, 9000 + s, 5 + s * 1000000);
+        assert_int_equal(upkeep_expired_keys(&fsm, from_s, 9000 + s, &expired, 1), s == 86400);
+    }
+    assert_int_equal(upkeep_expired_keys(&fsm, 0, 100, &expired, 1), 1);
     fsm_free(&fsm);
 }
 
@@ -249,7 +254,8 @@ static void test_the_hour_is_told_once(void **state)
     assert_int_equal(upkeep_hour(&fsm, (uint64_t)HOUR * HOUR_S + 10), 0); /* format level 0 */
     fsm_free(&fsm);
     start(&fsm);
-    assert_int_equal(upkeep_hour(&fsm, 0), 0); /* no majority has said its time */
+    assert_int_equal(upkeep_hour(&fsm, (uint64_t)48 * HOUR_S), 48); /* midnight is not late */
+    assert_int_equal(upkeep_hour(&fsm, 0), 0);                      /* no majority has said its time */
     assert_int_equal(upkeep_hour(&fsm, (uint64_t)HOUR * HOUR_S + 9), HOUR - 1);
     assert_int_equal(upkeep_hour(&fsm, (uint64_t)HOUR * HOUR_S + 10), HOUR);
     assert_int_equal(apply(&fsm, PROTO_CMD_HOUR, &command), STATUS_OK);

@@ -161,6 +161,10 @@ static void a_broken_connection_convicts_only_if_the_engine_has_died(void **stat
     }
     assert_int_equal(submits(lab), 9);
     lab_down(lab, 0);
+    lab_up(lab, 0);
+    lab_pass(lab, 50000);
+    assert_int_equal(submits(lab), 10); /* one death after mere breaks may be chance */
+    lab_down(lab, 0);
     lab_view(lab, 1, PROTO_REPLICA_PLACED);
     lab_pass(lab, 50000);
     assert_over(lab, request, 500);
@@ -326,6 +330,131 @@ static void suspicions_do_not_push_a_quarantine_out_of_the_table(void **state)
     ARRAY_FREE(&table);
 }
 
+static struct lab *on_nodes(size_t engines)
+{
+    struct lab *lab = lab_new(engines);
+    lab->has_nodes = true;
+    lab_view(lab, engines, PROTO_REPLICA_READY);
+    return lab;
+}
+
+static void kill_thrice(struct lab *lab, const char *prompt)
+{
+    const uint64_t request = make_suspect(lab, prompt);
+    crash(lab, lab_where(lab, request));
+    assert_over(lab, request, 500);
+}
+
+static void a_verdict_from_one_node_does_not_hold_on_another(void **state)
+{
+    (void)state;
+    struct lab *lab = on_nodes(1), *other = on_nodes(2);
+    kill_thrice(lab, "abc");
+    kill_thrice(lab, "abd");
+    assert_over(lab, ask(lab, "abc"), 400);
+    tell(lab, other);
+    assert_int_equal(lab_where(other, ask(other, "abc")), 1);
+    assert_false(lab_of(other, ask(other, "new"))->over); /* nor is its key blocked */
+    lab_free(other);
+    lab_free(lab);
+}
+
+static void a_key_without_a_success_is_refused_after_two_quarantines(void **state)
+{
+    (void)state;
+    struct lab *lab = on_nodes(3), *other = on_nodes(3);
+    kill_thrice(lab, "abc");
+    kill_thrice(lab, "abd");
+    const uint64_t admitted = ask(other, "old");
+    tell(lab, other);
+    crash(other, lab_where(other, admitted));
+    crash(other, lab_where(other, admitted));
+    assert_over(other, ask(other, "new"), 403);
+    assert_true(said(other, 1, "30 more minutes"));
+    lab_request(other, "POST", "/v1/completions", "sk-2", "{\"model\":\"m\",\"prompt\":\"abc\"}");
+    assert_int_equal(submits(other), 3);
+    lab_pass(lab, QUARANTINE_MS * UINT64_C(1000));
+    assert_false(is_alone(lab, ask(lab, "new")));
+    lab_free(other);
+    lab_free(lab);
+}
+
+static void a_key_that_succeeds_at_any_router_is_only_confined(void **state)
+{
+    (void)state;
+    struct lab *lab = on_nodes(3), *other = on_nodes(3);
+    kill_thrice(lab, "abc");
+    tell(lab, other);
+    const uint64_t good = ask(other, "good");
+    lab_finished(other, lab_where(other, good), good, PROTO_FINISH_STOP, 0);
+    tell(other, lab);
+    kill_thrice(lab, "abd");
+    assert_int_equal(lab_where(lab, ask(lab, "new")), 2);
+    tell(lab, other);
+    for (int i = 0; i < 6; i++) {
+        assert_int_equal(lab_where(other, ask(other, "new")), 2);
+    }
+    break_down(other, 2);
+    assert_int_equal(submits(other), 7); /* they wait for their third */
+    lab_free(other);
+    lab_free(lab);
+}
+
+static void a_flood_of_deadly_requests_runs_one_at_a_time(void **state)
+{
+    (void)state;
+    struct lab *lab = on_nodes(3);
+    for (char prompt[] = "a"; prompt[0] < 'e'; prompt[0]++) {
+        const uint64_t request = ask(lab, prompt);
+        crash(lab, lab_where(lab, request));
+        lab_client(lab, request, ROUTER_CLIENT_GONE);
+    }
+    const uint64_t first = ask(lab, "x"), second = ask(lab, "y");
+    assert_int_equal(lab_where(lab, second), LAB_ENGINES);
+    lab_finished(lab, lab_where(lab, first), first, PROTO_FINISH_STOP, 0);
+    lab_pass(lab, 50000);
+    assert_false(is_alone(lab, second));
+    lab_free(lab);
+}
+
+static void deaths_behind_a_convicted_request_are_not_held_against_a_bystander(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1), *other = lab_new(1);
+    lab->engines[0].isolated = 1;
+    const uint64_t request = ask(lab, "abc");
+    for (int i = 0; i < 5; i++) {
+        crash(lab, 0);
+    }
+    kill_thrice(other, "bad");
+    tell(other, lab);
+    lab_pass(lab, 50000);
+    assert_int_equal(submits(lab), 6);
+    for (int i = 0; i < 3; i++) { /* nothing explains these */
+        crash(lab, 0);
+    }
+    lab_pass(lab, 11 * SECOND);
+    assert_over(lab, request, 500);
+    lab_free(other);
+    lab_free(lab);
+}
+
+static void a_refused_suspect_goes_elsewhere_or_times_out(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(2);
+    const uint64_t request = make_suspect(lab, "abc");
+    const size_t first = lab_where(lab, request);
+    lab_refused(lab, first, request, true, "not_found");
+    assert_int_equal(lab_where(lab, request), 1 - first);
+    for (int i = 0; i < 700 && !lab_of(lab, request)->over; i++) {
+        lab_refused(lab, lab_where(lab, request), request, true, "not_found");
+        lab_pass(lab, 50000);
+    }
+    assert_true(said(lab, request, "No replica of the model could take"));
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -344,6 +473,12 @@ int main(void)
         cmocka_unit_test(streams_wait_while_their_replica_loads),
         cmocka_unit_test(the_wait_ends_in_a_crowded_router_and_after_failed_starts),
         cmocka_unit_test(suspicions_do_not_push_a_quarantine_out_of_the_table),
+        cmocka_unit_test(a_verdict_from_one_node_does_not_hold_on_another),
+        cmocka_unit_test(a_key_without_a_success_is_refused_after_two_quarantines),
+        cmocka_unit_test(a_key_that_succeeds_at_any_router_is_only_confined),
+        cmocka_unit_test(a_flood_of_deadly_requests_runs_one_at_a_time),
+        cmocka_unit_test(deaths_behind_a_convicted_request_are_not_held_against_a_bystander),
+        cmocka_unit_test(a_refused_suspect_goes_elsewhere_or_times_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
