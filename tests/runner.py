@@ -79,8 +79,9 @@ def output_of(*command: str) -> str:
 # ---- jobs: each is a list of commands, which stops at the first that fails
 
 def configure(preset: str) -> list[str]:
-    """With tests: tools/quickstart may have configured this folder without them."""
-    strict = ["-DSHOAL_WERROR=ON"] if os.environ.get("CI") == "true" else []
+    """With tests: tools/quickstart may have configured this folder without them. A change of SHOAL_WERROR compiles everything
+    again, so a plain tools/test leaves it alone."""
+    strict = ["-DSHOAL_WERROR=ON"] if os.environ.get("CI") == "true" and sys.argv[1:] else []
     return ["cmake", "--preset", preset, "--log-level=WARNING", "-DSHOAL_TESTS=ON", *strict]
 
 
