@@ -33,16 +33,19 @@ float *openai_vector_read(struct bytes bytes, size_t *length)
 static void write_number(struct buf *out, float value)
 {
     static const struct {
-        double from;
+        double from, scale;
         unsigned decimals;
-    } sizes[] = {{1e-1, SIGNIFICANT}, {1e-2, SIGNIFICANT + 1}, {1e-3, SIGNIFICANT + 2}, {1e-4, SIGNIFICANT + 3}};
+    } sizes[] = {{1e-1, 1e9, SIGNIFICANT},
+                 {1e-2, 1e10, SIGNIFICANT + 1},
+                 {1e-3, 1e11, SIGNIFICANT + 2},
+                 {1e-4, 1e12, SIGNIFICANT + 3}};
     const double size = fabs((double)value);
     char text[SIGNIFICANT + 8];
     size_t at = sizeof(text);
     for (size_t i = 0; i < COUNT_OF(sizes) && size < 0.999999999; i++) {
         if (size < sizes[i].from)
             continue;
-        uint64_t digits = (uint64_t)(size * pow(10, sizes[i].decimals) + 0.5);
+        uint64_t digits = (uint64_t)(size * sizes[i].scale + 0.5);
         for (unsigned d = 0; d < sizes[i].decimals; d++, digits /= 10)
             text[--at] = (char)('0' + digits % 10);
         buf_append_text(out, value < 0 ? "-0." : "0.");
