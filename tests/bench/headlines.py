@@ -8,6 +8,7 @@ on the machine. Each measurement's method is at the top of its script in tests/b
   routing                 shoal simulate routes --help
   scaling                 scaling.py
   requests, turn          router/router.py, router/turns.py
+  neighbours              router/neighbours.py
   engine                  engine.py
   commits                 commits.py
 """
@@ -34,7 +35,7 @@ sys.path.insert(0, str(ROOT))
 
 from tests.bench import commits, engine, other_engines, scaling  # noqa: E402
 from tests.bench.other_engines import fetched  # noqa: E402
-from tests.bench.router import router, turns  # noqa: E402
+from tests.bench.router import neighbours, router, turns  # noqa: E402
 from tests.e2e.cluster import BIN  # noqa: E402
 
 PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
@@ -127,6 +128,12 @@ def measure_turn(_options: Namespace) -> Iterator[Row]:
               SGLANG, ms["sglang-router"], less_is_better=True)
 
 
+def measure_neighbours(_options: Namespace) -> Iterator[Row]:
+    worst = neighbours.measure_all(Namespace(seeds=24, seconds=3, sglang=tool("sglang-router")))
+    for what, ours, theirs in zip(("p99 TTFT", "gap between tokens"), *worst):
+        yield Row(f"Added {what} beside another tenant's largest requests", "{:,.0f} ms", ours, SGLANG, theirs, less_is_better=True)
+
+
 def measure_engine(options: Namespace) -> Iterator[Row]:
     """In Q4_K, which people serve, and with layers as wide as a 1B model's."""
     is_fork = "-rtr" in subprocess.run([options.llama_bench, "--help"], capture_output=True, text=True, check=False).stdout
@@ -152,7 +159,8 @@ def measure_commits(_options: Namespace) -> Iterator[Row]:
 # Each with the option that it needs.
 MEASUREMENTS = {"kill": (measure_kill, None), "cache": (measure_cache, None), "routing": (measure_routing, "traces"),
                 "scaling": (measure_scaling, "traces"), "overhead": (measure_overhead, None), "requests": (measure_requests, None),
-                "turn": (measure_turn, None), "engine": (measure_engine, "llama-bench"), "commits": (measure_commits, None)}
+                "turn": (measure_turn, None), "neighbours": (measure_neighbours, None),
+                "engine": (measure_engine, "llama-bench"), "commits": (measure_commits, None)}
 
 
 def busy_cores() -> float:

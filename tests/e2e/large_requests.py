@@ -95,6 +95,12 @@ def tensor(sizes: Sizes, name: str) -> Body:
     return {"inputs": [{"name": name, "datatype": "BYTES", "shape": [len(texts)], "data": texts}]}
 
 
+def large_schema(seed: int) -> Body:
+    """Each seed has its own, so that none is found compiled."""
+    names = [f"{seed:06}_{i:04}" for i in range(limit("GRAMMAR_SOURCE_MAX") // 36)]
+    return {"type": "object", "properties": {name: {"type": "string"} for name in names}}
+
+
 CHATS = "text messages tools images"
 # Each path's sizes besides "values", and its body.
 ENDPOINTS: dict[str, tuple[str, Callable[[Sizes], Body]]] = {
@@ -130,4 +136,7 @@ def draw(seed: int) -> tuple[str, list[str], bytes]:
         body.setdefault("model", "chat")
     if "values" in sizes.large:
         body["unknown"] = [rng.choice([{}, 0, ""])] * (limit("CENSUS_VALUES_MAX") - 50000)
+    if path == "/v1/chat/completions" and len(sizes.large) < 3 and "tools" not in sizes.large and rng.random() < 0.5:
+        sizes.large.append("schema")  # which shares its limit with the tools
+        body["response_format"] = {"type": "json_schema", "json_schema": {"name": "large", "schema": large_schema(seed)}}
     return path, sizes.large, json.dumps(body, separators=(",", ":")).encode()

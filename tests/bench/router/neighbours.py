@@ -45,7 +45,7 @@ def waits_ms(port: int, request: tuple[str, bytes] | None, seconds: float) -> tu
     return 1000 * sorted(waits.ttfts_s)[len(waits.ttfts_s) * 99 // 100], 1000 * max(waits.gaps_s), statuses
 
 
-def measure(name: str, port: int, options: argparse.Namespace) -> None:
+def measure(name: str, port: int, options: argparse.Namespace) -> tuple[float, float]:
     waits_ms(port, None, 1)  # tokenizers may still be loading
     ttft_alone, gap_alone, _ = waits_ms(port, None, options.seconds)
     print(f"{name} alone: p99 TTFT {ttft_alone:.0f} ms, longest gap {gap_alone:.0f} ms")
@@ -57,6 +57,23 @@ def measure(name: str, port: int, options: argparse.Namespace) -> None:
         gaps.append(gap - gap_alone)
         print(f"{seed:4} {ttfts[-1]:+6.0f} ms {gaps[-1]:+6.0f} ms  {path} {' '.join(large)} {sorted(statuses)}", flush=True)
     print(f"{name} at worst: p99 TTFT {max(ttfts):+.0f} ms, longest gap {max(gaps):+.0f} ms")
+    return max(ttfts), max(gaps)
+
+
+def measure_all(options: argparse.Namespace) -> list[tuple[float, float]]:
+    """The worst growth of TTFT and of the gap, in ms: shoal's, and then the gateway's."""
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        fleet = InstantFleet(folder)
+        stack.callback(fleet.stop)
+        worst = [measure("shoal", fleet.router_port, options)]
+        if options.sglang:
+            (folder / "peer").mkdir()
+            stubbed = StubbedFleet(folder / "peer", folder / "tiny", TOKENS, STEP_US)
+            stack.callback(stubbed.stop)
+            gateway = stack.enter_context(proxy("sglang", options.sglang, folder, stubbed.stub_port))
+            worst.append(measure("SGLang's gateway", gateway.port, options))
+    return worst
 
 
 def main() -> None:
@@ -64,17 +81,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=40)
     parser.add_argument("--seconds", type=float, default=5, help="for each seed")
     parser.add_argument("--sglang", metavar="PROGRAM")
-    options = parser.parse_args()
-    with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        fleet = InstantFleet(folder)
-        stack.callback(fleet.stop)
-        measure("shoal", fleet.router_port, options)
-        if options.sglang:
-            (folder / "peer").mkdir()
-            stubbed = StubbedFleet(folder / "peer", folder / "tiny", TOKENS, STEP_US)
-            stack.callback(stubbed.stop)
-            measure("SGLang's gateway", stack.enter_context(proxy("sglang", options.sglang, folder, stubbed.stub_port)).port, options)
+    measure_all(parser.parse_args())
 
 
 if __name__ == "__main__":
