@@ -219,6 +219,38 @@ static void send_waiting(struct proxy *proxy)
     }
 }
 
+/* The first stream of the list, before `ahead` if that is in it, which is less important and has no id yet. */
+static struct entry *first_overtaken(const struct list *list, const struct entry *ahead)
+{
+    for (struct list *node = list->next; node != list && node != &ahead->node; node = node->next) {
+        struct entry *entry = entry_of(node);
+        if (entry->first_end == 0 && entry->stream.calls <= 1 &&
+            entry->stream.request.stream.priority > ahead->stream.request.stream.priority) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+/* `ahead` has got its first id. A server's queue can't be reordered, so a stream that waits there is sent again. */
+static void lift_overtaken(struct proxy *proxy, const struct entry *ahead)
+{
+    if (ahead->stream.request.stream.handle == CANARY || !fair_pass(&proxy->below, ahead->stream.call.from)) {
+        return;
+    }
+    struct entry *entry = first_overtaken(proxy->target->facts.slots > 0 ? &proxy->waiting : &proxy->sent, ahead);
+    if (entry == NULL) {
+        fair_has_none(&proxy->below);
+    } else if (fair_lifts(&proxy->below, entry->stream.request.stream.ids_count)) {
+        entry->stream.request.stream.priority = ahead->stream.request.stream.priority;
+        close_call(proxy, entry);
+        entry->stream.calls = entry->pulled_tokens = 0;
+        entry->stream.source = (struct kind_source){.port = 0};
+        list_remove(&entry->node);
+        list_insert_before(proxy->waiting.next, &entry->node);
+    }
+}
+
 /* Takes what is complete of the answer. */
 static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, unsigned http_status, bool has_ended,
                                    struct error *error)
@@ -236,6 +268,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
         note_progress(proxy);
         if (entry->first_end == 0) {
             proxy_note_first_ids(proxy, entry);
+            lift_overtaken(proxy, entry);
         }
     }
     return status == STATUS_OK || status == STATUS_AGAIN ? next : PROXY_FAILED;

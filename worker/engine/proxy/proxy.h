@@ -11,7 +11,8 @@
  * stream, a request for one token shows whether the fault is the whole server's.
  *
  * Streams beyond the server's slots wait here, the most important first, then those of the tenant that runs fewest.
- * So do those whose LoRA adapter the server is still to load.
+ * So do those whose LoRA adapter the server is still to load. Whether they wait here or in the server's queue, less important
+ * streams get a ninth of the prompts' tokens (sched/fair).
  * Memory is bounded by the streams that the caller admits. Pure; one thread. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_H
 #define SHOAL_WORKER_ENGINE_PROXY_PROXY_H

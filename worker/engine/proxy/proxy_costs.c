@@ -89,10 +89,14 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
     for (size_t i = 0; i < proxy->adapters.count; i++) {
         out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
     }
+    /* A server with a queue of its own is taken to compute one prompt at a time, and the other streams without ids to wait. */
+    const bool has_queue = proxy->target->facts.slots == 0 && !target_embeds(proxy->target);
+    uint32_t prompts = 0;
     LIST_FOR_EACH (node, &proxy->sent) {
         const struct entry *entry = entry_of(node);
         const uint32_t tokens = entry->stream.request.stream.ids_count + entry->stream.image_tokens;
-        load->running++;
+        prompts += entry->first_end == 0;
+        load->running += entry->first_end > 0 || prompts == 1 || !has_queue;
         blocks += tokens / KV_BLOCK_TOKENS + 1;
         if (entry->first_end > 0) {
             load->decode_kv_tokens += tokens;

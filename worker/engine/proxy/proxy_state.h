@@ -3,6 +3,7 @@
 #define SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
 
 #include "base/map.h"
+#include "sched/fair.h"
 #include "worker/engine/proxy/answer.h"
 #include "worker/engine/proxy/proxy.h"
 
@@ -32,6 +33,7 @@ struct proxy {
     uint64_t calls;                     /* the last number */
     struct map by_handle, by_call;      /* entries */
     struct list waiting, sent, faulted; /* entries */
+    struct fair_below below;            /* in tokens of prompts */
     struct list results, canary_results;
     size_t images_bytes; /* of all entries */
     struct buf body;     /* of the request that is being written */
