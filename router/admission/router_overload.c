@@ -7,10 +7,14 @@
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
 
+enum { PASSED_MEMORY = 20 /* places */, OVERTAKEN_US = 5000000 };
+
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
     model->waiting = waiting;
-    pace_pass(&model->pace, waiting > 0 && fleet_serving(&router->fleet, model->name) > 0, router->now_us);
+    const size_t serving = waiting > 0 ? fleet_serving(&router->fleet, model->name) : 0;
+    pace_scale(&model->pace, serving);
+    pace_pass(&model->pace, serving > 0, router->now_us);
 }
 
 void overload_enter(struct router *router, const struct stream *stream)
@@ -18,6 +22,7 @@ void overload_enter(struct router *router, const struct stream *stream)
     struct router_model *model = router_model(router, stream_model(stream));
     if (model != NULL && !stream_is_suspect(stream)) {
         note(router, model, model->waiting + 1);
+        model->classes[stream->request->class].waiting++;
     }
 }
 
@@ -26,6 +31,14 @@ void overload_placed(struct router *router, const struct stream *stream)
     struct router_model *model = router_model(router, stream_model(stream));
     if (model != NULL && model->waiting > 0 && !stream_is_suspect(stream)) {
         note(router, model, model->waiting - 1);
+        for (size_t i = 0; i < FAIR_CLASSES; i++) {
+            const bool waits = model->classes[i].waiting > 0, is_served = i == stream->request->class;
+            model->classes[i].passed += ((waits && !is_served) - model->classes[i].passed) / PASSED_MEMORY;
+            if (stream->request->class < i) {
+                model->classes[i].overtaken_until_us = router->now_us + OVERTAKEN_US;
+            }
+            model->classes[i].waiting -= waits && is_served;
+        }
     }
 }
 
@@ -43,6 +56,7 @@ static void count_waiting(struct router_model *model, const struct queue *queue)
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         if (!stream_is_suspect(stream)) { /* suspects may wait for minutes, and others pass them */
             model->waiting++;
+            model->classes[stream->request->class].waiting++;
             model->waiting_confined += stream_within(stream)[0] != '\0';
         }
     }
@@ -53,6 +67,12 @@ void overload_tick(struct router *router)
     LIST_FOR_EACH (node, &router->models) {
         struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         const struct queue *queue = router_queue(router, model->name);
+        for (size_t i = 0; i < FAIR_CLASSES; i++) {
+            model->classes[i].waiting = 0;
+            if (model->waiting == 0 && router->now_us >= model->classes[i].overtaken_until_us) {
+                model->classes[i].passed = 0;
+            }
+        }
         model->waiting = model->waiting_confined = 0;
         if (queue != NULL && model == router_model(router, model->name)) {
             count_waiting(model, queue);
@@ -60,6 +80,14 @@ void overload_tick(struct router *router)
         note(router, model, model->waiting);
         model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
     }
+}
+
+/* The places that it takes to serve so many streams of a class, and one more, while others go on overtaking them. A small share is
+ * a rough measurement, so up to a half is added. The first of a class is let in, or nothing would show when its share grows. */
+static uint64_t places_for(const struct router_model *model, enum fair_class class, uint64_t streams)
+{
+    const double passed = MIN_OF(model->classes[class].passed, 0.999);
+    return streams > 0 ? (uint64_t)((double)(streams + 1) * (1 + passed / 2) / (1 - passed)) - 1 : 0;
 }
 
 /* How many of the model's streams go before one of the request's. The search is as long as the way to its place will
@@ -72,7 +100,7 @@ static uint64_t count_before(const struct router *router, const struct router_mo
     if (queue == NULL) {
         return 0;
     }
-    uint64_t behind = 0;
+    uint64_t behind = 0, own = model->classes[request->class].waiting;
     for (const struct list *node = queue->streams.prev; node != &queue->streams; node = node->prev) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         const enum fair_class class = stream->request->class;
@@ -81,8 +109,10 @@ static uint64_t count_before(const struct router *router, const struct router_mo
             break;
         }
         behind++;
+        own -= own > 0 && class == request->class;
     }
-    return model->waiting - MIN_OF(behind, (uint64_t)model->waiting);
+    const uint64_t ahead = model->waiting - MIN_OF(behind, (uint64_t)model->waiting);
+    return MAX_OF(ahead, places_for(model, request->class, own));
 }
 
 /* Until the model has a place for one more, behind so many. */
@@ -105,7 +135,8 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
         request->until_us != 0 ? request->until_us - MIN_OF(router->now_us, request->until_us) : router->config.wait_us;
     const double limit_s = MIN_OF(WAIT_SHARE * (double)router->config.wait_us, (double)left_us) / 1e6;
     struct router_model *model = router_model(router, request->host);
-    if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER || wait_s(model, model->waiting) <= limit_s) {
+    if (model == NULL || request->asked.wish != OPENAI_WISH_ANSWER ||
+        wait_s(model, places_for(model, request->class, model->waiting)) <= limit_s) {
         return GATE_PASS;
     }
     const double its_s = overload_wait_s(router, model, request);

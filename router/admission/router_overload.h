@@ -2,7 +2,8 @@
  *
  * A request that would wait for a place for longer than it may is refused when its model and its tenant are known, before
  * its text is encoded. Its wait follows from those who go before it, which are its tenant's own above all (sched/fair),
- * and from how quickly places become free (sched/routing/pace). As long as nobody waits, nobody is refused. */
+ * from the share of places that higher tiers have lately taken, and from how quickly places become free (sched/routing/pace).
+ * As long as nobody waits, nobody is refused. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_OVERLOAD_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_OVERLOAD_H
 

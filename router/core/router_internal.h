@@ -43,7 +43,12 @@ struct router_model {
     struct cost_model cost;  /* of its replicas' steps, as of the last submit; zero: not known */
     size_t waiting;          /* there, as far as is known between two ticks */
     size_t waiting_confined; /* of them, those that may not go everywhere; as of the last tick */
-    struct pace pace;        /* at which places become free there */
+    struct {
+        size_t waiting;
+        uint64_t overtaken_until_us; /* shortly after a higher class last got a place */
+        double passed;               /* the share of recent places that went to other classes while this one waited */
+    } classes[FAIR_CLASSES];
+    struct pace pace; /* at which places become free there */
     struct hedge hedge;
     struct retry retry;
     struct model_wake wake;

@@ -93,10 +93,17 @@ static void insert(struct router *router, struct queue *queue, struct stream *st
     list_insert_before(at, &stream->queue.node);
 }
 
+/* In an engine's queue, a class that is being overtaken could wait for minutes. Here its wait is predicted and limited. */
 uint64_t turns_places_left(const struct router *router, const struct stream *stream)
 {
-    const struct fair *turns = turns_of(router, stream);
-    return turns != NULL && rank_of(stream) >= 0 ? fair_leaves(turns, stream->request->class, stream->queue.turn) : 0;
+    const struct router_model *model = router_model(router, stream_model(stream));
+    const enum fair_class class = stream->request->class;
+    if (model == NULL || rank_of(stream) < 0) {
+        return 0;
+    }
+    return router->now_us < model->classes[class].overtaken_until_us
+               ? UINT32_MAX
+               : fair_leaves(&model->turns[class], class, stream->queue.turn);
 }
 
 void turns_insert(struct router *router, struct queue *queue, struct stream *stream)

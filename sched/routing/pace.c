@@ -12,6 +12,14 @@ void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us)
     pace->at_us = now_us;
 }
 
+void pace_scale(struct pace *pace, uint64_t replicas)
+{
+    if (replicas > 0) {
+        pace->gap_s *= pace->replicas > 0 ? (double)pace->replicas / (double)replicas : 1;
+        pace->replicas = replicas;
+    }
+}
+
 void pace_freed(struct pace *pace, uint64_t now_us)
 {
     if (!pace->somebody_waits) {

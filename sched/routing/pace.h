@@ -24,6 +24,7 @@ enum {
 struct pace {
     double gap_s; /* between two places, on the mean */
     uint32_t count;
+    uint64_t replicas;   /* for which gap_s holds */
     uint64_t taken;      /* occupied places; the caller keeps this up to date */
     bool somebody_waits; /* since at_us */
     uint64_t at_us;
@@ -33,6 +34,8 @@ struct pace {
 
 /* From now on somebody waits, or nobody. */
 void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us);
+/* So many replicas serve now. The estimate follows at once, as if they were equally fast. 0 changes nothing. */
+void pace_scale(struct pace *pace, uint64_t replicas);
 /* A place became free. */
 void pace_freed(struct pace *pace, uint64_t now_us);
 /* Until there is one for a stream that waits behind `before` others; 0: nobody has waited yet. */

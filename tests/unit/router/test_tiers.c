@@ -103,6 +103,22 @@ static void a_lower_tier_does_not_wait_for_ever(void **state)
     lab_free(lab);
 }
 
+static void a_tier_that_is_overtaken_does_not_fill_the_queue_of_an_engine(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_tiers(PROTO_TIER_DEFAULT, PROTO_TIER_PRIORITY);
+    lab->engines[0].submits_end = 100;
+    lab->engines[0].running = 0;
+    lab_load(lab, 0, false);
+    uint64_t high = 0;
+    for (int i = 0; i < 10; i++) {
+        high = other_tenants(lab);
+    }
+    assert_false(lab_of(lab, lab_complete(lab, "abc", ""))->over);
+    assert_int_equal(lab_last(lab, 0)->stream, high);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -110,6 +126,7 @@ int main(void)
         cmocka_unit_test(a_request_lowers_its_keys_tier_and_never_raises_it),
         cmocka_unit_test(an_answer_says_which_it_had),
         cmocka_unit_test(a_lower_tier_does_not_wait_for_ever),
+        cmocka_unit_test(a_tier_that_is_overtaken_does_not_fill_the_queue_of_an_engine),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -123,6 +123,34 @@ static void a_higher_tier_is_let_in(void **state)
     lab_free(lab);
 }
 
+/* A higher tier takes every place that it can. The lower one's queue is short, but moves at a ninth of the pace. */
+static void a_tier_that_is_overtaken_is_refused_at_once(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->engines[0].running = 100;
+    lab->engines[0].submits_end = 2;
+    lab_load(lab, 0, false);
+    uint64_t admitted[40];
+    size_t count = 0;
+    lab_complete(lab, "abc", "\"max_tokens\":1");
+    for (int second = 0; second < 150; second++) {
+        lab_complete(lab, "abc", "\"max_tokens\":1");
+        const uint64_t flex =
+            second % 3 == 0 ? lab_complete(lab, "abc", "\"max_tokens\":1,\"service_tier\":\"flex\"") : 0;
+        if (flex != 0 && second >= 80 && second < 120 && !lab_of(lab, flex)->over) {
+            admitted[count++] = flex;
+        }
+        lab_pass(lab, GAP_US);
+        finish(lab, lab_last(lab, 0)->stream);
+    }
+    assert_true(count >= 3);
+    for (size_t i = 0; i < count; i++) {
+        assert_int_equal(lab_of(lab, admitted[i])->status, 200);
+    }
+    lab_free(lab);
+}
+
 /* The youngest of the lowest tier, of whom no engine has heard. */
 static void a_full_router_gives_way_to_a_higher_tier(void **state)
 {
@@ -254,6 +282,7 @@ int main(void)
         cmocka_unit_test(a_burst_waits),
         cmocka_unit_test(whoever_waited_in_vain_hears_that_it_is_an_overload),
         cmocka_unit_test(a_higher_tier_is_let_in),
+        cmocka_unit_test(a_tier_that_is_overtaken_is_refused_at_once),
         cmocka_unit_test(a_full_router_gives_way_to_a_higher_tier),
         cmocka_unit_test(whoever_waits_less_is_refused_earlier),
         cmocka_unit_test(nobody_waits_longer_than_they_say),

@@ -47,6 +47,17 @@ static void only_time_in_which_somebody_waits_counts(void **state)
     assert_true(fabs(pace_wait_s(&pace, 39) - 20) < 1e-6);
 }
 
+static void lost_replicas_lengthen_the_wait_at_once(void **state)
+{
+    (void)state;
+    struct pace pace = pace_of(PACE_MEMORY, SECOND);
+    pace_scale(&pace, 6);
+    pace_scale(&pace, 0);
+    assert_true(fabs(pace_wait_s(&pace, 0) - 1) < 1e-6);
+    pace_scale(&pace, 2);
+    assert_true(fabs(pace_wait_s(&pace, 0) - 3) < 1e-6);
+}
+
 static void the_mean_follows_what_changes(void **state)
 {
     (void)state;
@@ -78,6 +89,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_best_is_assumed_before_some_places_became_free),
         cmocka_unit_test(only_time_in_which_somebody_waits_counts),
+        cmocka_unit_test(lost_replicas_lengthen_the_wait_at_once),
         cmocka_unit_test(the_mean_follows_what_changes),
         cmocka_unit_test(each_comes_again_for_a_place_of_its_own),
     };
