@@ -44,6 +44,7 @@ ELSEWHERE = {
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
     "chaos/simulate": "takes minutes; test_simulated_cluster plays fixed seeds",
+    "chaos/degrade": "takes minutes; test_degrade makes a short run",
     "chaos/soak": "takes minutes; test_soak plays a short script",
     "cpack --config": "tests/fleet does, on hosts that boot",
     "tools/deps --arm64": "tests/arm64 packs the build of the preset arm64",

@@ -29,6 +29,8 @@ two spell the model's path differently. It keeps a file in /dev/shm. The script'
 The script's key replies ({a text: an answer}) replaces TEXT by the answer of the first text that the prompt has, such as a tool
 call. Such a stream can't be resumed. Its key context sets the context length at the start.
 
+The script's key slots, which is read at the start, is how many streams it computes at once. The others wait, by priority.
+
 The script's key sick_gpus lists entries of CUDA_VISIBLE_DEVICES on which a start fails.
 
 The script's key missed_events is how many of the first KV events only a replay brings, as for a subscriber that comes late.
@@ -124,6 +126,30 @@ class EngineDead(Exception):
     pass
 
 
+class Slots:
+    """A server's queue: the lowest priority first, then by arrival. A request whose client has left takes no slot."""
+
+    def __init__(self, count):
+        self.free, self.waiting = count, []
+
+    @contextlib.asynccontextmanager
+    async def one(self, priority, reader):
+        self.free -= 1
+        waits = self.free < 0
+        if waits:
+            self.waiting.append((priority, turn := asyncio.Event()))
+            self.waiting.sort(key=lambda entry: entry[0])
+            await turn.wait()
+        try:
+            if waits and reader.at_eof():
+                raise ConnectionResetError
+            yield
+        finally:
+            self.free += 1
+            if self.waiting:
+                self.waiting.pop(0)[1].set()
+
+
 class Server:
     """What all kinds share. A subclass has `version`, `version_line` and `routes`."""
 
@@ -136,6 +162,7 @@ class Server:
         self.name, self.key = flags.get("--served-model-name", model), flags.get("--api-key")
         self.bytes = {id_: bytes([byte]) for byte, id_ in enumerate(self.ids)}
         self.steps, self.blocks, self.faults = 0, set(), {}
+        self.slots = Slots(self.script.get("slots", sys.maxsize))
 
     @staticmethod
     def script_of(folder):
@@ -281,7 +308,8 @@ class Server:
                 if streams := self.script.get("keeps_alive", 0):
                     with (self.folder / "streams").open("a") as log:
                         print(number, file=log)
-                await self.stream(answer, self.next_fault(body), writer)
+                async with self.slots.one(body.get("priority", 0), reader):
+                    await self.stream(answer, self.next_fault(body), writer)
                 return await self.answer(reader, writer, number + 1) if number < streams else None
             answer = await answer if asyncio.iscoroutine(answer) else answer
             data = (answer if isinstance(answer, str) else json.dumps(answer)).encode()
