@@ -76,7 +76,8 @@ enum setting_syntax {
     SETTING_SHARE,
     SETTING_SHARE_OR_NONE,
     SETTING_SHARES,
-    SETTING_DECIMAL
+    SETTING_DECIMAL,
+    SETTING_REQUEST_FIELDS /* a JSON object */
 };
 
 /* What a change does to a running model. */

@@ -119,6 +119,9 @@ const struct setting settings[] = {
      .words = "auto|none|think|mistral|seed|minimax|gemma4|harmony|muse|inkling",
      .flag = "reasoning", .value = "FORMAT", .is_in_up = true,
      .help = "Reasoning format; auto detects it from the chat template"},
+    {ROW("request_defaults", request_defaults, TEXT, ROUTING), .most = 4096, .syntax = SETTING_REQUEST_FIELDS, .for_adapters = true,
+     .flag = "request-defaults", .value = "JSON", .label = "request defaults",
+     .help = "Values for the fields that a request leaves out, such as reasoning_effort or temperature, as a JSON object"},
     {ROW("embedding_pipeline", embedding_pipeline, WORD, ROUTING), .words = "auto|full|legacy",
      .flag = "embedding-pipeline", .value = "KIND", .is_in_up = true, .label = "embeddings",
      .help = "Whether an embedding model or reranker follows all of its folder's settings, or keeps its earlier output; auto is "

@@ -26,6 +26,14 @@ const struct tenant_setting tenant_settings[] = {
          .help = "label that the nodes and routers which serve it must have, such as region=eu; none: any may"),
      .flag_help = "Serve the tenant only on nodes and routers with this label, such as region=eu; '' lifts the rule",
      .must_be = "one label, such as region=eu, or '' for anywhere"},
+    {ROW("store_responses_s", store_responses_s, sets_store_responses, NUMBER, .most = 31536000, .flag = "store-responses", .value = "TIME",
+         .label = "RESPONSES", .unset = "off",
+         .help = "seconds for which routers keep its responses, for previous_response_id; 0: they are not stored"),
+     .flag_help = "Keep the tenant's responses on the routers' disks for this long, for previous_response_id; off deletes them",
+     .must_be = "how long responses are kept, such as 30d and at most 365d, or off"},
+    {ROW("log_users", logs_users, sets_logs_users, SWITCH, .words = SETTING_OFF_ON, .flag = "log-users", .value = "HOW", .label = "USERS",
+         .help = "whether request records and the access log name the end user of each request"),
+     .flag_help = "Name each request's end user in `shoal requests`, and with its cost in the access log"},
 };
 /* clang-format on */
 

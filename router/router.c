@@ -12,6 +12,7 @@
 #include "router/admission/router_money.h"
 #include "router/admission/router_pins.h"
 #include "router/admission/router_shared.h"
+#include "router/admission/router_stored.h"
 #include "router/admission/router_usage.h"
 #include "router/admission/router_wake.h"
 #include "router/calls/router_gates.h"
@@ -129,6 +130,7 @@ struct router *router_new(const struct router_config *config)
     open_meter(router);
     list_init(&router->file_calls);
     batches_open(router);
+    stored_open(router, requests_stored);
     return router;
 }
 
@@ -138,6 +140,7 @@ void router_free(struct router *router)
     admit_free(&router->admit);
     files_close(router);
     batches_close(router);
+    stored_close(router);
     golden_runs_close(router);
     shadows_close(router);
     queues_close(router);
@@ -265,6 +268,9 @@ void router_warn(const struct router *router, char *out, size_t out_size)
     facts_warn(router, out, out_size);
     if (out[0] == '\0') {
         fleet_warn_unreached(&router->fleet, router->now_us, out, out_size);
+    }
+    if (out[0] == '\0') {
+        stored_warn(router, out, out_size);
     }
 }
 
@@ -550,7 +556,11 @@ static void on_client(struct router *router, const struct router_event *event)
 static void on_stored(struct router *router, struct store_job *job)
 {
     job->is_out = false;
-    (job->op < STORE_POLL ? files_stored : batches_stored)(router, job);
+    if (job->op >= STORE_SAVE_RESPONSE) {
+        stored_answered(router, job);
+    } else {
+        (job->op < STORE_POLL || job->op >= STORE_GET_RESPONSE ? files_stored : batches_stored)(router, job);
+    }
 }
 
 static void on_text_job(struct router *router, const struct router_event *event)
@@ -594,6 +604,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     router->wall_s = event->wall_s;
     batches_tick(router, event);
     files_tick(router);
+    stored_tick(router, event->wall_s, event->awaits_time);
     usage_tick(router);
     signals_tick(router);
     paid_pins_tick(router, event->wall_s);

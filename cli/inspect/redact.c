@@ -12,12 +12,13 @@
 static const char *secret_ends(struct bytes before, enum redact_form form)
 {
     const char *rest = form == REDACT_JSON ? "\"" : "";
-    if (quotation_follows(before)) {
+    if (quotation_follows(before) || bytes_ends_with(before, BYTES_LITERAL("\"user\": \""))) {
         return rest;
     }
     switch (before.data[before.length - 1]) {
-    case '=': /* a server's command line; a webhook, and the error that names its host */
-        return (value_ends_with_any(before, " command=") && bytes_contains(before, " room=engine ")) ||
+    case '=': /* an end user; a server's command line; a webhook, and the error that names its host */
+        return (value_ends_with_any(before, " user=") && bytes_contains(before, " event=request ")) ||
+                       (value_ends_with_any(before, " command=") && bytes_contains(before, " room=engine ")) ||
                        (value_ends_with_any(before, " to=") && bytes_contains(before, " room=budgets "))
                    ? rest
                    : NULL;
@@ -90,6 +91,9 @@ void redact_model(struct proto_view_model *model)
     for (size_t i = 0; i < model->engine_args_count; i++) {
         struct bytes *word = &model->engine_args[i].name;
         *word = bytes_starts_with(*word, BYTES_LITERAL("--")) ? name_of(*word) : BYTES_LITERAL(REDACTED);
+    }
+    if (bytes_contains(model->request_defaults, "chat_template_kwargs")) { /* which may be texts for the prompt */
+        model->request_defaults = BYTES_LITERAL(REDACTED);
     }
     if (bytes_contains(model->chat_template, "{")) { /* not a built-in one's name: it may have a system prompt */
         model->chat_template = BYTES_LITERAL(REDACTED);

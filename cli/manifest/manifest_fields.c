@@ -292,7 +292,7 @@ static enum status read_text(const struct setting *field, const struct yaml *val
         }
         const char *fault = value->text.length > 0 ? served_text_fault(field, value->text) : NULL;
         if (fault != NULL) {
-            return yaml_fault(value, error, "%s: '%s' %s", field->name, (const char *)value->text.data, fault);
+            return yaml_fault(value, error, "%s: '%.100s' %s", field->name, (const char *)value->text.data, fault);
         }
         return value->text.length >= field->least && value->text.length <= field->most
                    ? STATUS_OK
@@ -308,6 +308,22 @@ static enum status read_text(const struct setting *field, const struct yaml *val
                ? STATUS_OK
                : yaml_fault(value, error, "%s must have %d hexadecimal digits; `shoal key hash` computes it",
                             field->name, 2 * CRYPTO_HASH_BYTES);
+}
+
+/* A map is stored as its flag has it: as JSON. */
+static enum status read_object(const struct setting *field, const struct yaml *map, struct arena *arena,
+                               struct manifest_record *record, struct error *error)
+{
+    struct buf text;
+    buf_init(&text, field->most);
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    yaml_write_json(&json, NULL, map);
+    struct yaml written = *map;
+    written.text = bytes_of(text.overflow ? NULL : arena_strndup(arena, buf_text(&text), text.length), text.length);
+    buf_free(&text);
+    return written.text.data != NULL
+               ? read_text(field, &written, arena, record, error)
+               : yaml_fault(map, error, "%s may have at most %" PRIu64 " bytes", field->name, field->most);
 }
 
 /* A list of shares is stored as its flag has it: "10%,50%". */
@@ -393,6 +409,9 @@ enum status manifest_field_read(const struct setting *field, const struct yaml *
     }
     if (field->syntax == SETTING_SHARES && value->kind == YAML_LIST) {
         return read_shares(field, value, arena, record, error);
+    }
+    if (field->syntax == SETTING_REQUEST_FIELDS && value->kind == YAML_MAP) {
+        return read_object(field, value, arena, record, error);
     }
     if (value->kind != YAML_TEXT) {
         return yaml_fault(value, error, "%s must be a single value, not a %s", field->name,

@@ -26,6 +26,9 @@ static const char *other_types(const struct setting *field)
 {
     const bool is_number =
         field->syntax == SETTING_SHARE || field->syntax == SETTING_SHARE_OR_NONE || field->syntax == SETTING_DECIMAL;
+    if (field->syntax == SETTING_REQUEST_FIELDS) {
+        return "\"object\", ";
+    }
     return field->syntax == SETTING_SHARES ? "\"array\", \"number\", " : is_number ? "\"number\", " : "";
 }
 

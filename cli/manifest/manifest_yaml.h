@@ -13,6 +13,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/json/writer.h"
 #include "base/status.h"
 
 enum { YAML_BYTES_MAX = 128 << 20, YAML_DEPTH_MAX = 16 };
@@ -23,6 +24,7 @@ struct yaml {
     enum yaml_kind kind;
     unsigned line, column; /* from 1 */
     struct bytes text;     /* zero-terminated besides, and without zeros inside */
+    bool is_plain;         /* the text was not quoted */
     struct yaml *key;      /* of a map's child */
     struct yaml *children; /* the first of a list's or map's */
     struct yaml *next;     /* the next child */
@@ -38,5 +40,7 @@ struct yaml *yaml_split(const struct yaml *text, const char *separators, struct 
 enum status yaml_fault(const struct yaml *at, struct error *error, const char *format, ...) PRINTF_LIKE(3, 4);
 /* As it is where every reader of YAML takes it for a text, else in quotes. Valid UTF-8 only. */
 void yaml_write_text(struct buf *out, struct bytes text);
+/* An unquoted text that JSON reads as a number, true or false becomes that. */
+void yaml_write_json(struct json_writer *json, const char *name, const struct yaml *value);
 
 #endif

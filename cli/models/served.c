@@ -14,6 +14,7 @@
 #include "cli/common/command.h"
 #include "cli/common/layout.h"
 #include "cli/local/pull.h"
+#include "router/selection/defaults.h"
 #include "sched/engine/pins.h"
 #include "sched/labels.h"
 #include "sched/release/rollout.h"
@@ -313,6 +314,17 @@ static enum status take_word(const struct setting *setting, const char *text, vo
     return STATUS_OK;
 }
 
+static const char *defaults_fault(struct bytes text)
+{
+    static char fault[ERROR_TEXT_MAX + 32];
+    struct openai_error why;
+    if (defaults_check(text, &why)) {
+        return NULL;
+    }
+    (void)snprintf(fault, sizeof(fault), "can't be used. %s", why.message);
+    return fault;
+}
+
 const char *served_text_fault(const struct setting *setting, struct bytes text)
 {
     uint32_t number;
@@ -329,6 +341,8 @@ const char *served_text_fault(const struct setting *setting, struct bytes text)
         return rollout_plan(&(struct rollout){0}, false, (struct bytes){0}, text);
     case SETTING_DECIMAL:
         return rollout_read_decimal(text, &number);
+    case SETTING_REQUEST_FIELDS:
+        return defaults_fault(text);
     default:
         return NULL;
     }
@@ -342,7 +356,7 @@ static enum status check_text(const struct setting *setting, const char *text, u
     }
     const char *fault = served_text_fault(setting, bytes_of_text(text));
     if (fault != NULL) {
-        return error_set(error, STATUS_INVALID, "--%s: '%s' %s", setting->flag, text, fault);
+        return error_set(error, STATUS_INVALID, "--%s: '%.100s' %s", setting->flag, text, fault);
     }
     return strlen(text) <= bytes_max
                ? STATUS_OK

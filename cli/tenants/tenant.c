@@ -115,6 +115,10 @@ static enum status set(struct manage *manage, struct error *error)
     } else if (within[0] != '\0') {
         fprintf(stderr, "Warning: a router that lacks the change may still serve %s outside %s\n", name, within);
     }
+    if (status == STATUS_OK && options->command.store_responses_s > 0) {
+        fprintf(stderr,
+                "Note: several routers find each other's responses only in a shared folder (shoal-router --batches)\n");
+    }
     return status;
 }
 
@@ -163,7 +167,7 @@ static int tenant_set(int argc, char **argv)
     static struct opts_entry entries[TENANT_SETTINGS_MAX + COUNT_OF(common)];
     static struct opts opts = {
         .usage = "shoal tenant set [options] NAME",
-        .summary = "Changes a tenant's TTFT target, fallback, recording and region.",
+        .summary = "Changes a tenant's TTFT target, fallback and region, and what is kept of its requests.",
         .details =
             "Routers pick a replica that meets the target. Under load they shed the requests that would miss it,\n"
             "except at the priority tier. Late requests make a model with a range of replicas grow.\n"
@@ -173,6 +177,7 @@ static int tenant_set(int argc, char **argv)
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal tenant set search --ttft 500ms --fallback on\n"
                     "  shoal tenant set support --record 7d\n"
+                    "  shoal tenant set agents --store-responses 30d --log-users on\n"
                     "  shoal tenant set clinic --within region=eu",
         .entries = entries,
         .positional_min = 1,

@@ -26,7 +26,7 @@ static size_t texts_bytes(const struct proto_view_model *spec)
     return spec->chat_template.length + spec->path.length + spec->golden.length + spec->source.length +
            spec->files.length + spec->served_name.length + spec->draft.length + spec->base.length +
            spec->tenant.length + urls_bytes + settings_arguments_bytes(spec->engine_args, spec->engine_args_count) +
-           settings_variables_bytes(spec);
+           settings_variables_bytes(spec) + spec->request_defaults.length;
 }
 
 /* Nothing is known of the stages' processes any more. */

@@ -116,9 +116,15 @@ LIMITS = {
         "COMPLETION_TOP_MAX": "`logprobs` of a completion",
         "OPENAI_FIRST_TOKEN_MS_MAX": "`first_token_ms`",
         "API_TIMEOUT_MS_MAX": "`x-request-timeout-ms`",
+        "ACCESS_USER_MAX": "Size of an end user in records and logs; the rest is cut",
         "ACCESS_ID_MAX": "Size of `x-request-id`",
         "EVENT_IDS_CHOICES_MAX": "Choices in a resumable stream",
         "KEEP_BYTES_MAX": "Size of the streams that an engine keeps for resumption",
+    },
+    "Stored responses": {
+        "TENANT_RESPONSES_MAX": "Responses per tenant; the oldest go first",
+        "LOADED_RESPONSES_MAX": "Responses that one request may build on",
+        "STORED_WAIT_S": "Time that a request waits for their folder",
     },
     "Batches": {
         "BATCH_LINES_MAX": "Requests in a batch",

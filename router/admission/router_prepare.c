@@ -16,6 +16,7 @@
 #include "router/openai/openai_rerank.h"
 #include "router/openai/openai_tier.h"
 #include "router/request/spans.h"
+#include "router/selection/defaults.h"
 #include "router/selection/router_aliases.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_signals.h"
@@ -140,6 +141,15 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
     return GATE_PASS;
 }
 
+void prepare_settle(const struct router *router, struct request *request, const struct proto_view_model *version)
+{
+    const struct proto_view_model *adapter =
+        request->adapter.path != NULL ? view_model(&router->view, bytes_of_text(request->model)) : NULL;
+    const bool has_own = adapter != NULL && adapter->request_defaults.length > 0;
+    openai_request_settle(&request->asked, version->client_specials, version->tool_format, version->reasoning_format);
+    defaults_apply(&request->asked, (has_own ? adapter : version)->request_defaults);
+}
+
 enum gate_verdict prepare_gate_settings(struct router *router, struct request *request, struct openai_error *error)
 {
     struct openai_request *asked = &request->asked;
@@ -150,7 +160,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
         return refuse_model(request->answer.model, error);
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
-    openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    prepare_settle(router, request, version);
     asked->has_old_engines = bound_is_wanted(asked) && fleet_has_old_engines(&router->fleet);
     asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
                                                .is_foreign = settings_are_foreign(version)};

@@ -14,5 +14,7 @@ struct router_action *prepare_open_work(struct router *router, struct request *r
 const char *prepare_field_that_needs(const struct request *request, uint64_t features);
 /* Tells its client, in a header, which members have no effect. */
 void prepare_name_ignored(struct router *router, const struct request *request, const struct openai_ignored *ignored);
+/* Fills in what the request leaves to its model's settings. `version` is its host's. */
+void prepare_settle(const struct router *router, struct request *request, const struct proto_view_model *version);
 
 #endif

@@ -12,6 +12,7 @@
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
 #include "router/openai/openai_tier.h"
+#include "router/selection/defaults.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 
@@ -195,6 +196,7 @@ static void rewind_request(struct router *router, struct request *request)
     for (size_t i = 0; i < request->streams_count; i++) {
         (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
     }
+    defaults_remove(&request->asked);
     request_rewind(request);
 }
 

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/check.h"
+#include "base/crypto.h"
 #include "base/mem.h"
 
 #define BUFFER_BYTES_MAX (SIZE_MAX / 4) /* their writers bound them */
@@ -11,7 +13,7 @@ static void init_buffers(struct store_job *job)
 {
     buf_init(&job->data, BUFFER_BYTES_MAX);
     buf_init(&job->errors, BUFFER_BYTES_MAX);
-    buf_init(&job->record, PROTO_FRAME_BYTES_MAX);
+    buf_init(&job->record, BUFFER_BYTES_MAX);
 }
 
 void store_job_init(struct store_job *job)
@@ -34,6 +36,15 @@ void store_job_free(struct store_job *job)
     buf_free(&job->errors);
     buf_free(&job->record);
     init_buffers(job);
+}
+
+/* By its secret, so that a new tenant does not inherit the files of a removed one of the same name. */
+void batches_tenant_folder(const struct proto_view_tenant *tenant, char out[STORE_TENANT_BYTES])
+{
+    const struct bytes parts[] = {BYTES_LITERAL("batches"), tenant->name};
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    crypto_blake2b(hash, tenant->secret, parts, COUNT_OF(parts));
+    crypto_hex(out, hash, STORE_TENANT_BYTES / 2);
 }
 
 const struct store_rule *store_job_rule(const struct store_job *job)

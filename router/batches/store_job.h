@@ -30,7 +30,17 @@ enum store_op {
     STORE_COMMIT,  /* appends `data` and `errors`, then replaces the `record` */
     STORE_RELEASE, /* gives up the claim, and clears up if the batch is over */
     STORE_RECORD,  /* reads the `record` of a batch, whoever has claimed it; empty: it is gone */
-    STORE_SWEEP    /* deletes what has expired of the tenant after `tenant`, which it then names; "": that was all */
+    STORE_SWEEP,   /* deletes what has expired of the tenant after `tenant`, which it then names; "": that was all */
+    /* For stored responses. One that is older than `keep_s` is not found. */
+    STORE_GET_RESPONSE, /* these two as STORE_GET and STORE_DELETE */
+    STORE_DELETE_RESPONSE,
+    /* `record` is the response `id`, and `other` the one before it. `data` is two JSON arrays with a comma between them: its output,
+     * which ends at `offset`, and its own input. Afterwards `bytes` is the number of responses that had to make room. */
+    STORE_SAVE_RESPONSE,
+    /* `record` is openai_stored's `wanted`. `data` comes back with at most `bytes`, as a JSON object. Its "chain" has the output and
+     * the input of the previous response, then of the one before that, and so on. Its "outputs" has the output of the others. */
+    STORE_LOAD_RESPONSES,
+    STORE_SWEEP_RESPONSES /* as STORE_SWEEP. `data` has store_rules of the tenants that keep any */
 };
 
 enum store_filter { STORE_ANY, STORE_INPUTS, STORE_OUTPUTS, STORE_NONE };
@@ -39,6 +49,7 @@ enum store_filter { STORE_ANY, STORE_INPUTS, STORE_OUTPUTS, STORE_NONE };
 struct store_rule {
     char tenant[STORE_TENANT_BYTES];
     bool is_inside;
+    uint64_t keep_s; /* in place of that, for a sweep of responses */
 };
 
 struct store_found {
@@ -61,7 +72,7 @@ struct store_job {
     uint64_t tenant_hash; /* likewise */
     enum store_op op;
     char tenant[STORE_TENANT_BYTES], id[OBJECT_ID_BYTES], other[OBJECT_ID_BYTES];
-    uint64_t wall_s, offset, bytes;
+    uint64_t wall_s, offset, bytes, keep_s;
     enum store_filter filter; /* LIST */
     bool is_ascending;        /* LIST */
     bool checks_room;         /* COMMIT: afterwards, */
@@ -76,6 +87,7 @@ struct store_job {
     bool is_out;                /* the core's */
 };
 
+void batches_tenant_folder(const struct proto_view_tenant *tenant, char out[STORE_TENANT_BYTES]);
 const struct store_rule *store_job_rule(const struct store_job *job); /* of `tenant`; NULL: it has none */
 void store_job_init(struct store_job *job);
 void store_job_free(struct store_job *job); /* what is in it, but `input`; it can be used again */

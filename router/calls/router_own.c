@@ -74,7 +74,7 @@ void own_parsed(struct router *router, struct request *request)
     }
     asked->stream = false;
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
-    openai_request_settle(asked, version->client_specials, version->tool_format, version->reasoning_format);
+    prepare_settle(router, request, version);
     if (request->signals.canary.trial != 0) {
         signals_begin(router, request, NULL);
     }

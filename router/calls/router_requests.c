@@ -29,6 +29,14 @@ static void begin_answer(struct request *request, const struct router_event *eve
     request_begin_answer(request, endpoint, event->wall_s);
 }
 
+static void parse(struct router *router, struct request *request)
+{
+    struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
+    action->endpoint = request->endpoint;
+    action->head = &request->head;
+    action->parsed = &request->asked;
+}
+
 void requests_receive(struct router *router, const struct router_event *event, const struct api_call *call)
 {
     size_t body_bytes = event->http->body.length;
@@ -63,11 +71,11 @@ void requests_receive(struct router *router, const struct router_event *event, c
     memcpy(request->keys.tenant_secret, call->caller.tenant->secret.data, sizeof(request->keys.tenant_secret));
     request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
-    struct router_action *action = prepare_open_work(router, request, ROUTER_PARSE);
-    action->endpoint = call->endpoint;
+    request->access.logs_user = call->caller.tenant->logs_users;
     request->head = head;
-    action->head = &request->head;
-    action->parsed = &request->asked;
+    request->head.reads_stored = router->config.stores_responses && call->caller.tenant->store_responses_s > 0;
+    request->head.may_store = request->head.reads_stored && !request->shared.wants_no_copy;
+    parse(router, request);
 }
 
 /* The request that was worked on; NULL: it was over before, and ends_sweep sees to it. */
@@ -83,7 +91,7 @@ void requests_counted(struct router *router, const struct router_event *event)
 {
     struct request *request = map_get_u64(&router->requests_by_number, event->target);
     struct openai_error error;
-    request->sizes.tree_bytes = event->parsed->tree_bytes;
+    request->sizes.tree_bytes = request->sizes.first_tree_bytes + event->parsed->tree_bytes;
     if (request->state != REQUEST_OVER && !room_update(router, request, &error)) {
         ends_refuse(router, request, &error);
     }
@@ -103,16 +111,53 @@ void requests_parsed(struct router *router, const struct router_event *event)
     if (request == NULL) {
         return;
     }
-    request->sizes.tree_bytes = event->parsed->tree_bytes;
+    request->sizes.tree_bytes = request->sizes.first_tree_bytes + event->parsed->tree_bytes;
     if (request->asked.kind == OPENAI_EMBEDDING) { /* some endpoints take both kinds */
         request->answer.kind = OPENAI_EMBEDDING;
     }
-    if (event->parsed->ok && request->is_internal) {
-        own_parsed(router, request);
-    } else if (event->parsed->ok) {
-        gates_enter(router, request, GATE_FIELDS);
-    } else {
+    struct openai_error error;
+    access_name_user(&request->access, request->asked.root);
+    request->answer.is_stored = request->asked.stored.input.length > 0;
+    if (!event->parsed->ok) {
         ends_refuse(router, request, &event->parsed->error);
+    } else if (request->is_internal) {
+        own_parsed(router, request);
+    } else if (request->asked.stored.wanted.length == 0) {
+        gates_enter(router, request, GATE_FIELDS);
+    } else if (!stored_load(router, request, &error)) {
+        ends_refuse(router, request, &error);
+    }
+}
+
+/* What was loaded counts as a part of the body. */
+static void parse_loaded(struct router *router, struct request *request, struct bytes loaded)
+{
+    struct openai_error error;
+    request->body_bytes += loaded.length;
+    if (!room_update(router, request, &error)) {
+        ends_refuse(router, request, &error);
+        return;
+    }
+    request->sizes.first_tree_bytes = request->sizes.tree_bytes;
+    request->head.has_stored = true;
+    parse(router, request);
+    buf_append_bytes(&router->actions->payload, loaded);
+    actions_close(router->actions);
+}
+
+void requests_stored(struct router *router, uint64_t number, struct bytes loaded, const struct openai_error *error)
+{
+    struct request *request = work_done(router, &(struct router_event){.target = number});
+    if (request == NULL) {
+        return;
+    }
+    if (request->state == REQUEST_OPEN) {
+        request->answer.is_stored = error == NULL;
+        ends_conclude(router, request);
+    } else if (error != NULL) {
+        ends_refuse(router, request, error);
+    } else {
+        parse_loaded(router, request, loaded);
     }
 }
 

@@ -3,9 +3,11 @@
 #ifndef SHOAL_ROUTER_CALLS_ROUTER_REQUESTS_H
 #define SHOAL_ROUTER_CALLS_ROUTER_REQUESTS_H
 
+#include "router/admission/router_stored.h"
 #include "router/core/router_internal.h"
 
 api_handler requests_receive;
+stored_done requests_stored;
 void requests_counted(struct router *router, const struct router_event *event);
 void requests_formatted(struct router *router, const struct router_event *event);
 void requests_parsed(struct router *router, const struct router_event *event);

@@ -86,7 +86,8 @@ struct footprint footprint_of(const struct request *request)
     const size_t streams = openai_request_prompts(asked) * asked->best_of;
     struct footprint sum = {
         .memory_bytes = footprint_of_body(request->body_bytes) + request->sizes.tree_bytes +
-                        census_tree_bytes(&asked->arguments) + streams * (sizeof(struct stream) + STREAM_BYTES),
+                        2 * asked->stored.input.length + census_tree_bytes(&asked->arguments) +
+                        streams * (sizeof(struct stream) + STREAM_BYTES),
         .response_bytes = asked->rerank.returns_documents ? request->body_bytes : 0,
     };
     for (size_t i = 0; i < asked->stop_count; i++) {

@@ -42,12 +42,13 @@ struct router_config {
     uint64_t batch_file_bytes_max;
     size_t batch_line_bytes_max;
     uint64_t batches_keep_s;
-    uint64_t tie_seed;  /* this router's own, to choose among equal replicas; 0: by their names */
-    struct book *book;  /* what is used is counted in it; NULL: in memory of the core's own */
-    bool strict_fields; /* members of a request that nobody knows are an error */
-    bool traces;        /* SPANS of the requests whose trace is recorded */
-    bool is_successor;  /* another process is this router until ROUTER_SERVES, and ends its answers after that */
-    bool metrics_apart; /* /metrics is not for clients: whoever wants the page asks elsewhere */
+    uint64_t tie_seed;     /* this router's own, to choose among equal replicas; 0: by their names */
+    struct book *book;     /* what is used is counted in it; NULL: in memory of the core's own */
+    bool stores_responses; /* the shell has a folder for them */
+    bool strict_fields;    /* members of a request that nobody knows are an error */
+    bool traces;           /* SPANS of the requests whose trace is recorded */
+    bool is_successor;     /* another process is this router until ROUTER_SERVES, and ends its answers after that */
+    bool metrics_apart;    /* /metrics is not for clients: whoever wants the page asks elsewhere */
 };
 
 enum router_event_kind {

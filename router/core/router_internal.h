@@ -106,6 +106,7 @@ struct router {
     struct console *console;                /* router_console.c */
     struct list golden_runs, shadow_phases; /* of rollouts: router_golden.c, router_shadows.c */
     struct batches *batches;                /* router_batches.c */
+    struct stored *stored;                  /* router_stored.c */
     bool batches_are_due;
     struct list file_calls; /* router_files.c */
     uint64_t model_last, own_last;

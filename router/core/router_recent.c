@@ -80,6 +80,7 @@ static struct proto_request_record record_of(const struct router *router, const 
                                          .came_us = access->came_wall_us,
                                          .tenant = text_of(access->tenant),
                                          .key = text_of(access->key),
+                                         .user = text_of(access->user),
                                          .path = text_of(is_path ? access->path : NULL),
                                          .status = http_status,
                                          .total_us = router->now_us - MIN_OF(access->came_us, router->now_us)};

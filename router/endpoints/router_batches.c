@@ -94,15 +94,6 @@ void batches_store_failed(struct router *router, const struct store_job *job)
     metric_add(router->batches->store_failures, 1);
 }
 
-/* By its secret, so that a new tenant does not inherit the files of a removed one of the same name. */
-void batches_tenant_folder(const struct proto_view_tenant *tenant, char out[STORE_TENANT_BYTES])
-{
-    const struct bytes parts[] = {BYTES_LITERAL("batches"), tenant->name};
-    uint8_t hash[CRYPTO_HASH_BYTES];
-    crypto_blake2b(hash, tenant->secret, parts, COUNT_OF(parts));
-    crypto_hex(out, hash, STORE_TENANT_BYTES / 2);
-}
-
 /* ---- whose it is */
 
 static bool is_runs_key(const struct run *run, const struct view_caller *caller)
@@ -291,6 +282,7 @@ static void start_line(struct router *router, struct run *run, struct lane *lane
     progress_line_id(&run->progress, line, id, sizeof(id));
     const struct api_http http = {.target = bytes_of_text(run->endpoint->path), .request_id = bytes_of_text(id)};
     access_begin(&request->access, &http, caller->key);
+    request->access.logs_user = caller->tenant->logs_users;
     (void)format_into(request->answer_id, sizeof(request->answer_id), "%s%s", run->endpoint->id_prefix,
                       id + strlen(id) - 32);
     request_begin_answer(request, run->endpoint, router->batches->wall_s);

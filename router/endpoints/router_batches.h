@@ -23,6 +23,5 @@ bool batches_are_idle(const struct router *router); /* it has none, and is claim
 /* For router_files, too. */
 void batches_ask_store(struct router *router, struct store_job *job, enum store_op op);
 void batches_store_failed(struct router *router, const struct store_job *job); /* logs and counts it */
-void batches_tenant_folder(const struct proto_view_tenant *tenant, char out[STORE_TENANT_BYTES]);
 
 #endif

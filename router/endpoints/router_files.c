@@ -9,6 +9,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "proto/json.h"
+#include "router/admission/router_stored.h"
 #include "router/batches/upload.h"
 #include "router/core/router_counts.h"
 #include "router/core/router_recent.h"
@@ -243,6 +244,24 @@ static bool read_batch(struct router *router, const struct router_event *event, 
     }
     call->job.op = cancels ? STORE_CANCEL : STORE_GET;
     return read_id(id, OBJECT_BATCH, call->job.id, error);
+}
+
+static bool read_response(struct router *router, const struct router_event *event, const struct api_call *api,
+                          struct call *call, struct openai_error *error)
+{
+    char stream[8];
+    (void)router;
+    if (bytes_contains(api->rest, "/")) {
+        return openai_fail(error, 404, "unknown_url", NULL,
+                           "Unknown request URL: a stored response can only be retrieved or deleted.");
+    }
+    if (api_parameter(api->query, "stream", stream, sizeof(stream)) && strcmp(stream, "true") == 0) {
+        return openai_unsupported(error, "stream", "is not supported for a stored response");
+    }
+    call->job.op = is_method(event, "DELETE") ? STORE_DELETE_RESPONSE : STORE_GET_RESPONSE;
+    call->job.keep_s = api->caller.tenant->store_responses_s;
+    (void)bytes_to_text(call->job.id, sizeof(call->job.id), api->rest);
+    return call->job.keep_s > 0 || openai_not_stored(error, NULL, "an earlier response");
 }
 
 /* ---- new batches */
@@ -486,6 +505,11 @@ void files_batch(struct router *router, const struct router_event *event, const 
     begin(router, event, call, read_batch);
 }
 
+void files_response(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    begin(router, event, call, read_response);
+}
+
 void files_piece(struct router *router, const struct router_event *event)
 {
     struct call *call = find(router, event->target);
@@ -577,7 +601,7 @@ void files_stored(struct router *router, struct store_job *job)
     if (call->is_over) {
         clear_up(router, call, false);
     } else if (job->status != STATUS_OK) {
-        explain(router, job, &error);
+        (job->op >= STORE_GET_RESPONSE ? stored_explain : explain)(router, job, &error);
         refuse(router, call, &error);
     } else if (job->op == STORE_READ) {
         send_piece(router, call);

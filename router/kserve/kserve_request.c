@@ -326,7 +326,8 @@ static bool read_made(struct reading *reading, struct openai_request *request, s
     struct buf text;
     buf_init(&text, JSON_LENGTH_MAX);
     json_write_value(&text, reading->made);
-    if (reading->kind == OPENAI_COMPLETION && json_get(reading->made, "max_tokens") == NULL) {
+    const bool lacks_limit = reading->kind == OPENAI_COMPLETION && json_get(reading->made, "max_tokens") == NULL;
+    if (lacks_limit) {
         text.length--; /* the closing brace */
         buf_append_text(&text, ",\"max_tokens\":" MAX_TOKENS_DEFAULT "}");
     }
@@ -339,6 +340,9 @@ static bool read_made(struct reading *reading, struct openai_request *request, s
         const char *param = request->n > 1 ? "n" : "logprobs";
         openai_request_free(request);
         return openai_unsupported(error, param, "is not supported here: use /v1/completions");
+    }
+    if (lacks_limit) { /* so that the model's default applies */
+        openai_put(request->root, "max_tokens", json_share(NULL));
     }
     request->scores = has_details;
     request->original = json_share(reading->kept);

@@ -62,6 +62,15 @@ bool openai_unsupported(struct openai_error *error, const char *param, const cha
     return openai_fail(error, 400, "unsupported_parameter", param, "Unsupported parameter: '%s' %s.", param, why);
 }
 
+bool openai_not_stored(struct openai_error *error, const char *param, const char *what)
+{
+    return openai_fail(
+        error, 400, "unsupported_parameter", param,
+        "Can't use %s: responses are not stored for this tenant, nor for batches. Send the whole conversation in "
+        "'input', or ask an operator to run: shoal tenant set NAME --store-responses 30d",
+        what);
+}
+
 bool openai_unavailable(struct openai_error *error, unsigned retry_after_s, const char *format, ...)
 {
     va_list args;

@@ -28,6 +28,8 @@ bool openai_fail(struct openai_error *error, unsigned http_status, const char *c
 bool openai_missing(struct openai_error *error, const char *param);
 bool openai_wrong_type(struct openai_error *error, const char *param, const char *expected, const char *got);
 bool openai_unsupported(struct openai_error *error, const char *param, const char *why);
+/* For a request that refers to a stored response, where those are off. */
+bool openai_not_stored(struct openai_error *error, const char *param, const char *what);
 /* 503, with Retry-After. */
 bool openai_unavailable(struct openai_error *error, unsigned retry_after_s, const char *format, ...) PRINTF_LIKE(3, 4);
 

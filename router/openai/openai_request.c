@@ -315,6 +315,12 @@ bool openai_request_read(struct openai_request *request, enum openai_kind kind, 
 bool openai_request_translate(struct openai_request *request, enum openai_kind kind, openai_translator *translate,
                               struct bytes body, struct openai_error *error)
 {
+    openai_request_init(request, kind);
+    return openai_request_parse(request, body, error) && openai_request_finish(request, translate, error);
+}
+
+void openai_request_init(struct openai_request *request, enum openai_kind kind)
+{
     *request = (struct openai_request){
         .kind = kind,
         .n = 1,
@@ -324,20 +330,30 @@ bool openai_request_translate(struct openai_request *request, enum openai_kind k
         .tools = {.parallel = true},
     };
     openai_sampling_init(&request->sampling);
+}
+
+bool openai_request_parse(struct openai_request *request, struct bytes body, struct openai_error *error)
+{
     struct error why = {0};
     if (input_json(body, &request->root, &why) != STATUS_OK) {
         return openai_fail(error, 400, NULL, NULL, "We could not parse the JSON body of your request: %.300s",
                            why.text);
     }
-    if (json_kind(request->root) != JSON_OBJECT) {
-        openai_fail(error, 400, NULL, NULL, "The body must be a JSON object, but it is %s.",
-                    openai_kind_name(request->root));
-    } else {
-        openai_tokens_begin(request);
-        if ((translate == NULL || translate(request, error)) && read_fields(request, error) &&
-            check_whole(request, error)) {
-            return true;
-        }
+    if (json_kind(request->root) == JSON_OBJECT) {
+        return true;
+    }
+    openai_fail(error, 400, NULL, NULL, "The body must be a JSON object, but it is %s.",
+                openai_kind_name(request->root));
+    openai_request_free(request);
+    return false;
+}
+
+bool openai_request_finish(struct openai_request *request, openai_translator *translate, struct openai_error *error)
+{
+    openai_tokens_begin(request);
+    if ((translate == NULL || translate(request, error)) && read_fields(request, error) &&
+        check_whole(request, error)) {
+        return true;
     }
     openai_request_free(request);
     return false;
@@ -359,6 +375,13 @@ size_t openai_request_prompts(const struct openai_request *request)
 
 void openai_request_free(struct openai_request *request)
 {
+    if (request->defaults != NULL) {
+        openai_request_free(request->defaults);
+        mem_free(request->defaults);
+    }
+    json_free(request->stored.body);
+    buf_free(&request->stored.wanted);
+    buf_free(&request->stored.input);
     mem_free(request->prompts);
     openai_tools_free(&request->tools);
     openai_ignored_free(&request->ignored);

@@ -78,6 +78,16 @@ struct openai_pipeline {
     enum sentence_activation activation; /* of a score that gets one */
 };
 
+/* What a request has to do with stored responses (router/responses/responses_stored). */
+struct openai_stored {
+    struct json *body; /* the client's own, where `original` has stored items in place of its references */
+    struct buf
+        wanted; /* not empty: it can't be read without these. Lines: the previous response's ID, which may be empty, then others */
+    struct bytes previous; /* that first ID */
+    size_t earlier_items;  /* so many of its input come from previous responses */
+    struct buf input;      /* not empty: its response is to be stored, with these items as JSON */
+};
+
 struct openai_request {
     enum openai_kind kind;
     enum openai_wish wish;
@@ -131,8 +141,12 @@ struct openai_request {
     struct openai_truncation truncation;
     struct openai_rerank rerank;
     struct openai_pipeline pipeline;
-    uint8_t cache_key[32];   /* its tenant's: only chats with the same one reuse each other's ids */
-    uint64_t context_tokens; /* of the model as it is served; 0: as its files say */
+    struct openai_stored stored;
+    struct openai_request *defaults; /* router/selection/defaults; NULL: it has taken none */
+    unsigned defaults_taken;         /* a bit for each row of that table */
+    bool clamps_max_tokens;          /* its max_tokens is a default, which is lowered to fit the context */
+    uint8_t cache_key[32];           /* its tenant's: only chats with the same one reuse each other's ids */
+    uint64_t context_tokens;         /* of the model as it is served; 0: as its files say */
 };
 
 /* The field that has what is asked. */
@@ -148,6 +162,10 @@ typedef bool openai_translator(struct openai_request *request, struct openai_err
 /* As openai_request_read, with `translate` (if not NULL) between parsing and reading. */
 bool openai_request_translate(struct openai_request *request, enum openai_kind kind, openai_translator *translate,
                               struct bytes body, struct openai_error *error);
+/* Its three steps. The second fills `root`. A step that fails frees the request. */
+void openai_request_init(struct openai_request *request, enum openai_kind kind);
+bool openai_request_parse(struct openai_request *request, struct bytes body, struct openai_error *error);
+bool openai_request_finish(struct openai_request *request, openai_translator *translate, struct openai_error *error);
 /* What the model's entry says goes where the request says nothing; an empty or unknown name changes nothing. */
 void openai_request_settle(struct openai_request *request, bool client_specials, struct bytes tool_format,
                            struct bytes reasoning_format);

@@ -45,7 +45,7 @@ size_t openai_truncate_length(const struct text_model *text, const struct openai
         return count;
     }
     /* Where the answer alone fills the context, no cut helps: that is refused later, with its numbers. */
-    const size_t answer = embeds ? 0 : MAX_OF(request->max_tokens, 1U);
+    const size_t answer = embeds ? 0 : MAX_OF(request->clamps_max_tokens ? 0 : request->max_tokens, 1U);
     const size_t room = context > answer + special ? context - answer : count;
     const size_t most = request->truncation.tokens < 0 ? room : MIN_OF(room, (size_t)request->truncation.tokens);
     if (count > most && most <= special) {

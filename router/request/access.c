@@ -6,7 +6,9 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "base/input/money.h"
 #include "base/log.h"
+#include "base/utf8.h"
 #include "router/openai/api_http.h"
 #include "router/request/request.h"
 #include "router/request/stream.h"
@@ -34,6 +36,19 @@ void access_begin(struct access *access, const struct api_http *http, const stru
     if (http->trace != NULL) {
         access->trace = *http->trace;
     }
+}
+
+void access_name_user(struct access *access, const struct json *body)
+{
+    if (!access->logs_user) {
+        return;
+    }
+    const struct json *const names[] = {json_get(body, "safety_identifier"), json_get(body, "user"),
+                                        json_get(json_get(body, "metadata"), "user_id")};
+    for (size_t i = 0; i < COUNT_OF(names) && access->user[0] == '\0'; i++) {
+        take_text(access->user, sizeof(access->user), json_string(names[i]));
+    }
+    access->user[utf8_valid_prefix(bytes_of_text(access->user))] = '\0';
 }
 
 void access_placed(struct access *access, const char *replica, uint64_t now_us)
@@ -75,15 +90,18 @@ void access_tell_request(const struct request *request, unsigned http_status, ui
     const struct access *access = &request->access;
     const struct openai_usage usage = request_usage(request);
     const struct bytes trace = trace_context_id(&access->trace);
-    char queue[40], first[40];
+    char queue[40], first[40], amount[MONEY_BYTES], cost[MONEY_BYTES + 16] = "";
+    if (access->logs_user) { /* the user comes last, where bug reports cut the line */
+        (void)format_into(cost, sizeof(cost), " cost=%s user=", money_write(request->account.amount, 2, amount));
+    }
     LOG_I("router", "request",
           "req=%s trace=%.*s status=%u tenant=%s path=%s model=%s prompt=%" PRIu64 " cached=%" PRIu64
-          " completion=%" PRIu64 "%s%s total_ms=%" PRIu64 " replica=%s attempts=%u",
+          " completion=%" PRIu64 "%s%s total_ms=%" PRIu64 " replica=%s attempts=%u%s%s",
           log_quoted(access->id), (int)trace.length, trace.data, http_status, log_quoted(access->tenant),
           log_quoted(access->path), log_quoted(request->model), usage.prompt_tokens, usage.cached_tokens,
           access_new_tokens(request), since(request, "queue_ms", access->placed_us, queue, sizeof(queue)),
           since(request, "first_ms", access->first_us, first, sizeof(first)), (now_us - request->arrived_us) / 1000,
-          log_quoted(access->replica), access->attempts);
+          log_quoted(access->replica), access->attempts, cost, access->logs_user ? log_quoted(access->user) : "");
 }
 
 void access_tell_answer(const struct access *access, unsigned http_status)

@@ -2,7 +2,7 @@
  * went. Never the text.
  *
  *   event=request req=ID trace=ID status=200 tenant=T path=/v1/chat/completions model=M prompt=12 cached=0
- *   completion=30 queue_ms=1 first_ms=35 total_ms=900 replica=M/1 attempts=1
+ *   completion=30 queue_ms=1 first_ms=35 total_ms=900 replica=M/1 attempts=1 [cost=0.0012 user=U]
  *
  * What needs no engine has only the first line's part; questions about the router itself that went well, which come
  * every second, are told at the level debug. Pure. */
@@ -15,10 +15,11 @@
 #include "router/request/trace_context.h"
 
 struct api_http;
+struct json;
 struct proto_view_key;
 struct request;
 
-enum { ACCESS_ID_MAX = 128 };
+enum { ACCESS_ID_MAX = 128, ACCESS_USER_MAX = 256 };
 
 /* A request's part of it; zeroed at first. */
 struct access {
@@ -27,6 +28,8 @@ struct access {
     uint64_t came_us, came_wall_us; /* its head */
     char tenant[65], key[13];
     char path[65];
+    bool logs_user; /* its tenant says so */
+    char user[ACCESS_USER_MAX + 1];
     char replica[129];  /* the last one that had it */
     uint64_t placed_us; /* when the first one got it; 0: none did */
     uint64_t first_us;  /* the first token; 0: none came */
@@ -35,6 +38,8 @@ struct access {
 
 /* Of the request's target, what follows its '?' may be anything, and is left out. `key` NULL: it is not known. */
 void access_begin(struct access *access, const struct api_http *http, const struct proto_view_key *key);
+/* Takes the end user from the body, if logs_user is set. */
+void access_name_user(struct access *access, const struct json *body);
 void access_placed(struct access *access, const char *replica, uint64_t now_us);
 void access_first_token(struct access *access, uint64_t now_us);
 

@@ -52,8 +52,9 @@ enum { REQUEST_WINDOW_STREAMS = 128 };
 
 /* What has been measured of a request, for router/core/footprint.h. */
 struct request_sizes {
-    size_t tree_bytes; /* of its parsed body */
-    size_t echo_bytes; /* of all its prompts as JSON, if they are echoed */
+    size_t tree_bytes;       /* of its parsed body */
+    size_t first_tree_bytes; /* of those, the ones from before stored responses were loaded for it */
+    size_t echo_bytes;       /* of all its prompts as JSON, if they are echoed */
 };
 
 /* The LoRA adapter that a request's model is. */
@@ -67,7 +68,7 @@ struct request {
     struct list node; /* in the router's list; OVER: in that of those who are */
     uint64_t number;  /* the shell's */
     enum request_state state;
-    bool working;     /* a PARSE, ENCODE or FORMAT is out: the request must live until that is done */
+    bool working;     /* a PARSE, ENCODE, FORMAT or STORE is out: the request must live until that is done */
     atomic_bool gone; /* it is over meanwhile; whoever works on it sees it, too */
     bool head_sent;   /* the stream of events has begun */
     bool is_full;     /* its client does not read */
@@ -155,10 +156,11 @@ static inline bool request_has_client(const struct request *request)
     return !request->is_internal && request->batch_charge == NULL;
 }
 
-/* Its answer takes the parts as they come: a stream's, or one whose items have the log-probabilities of their own tokens. */
+/* Its answer takes the parts as they come: a stream's, a stored one, or one whose items have the log-probabilities of their own tokens. */
 static inline bool request_takes_parts(const struct request *request)
 {
-    return request->asked.stream || (request->asked.scores > 0 && request->answer.dialect->scores_per_text);
+    return request->asked.stream || request->asked.stored.input.length > 0 ||
+           (request->asked.scores > 0 && request->answer.dialect->scores_per_text);
 }
 
 /* Tokens of all prompts and candidates. */

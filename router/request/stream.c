@@ -177,7 +177,8 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
     const bool embeds = request->asked.kind == OPENAI_EMBEDDING; /* nothing follows the prompt */
     const uint64_t wanted = embeds ? 0 : request->asked.max_tokens;
     const struct dialect *dialect = request->answer.dialect;
-    if (prompt + (embeds ? 0 : MAX_OF(dialect->clamps_max_tokens ? 0 : wanted, 1U)) <= capacity) {
+    const bool clamps = dialect->clamps_max_tokens || request->asked.clamps_max_tokens;
+    if (prompt + (embeds ? 0 : MAX_OF(clamps ? 0 : wanted, 1U)) <= capacity) {
         stream->prompt_tokens = (uint32_t)prompt;
         stream->max_tokens =
             embeds ? 1 : (uint32_t)(wanted != 0 ? MIN_OF(wanted, capacity - prompt) : capacity - prompt);
@@ -185,7 +186,7 @@ bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_
     }
     char param[OPENAI_PARAM_MAX];
     (void)openai_prompt_param(&request->asked, stream->choice / request->asked.best_of, param);
-    dialect->too_long(error, param, prompt, wanted, capacity);
+    dialect->too_long(error, param, prompt, request->asked.clamps_max_tokens ? 0 : wanted, capacity);
     return false;
 }
 

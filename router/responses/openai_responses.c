@@ -24,7 +24,7 @@ static const struct openai_translated fields[] =
         {"prompt", nothing_kept},
         {"background", not_in_background},
         {"top_logprobs", write_top},
-        {"store", openai_pass_over},      /* the answer says false */
+        {"store", openai_pass_over},      /* by responses_stored */
         {"truncation", openai_pass_over}, /* the answer says "disabled": what is too long is refused */
         {"max_tool_calls", openai_pass_over},
 };
@@ -108,8 +108,9 @@ static bool nothing_kept(struct openai_request *request, const char *name, const
     (void)request;
     (void)value;
     (void)chat;
-    return openai_unsupported(error, name,
-                              "is not supported: responses are not stored. Send the whole conversation in 'input'");
+    return strcmp(name, "previous_response_id") == 0
+               ? openai_not_stored(error, name, name)
+               : openai_unsupported(error, name, "is not supported: send the whole conversation in 'input'");
 }
 
 static bool not_in_background(struct openai_request *request, const char *name, const struct json *value,
@@ -118,7 +119,7 @@ static bool not_in_background(struct openai_request *request, const char *name, 
     (void)request;
     (void)chat;
     return json_kind(value) == JSON_FALSE ||
-           openai_unsupported(error, name, "is not supported: responses are not stored for later retrieval");
+           openai_unsupported(error, name, "is not supported: stream the response, or use /v1/batches");
 }
 
 /* Whoever wants the likeliest tokens wants to see them, with `include` or without. */

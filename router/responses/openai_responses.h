@@ -2,8 +2,8 @@
  *
  * The two endpoints ask for the same with other words: `input` and `instructions` are messages, `text.format` is
  * `response_format`, functions stand without their wrapper. What is written here is a body that openai_request's table
- * reads, checks and settles like any chat's; the client's own is kept for the answer to repeat. Nothing is stored between
- * requests, so what needs that is a 400 that says so. Pure. */
+ * reads, checks and settles like any chat's; the client's own is kept for the answer to repeat. A reference to a stored
+ * response that responses_stored has not replaced is a 400. Pure. */
 #ifndef SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_H
 #define SHOAL_ROUTER_RESPONSES_OPENAI_RESPONSES_H
 

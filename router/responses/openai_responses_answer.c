@@ -44,6 +44,7 @@ static const struct {
     {"instructions", "null"},
     {"max_output_tokens", "null"},
     {"max_tool_calls", "null"},
+    {"previous_response_id", "null"},
     {"prompt_cache_key", "null"},
     {"safety_identifier", "null"},
     {"metadata", "{}"},
@@ -86,7 +87,8 @@ static void write_tools(struct buf *out, const struct json *tools)
 static void write_repeated(struct json_writer *json, const struct openai_request *asked)
 {
     for (size_t i = 0; i < COUNT_OF(repeated); i++) {
-        const struct json *value = json_get(asked->original, repeated[i].name);
+        const struct json *value =
+            json_get(asked->stored.body != NULL ? asked->stored.body : asked->original, repeated[i].name);
         struct buf *out = json_add_raw(json, repeated[i].name);
         if (json_kind(value) == JSON_NULL) {
             buf_append_text(out, repeated[i].otherwise);
@@ -165,8 +167,7 @@ static void write_response(struct buf *out, const struct responses *responses, c
     json_add_number(&json, "frequency_penalty", sampling->frequency_penalty);
     write_repeated(&json, responses->asked);
     json_add_bool(&json, "background", false);
-    json_add_null(&json, "previous_response_id");
-    json_add_bool(&json, "store", false);
+    json_add_bool(&json, "store", answer->is_stored);
     json_add_count(&json, "top_logprobs", responses->asked->scores > 0 ? responses->asked->scores - 1 : 0);
     json_add_text(&json, "truncation", "disabled");
     json_add_text(&json, "service_tier", answer->tier != NULL ? answer->tier : "default");

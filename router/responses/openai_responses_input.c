@@ -12,9 +12,10 @@
 
 struct conversation {
     struct json *messages;
-    struct json *turn;  /* the assistant's message that the next item may join, not yet in the list; NULL: none */
-    struct json *calls; /* of it; NULL: none yet */
-    bool has_text;      /* it has */
+    struct json *turn;    /* the assistant's message that the next item may join, not yet in the list; NULL: none */
+    struct json *calls;   /* of it; NULL: none yet */
+    bool has_text;        /* it has */
+    size_t earlier_items; /* as in struct openai_stored */
     struct openai_ignored *ignored;
     struct openai_images *images;
     struct openai_error *error;
@@ -310,10 +311,17 @@ static bool refuse(struct conversation *it, const struct json *item, const char 
     char param[OPENAI_PARAM_MAX];
     const struct json *type = json_get(item, "type");
     (void)snprintf(param, sizeof(param), "%s.type", at);
-    return openai_fail(it->error, 400, "unsupported_parameter", param, "Unsupported item: '%s' %s.", json_text(type),
-                       json_is_string(type, "item_reference")
-                           ? "refers to a stored item, but responses are not stored. Send the item itself"
-                           : "needs the vendor's machines. Send the conversation's own messages, calls and outputs");
+    return openai_fail(
+        it->error, 400, "unsupported_parameter", param,
+        "Unsupported item: '%s' needs the vendor's machines. Send the conversation's own messages, calls and outputs.",
+        json_text(type));
+}
+
+bool responses_is_reference(const struct json *item)
+{
+    const struct json *type = json_get(item, "type");
+    return json_is_string(type, "item_reference") ||
+           (json_kind(type) == JSON_NULL && json_get(item, "id") != NULL && json_get(item, "role") == NULL);
 }
 
 /* What the model thought, in clear or as it was given for keeping. */
@@ -366,13 +374,18 @@ static bool add_item(struct conversation *it, const struct json *item, size_t in
                  {"configuration_update", add_nothing},
                  {"reasoning_deadline", add_nothing},
                  {"current_time_reminder", add_nothing},
-                 {"item_reference", refuse},
                  {"compaction", refuse},
                  {"compaction_trigger", refuse},
                  {"program", refuse},
                  {"program_output", refuse}};
     char at[32], param[OPENAI_PARAM_MAX];
-    (void)snprintf(at, sizeof(at), "input[%zu]", index);
+    const bool is_earlier = index < it->earlier_items;
+    (void)snprintf(at, sizeof(at), "%s[%zu]", is_earlier ? "stored" : "input",
+                   index - (is_earlier ? 0 : it->earlier_items));
+    if (responses_is_reference(item)) {
+        (void)snprintf(param, sizeof(param), "%s.type", at);
+        return openai_not_stored(it->error, param, "item_reference");
+    }
     if (json_kind(item) != JSON_OBJECT) {
         return openai_wrong_type(it->error, at, "an object", openai_kind_name(item));
     }
@@ -433,8 +446,11 @@ static bool add_all(struct conversation *it, const struct json *body)
 
 struct json *openai_responses_messages(struct openai_request *request, struct openai_error *error)
 {
-    struct conversation it = {
-        .messages = json_new_array(), .ignored = &request->ignored, .images = &request->images, .error = error};
+    struct conversation it = {.messages = json_new_array(),
+                              .earlier_items = request->stored.earlier_items,
+                              .ignored = &request->ignored,
+                              .images = &request->images,
+                              .error = error};
     const bool is_read = add_all(&it, request->original);
     end_turn(&it);
     if (!is_read) {

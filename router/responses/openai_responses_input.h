@@ -12,5 +12,6 @@
 
 /* Of the original body's `instructions` and `input`; images join the request's. NULL: *error says why not. */
 struct json *openai_responses_messages(struct openai_request *request, struct openai_error *error);
+bool responses_is_reference(const struct json *item); /* to an item of a stored response */
 
 #endif

@@ -5,12 +5,14 @@
 #include "router/openai/answer/openai_dialect.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
+#include "router/responses/responses_stored.h"
 
 static const struct dialect_endpoint endpoints[] = {
     {.path = "/v1/responses",
      .dialect = &responses_dialect,
      .kind = OPENAI_CHAT,
      .translate = openai_responses_begin,
+     .read = responses_stored_read,
      .id_prefix = "resp_",
      .is_resumable = true,
      .record_kind = 5},
@@ -18,6 +20,7 @@ static const struct dialect_endpoint endpoints[] = {
      .dialect = &responses_dialect,
      .kind = OPENAI_CHAT,
      .translate = openai_responses_begin_count,
+     .read = responses_stored_read_count,
      .id_prefix = "resp_"},
     {.path = "/v1/responses/compact",
      .dialect = &responses_dialect,
@@ -76,6 +79,17 @@ static void write_whole(struct buf *out, const struct openai_answer *answer, con
     responses_write_whole(answer->state, answer, usage, out);
 }
 
+static void write_stored(struct buf *items, struct buf *whole, const struct openai_answer *answer, const char *finish,
+                         const struct openai_usage *usage)
+{
+    struct responses *responses = answer->state;
+    responses_finish(responses, answer, finish, NULL);
+    buf_append_u8(items, '[');
+    buf_append_bytes(items, buf_bytes(&responses->output));
+    buf_append_u8(items, ']');
+    responses_write_whole(responses, answer, usage, whole);
+}
+
 const struct dialect responses_dialect = {
     .endpoints = endpoints,
     .endpoints_count = COUNT_OF(endpoints),
@@ -90,6 +104,7 @@ const struct dialect responses_dialect = {
     .whole = write_whole,
     .scores_per_text = true,
     .repeated = responses_write_repeated,
+    .stored = write_stored,
     .status = openai_dialect_status,
     .error = openai_dialect_error,
     .too_long = openai_dialect_too_long,

@@ -439,6 +439,7 @@ static void open_store(struct shell *shell)
     const struct store_config config = {.folder = shell->options.batches != NULL ? shell->options.batches : own,
                                         .metrics = shell->metrics,
                                         .tenant_bytes_max = (uint64_t)shell->options.batches_mib << 20,
+                                        .tenant_responses_bytes_max = (uint64_t)shell->options.responses_mib << 20,
                                         .context = shell,
                                         .done = on_stored};
     shell->store = store_open(&shell->loop, &config);
@@ -476,6 +477,7 @@ static void open_core(struct shell *shell)
         .batches_bytes_max = (uint64_t)shell->options.batches_mib << 20,
         .batch_file_bytes_max = (uint64_t)shell->options.batch_file_mib_max << 20,
         .batch_line_bytes_max = (size_t)shell->options.body_mib_max << 20,
+        .stores_responses = shell->options.batches_mib > 0,
         .batches_keep_s = (uint64_t)shell->options.batches_keep_s,
         .strict_fields = shell->options.fields == 1,
         .is_successor = handover_is_successor(),

@@ -47,7 +47,7 @@ struct shell_options {
     int64_t connections_max;
     int64_t answers_mib; /* that are kept */
     const char *batches; /* NULL: in the state folder */
-    int64_t batches_mib, batch_file_mib_max, batches_keep_s;
+    int64_t batches_mib, batch_file_mib_max, batches_keep_s, responses_mib;
     int64_t requests_max;
     int64_t idle_s;
     int64_t keys_stale_s; /* 0: never */

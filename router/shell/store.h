@@ -5,6 +5,7 @@
  *   TENANT/ID.output, .errors    an open batch's results
  *   open/TENANT.ID               a batch that is not over; the router that runs it has this file locked
  *   open/TENANT.ID.cancel        a client has cancelled it
+ *   responses/                   store_responses.h; they have a thread of their own, so that no request waits for a batch
  *
  * The folder is the only state, so any number of processes may share it: a router and its successor, or all routers of a
  * cluster. A lock ends with its process, and then the next poll of any of them claims the batch.
@@ -21,7 +22,7 @@
 
 struct store_config {
     const char *folder; /* made when it is first needed */
-    uint64_t tenant_bytes_max;
+    uint64_t tenant_bytes_max, tenant_responses_bytes_max;
     struct metrics *metrics;
     void *context;
     void (*done)(void *context, struct store_job *job); /* on the loop's thread */

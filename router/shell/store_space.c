@@ -13,11 +13,10 @@
 #include "base/metrics/process_facts.h"
 
 enum {
-    DISK_BYTES_MIN = 256 << 20, /* stay free for the rest of the router's state */
-    ENTRIES_MAX = 16384,        /* of each map */
-    REUSE_S = 10,               /* a count serves for so long, */
-    OBJECTS_PER_REUSE = 16,     /* once for every so many objects, */
-    GROWTH_PARTS = 64           /* and until one such part of the tenant's space was added */
+    ENTRIES_MAX = 16384,    /* of each map */
+    REUSE_S = 10,           /* a count serves for so long, */
+    OBJECTS_PER_REUSE = 16, /* once for every so many objects, */
+    GROWTH_PARTS = 64       /* and until one such part of the tenant's space was added */
 };
 
 struct count {

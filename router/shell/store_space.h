@@ -9,6 +9,8 @@
 #include "base/map.h"
 #include "router/batches/store_job.h"
 
+enum { DISK_BYTES_MIN = 256 << 20 }; /* stay free for the rest of the router's state */
+
 struct store_space {
     const char *path;
     uint64_t tenant_bytes_max;

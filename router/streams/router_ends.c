@@ -12,6 +12,7 @@
 #include "router/admission/router_prepare.h"
 #include "router/admission/router_room.h"
 #include "router/admission/router_shared.h"
+#include "router/admission/router_stored.h"
 #include "router/admission/router_usage.h"
 #include "router/core/footprint.h"
 #include "router/core/router_counts.h"
@@ -193,6 +194,7 @@ void ends_refuse(struct router *router, struct request *request, const struct op
         actions_open(actions, ROUTER_ABORT, request->number);
     } else if (request->head_sent) {
         actions_open(actions, ROUTER_STREAM_DATA, request->number);
+        request->answer.is_stored = false;
         dialect->failed(&actions->payload, &request->answer, error);
         actions_close(actions);
         actions_open(actions, ROUTER_STREAM_END, request->number);
@@ -355,14 +357,8 @@ void ends_respond(struct router *router, struct request *request)
     }
 }
 
-/* All its streams have finished. */
-static void complete(struct router *router, struct request *request)
+void ends_conclude(struct router *router, struct request *request)
 {
-    request->answer.completed_s =
-        MAX_OF(request->answer.created_s, (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000);
-    for (size_t i = 0; i < request->streams_count; i++) {
-        usage_end(router, request->streams[i]);
-    }
     if (request->asked.stream) {
         const struct openai_usage usage = request_usage(request);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
@@ -381,6 +377,19 @@ static void complete(struct router *router, struct request *request)
     } else {
         whole_write(request);
         ends_respond(router, request);
+    }
+}
+
+/* All its streams have finished. */
+static void complete(struct router *router, struct request *request)
+{
+    request->answer.completed_s =
+        MAX_OF(request->answer.created_s, (uint64_t)request->wall_s + (router->now_us - request->arrived_us) / 1000000);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        usage_end(router, request->streams[i]);
+    }
+    if (!stored_save(router, request)) {
+        ends_conclude(router, request);
     }
 }
 

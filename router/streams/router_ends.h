@@ -16,6 +16,8 @@ void ends_begin(struct router *router, struct request *request); /* the head of 
 /* Events for the parts that are ready, the head before the first. */
 void ends_write(struct router *router, struct stream *stream);
 void ends_finish(struct router *router, struct stream *stream, const char *reason, uint64_t completion_tokens);
+void ends_conclude(struct router *router,
+                   struct request *request); /* its last event or whole response, after stored_save */
 void ends_tick(struct router *router);
 void ends_all(struct router *router);
 

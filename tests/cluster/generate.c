@@ -134,10 +134,14 @@ struct generator {
 /* False: it has no flag that the simulator can use. */
 static bool write_setting(const struct setting *setting, char *out, size_t size)
 {
-    static const char *const by_syntax[] = {
-        [SETTING_NAME] = "{$O|}",      [SETTING_LABEL] = "{region=eu|region=us|}", [SETTING_LABEL_KEY] = "{region|}",
-        [SETTING_SHARE] = "{10%|50%}", [SETTING_SHARE_OR_NONE] = "{0%|10%|50%}",   [SETTING_SHARES] = "{50%|10%,50%|}",
-        [SETTING_DECIMAL] = "{0.1|2}"};
+    static const char *const by_syntax[] = {[SETTING_NAME] = "{$O|}",
+                                            [SETTING_LABEL] = "{region=eu|region=us|}",
+                                            [SETTING_LABEL_KEY] = "{region|}",
+                                            [SETTING_SHARE] = "{10%|50%}",
+                                            [SETTING_SHARE_OR_NONE] = "{0%|10%|50%}",
+                                            [SETTING_SHARES] = "{50%|10%,50%|}",
+                                            [SETTING_DECIMAL] = "{0.1|2}",
+                                            [SETTING_REQUEST_FIELDS] = ""};
     if (setting->flag == NULL) {
         return false;
     }

@@ -10,6 +10,7 @@
 #include "router/dialects/dialects.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_request.h"
+#include "router/selection/defaults.h"
 #include "router/selection/router_signals.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length);
@@ -77,9 +78,48 @@ static void check_kserve(const char *path, struct bytes body)
     }
 }
 
+/* The body ends at the first newline, and what the store has loaded follows it. */
+static void check_stored(struct bytes both)
+{
+    const uint8_t *end = memchr(both.data, '\n', both.length);
+    const size_t length = end != NULL ? (size_t)(end - both.data) : both.length;
+    const struct dialect_endpoint *endpoint = dialects_find_endpoint(BYTES_LITERAL("/v1/responses"));
+    struct dialect_head head = {.reads_stored = true, .may_store = true};
+    struct openai_request request;
+    struct openai_error error = {0};
+    bool is_read = dialect_read_call(endpoint, &head, &request, bytes_of(both.data, length), &error);
+    head.has_stored = is_read && request.stored.wanted.length > 0;
+    if (head.has_stored) {
+        is_read =
+            dialect_read_call(endpoint, &head, &request, bytes_of(both.data + length, both.length - length), &error);
+    }
+    if (is_read) {
+        check_request(&request);
+        openai_request_free(&request);
+    }
+}
+
+static void check_defaults(struct bytes text)
+{
+    struct openai_request request;
+    struct openai_error error;
+    CHECK(openai_request_read(&request, OPENAI_CHAT,
+                              BYTES_LITERAL("{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"a\"}]}"),
+                              &error));
+    defaults_apply(&request, text);
+    CHECK(request.defaults != NULL || text.length == 0 || !defaults_check(text, &error));
+    check_request(&request);
+    defaults_remove(&request);
+    openai_request_free(&request);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
 {
     if (length == 0) {
+        return 0;
+    }
+    if (data[0] == 's' || data[0] == 'd') {
+        (data[0] == 's' ? check_stored : check_defaults)(bytes_of(data + 1, length - 1));
         return 0;
     }
     if (data[0] == 'f') {

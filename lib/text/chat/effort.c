@@ -71,11 +71,22 @@ static int nearest(unsigned known, int wanted)
     return wanted;
 }
 
+static int level_of(const struct json *effort)
+{
+    int level = 0;
+    while (level < LEVELS && !json_is_string(effort, names[level]))
+        level++;
+    return level;
+}
+
+bool effort_is_level(const struct json *effort)
+{
+    return level_of(effort) < LEVELS;
+}
+
 struct json *effort_fit(const struct template *template, unsigned known, const struct json *context)
 {
-    int level = known != 0 ? 0 : LEVELS;
-    while (level < LEVELS && !json_is_string(json_get(context, "reasoning_effort"), names[level]))
-        level++;
+    const int level = known != 0 ? level_of(json_get(context, "reasoning_effort")) : LEVELS;
     if (level == LEVELS || json_get(context, "reasoning_strength") != NULL)
         return NULL;
     const bool is_off = !json_bool(json_get(context, "enable_thinking"), true) && (known & 1U << NONE) != 0;

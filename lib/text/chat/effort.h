@@ -12,5 +12,6 @@
 unsigned effort_probe(const struct template *template, enum toolcall_format format);
 /* A copy of the context with the nearest level, or the higher of two. NULL: nothing changes. */
 struct json *effort_fit(const struct template *template, unsigned known, const struct json *context);
+bool effort_is_level(const struct json *effort);
 
 #endif

@@ -36,7 +36,7 @@ function requestsPage(fleet) {
         && h("small", joined(`${count(one.prompt_tokens)} in, ${count(one.output_tokens)} out`, one.failovers && plural(one.failovers, "failover")))]],
       ["#TTFT", (one) => one.ttft_us && toned(micros(one.ttft_us), one.is_slow ? "warn" : ""), (one) => one.ttft_us],
       ["#Total", (one) => one.total_us && micros(one.total_us), (one) => one.total_us]],
-    { rows, hint: "Filter, or paste a request ID", text: (one) => [one.id, endOf(one), one.tenant, one.key, one.model, one.path, one.reason], none: "No router remembers such a request.",
+    { rows, hint: "Filter, or paste a request ID", text: (one) => [one.id, endOf(one), one.tenant, one.key, one.user, one.model, one.path, one.reason], none: "No router remembers such a request.",
       tools: [chip("tenant"), chip("model"), choice("only", ["", "All"], ["failed", "Failed"], ["slow", "Slow"]), choice("paused", ["", "Live"], ["1", "Paused"])],
       note: find ? more(`Look up the ID “${find}” on all routers`, link("requests", { id: find.trim() })) : hasMore && "These are each router's newest. To go further back, narrow the list." })];
 }
@@ -57,7 +57,7 @@ const story = (one) => [
     ["Time to first token", micros(one.ttft_us), one.is_slow && "missed its target", one.is_slow ? "warn" : ""], ["Total", micros(one.total_us), plural(one.failovers, "failover")],
     ["Prompt tokens", count(one.prompt_tokens), `${count(one.cached_tokens)} cached`], ["Output tokens", count(one.output_tokens)], ["Cost", money((one.cost ?? 0) / MONEY_UNIT)]),
   h(".columns", card("Details", null, facts(["Arrived", `${utc(one.came_us / 1e6, 23)} UTC`], ["Path", one.path], ["Model", modelLink(one.model)],
-    ["Tenant", tenantLink(one.tenant)], ["Key", one.key], ["Router", one.router])), timeline(one)),
+    ["Tenant", tenantLink(one.tenant)], ["Key", one.key], ["User", one.user], ["Router", one.router])), timeline(one)),
   one.attempts && card("Attempts", null, table(["Replica", "#After", "~Why this one", "~Why it left"],
     one.attempts.map((attempt) => [replicaLink(attempt.replica), millis((attempt.at_us ?? 0) / 1000), attempt.chosen, attempt.left])))];
 

@@ -52,6 +52,7 @@ function tenantPage(fleet, name) {
     keysCard(source.data, Map.groupBy(used, (row) => (seesFleet() ? row.key : state.me.id))),
     card("Settings", more("Batches", link("batches", { tenant: name })), facts(["Rate limits", [limitsOf(tenant) || "none", allowancesOf(source.data, `tenant/${tenant.name}`)]],
       ["Region", tenant.within ?? "any"], ["TTFT target", tenant.ttft_ms ? millis(tenant.ttft_ms) : "each model's own"], ["Fallback", tenant.takes_fallback ? "on" : "off"],
-      ["Prompts", tenant.record_s ? `recorded for ${span(tenant.record_s)}` : "not recorded"], ["Created", when(tenant.created_s)])),
+      ["Prompts", tenant.record_s ? `recorded for ${span(tenant.record_s)}` : "not recorded"],
+      ["Responses", tenant.store_responses_s ? `stored for ${span(tenant.store_responses_s)}` : "not stored"], ["Created", when(tenant.created_s)])),
     seesFleet() && commands(`shoal key create --tenant ${word(name)}`, `shoal limit set --tenant ${word(name)} --requests N/min`, `shoal budget set --tenant ${word(name)} --month AMOUNT`)];
 }

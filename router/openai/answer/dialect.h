@@ -27,7 +27,9 @@ enum dialect_task { DIALECT_CALL, DIALECT_MODEL, DIALECT_MODEL_READY, DIALECT_SE
 /* What the path and headers of a call say that its body doesn't. */
 struct dialect_head {
     char model[256];
-    uint64_t json_bytes; /* of the body, before its binary data; 0: all */
+    uint64_t json_bytes;          /* of the body, before its binary data; 0: all */
+    bool reads_stored, may_store; /* its tenant has stored responses; and no header forbids storing this one */
+    bool has_stored;              /* this is the second reading: in place of the body comes what asked->stored wanted */
 };
 
 /* As openai_request_read. */
@@ -54,7 +56,7 @@ struct dialect_endpoint {
     enum dialect_task task;       /* the members below are for DIALECT_CALL */
     enum openai_kind kind;        /* what the body is read as, */
     openai_translator *translate; /* after this has rewritten it; optional */
-    dialect_reader *read;         /* optional, in place of that: for a dialect with read_head */
+    dialect_reader *read;         /* optional, in place of that for calls that have a head */
     dialect_writer *write;        /* optional, in place of the dialect's `whole` */
     const char *id_prefix;        /* of its answers */
     bool is_batchable;            /* a line of `shoal run`'s input may name it */
@@ -112,6 +114,9 @@ struct dialect {
     bool scores_have_ids; /* it writes them with logprobs_write_next */
     /* Optional: the members of the request that its answer repeats, as JSON, for a router that takes the stream over. */
     void (*repeated)(const struct openai_request *asked, struct buf *out);
+    /* For requests with stored.input, before `end` or `whole`: the answer's items as a JSON array, and the whole answer. */
+    void (*stored)(struct buf *items, struct buf *whole, const struct openai_answer *answer, const char *finish,
+                   const struct openai_usage *usage);
 
     /* ---- errors and headers */
     unsigned (*status)(const struct openai_error *error);
@@ -142,8 +147,8 @@ static inline bool dialect_read(const struct dialect_endpoint *endpoint, struct 
 static inline bool dialect_read_call(const struct dialect_endpoint *endpoint, const struct dialect_head *head,
                                      struct openai_request *request, struct bytes body, struct openai_error *error)
 {
-    return endpoint->read != NULL ? endpoint->read(request, head, body, error)
-                                  : dialect_read(endpoint, request, body, error);
+    return endpoint->read != NULL && head != NULL ? endpoint->read(request, head, body, error)
+                                                  : dialect_read(endpoint, request, body, error);
 }
 
 #endif

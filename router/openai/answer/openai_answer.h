@@ -45,6 +45,7 @@ struct openai_answer {
     bool include_usage;              /* streams: every chunk has "usage": null, and one more has the usage */
     bool may_call;                   /* tools are there: the content may turn out to be null */
     struct openai_usage begun;       /* streams: what was known when the first choice began */
+    bool is_stored;                  /* later requests can refer to it; until its end, that is only the intention */
     bool short_ids;                  /* calls' ids have nine letters and digits, as Mistral's templates demand */
 };
 

@@ -16,6 +16,7 @@ target_link_libraries(test_router_keeper PRIVATE shoal_net)
 target_sources(test_router_batches PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/store_folder.c
     ${CMAKE_SOURCE_DIR}/router/shell/store_space.c)
 target_link_libraries(test_router_batches PRIVATE shoal_net)
+target_sources(test_router_stored PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/store_responses.c)
 target_sources(test_router_headers PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/headers.c)
 target_link_libraries(test_router_headers PRIVATE shoal_net)
 target_sources(test_router_ledger PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/ledger.c)

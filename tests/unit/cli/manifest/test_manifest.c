@@ -360,9 +360,10 @@ static void change_setting(size_t row, struct proto_view_model *model)
     const bool is_fraction = setting->syntax == SETTING_SHARE || setting->syntax == SETTING_SHARE_OR_NONE ||
                              setting->syntax == SETTING_SHARES || setting->syntax == SETTING_DECIMAL;
     snprintf(texts[row], sizeof(texts[row]),
-             is_fraction                        ? "0.%zu"
-             : setting->syntax == SETTING_LABEL ? "key=%zu"
-                                                : "/text%zu",
+             is_fraction                                 ? "0.%zu"
+             : setting->syntax == SETTING_REQUEST_FIELDS ? "{\"top_k\": %zu}"
+             : setting->syntax == SETTING_LABEL          ? "key=%zu"
+                                                         : "/text%zu",
              row);
     items[row].name = bytes_of_text(texts[row]);
     if (setting->type == SETTING_LIST) {

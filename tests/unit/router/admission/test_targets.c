@@ -217,11 +217,27 @@ static void a_request_falls_back_whenever_its_wake_is_refused(void **state)
     lab_free(pair.lab);
 }
 
+static void a_fallback_has_only_its_own_defaults(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    pair.models[0].rest = PROTO_REST_RESTING;
+    pair.models[0].request_defaults = BYTES_LITERAL("{\"stop\": \"y\"}");
+    pair.models[1].request_defaults = BYTES_LITERAL("{\"max_tokens\": 3}");
+    pair_view(&pair);
+    const uint64_t request = ask_resting(&pair, "sk-1", (struct proto_wake){.lacks_room = true});
+    pair_answer(&pair, request, "xyzz", PROTO_FINISH_LENGTH);
+    assert_true(said(pair.lab, request, "\"text\":\"xyz\""));
+    lab_free(pair.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_request_falls_back_whenever_its_wake_is_refused),
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
+        cmocka_unit_test(a_fallback_has_only_its_own_defaults),
         cmocka_unit_test(the_lowest_tier_falls_back_first),
         cmocka_unit_test(some_requests_never_fall_back),
         cmocka_unit_test(a_fallback_that_is_late_itself_gets_no_more),
