@@ -60,6 +60,7 @@ struct reasoning {
     enum reasoning_state state;
     bool begun;                       /* INSIDE: something but newlines came; channels: a header came */
     size_t matched;                   /* of the tag that is looked for */
+    size_t matched_end;               /* channels: of the tag that ends one call */
     size_t newlines;                  /* INSIDE: held back, before what is matched */
     struct buf held;                  /* START: blanks; in a format of channels, markup */
     bool in_call, in_string, escaped; /* channels: the body is a call's arguments, and where in them the last byte is */

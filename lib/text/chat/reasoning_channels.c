@@ -110,7 +110,7 @@ static void end_header(struct reasoning *reasoning, struct buf *content)
     }
     begin_body(reasoning, !is_call && bytes_contains(header, format->thinks) ? REASONING_INSIDE : REASONING_OUTSIDE);
     reasoning->in_call = is_call;
-    reasoning->matched = 0;
+    reasoning->matched = reasoning->matched_end = 0;
     reasoning->begun = true;
 }
 
@@ -128,18 +128,23 @@ static void read_header(struct reasoning *reasoning, struct buf *content)
         end_header(reasoning, content);
 }
 
+/* Takes one more byte. True: only blanks and the held bytes have come since the tag. */
+static bool follows_tag(const struct reasoning *reasoning, const char *tag, size_t *matched, uint8_t byte)
+{
+    if (tag[*matched] != '\0' || (reasoning->held.length == 1 && byte != '<' && !bytes_is_blank(byte)))
+        *matched = byte != 0 && byte == (uint8_t)tag[*matched] ? *matched + 1 : byte == '<';
+    return tag[*matched] == '\0';
+}
+
 /* Holds the start of a piece that would end the body. In a string of a call's arguments none does. */
 static void read_body(struct reasoning *reasoning, uint8_t byte, struct buf *out)
 {
     struct buf *held = &reasoning->held;
     const struct toolcall_syntax *call = toolcall_syntax(formats[reasoning->format].calls);
-    if (reasoning->in_call &&
-        call->style == TOOLCALL_TAGS) { /* all but what directly follows `close` counts as a string */
-        const char *close = call->close + strspn(call->close, "\n");
-        if (close[reasoning->matched] != '\0' || (held->length == 1 && byte != '<' && !bytes_is_blank(byte)))
-            reasoning->matched =
-                byte != 0 && byte == (uint8_t)close[reasoning->matched] ? reasoning->matched + 1 : byte == '<';
-        reasoning->in_string = close[reasoning->matched] != '\0';
+    if (reasoning->in_call && call->style == TOOLCALL_TAGS) { /* all but what follows these two counts as a string */
+        const bool is_ended = follows_tag(reasoning, call->end, &reasoning->matched_end, byte);
+        reasoning->in_string =
+            !follows_tag(reasoning, call->close + strspn(call->close, "\n"), &reasoning->matched, byte) && !is_ended;
     } else if (reasoning->in_call) {
         reasoning->in_string ^= byte == '"' && !reasoning->escaped;
         reasoning->escaped = reasoning->in_string && !reasoning->escaped && byte == '\\';

@@ -73,6 +73,7 @@ struct toolcall_syntax {
 
     /* Slips that models make. The parser accepts them, and the grammar does not. */
     bool drops_trigger;      /* TAGS: calls may begin with `first`, which has the trigger's first byte */
+    bool drops_value_end;    /* TAGS: a line that begins with the next key, or with `end`, may end a value */
     const char *loose_first; /* in place of `first` */
     const char *loose_value; /* in place of text_value; the tool's schema then decides the type */
 };

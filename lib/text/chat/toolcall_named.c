@@ -145,6 +145,10 @@ static enum match read_name(struct toolcall *toolcall, const char *before)
     take_text(&scan, before);
     const struct bytes name = take_word(&scan, toolcall_is_name_byte);
     take_text(&scan, syntax->named);
+    if (tags && syntax->first[0] != '\0' && scan.match == MATCH_YES) { /* the opening tag may come twice */
+        const struct scan again = after(after(after(scan, syntax->first), terminated(toolcall, name)), syntax->named);
+        scan = again.match != MATCH_NO ? again : scan;
+    }
     const char *start = tags ? syntax->key : "{";
     enum match match = followed_by(scan, start);
     if (tags && followed_by(scan, syntax->end) > match) {
@@ -235,11 +239,12 @@ static void read_after(struct toolcall *toolcall)
     const struct toolcall_syntax *syntax = toolcall->syntax;
     const bool encloses = syntax->close[0] != '\0'; /* else another call has a trigger of its own */
     const enum match close = encloses ? followed_by(scan_held(toolcall), syntax->close) : MATCH_NO;
-    const enum match surplus = followed_by(scan_held(toolcall), syntax->style == TOOLCALL_TAGS ? syntax->end : NULL);
+    const enum match surplus = followed_by(scan_held(toolcall), strrchr(syntax->end, '<'));
+    const char *other = syntax->loose_first != NULL ? syntax->loose_first : syntax->first;
     if (either(close, surplus) == MATCH_YES) {
         toolcall_clear_held(toolcall);
         toolcall->state = close == MATCH_YES ? TOOLCALL_OUTSIDE : TOOLCALL_AFTER;
-    } else if ((!encloses || read_either_name(toolcall, syntax->next, syntax->first) == MATCH_NO) &&
+    } else if ((!encloses || read_either_name(toolcall, syntax->next, other) == MATCH_NO) &&
                either(close, surplus) == MATCH_NO) {
         toolcall_read_again(toolcall, 0);
     }
@@ -368,11 +373,23 @@ static enum match ends_value(struct toolcall *toolcall, struct scan tag, bool ha
                   last_call(toolcall, rest) != MATCH_NO ? MATCH_OPEN : MATCH_NO);
 }
 
-/* Whether the byte before `judged` is a line break that the format would count as markup. */
+/* Whether the byte before `judged` is a line break that the format may count as markup. */
 static bool follows_own_break(const struct toolcall *toolcall)
 {
-    return toolcall->syntax->value_end[0] == '\n' && toolcall->judged > 0 &&
+    return toolcall->syntax->drops_value_end && toolcall->judged > 0 &&
            toolcall->held.data[toolcall->judged - 1] == '\n';
+}
+
+/* In a value that can't be a string, a doubled opening or closing tag is a slip. */
+static struct bytes without_doubled_tags(struct toolcall *toolcall, struct bytes value)
+{
+    struct scan scan = {value, 0, (toolcall->value_types & TOOLCALL_STRING) == 0 ? MATCH_YES : MATCH_NO};
+    if (next_key(toolcall, scan, false) == MATCH_YES)
+        scan.at = (size_t)((const uint8_t *)memchr(value.data, '>', value.length) + 1 - value.data);
+    const struct bytes closer = bytes_trim(bytes_of_text(toolcall->syntax->value_end), "\n^");
+    value = bytes_trim(bytes_of(value.data + scan.at, value.length - scan.at), BYTES_BLANKS);
+    value.length -= scan.match == MATCH_YES && bytes_ends_with(value, closer) ? closer.length : 0;
+    return value;
 }
 
 /* At `judged`. */
@@ -380,8 +397,11 @@ static void end_value(struct toolcall *toolcall)
 {
     const struct scan closed = after(scan_from(toolcall, toolcall->judged), toolcall->syntax->value_end);
     const size_t rest = toolcall->held.length - (closed.match == MATCH_YES ? closed.at : toolcall->judged);
-    const struct bytes value = bytes_of(toolcall->held.data, toolcall->judged - follows_own_break(toolcall));
-    if (toolcall->value_types == TOOLCALL_STRING || !toolcall_convert(value, toolcall->value_types, &toolcall->args)) {
+    const bool has_break =
+        follows_own_break(toolcall) && (closed.match != MATCH_YES || toolcall->syntax->value_end[0] == '\n');
+    const struct bytes value = bytes_of(toolcall->held.data, toolcall->judged - has_break);
+    if (toolcall->value_types == TOOLCALL_STRING ||
+        !toolcall_convert(without_doubled_tags(toolcall, value), toolcall->value_types, &toolcall->args)) {
         pass_string(toolcall, toolcall->held.length - value.length);
         buf_append_u8(&toolcall->args, '"');
     }
@@ -443,17 +463,21 @@ static bool pass_literal(struct toolcall *toolcall, size_t keep)
     return complete;
 }
 
-/* Only the start of a quote is held. */
+/* Only the start of a quote, or of the call's end, is held. */
 static void read_literal(struct toolcall *toolcall, uint8_t byte)
 {
     const struct bytes quote = bytes_of_text(toolcall->syntax->quote), held = buf_bytes(&toolcall->held);
+    const struct bytes end = bytes_of_text(toolcall->syntax->end);
+    const bool may_end =
+        toolcall->literal.string == LITERAL_OUTSIDE && toolcall->literal.depth == 1 && bytes_starts_with(end, held);
     if (bytes_equal(quote, held)) {
         toolcall_literal_quote(&toolcall->literal, &toolcall->args);
         toolcall_clear_held(toolcall);
-    } else if (bytes_starts_with(quote, held)) {
+    } else if (bytes_starts_with(quote, held) || (may_end && held.length < end.length)) {
         return;
     } else if (held.length > 1 && toolcall->literal.string == LITERAL_OUTSIDE) { /* a tag where a brace should be */
         toolcall_literal_flush(&toolcall->literal, &toolcall->args);
+        buf_append_text(&toolcall->args, may_end ? "}" : "");
         break_off(toolcall);
     } else if (pass_literal(toolcall, byte == quote.data[0])) {
         toolcall_end_call(toolcall);
@@ -507,6 +531,8 @@ void toolcall_named_finish(struct toolcall *toolcall, bool is_cut)
     if (toolcall->state == TOOLCALL_VALUE) {
         pass_string(toolcall, 0);
     } else if (toolcall->state == TOOLCALL_LITERAL) {
+        if (toolcall->literal.string == LITERAL_OUTSIDE)
+            toolcall_clear_held(toolcall); /* half a tag */
         (void)pass_literal(toolcall, 0);
         toolcall_literal_flush(&toolcall->literal, &toolcall->args);
     } else if (toolcall->state > TOOLCALL_NAME && followed_by(scan_held(toolcall), awaited) != MATCH_NO) {

@@ -67,6 +67,8 @@ static void sections(void **state)
          "Done."},
         {REASONING_INKLING, false,
          "<|content_thinking|>Hm.<|end_message|><|message_model|><|content_text|>Done.<|end_message|>", "Hm.", "Done."},
+        {REASONING_MUSE, false, " to=f<|message|></atem:invoke><|eom|><|start|>assistant to=self<|message|>Hm.", "Hm.",
+         "</atem:invoke>"},
         {REASONING_INKLING, false, "No header", "", "No header"},
         /* Calls, in the ways that models write them. */
         {REASONING_HARMONY, false, ANALYSIS "a" NEXT CALL "{\"\\\"<|end|>\"}<|call|>", "a", CALL "{\"\\\"<|end|>\"}"},

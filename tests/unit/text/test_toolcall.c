@@ -306,6 +306,8 @@ static void slips_are_recovered(void **state)
         {UNOPENED("f") "\n" QWEN(MEMBER("n", "1")), ONE(0) ONE(1)},
         {QWEN("<parameter=s>\nsrc\n" MEMBER("n", "2")), "«0:f:{\"s\":\"src\",\"n\":2}»"},
         {QWEN("<parameter=n>\n1\n"), ONE(0)},
+        {QWEN("<function=f><parameter=n>" MEMBER("n", "1")), ONE(0)},
+        {QWEN(MEMBER("n", "1") "</parameter>"), ONE(0)},
         {"<tool_call>" UNOPENED("f") UNOPENED("f") "</tool_call>", ONE(0) ONE(1)},
         {QWEN(MEMBER("n", "1") "</function>\n"), ONE(0)},
         {"```\nopen\n" QWEN(MEMBER("n", "1")), "```\nopen" ONE(0)},
@@ -318,6 +320,19 @@ static void slips_are_recovered(void **state)
         &(struct example){
             "<｜DSML｜invoke name=\"f\"><｜DSML｜parameter name=\"n\">1</｜DSML｜parameter></｜DSML｜invoke>", ONE(0)},
         1);
+    check(TOOLCALL_SEED,
+          &(struct example){"<seed:tool_call><function=f><parameter=s>a\n<parameter=n>1</parameter></function>",
+                            "«0:f:{\"s\":\"a\",\"n\":1}»"},
+          1);
+    check(TOOLCALL_KIMI,
+          &(struct example){"<|tool_calls_section_begin|><|tool_call_begin|>f:0<|tool_call_argument_begin|>{\"n\":1}<|"
+                            "tool_call_end|><|tool_call_end|>",
+                            ONE(0)},
+          1);
+    check(TOOLCALL_MUSE,
+          &(struct example){"<atem:invoke name=\"f\"><atem:parameter name=\"n\">1</atem:parameter></atem:invoke>",
+                            ONE(0)},
+          1);
     check(TOOLCALL_GEMMA4, &(struct example){"<|tool_call>:f{n:1}<tool_call|>", ONE(0)}, 1);
     check(TOOLCALL_GLM, &(struct example){"<tool_call>f<arg_key>n</arg_key>1</arg_value></tool_call>", ONE(0)}, 1);
 }
@@ -356,7 +371,8 @@ static void variants_of_other_formats(void **state)
     static const struct example gemma[] = {
         {"<|tool_call>call:f{ a : <|\"|><|\"<<|\"|>, <|\"|>b c<|\"|>:[None,\"x\",word]}<tool_call|>",
          "«0:f:{\"a\":\"<|\\\"<\",\"b c\":[null,\"x\",\"word\"]}»"},
-        {"<|tool_call>call:f{a:1<tool_call|>So", "«0:f:{\"a\":1»So"},
+        {"<|tool_call>call:f{a:1<tool_call|>So", "«0:f:{\"a\":1}»So"},
+        {"<|tool_call>call:f{a:[1<tool_call|>So", "«0:f:{\"a\":[1»So"},
         {"<|tool_call>call:f{a:<|\"|>half<|", "«0:f:{\"a\":\"half<|»"},
     };
     static const struct example kimi[] = {
