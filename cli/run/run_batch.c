@@ -209,7 +209,7 @@ static bool submit(const struct run_batch *batch, const struct run_batch_line *l
                      .top_p = (float)asked->sampling.top_p,
                      .min_p = (float)asked->sampling.min_p,
                      .seed = asked->sampling.has_seed ? asked->sampling.seed
-                                                      : (uint64_t)batch->options->seed + line->handle},
+                                                      : (uint64_t)batch->options->seed + line->request->number},
         .rules = rules_of(&asked->sampling, &biases),
         .scores = asked->scores,
         .scores_prompt = asked->echo && asked->scores > 0,
@@ -323,9 +323,8 @@ static void complete(struct run_batch_line *line, const char *reason, uint64_t c
     stream_flush(stream, reason);
     stream->completion_tokens = line->request->asked.only_scores ? 0 : completion_tokens;
     const struct openai_usage usage = request_usage(line->request);
-    const struct openai_choice choice = {.parts = &stream->parts,
-                                         .logprobs = line->request->asked.scores > 0 ? &stream->logprobs : NULL,
-                                         .finish = stream_finish_reason(stream, reason)};
+    stream->finish = stream_finish_reason(stream, reason);
+    const struct openai_choice choice = stream_choice(stream, 0);
     openai_write_completion(&line->body, &line->request->answer, &choice, 1, &usage);
     line->http_status = 200;
 }
@@ -348,17 +347,26 @@ bool run_batch_line_token(struct run_batch_line *line, const struct batch_event 
                                                      .predicted_rejected = drafts->predicted_rejected});
     if (scores != NULL && !line->request->asked.only_scores)
         run_batch_line_scored(line, scores);
-    line->request->asked.thinking_budget = 0; /* a line is never submitted again */
-    if (stream_take(stream, stream->ids.count, &event->id, 1) != STREAM_STOPPED)
-        return false;
-    complete(line, "stop", stream_new_tokens(line->request->streams[0]));
-    return true;
+    const enum stream_took took = stream_take(stream, stream->ids.count, &event->id, 1);
+    const char *reason = took == STREAM_STOPPED ? "stop" : took == STREAM_STEERED ? stream_ended_by_ids(stream) : NULL;
+    if (reason != NULL)
+        complete(line, reason, stream_new_tokens(stream));
+    return took != STREAM_TOOK;
+}
+
+bool run_batch_continue(const struct run_batch *batch, struct run_batch_line *line)
+{
+    struct openai_error error;
+    line->handle += UINT64_C(1) << 40; /* the engine has yet to end the last one */
+    if (!run_batch_line_done(line) && !submit(batch, line, &error))
+        refuse(line, &error);
+    return !run_batch_line_done(line);
 }
 
 void run_batch_line_finish(struct run_batch_line *line, const char *reason, uint32_t cached_tokens,
                            uint32_t completion_tokens)
 {
-    line->request->streams[0]->cached_tokens = cached_tokens;
+    line->request->streams[0]->cached_tokens = line->handle == line->request->number ? cached_tokens : 0;
     if (reason != NULL) {
         complete(line, reason, MAX_OF(stream_new_tokens(line->request->streams[0]), completion_tokens));
         return;

@@ -48,9 +48,11 @@ bool run_batch_line_failed(const struct run_batch_line *line); /* once it is don
 
 /* Of the prompt's next token, where the answer begins with the prompt. */
 void run_batch_line_scored(struct run_batch_line *line, const struct plan_scores *scores);
-/* True: the answer is whole, and the engine's stream must be cancelled. */
+/* True: the engine's stream must be cancelled, since the answer is whole or its thinking budget has replaced the token. */
 MUST_CHECK bool run_batch_line_token(struct run_batch_line *line, const struct batch_event *event,
                                      const struct plan_scores *scores);
+/* After that. True: the line goes on, under a new handle. */
+bool run_batch_continue(const struct run_batch *batch, struct run_batch_line *line);
 /* `reason`: "stop" or "length"; NULL: the engine could not go on. */
 void run_batch_line_finish(struct run_batch_line *line, const char *reason, uint32_t cached_tokens,
                            uint32_t completion_tokens);

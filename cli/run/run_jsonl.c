@@ -158,11 +158,14 @@ static void take_event(struct jsonl *jsonl, const struct batch_event *event, con
         engine_cancel(jsonl->model->engine, event->handle);
     } else if (entry->batch != NULL) {
         run_batch_line_finish(entry->batch, reason_of(event), event->cached_tokens, event->completion_tokens);
-        jsonl->failed = jsonl->failed || run_batch_line_failed(entry->batch);
     } else {
         run_stream_finish(entry->stream, event);
     }
     (void)map_remove_u64(&jsonl->entries_by_handle, event->handle);
+    if (entry->batch != NULL && run_batch_continue(&jsonl->batch, entry->batch))
+        CHECK(map_put_u64(&jsonl->entries_by_handle, entry->batch->handle, entry) == STATUS_OK);
+    else if (entry->batch != NULL)
+        jsonl->failed = jsonl->failed || run_batch_line_failed(entry->batch);
 }
 
 static enum status step(struct jsonl *jsonl, struct error *error)

@@ -13,6 +13,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import KEYS, Fleet
+from tests.e2e.offline import shoal_run
 
 sys.path.insert(0, str(ROOT / "tests/support"))
 from script_model import ScriptModel  # noqa: E402
@@ -52,6 +53,14 @@ def serve(folder, model):
 
 def chat(fleet, **fields):
     return fleet.client().chat.completions.create(model="tiny", messages=[{"role": "user", "content": "A"}], **fields)
+
+
+def run_chat(folder, model, **fields):
+    model.write(folder / "model.gguf")
+    body = {"model": "model", "messages": [{"role": "user", "content": "A"}], "temperature": 0, "max_tokens": 99, **fields}
+    done = shoal_run(folder / "model.gguf", lines=[{"custom_id": "1", "method": "POST", "url": "/v1/chat/completions", "body": body}])
+    assert done.returncode == 0, done
+    return json.loads(done.stdout)["response"]["body"]["choices"][0]
 
 
 @pytest.fixture(scope="module", params=THOUGHTS)
@@ -196,6 +205,22 @@ def test_reasoning_with_a_schema_and_a_budget(tmp_path):
         assert thoughts[:-1].startswith(thought.thinking) and json.loads(answer.text) in schema["enum"]
     finally:
         fleet.stop()
+
+
+def test_a_blank_line_may_follow_thoughts_that_the_prompt_opened(tmp_path):
+    """The model would leave its script if the grammar forbade one token of it."""
+    model = ScriptModel({">": 'Hm.</think>\n\n"low water"'}, "{# </think> #}{{ messages[-1].content }}<think>")
+    message = run_chat(tmp_path, model, guided_json={"type": "string"})["message"]
+    assert (message["reasoning_content"], message["content"]) == ("Hm.", '"low water"')
+
+
+def test_shoal_run_keeps_a_thinking_budget(tmp_path):
+    thoughts = "Is low water before noon, or much later?"
+    model = ScriptModel({"A": f"<think>{thoughts}", ">": "It ebbs."}, "{# </think> #}{{ messages[-1].content }}")
+    choice = run_chat(tmp_path, model, thinking_token_budget=3, return_token_ids=True)
+    assert thoughts[:-1].startswith(choice["message"]["reasoning_content"]) and choice["message"]["content"] == "It ebbs."
+    assert model.tokens.index(">") in choice["token_ids"]
+    assert run_chat(tmp_path, model, thinking_token_budget=0, max_tokens=5)["finish_reason"] == "length"
 
 
 def test_a_forced_call_invents_no_arguments(random_weights):
