@@ -15,9 +15,9 @@ enum { RECORD_BYTES_MAX = (1 << 20) + (32 << 10), MEMORY_BYTES_MAX = 4 << 20 };
 static bool is_wanted(const struct request *request)
 {
     const struct openai_request *asked = &request->asked;
-    return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->returns_ids &&
-           !asked->only_scores && !asked->images.are_shown && openai_request_prompts(asked) == 1 &&
-           asked->best_of == asked->n && asked->n <= EVENT_IDS_CHOICES_MAX;
+    return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->only_scores &&
+           !asked->images.are_shown && openai_request_prompts(asked) == 1 && asked->best_of == asked->n &&
+           asked->n <= EVENT_IDS_CHOICES_MAX;
 }
 
 /* 1 + what its client was told of the prompt's cached tokens; 0: nothing yet. */
@@ -83,6 +83,7 @@ static bool write_record(const struct stream *stream, struct buf *out)
         .adapter_version = request->adapter.version,
         .thinking_budget = asked->thinking_budget,
         .shows_specials = asked->shows_specials,
+        .returns_ids = asked->returns_ids,
         .shows_stop = asked->shows_stop,
         .thoughts = asked->thoughts,
         .wants_thoughts = asked->wants_thoughts,
@@ -197,6 +198,7 @@ static void read_asked(struct openai_request *asked, const struct proto_stream_r
     asked->thoughts = (enum openai_thoughts)record->thoughts;
     asked->thinking_budget = (uint32_t)record->thinking_budget;
     asked->shows_specials = record->shows_specials;
+    asked->returns_ids = record->returns_ids;
     asked->shows_stop = record->shows_stop;
     asked->wants_thoughts = record->wants_thoughts;
     asked->stop_count = record->stops_count;

@@ -55,31 +55,49 @@ static const struct {
     {"tools", "[]"},
 };
 
-/* The Open Responses schema requires members that a client may leave out of an object. They are taken from `defaults`. */
-static void write_completed(struct buf *out, const struct json *value, const char *defaults)
+/* The Open Responses schema requires members that a client may leave out of an object in this place, and of this type. */
+static const char *const required[][3] = {
+    {"tools", "function", "{\"description\":null,\"parameters\":null,\"strict\":false}"},
+    {"format", "json_schema", "{\"description\":\"\",\"strict\":false}"},
+    {"tool_choice", "allowed_tools", "{\"mode\":\"auto\"}"},
+};
+
+/* The object with those, or else with the members of `defaults`. `name` is where it stands. */
+static struct json *completed(const struct json *value, const char *name, const char *defaults)
 {
     struct json *all = NULL;
-    if (json_kind(value) == JSON_OBJECT && defaults[0] == '{') {
-        CHECK(json_parse(bytes_of_text(defaults), &all, &(struct error){0}) == STATUS_OK);
+    for (size_t i = 0; i < COUNT_OF(required); i++) {
+        defaults = strcmp(name, required[i][0]) == 0 && json_is_string(json_get(value, "type"), required[i][1])
+                       ? required[i][2]
+                       : defaults;
     }
-    void *at = NULL;
+    if (json_kind(value) != JSON_OBJECT || defaults[0] != '{') {
+        return json_share(value);
+    }
+    CHECK(json_parse(bytes_of_text(defaults), &all, &(struct error){0}) == STATUS_OK);
     struct bytes key;
     const struct json *member;
-    while (all != NULL && json_next(value, &at, &key, &member)) {
-        json_put(all, key, json_share(member));
+    for (void *at = NULL; json_next(value, &at, &key, &member);) {
+        if (json_kind(member) != JSON_NULL) {
+            json_put(all, key, completed(member, (const char *)key.data, ""));
+        }
     }
-    json_write_value(out, all != NULL ? all : value);
+    return all;
+}
+
+static void write_completed(struct buf *out, const struct json *value, const char *name, const char *defaults)
+{
+    struct json *all = completed(value, name, defaults);
+    json_write_value(out, all);
     json_free(all);
 }
 
 static void write_tools(struct buf *out, const struct json *tools)
 {
-    static const char function[] = "{\"description\":null,\"parameters\":null,\"strict\":false}";
     buf_append_u8(out, '[');
     for (size_t i = 0; i < json_count(tools); i++) {
         buf_append_text(out, i > 0 ? "," : "");
-        write_completed(out, json_at(tools, i),
-                        json_is_string(json_get(json_at(tools, i), "type"), "function") ? function : "");
+        write_completed(out, json_at(tools, i), "tools", "");
     }
     buf_append_u8(out, ']');
 }
@@ -95,7 +113,7 @@ static void write_repeated(struct json_writer *json, const struct openai_request
         } else if (strcmp(repeated[i].name, "tools") == 0) {
             write_tools(out, value);
         } else {
-            write_completed(out, value, repeated[i].otherwise);
+            write_completed(out, value, repeated[i].name, repeated[i].otherwise);
         }
     }
 }
@@ -270,8 +288,6 @@ static void write_item(struct buf *out, const struct responses *responses, const
     }
     if (responses->kind == PART_REASONING && !is_new && responses->asked->wants_thoughts) {
         openai_write_thought(json_add_raw(&json, "encrypted_content"), buf_bytes(&responses->text));
-    } else if (responses->kind == PART_REASONING) {
-        json_add_null(&json, "encrypted_content");
     }
     json_end(&json);
 }

@@ -326,7 +326,8 @@ static struct json *allowed(const struct responses_offer *offer, const struct js
         }
     }
     json_free(groups);
-    openai_put(inner, "mode", json_share(json_get(choice, "mode")));
+    const struct json *mode = json_get(choice, "mode");
+    openai_put(inner, "mode", json_kind(mode) != JSON_NULL ? json_share(mode) : json_new_text(BYTES_LITERAL("auto")));
     openai_put(inner, "tools", list);
     openai_put(made, "type", json_share(json_get(choice, "type")));
     openai_put(made, "allowed_tools", inner);

@@ -176,6 +176,17 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
     }
 }
 
+static struct proto_stream_tokens one_of(const struct proto_stream_tokens *tokens, size_t at)
+{
+    struct proto_stream_tokens one =
+        at == 0 ? *tokens : (struct proto_stream_tokens){.position = tokens->position + at};
+    one.ids = tokens->ids + at;
+    one.ids_count = 1;
+    one.scores_count = at < tokens->scores_count;
+    one.scores = one.scores_count > 0 ? tokens->scores + at : NULL;
+    return one;
+}
+
 void answers_tokens(struct router *router, struct replica *replica, const struct proto_tokens *message)
 {
     for (size_t i = 0; i < message->streams_count; i++) {
@@ -184,9 +195,14 @@ void answers_tokens(struct router *router, struct replica *replica, const struct
         if (stream != NULL) {
             hedges_hear(router, stream, replica, message->epoch, tokens->attempt);
         }
-        if (stream != NULL && stream_awaits(stream, replica, message->epoch, tokens->attempt) &&
-            stream->state != STREAM_ENDING) {
-            take_tokens(router, stream, tokens);
+        /* A router that resumes the stream takes its ids one by one, and must write the same events. */
+        const bool splits = stream != NULL && stream->request->events.is_told && tokens->ids_count > 1;
+        for (size_t at = 0; stream != NULL && at < (splits ? tokens->ids_count : 1); at++) {
+            if (!stream_is_over(stream) && stream_awaits(stream, replica, message->epoch, tokens->attempt) &&
+                stream->state != STREAM_ENDING) {
+                const struct proto_stream_tokens part = splits ? one_of(tokens, at) : *tokens;
+                take_tokens(router, stream, &part);
+            }
         }
     }
 }

@@ -269,6 +269,30 @@ static void a_stop_string_is_found_again(void **state)
         .said = {"one EN two END"}});
 }
 
+static void token_ids_come_once(void **state)
+{
+    (void)state;
+    check_all_places(&(struct script){.path = "/v1/chat/completions",
+                                      .body = "{\"model\":\"m\",\"stream\":true,\"return_token_ids\":true,\"messages\":"
+                                              "[{\"role\":\"user\",\"content\":\"abc\"}]}",
+                                      .choices = 1,
+                                      .said = {"éa🐟b$"}});
+}
+
+/* The next router takes the ids one by one, however they came to the first. */
+static void events_do_not_depend_on_how_ids_are_grouped(void **state)
+{
+    (void)state;
+    struct lab *singly = lab_keeping(), *together = lab_keeping();
+    const uint64_t request = lab_complete(singly, "a", "\"stream\":true");
+    lab_tokens(singly, 0, request, 0, "b");
+    lab_tokens(singly, 0, request, 1, "c");
+    lab_tokens(together, 0, lab_complete(together, "a", "\"stream\":true"), 0, "bc");
+    assert_string_equal(buf_text(&lab_of(together, request)->text), buf_text(&lab_of(singly, request)->text));
+    lab_free(singly);
+    lab_free(together);
+}
+
 static void log_probabilities_come_once_with_each_token(void **state)
 {
     (void)state;
@@ -441,6 +465,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_chat_goes_on_behind_any_event),
         cmocka_unit_test(a_stop_string_is_found_again),
+        cmocka_unit_test(token_ids_come_once),
+        cmocka_unit_test(events_do_not_depend_on_how_ids_are_grouped),
         cmocka_unit_test(log_probabilities_come_once_with_each_token),
         cmocka_unit_test(calls_of_tools_go_on_in_the_middle),
         cmocka_unit_test(arguments_in_tags_keep_their_types),
