@@ -113,9 +113,11 @@ def test_a_bad_template_is_refused(cluster, value, said):
     assert said in done.stderr
 
 
-def test_a_model_without_a_template_gets_a_warning(cluster, tmp_path):
+@pytest.mark.parametrize("family, said", [("other", "no chat template"), ("deepseek_v4", "differs from the publisher's")])
+def test_a_model_without_a_template_gets_a_warning(cluster, tmp_path, family, said):
     write_tiktoken(tmp_path)
-    (tmp_path / "config.json").write_text('{"model_type": "other"}')
+    (tmp_path / "config.json").write_text(json.dumps({"model_type": family}))
     (tmp_path / "model.safetensors").write_bytes(b"\2\0\0\0\0\0\0\0{}")
-    assert "--chat-template" in cluster.shoal("model add", tmp_path, "--name", "bare", "--engine", "vllm", "--detach").stderr
+    warning = cluster.shoal("model add", tmp_path, "--name", "bare", "--engine", "vllm", "--detach").stderr
+    assert "--chat-template" in warning and said in warning
     cluster.shoal("model remove", "bare", "--yes")

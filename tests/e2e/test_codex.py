@@ -2,15 +2,13 @@
 
 import json
 import os
-import socket
 import subprocess
-import sys
 
 import pytest
 
 from tests.e2e.cluster import PATIENCE, ROOT, wait_for
 from tests.e2e.scripted_cluster import running
-from tests.e2e.tools import fetched_tool
+from tests.e2e.tools import fetched_tool, ran_without_network
 from tests.support import scripted_server
 from tests.support.examples import examples
 from tests.support.tiny_model import TinyModel
@@ -26,11 +24,7 @@ CALL = {"name": "exec_command", "arguments": {"cmd": "cat note.txt", "login": Fa
 @pytest.mark.outside
 def test_codex_calls_a_tool_and_finishes_its_turn(request, tmp_path):
     codex = fetched_tool("codex")
-    if [name for _, name in socket.if_nameindex()] != ["lo"] and "SHOAL_TEST_ISOLATED" not in os.environ:
-        if subprocess.run([ROOT / "tests/isolated", "true"], check=False).returncode != 0:
-            pytest.skip("no network namespace")
-        subprocess.run([ROOT / "tests/isolated", sys.executable, "-m", "pytest", "-q", "--basetemp", tmp_path / "t", request.path],
-                       cwd=ROOT, env={**os.environ, "SHOAL_TEST_ISOLATED": "1"}, check=True)
+    if ran_without_network(request, tmp_path):
         return
 
     model, home = tmp_path / "qwen3-8b", tmp_path / "home"

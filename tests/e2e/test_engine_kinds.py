@@ -68,6 +68,19 @@ def test_limits_and_logprobs(cluster):
         cluster.client.completions.create(model=cluster.model_name, prompt="Fish", echo=True, logprobs=1)
 
 
+@pytest.mark.long
+def test_a_thinking_budget_holds_when_a_server_fails(cluster):
+    """This model thinks until somebody else closes its thoughts. It can read only the tag's start, whose tokens are single bytes."""
+    cluster.script(replies={"z</": "42", "<think>": "z" * 500, "": "<think>" + "z" * 500}, step_s=0.02)
+    stream = cluster.chat(stream=True, extra_body={"reasoning_format": "think", "thinking_token_budget": 60})
+    thoughts = content = ""
+    for delta in (chunk.choices[0].delta for chunk in stream):
+        if not thoughts and delta.model_extra.get("reasoning_content"):
+            cluster.kill(cluster.processes(cluster.busy_node())[1])
+        thoughts, content = thoughts + delta.model_extra.get("reasoning_content", ""), content + (delta.content or "")
+    assert (thoughts, content) == ("z" * 59, "42")
+
+
 def test_output_need_not_be_utf8(cluster):
     """The prompt ends inside the first fish."""
     ids = scripted_server.byte_ids(cluster.model)

@@ -115,6 +115,7 @@ def test_refusals_name_their_cause(cluster):
         with pytest.raises(openai.BadRequestError) as refused:
             cluster.chat(messages=show(image))
         assert refused.value.code == code
+    assert "maximum context length is" in refused.value.message  # which LiteLLM looks for
     with pytest.raises(openai.BadRequestError, match=r"input\[0\].content\[0\].*file IDs"):
         cluster.client.responses.create(model="eyes", input=[{"role": "user", "content": [{"type": "input_image", "file_id": "f"}]}])
     answer = cluster.chat(messages=show(png(1, CONTEXT - 100)))

@@ -1,7 +1,9 @@
 """Other projects' programs and models, for slow tests."""
 
 import os
+import socket
 import subprocess
+import sys
 
 import pytest
 
@@ -14,6 +16,17 @@ def fetched_tool(name):
     if done.returncode != 0:
         pytest.skip(done.stderr.strip())
     return done.stdout.strip()
+
+
+def ran_without_network(request, tmp_path):
+    """If this process has a network, runs the calling test again where there is none, and returns True."""
+    if [name for _, name in socket.if_nameindex()] == ["lo"] or "SHOAL_TEST_ISOLATED" in os.environ:
+        return False
+    if subprocess.run([ROOT / "tests/isolated", "true"], check=False).returncode != 0:
+        pytest.skip("no network namespace")
+    subprocess.run([ROOT / "tests/isolated", sys.executable, "-m", "pytest", "-q", "--basetemp", tmp_path / "t", request.node.nodeid],
+                   cwd=ROOT, env={**os.environ, "SHOAL_TEST_ISOLATED": "1"}, check=True)
+    return True
 
 
 def pulled(name, *options):

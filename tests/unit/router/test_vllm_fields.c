@@ -29,6 +29,20 @@ static void stop_strings_and_ids_are_returned(void **state)
     lab_free(lab);
 }
 
+static void other_fields_are_accepted(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->keeps = true; /* such an engine has log-probabilities */
+    lab_down(lab, 0);
+    lab_up(lab, 0);
+    const uint64_t request =
+        lab_complete(lab, "a", "\"logprobs\":20,\"prompt_logprobs\":1,\"mm_processor_kwargs\":{\"a\":1}");
+    assert_string_equal(lab_of(lab, request)->header, "x-shoal-ignored: prompt_logprobs, mm_processor_kwargs\r\n");
+    assert_int_equal(lab_where(lab, request), 0);
+    lab_free(lab);
+}
+
 static void a_long_prefill_keeps_the_stream_alive(void **state)
 {
     (void)state;
@@ -68,6 +82,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(stop_strings_and_ids_are_returned),
+        cmocka_unit_test(other_fields_are_accepted),
         cmocka_unit_test(a_long_prefill_keeps_the_stream_alive),
         cmocka_unit_test(a_response_has_all_required_members),
     };

@@ -5,6 +5,7 @@
 #define ONE              LAB_SHOW(LAB_IMAGE(""))
 #define RESULT(id, part) "{'role':'tool','tool_call_id':'" id "','content':[" part "]}"
 #define LINK             "{'type':'image_url','image_url':{'url':'cat.png'}}"
+#define WEBP             "{'type':'image_url','image_url':{'url':'data:image/webp;base64,UklGRgAAAABXRUJQVlA4TAAAAAAvAAAAAAAA'}}"
 
 static struct lab *seeing_lab(size_t engines)
 {
@@ -172,6 +173,23 @@ static void bad_and_surplus_results_become_notes(void **state)
     json_free(part);
 }
 
+static void webp_in_a_result_becomes_a_note_only_for_llama_server(void **state)
+{
+    (void)state;
+    for (size_t is_llama = 0; is_llama < 2; is_llama++) {
+        struct lab *lab = seeing_lab(1);
+        struct proto_view view = *router_view(lab->router);
+        struct proto_view_model model = view.models[0];
+        model.engine = bytes_of_text(is_llama ? "llama.cpp" : "vllm");
+        view.models = &model;
+        lab_offer_view(lab, view);
+        const uint64_t request = lab_chat(lab, "'messages':[" RESULT("c", WEBP "," LAB_IMAGE("")) "]");
+        assert_int_equal(lab->engines[0].images, 2 - is_llama);
+        assert_int_equal(strstr(lab_of(lab, request)->header, "content[0]") != NULL, is_llama);
+        lab_free(lab);
+    }
+}
+
 static void an_engine_that_cannot_see_gets_notes_or_nothing(void **state)
 {
     (void)state;
@@ -252,6 +270,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bad_and_surplus_results_become_notes),
+        cmocka_unit_test(webp_in_a_result_becomes_a_note_only_for_llama_server),
         cmocka_unit_test(a_failover_sends_the_images_again_and_bills_them_once),
         cmocka_unit_test(the_decoder_gets_the_images_after_a_prefill),
         cmocka_unit_test(a_replica_that_has_the_image_is_worth_a_wait),
