@@ -8,12 +8,13 @@ import threading
 import time
 from collections.abc import Iterator
 
-from chaos.soaking.record import MAX_TOKENS, ROUTERS, Answer, Batch, Deadly, Json, Record
+from chaos.soaking.record import LONG_TOKENS, MAX_TOKENS, ROUTERS, Answer, Batch, Deadly, Json, Record
 from chaos.soaking.testbed import Testbed
 
 BROKEN = (OSError, http.client.HTTPException)
 PATIENCE_S = 150
 KINDS: dict[str, Json] = {"plain": {}, "same": {"prompt": "The same fish", "temperature": 0},
+                          "long": {"max_tokens": LONG_TOKENS, "ignore_eos": True}, "shared": {"prompt": "All tenants ask about fish. " * 8},
                           "pinned": {"prompt": "The small fish swim together. " * 24, "prompt_cache_retention": "24h"}}
 BATCH_ENDS = ("completed", "failed", "cancelled", "expired")
 
@@ -46,7 +47,7 @@ class Clients:
         while not stop.is_set():
             body = {"model": model, "prompt": f"{next(self.numbers)} fish", "max_tokens": MAX_TOKENS, "stream": True,
                     "stream_options": {"include_usage": True}, **KINDS[kind]}
-            answer = Answer(self.record.now(), tenant, model, router, len(body["prompt"]))
+            answer = Answer(self.record.now(), tenant, model, router, len(body["prompt"]), kind=kind)
             try:
                 with self.call(tenant, router, "/completions", json.dumps(body)) as response:
                     self.read_stream(response, answer)

@@ -15,15 +15,19 @@ from chaos.hosts import LabError
 from chaos.soaking import promises
 from chaos.soaking.clients import Clients
 from chaos.soaking.record import Command, Deadly, Fault, Record
-from chaos.soaking.testbed import HOSTS, Testbed, gpu_of
+from chaos.soaking.testbed import HOSTS, NODES, Testbed, gpu_of
 
 Step = tuple[float, str, list[str]]
 HOST = f"(leader|{'|'.join(HOSTS)})"
-STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
+STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned| long| shared)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
          "save": r"\d+", "edit": r"\d+ \S+ \S+", "drop": r"\d+ \w+", "apply": r"\d+( .+)?", "revert": r"\d+( .+)?",
-         "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": HOST, "lossy": r"\d\d?", "skew": r"\S+ -?\d+", "heal": "",
-         "fill": r"r[12]", "gpus": "", "sick": r"n[1-4] [0-3]", "break": r"n[1-4] [0-3]", "hang": r"n[1-4]",
-         "slow": r"\d+", "mute": r"n[1-4]", "deadly": r"\S+ \S+ r[12] (exit|error|hang)"}
+         "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": f"{HOST}( in| out)?", "lossy": r"\d\d?", "skew": rf"{HOST} -?\d+", "heal": "",
+         "fill": HOST, "gpus": "", "sick": r"n[1-4] [0-3]", "break": r"n[1-4] [0-3]", "hang": r"n[1-4]",
+         "slow": r"\d+", "mute": r"n[1-4]", "deadly": r"\S+ \S+ r[12] (exit|error|hang)",
+         "wall": r"n[1-4]( r[12])?", "pause": HOST, "stall": r"n[1-4]", "plague": r"n[1-4]", "reboot": HOST, "abandon": HOST}
+SIMULATED = ("lag", "after", "write", "backup", "restore", "leak")  # steps of seeds that only the simulator can play
+STEPS |= dict.fromkeys(SIMULATED, ".*")
+LEAP_S_MIN = 86400  # so that the times in a log tell which clock wrote them
 ENDING_MAX_S = 180
 THREADS_MAX = 256
 
@@ -96,7 +100,9 @@ class Player:
         print(f"{self.record.now():7.1f} {verb} {' '.join(words)}", flush=True)
         words = [word.replace("/models/", f"{self.testbed.models}/") for word in words]
         try:
-            if verb in ("kill", "restart", "crash", "cut", "lossy", "mute"):
+            if verb in SIMULATED:
+                raise Skipped("only the simulator plays it")
+            if verb in ("kill", "restart", "crash", "cut", "lossy", "mute", "wall", "pause", "stall", "plague", "reboot"):
                 self.fault(verb, *words)
             else:
                 getattr(self, f"do_{verb}")(*words)
@@ -108,7 +114,7 @@ class Player:
         record = self.record
         print(f"{record.now():7.1f} waiting for everything to end", flush=True)
         self.do_heal()
-        self.wait(record.settle_s + 5, lambda: not record.faults_during(record.now() - 5, math.inf))
+        self.wait(record.settle_s + 5, lambda: all(one.end == math.inf for one in record.faults_during(record.now() - 5, math.inf)))
         self.sample_export()
         healed = record.now()
 
@@ -151,6 +157,8 @@ class Player:
     def sample_status(self) -> None:
         if status := self.ask("status"):
             self.record.statuses.append((self.record.now(), status))
+            for node in {row["node"] for row in promises.replicas(status) if row["state"] == "ready"} & self.testbed.plagued:
+                self.testbed.crash(node)
 
     def sample_export(self) -> None:
         code, out, _ = self.testbed.shoal("export")
@@ -188,7 +196,7 @@ class Player:
     def do_deadly(self, tenant: str, model: str, router: str, how: str) -> None:
         if promises.setting(self.record.exports[-1][1], "models", model, "engine") != "vllm":
             raise Skipped("only the stand-in for vLLM dies of a prompt")
-        self.record.deadlies.append(Deadly(self.record.now(), model))
+        self.record.deadlies.append(Deadly(self.record.now(), model, tenant=tenant))
         self.asking.append(self.pool.submit(self.clients.insist, tenant, router, self.testbed.poison(how), self.record.deadlies[-1]))
 
     def do_batch(self, tenant: str, router: str, lines: str, *models: str) -> None:
@@ -223,14 +231,14 @@ class Player:
         self.saved(number)
         self.do_shoal("revert", str(self.marks[number]), "--yes", "--timeout=10", *flags)
 
-    def fault(self, kind: str, target: str) -> None:
+    def fault(self, kind: str, target: str, *detail: str) -> None:
         target = (self.ask("status") or {}).get("leader", "") if target == "leader" else target
         if not target:
             raise Skipped("there was no leader")
-        fault = Fault(self.record.now(), kind, target)
+        fault = Fault(self.record.now(), kind, target, detail="".join(detail))
         self.record.faults.append(fault)
-        getattr(self.testbed, kind)(target)
-        if kind in ("restart", "crash"):
+        getattr(self.testbed, kind)(target, *detail)
+        if kind in ("restart", "crash", "reboot"):
             fault.end = self.record.now()
 
     def do_slow(self, seconds: str) -> None:
@@ -250,13 +258,21 @@ class Player:
     def do_hang(self, *_: str) -> None:
         raise Skipped("the lab's hosts share a driver")
 
-    def do_skew(self, *_: str) -> None:
-        raise Skipped("the lab's hosts share a clock")
+    def do_skew(self, host: str, seconds: str) -> None:
+        if int(seconds) < LEAP_S_MIN:
+            raise Skipped("a clock in the lab can only leap ahead, by a day or more")
+        self.fault("skew", host, seconds)
 
-    def do_fill(self, *_: str) -> None:
-        raise Skipped("the lab's hosts share a disk")
+    def do_fill(self, host: str) -> None:
+        if host not in NODES:
+            raise Skipped("the lab's routers share a disk")
+        self.fault("fill", host)
+
+    def do_abandon(self, host: str) -> None:
+        self.record.abandoned.append(host)
 
     def do_heal(self) -> None:
-        self.testbed.heal()
+        self.testbed.heal(self.record.abandoned)
         for fault in self.record.faults:
-            fault.end = min(fault.end, self.record.now())
+            if fault.target not in self.record.abandoned or fault.kind == "break":
+                fault.end = min(fault.end, self.record.now())

@@ -10,6 +10,8 @@ from chaos.soaking.record import LINE_TOKENS_MAX, MAX_TOKENS, ROUTERS, Answer, B
 
 T = TypeVar("T")
 STATUS_LAG_S = 5  # `status` may name a trouble so much earlier or later than a client meets it
+REPLACE_S = 60  # after a fault, until a substitute is placed
+STOPS_ENGINES = ("kill", "reboot", "crash", "cut", "pause", "stall", "wall", "plague", "break")
 GROWTH_MIN_S = 120
 DESCRIPTORS_PER_REPLICA = 4  # at a router: the connection, and one for each of its three ZeroMQ sockets
 GROWTH_ALLOWED = {"Memory (MiB)": 4, "Descriptors": 4, "Disk (MiB)": 16}  # from one quarter of a life to the next
@@ -54,13 +56,19 @@ def models_in_trouble(status: Json) -> set[str]:
             | {one["model"] for one in status["adapters"] if one["reason"] or one["nodes_ready"] == 0 < one["nodes"]})
 
 
-def is_named(record: Record, tenant: str, called: str, begin: float, end: float) -> bool:
-    """Whether `status` had the tenant in trouble, or a model that answers to the name, or its base."""
+def models_behind(record: Record, called: str, begin: float, end: float) -> set[str]:
+    """Those that answer to the name, and their bases."""
     models = {called}
     for export in filter(None, around(record.exports, begin, end)):
         for name, model in (export.get("models") or {}).items():
             if called in (name, *model.get("aliases", [])):
                 models |= {name, model.get("base", name)}
+    return models
+
+
+def is_named(record: Record, tenant: str, called: str, begin: float, end: float) -> bool:
+    """Whether `status` had the tenant in trouble, or a model behind the name."""
+    models = models_behind(record, called, begin, end)
     return any(models & models_in_trouble(status)
                or any(one["tenant"] == tenant and one["model"] in (None, *models) for one in status.get("unserved", []))
                for status in around(record.statuses, begin - STATUS_LAG_S, end + STATUS_LAG_S))
@@ -76,7 +84,7 @@ def processes(record: Record) -> Verdict:
         faults, number = record.faults_during(at, at), int(line.get("signal", 0))
         said = f"{program}: " + " ".join(f"{name}={value}" for name, value in list(line.items())[3:])
         if line["event"] == "ended":
-            is_asked = any(one.kind in ("kill", "restart", "mute") and one.target == line["name"] for one in faults)
+            is_asked = any(one.kind in ("kill", "restart", "mute", "reboot", "skew") and one.target == line["name"] for one in faults)
             verdict.check(number == signal.SIGKILL and is_asked, at, said)
         elif line["event"] in ("engine_fenced", "engine_exited"):  # agents kill an engine that reports a failed start
             was_ready = any((row["name"], row.get("node"), row["state"]) == (line["job"], program, "ready")
@@ -84,7 +92,7 @@ def processes(record: Record) -> Verdict:
             is_poisoned = any(one.begin <= at <= one.end + record.settle_s and line["job"].startswith(f"{one.model}/")
                               for one in record.deadlies)
             is_orderly = number == signal.SIGTERM or (number, line.get("status")) == (0, "0")
-            verdict.check(is_orderly or (number in (0, signal.SIGKILL) and (faults or is_poisoned or not was_ready)), at, said)
+            verdict.check(is_orderly or (number in (0, signal.SIGKILL) and (any(one.target == program for one in faults) or is_poisoned or not was_ready)), at, said)
     for command in record.commands:
         watches = command.code == 124 and any(one["state"] not in ("done", "rolled back")  # a rollout may take hours
                                               for status in around(record.statuses, command.end, command.end) for one in status["rollouts"])
@@ -96,23 +104,92 @@ def whole_answers(record: Record) -> Verdict:
     verdict = Verdict("Answers that succeed are whole", "answers")
     for answer in (answer for answer in record.answers if not answer.error):
         tokens = answer.usage.get("completion_tokens", math.inf)
-        is_whole = (answer.finish, tokens) == ("length", MAX_TOKENS) or (answer.finish == "stop" and tokens <= MAX_TOKENS)
+        is_whole = (answer.finish, tokens) == ("length", answer.max_tokens) or (answer.finish == "stop" and tokens <= answer.max_tokens)
         verdict.check(answer.is_done and is_whole, answer.begin,
                       f"{describe(answer)}, finish_reason {answer.finish!r}, usage {answer.usage}, [DONE] {answer.is_done}")
     return verdict
 
 
+def lacks_quorum(record: Record, begin: float, end: float) -> bool:
+    return len({fault.target for fault in record.faults_during(begin, end) if fault.target.startswith("c")}) > 1
+
+
+def excuse(record: Record, answer: Answer) -> str:
+    """Why the request could have failed, whatever became of it. "": it is judged strictly."""
+    faults = record.faults_during(answer.begin, answer.end)
+    if any(fault.target == answer.router or fault.kind == "lossy" for fault in faults):
+        return "by a fault of their router or network"
+    struck = {fault.target: fault.begin for fault in faults
+              if fault.kind in STOPS_ENGINES and (fault.kind != "wall" or fault.detail in ("", answer.router))}
+    models = models_behind(record, answer.model, answer.begin, answer.end)
+    export = next(filter(None, (export for at, export in reversed(record.exports) if at <= answer.end)), None)
+    rule = str(setting(export, "tenants", answer.tenant, "within"))
+    is_leaderless = lacks_quorum(record, answer.begin, answer.end)
+    for status in around(record.statuses, answer.begin, answer.end):
+        rows = [row for row in replicas(status) if row["model"] in models
+                and (not rule or "node" not in row or rule in setting(export, "nodes", row["node"], "labels"))]
+        lost = [struck[row["node"]] for row in rows if row.get("node") in struck]
+        if any(row["state"] == "ready" and row["node"] not in struck for row in rows):
+            continue
+        if is_leaderless or (lost and answer.begin < max(lost) + REPLACE_S):
+            return "for lack of a replica"
+        if lost and len(lost) == len(rows) and not rule and has_free_node(status, {fault.target for fault in faults}) and not any(
+                setting(export, "models", model, "on") for model in models):
+            return ""  # naming the loss does not excuse that nothing replaces it
+    return "for lack of a replica" if is_named(record, answer.tenant, answer.model, answer.begin, answer.end) else ""
+
+
+def has_free_node(status: Json, faulty: set[str]) -> bool:
+    return any((row["role"], row["state"], row["reason"]) == ("node", "up", "") and row["name"] not in faulty for row in status["rows"])
+
+
+def is_deserved(record: Record, answer: Answer) -> bool:
+    """Whether the settings call for this refusal."""
+    exports = around(record.exports, answer.begin - STATUS_LAG_S, answer.end)
+
+    def has(word: str) -> bool:
+        return any(export is None or word in str((export.get("tenants") or {}).get(answer.tenant)) for export in exports)
+
+    if "outside_region" in answer.error:
+        return any(export is None or setting(export, "tenants", answer.tenant, "within") not in ("", ROUTERS[answer.router]) for export in exports)
+    if "budget_unavailable" in answer.error:
+        return any(not fault.target.startswith("n") for fault in record.faults_during(answer.begin, answer.end))
+    if "key_blocked" in answer.error:
+        return sum(one.tenant == answer.tenant and one.begin < answer.end for one in record.deadlies) > 1
+    if "insufficient_quota" in answer.error:
+        return has("budget")
+    if answer.status == 429 or "rate_limit_exceeded" in answer.error:
+        return has("limit")
+    return (400 <= answer.status < 500 and answer.status != 401) or (answer.status == 200 and '"invalid_request_error"' in answer.error)
+
+
 def refusals(record: Record) -> Verdict:
-    verdict = Verdict("Outside faults, every refusal is explained", "requests")
-    for answer in (answer for answer in record.answers if not record.faults_during(answer.begin, answer.end)):
-        exports = around(record.exports, answer.begin, answer.end)
-        is_misdirected = "outside_region" in answer.error and any(
-            export is None or setting(export, "tenants", answer.tenant, "within") not in ("", ROUTERS[answer.router]) for export in exports)
-        is_4xx = (400 <= answer.status < 500 and answer.status != 401) or (answer.status == 200 and any(
-            f'"{code}"' in answer.error for code in ("invalid_request_error", "insufficient_quota", "rate_limit_exceeded")))
-        verdict.check(not answer.error or is_4xx or is_misdirected
-                      or (answer.status != 0 and is_named(record, answer.tenant, answer.model, answer.begin, answer.end)),
-                      answer.begin, f"{describe(answer)} {answer.error}")
+    verdict = Verdict("A request fails only by its settings, a fault that touched it, or a lack of replicas", "requests")
+    for answer in record.answers:
+        why = excuse(record, answer)
+        if not why or (answer.status == 0 and "router" not in why):
+            verdict.check(not answer.error or is_deserved(record, answer), answer.begin, f"{describe(answer)} {answer.error}")
+    return verdict
+
+
+def truth(record: Record) -> Verdict:
+    verdict = Verdict("`status` calls no replica ready that routers can't use", "statuses")
+    for at, status in record.statuses:
+        gone = {fault.target for fault in record.faults if fault.begin + record.settle_s < at < fault.end
+                and (fault.kind in ("kill", "pause", "cut") or (fault.kind, fault.detail) == ("wall", ""))}
+        if gone and all(fault.target.startswith("n") or fault.begin + record.settle_s < at < fault.end for fault in record.faults_during(at, at)):
+            wrong = [row["name"] for row in replicas(status) if row["state"] == "ready" and row["node"] in gone]
+            verdict.check(not wrong, at, f"{wrong} are ready, although {sorted(gone)} can't be reached")
+    return verdict
+
+
+def isolation(record: Record) -> Verdict:
+    verdict = Verdict("No tenant gets another's cached tokens", "prompts")
+    for tenant, kind in {(answer.tenant, answer.kind) for answer in record.answers if answer.kind in ("shared", "pinned")}:
+        first, *later = sorted((one for one in record.answers if (one.tenant, one.kind) == (tenant, kind)), key=lambda one: one.begin)
+        if not first.error and not (later and later[0].begin < first.end):
+            cached = first.usage.get("prompt_tokens_details", {}).get("cached_tokens", 0)
+            verdict.check(cached == 0, first.begin, f"{describe(first)} had {cached} cached tokens of a prompt that was new to it")
     return verdict
 
 
@@ -124,7 +201,9 @@ def containment(record: Record) -> Verdict:
         has_trial = any(row["model"] == one.model and row.get("rollout")
                         for status in around(record.statuses, one.begin, one.end) for row in replicas(status))
         if not (is_changed or has_trial or record.faults_during(one.begin, one.end)):
-            verdict.check(one.kills <= 3, one.begin, f"one request killed {one.kills} servers of {one.model}")
+            nodes = [node for at, node, line in record.log if one.begin <= at <= one.end and line["event"] == "engine_exited"
+                     and line["job"].startswith(f"{one.model}/")]
+            verdict.check(one.kills <= 3 + (len(set(nodes[:3])) == 1), one.begin, f"one request killed {one.kills} servers of {one.model}")
     for answer in (answer for answer in record.answers if "request_quarantined" in answer.error):
         verdict.check(False, answer.begin, f"{describe(answer)} was harmless, and quarantined")
     return verdict
@@ -143,7 +222,7 @@ def charges(record: Record) -> Verdict:
         cut = [one for one in answers if one.error and one.status in (0, 200) and "ConnectionRefused" not in one.error]
         unread = sum(batch.lines for batch in batches if batch.results is None)
         for column, name, slack in (("input_tokens", "prompt_tokens", sum(one.prompt_bytes + 1 for one in cut) + unread * LINE_TOKENS_MAX),
-                                    ("output_tokens", "completion_tokens", (len(cut) + unread) * MAX_TOKENS)):
+                                    ("output_tokens", "completion_tokens", sum(one.max_tokens for one in cut) + unread * MAX_TOKENS)):
             charged, received = billed.get(tenant, {}).get(column, 0), sum(usage.get(name, 0) for usage in usages)
             verdict.check(received <= charged <= received + slack, record.end,
                           f"{tenant} was charged {charged} {column}, received {received}, and at most {slack} were cut off")
@@ -202,7 +281,7 @@ def unfinished(record: Record, since: float) -> list[str]:
     explained = {one["model"] for one in rollouts} | {row["model"] for row in replicas(status) if row["reason"]}
     left = [f"the rollout of {one['model']} names nothing that it waits for" for one in rollouts
             if not one["waits_for"] and one["state"] != "paused"]
-    left += [f"{row['role']} {row['name']} is {row['state']}" for row in status["rows"]
+    left += [f"{row['role']} {row['name']} is {row['state']}" for row in status["rows"] if row.get("node", row["name"]) not in record.abandoned
              if row["state"] in ("down", "silent", "suspect") or (row["role"] == "replica" and row["state"] != "ready" and not row["reason"])]
     left += [f"replica {row['name']} is still marked {row['rollout']}" for row in replicas(status)
              if "rollout" in row and row["model"] not in explained]
@@ -236,4 +315,5 @@ def growth(record: Record) -> Verdict:
 
 
 def judge(record: Record) -> list[Verdict]:
-    return [promise(record) for promise in (processes, whole_answers, refusals, containment, charges, regions, plans, batch_lines, endings, growth)]
+    return [promise(record) for promise in (processes, whole_answers, refusals, truth, isolation, containment, charges, regions, plans,
+                                            batch_lines, endings, growth)]

@@ -8,7 +8,7 @@ from typing import Any
 
 Json = dict[str, Any]
 ROUTERS = {"r1": "region=eu", "r2": "region=us"}
-MAX_TOKENS = 8
+MAX_TOKENS, LONG_TOKENS = 8, 200
 LINE_TOKENS_MAX = 40  # of a batch line's prompt
 
 
@@ -27,6 +27,11 @@ class Answer:
     finish: str = ""
     is_done: bool = False
     usage: Json = field(default_factory=dict)
+    kind: str = "plain"
+
+    @property
+    def max_tokens(self) -> int:
+        return LONG_TOKENS if self.kind == "long" else MAX_TOKENS
 
 
 @dataclass
@@ -59,6 +64,7 @@ class Fault:
     kind: str
     target: str
     end: float = math.inf
+    detail: str = ""  # the direction of a cut, or the only router behind a wall
 
 
 @dataclass
@@ -67,6 +73,7 @@ class Deadly:
     model: str
     end: float = math.inf
     kills: int = 0
+    tenant: str = ""
 
 
 @dataclass
@@ -81,6 +88,7 @@ class Record:
     applies: list[tuple[Command, Command, Command | None]] = field(default_factory=list)  # plan, apply, plan again
     faults: list[Fault] = field(default_factory=list)
     deadlies: list[Deadly] = field(default_factory=list)
+    abandoned: list[str] = field(default_factory=list)  # hosts whose faults never heal
     skipped: list[str] = field(default_factory=list)
     statuses: list[tuple[float, Json]] = field(default_factory=list)
     exports: list[tuple[float, Json | None]] = field(default_factory=list)  # after each command; None: no leader answered

@@ -3,7 +3,7 @@ import zlib
 from collections import Counter, defaultdict
 from html import escape
 
-from chaos.soaking.promises import Verdict, last_line
+from chaos.soaking.promises import Verdict, excuse, last_line
 from chaos.soaking.record import Answer, Record
 
 Series = dict[str, list[tuple[float, float]]]
@@ -25,8 +25,10 @@ def counted(names: list[str]) -> str:
 
 def text(record: Record, verdicts: list[Verdict], breaches_max: int = 5) -> str:
     ttfts = sorted(1000 * answer.ttft for answer in record.answers if answer.ttft is not None)
+    excuses = [why for answer in record.answers if (why := excuse(record, answer))]
     lines = [f"Length    {record.end:.0f} s; steps began up to {record.late_s:.0f} s late",
              f"Requests  {counted([outcome(answer) for answer in record.answers])}",
+             f"Strict    {100 - 100 * len(excuses) / max(len(record.answers), 1):.0f} % of the requests; could have failed: {counted(excuses)}",
              f"TTFT      median {ttfts[len(ttfts) // 2]:.0f} ms, p99 {ttfts[len(ttfts) * 99 // 100]:.0f} ms" if ttfts else "TTFT      none",
              f"Batches   {counted([batch.state for batch in record.batches])}",
              f"Commands  {counted([f'with exit {command.code}' for command in record.commands])}",
@@ -48,7 +50,7 @@ def text(record: Record, verdicts: list[Verdict], breaches_max: int = 5) -> str:
 def chart(title: str, record: Record, lines: Series) -> str:
     top = max((value for series in lines.values() for _, value in series), default=0) or 1
     scale = WIDTH / record.end
-    parts = [f'<rect x="{fault.begin * scale:.1f}" width="{max((fault.end - fault.begin) * scale, 2):.1f}" height="{HEIGHT}">'
+    parts = [f'<rect x="{fault.begin * scale:.1f}" width="{max((min(fault.end, record.end) - fault.begin) * scale, 2):.1f}" height="{HEIGHT}">'
              f"<title>{fault.kind} {fault.target}</title></rect>" for fault in record.faults]
     for i in range(5):
         y = HEIGHT * (1 - i / 4)

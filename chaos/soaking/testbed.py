@@ -7,6 +7,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import uuid
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -37,6 +38,9 @@ class Testbed:
         self.lab = Lab(folder)
         self.hurt: set[str] = set()
         self.has_gpus, self.gpus = has_gpus, fake_gpus.FakeGpus(folder / "gpus", BIN)
+        self.full: set[str] = set()
+        self.plagued: set[str] = set()
+        self.leaps_s = {0}
         self.broken: list[str] = []
         self.poisons: dict[str, str] = {}
 
@@ -45,9 +49,11 @@ class Testbed:
         vllm = scripted_server.install(self.folder, "vllm")
         self.lab.up(HOSTS, os.getpid())
         for host in HOSTS:  # agents copy no files to a disk as small as the lab's
-            self.lab.run(None, "mount", "-o", "remount,size=4g", self.cluster / host)
+            self.resize(host)
         gate = self.folder / "enter"  # the supervisor restarts programs at once; this holds them back until `heal`
-        gate.write_text(f'while [ -e {shlex.quote(str(self.folder))}/"$1.down" ]; do sleep 0.2; done\nexec ip netns exec "$@"\n')
+        marks = f'{shlex.quote(str(self.folder))}/"$1"'
+        gate.write_text(f'while [ -e {marks}.down ]; do sleep 0.2; done\n'
+                        f'for file in {marks}.boot {marks}.clock; do [ -e "$file" ] && . "$file"; done\nexec ip netns exec "$@"\n')
         where = {host: {"address": address, "enter": ["sh", str(gate), host]} for host, address in self.lab.hosts.items()}
         (self.cluster / "hosts.json").write_text(json.dumps(where))
         flags = [f"--router-label={router}:{label}" for router, label in ROUTERS.items()]
@@ -86,6 +92,42 @@ class Testbed:
     def restart(self, host: str) -> None:
         self.kill_programs(host, "shoal-coordinator", "shoal-router", "shoal-worker")
 
+    def reboot(self, host: str) -> None:
+        (self.folder / f"{host}.boot").write_text(f"export SHOAL_BOOT_ID={uuid.uuid4().hex}\n")
+        self.lab.fault(host, "pause")
+        self.lab.fault(host, "kill")
+
+    def skew(self, host: str, seconds: str) -> None:
+        """A program reads its clock's offset when it starts."""
+        self.leaps_s.add(int(seconds))
+        (self.folder / f"{host}.clock").write_text(f"export SHOAL_CLOCK_AHEAD_S={int(seconds)}\n")
+        self.restart(host)
+
+    def pause(self, host: str, program: str = "") -> None:
+        self.hurt.add(host)
+        self.lab.fault(host, "pause", program)
+
+    def stall(self, node: str) -> None:
+        self.pause(node, "shoal-engine")
+
+    def plague(self, node: str) -> None:
+        """The player crashes its engines whenever one is ready."""
+        self.plagued.add(node)
+
+    def fill(self, node: str) -> None:
+        self.full.add(node)
+        self.resize(node, shutil.disk_usage(self.lab.disk(node)).used + 2**20)
+        self.hurt.add(node)
+        self.lab.fault(node, "full")
+
+    def resize(self, host: str, size: int = 4 * 2**30) -> None:
+        self.lab.run(None, "mount", "-o", f"remount,size={size}", self.cluster / host)
+
+    def wall(self, node: str, router: str = "") -> None:
+        self.hurt.add(node)
+        for one in [router] if router else ROUTERS:
+            self.lab.fault(node, "cut", one)
+
     def mute(self, node: str) -> None:
         (self.folder / f"{node}.down").touch()
         self.restart(node)
@@ -113,11 +155,12 @@ class Testbed:
         path = self.folder / "script.json"
         scripted_server.script(self.folder, **{**(json.loads(path.read_text()) if path.exists() else {}), **keys})
 
-    def cut(self, host: str) -> None:
+    def cut(self, host: str, direction: str = "") -> None:
         """From the other hosts and the operator. Clients still reach a router."""
         self.hurt.add(host)
         for chain, side in (("input", "saddr"), ("output", "daddr")):
-            self.lab.rules(host, {chain: side}, None, f"ip {side} != 10.{self.lab.subnet}.255.254 drop")
+            if chain.startswith(direction):
+                self.lab.rules(host, {chain: side}, None, f"ip {side} != 10.{self.lab.subnet}.255.254 drop")
 
     def lossy(self, percent: str) -> None:
         """Of the packets between hosts; TCP turns that into delays and broken connections."""
@@ -137,15 +180,22 @@ class Testbed:
         deaths = self.folder / "deaths"
         return deaths.read_text().split().count(prompt) if deaths.exists() else 0
 
-    def heal(self) -> None:
+    def heal(self, abandoned: list[str]) -> None:
         self.broken.clear()
         self.script(sick_gpus=[])
         for gpu in range(len(NODES) * NODE_GPUS):
             self.gpus.set(gpu)
-        while self.hurt:
-            self.lab.fault(self.hurt.pop(), "clear")
-        for mark in self.folder.glob("*.down"):
-            mark.unlink()
+        for host in set(HOSTS).difference(abandoned):
+            if host in self.full:
+                self.resize(host)
+            if host in self.hurt:
+                self.lab.fault(host, "clear")
+            for hosts in (self.hurt, self.full, self.plagued):
+                hosts.discard(host)
+            if (clock := self.folder / f"{host}.clock").exists():
+                clock.unlink()
+                self.restart(host)
+            (self.folder / f"{host}.down").unlink(missing_ok=True)
 
     # ---- observations
 
@@ -165,4 +215,5 @@ class Testbed:
         for path in self.cluster.glob("logs/*.log*"):
             for line in filter(LOG_EVENTS.search, path.read_text(errors="replace").splitlines()):
                 fields = {name: value.strip('"') for name, value in LOG_FIELD.findall(line)}
-                yield datetime.fromisoformat(fields["ts"]).timestamp() - start, path.name.split(".")[0], fields
+                at = datetime.fromisoformat(fields["ts"]).timestamp() - start
+                yield min((at - leap_s for leap_s in self.leaps_s), key=abs), path.name.split(".")[0], fields

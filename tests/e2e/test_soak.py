@@ -36,6 +36,11 @@ def sound_record():
     (promises.processes, lambda record: record.commands.append(Command(1, 2, ["dance"], 2, "", ""))),
     (promises.whole_answers, lambda record: vars(record.answers[0]).update(is_done=False)),
     (promises.refusals, lambda record: vars(record).update(settle_s=1)),
+    (promises.refusals, lambda record: vars(record.faults[0]).update(target="n2")),
+    (promises.refusals, lambda record: vars(record.faults[0]).update(target="n1", begin=0)),
+    (promises.refusals, lambda record: vars(record.answers[0]).update(status=429, error="rate_limit_exceeded")),
+    (promises.truth, lambda record: record.faults.append(Fault(-9, "wall", "n1"))),
+    (promises.isolation, lambda record: vars(record.answers[0]).update(kind="shared", usage={"prompt_tokens_details": {"cached_tokens": 16}})),
     (promises.charges, lambda record: record.cost[0].update(output_tokens=17)),
     (promises.charges, lambda record: record.cost.clear()),
     (promises.regions, lambda record: record.exports[0][1].pop("nodes")),
@@ -62,7 +67,7 @@ def test_a_router_may_grow_with_its_replicas_and_no_more(each, leaks):
 
 
 def test_a_script_is_checked_before_it_runs():
-    assert parse((ROOT / "chaos/soaking/example.script").read_text())
+    assert all(parse(path.read_text()) for path in (ROOT / "chaos/soaking").glob("*.script"))
     for line in ("heal", "1 kill n9", "1 client t m r1 soon", "1 dance"):
         with pytest.raises(LabError, match="line 2"):
             parse(f"# a comment\n{line}")
