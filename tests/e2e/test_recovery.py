@@ -55,6 +55,9 @@ def test_a_clock_that_leaps_a_year_deletes_nothing(site, monkeypatch, name):
     client = openai.OpenAI(base_url=site.url, api_key=key, max_retries=0, timeout=60)
     line = json.dumps({"custom_id": "a", "method": "POST", "url": "/v1/completions", "body": {"model": "tiny", "prompt": "a"}})
     file = client.files.create(file=("lines.jsonl", line.encode()), purpose="batch")
+    site.shoal("tenant set", "default", "--record", "7d", "--timeout", 60)
+    recordings = wait_for("a recording", lambda: client.completions.create(model="tiny", prompt="a", max_tokens=1)
+                          and list(site.states.glob("r1/recordings/*/*")))
     with monkeypatch.context() as ahead:
         ahead.setenv("SHOAL_CLOCK_AHEAD_S", str(YEAR_S))
         restart(site.services[name])
@@ -62,6 +65,7 @@ def test_a_clock_that_leaps_a_year_deletes_nothing(site, monkeypatch, name):
     restart(site.services[name])
     wait_for("status to accept the clock", lambda: not is_named())
     assert client.files.content(file.id).text == line
+    assert all(path.exists() for path in recordings)
 
 
 def test_a_leap_of_all_clocks_can_be_set_back(site, monkeypatch):

@@ -368,9 +368,23 @@ static void a_full_page_is_named(void **state)
     bench_free(bench);
 }
 
+static void the_day_follows_the_log_also_back_and_in_the_bill(void **state)
+{
+    (void)state;
+    struct bench *bench = bench_with(100);
+    wallet_turn_back(&bench->wallet, HOUR - 25, (uint64_t)HOUR * 3600); /* a log that is merely late */
+    assert_int_equal(bench->wallet.windows[PURSE_DAY], DAY);
+    wallet_turn_back(&bench->wallet, HOUR - 25, (uint64_t)(HOUR - 25) * 3600);
+    assert_int_equal(bench->wallet.windows[PURSE_DAY], DAY - 2);
+    assert_int_equal(wallet_billed_hour(&bench->wallet, HOUR - 24), HOUR - 25);
+    assert_int_equal(wallet_billed_hour(&bench->wallet, HOUR - 23), HOUR - 23);
+    bench_free(bench);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_day_follows_the_log_also_back_and_in_the_bill),
         cmocka_unit_test(never_more_is_reserved_than_there_is),
         cmocka_unit_test(all_budgets_give_or_none),
         cmocka_unit_test(only_a_newer_version_sets_the_ceiling),

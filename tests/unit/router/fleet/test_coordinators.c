@@ -127,9 +127,19 @@ static void what_is_told_is_as_new_as_the_contact_behind_it(void **state)
     assert_int_equal(it.fresh_us, 67000000);
 }
 
+static void a_clock_that_is_far_off_either_way_is_corrected(void **state)
+{
+    (void)state;
+    const struct coordinators told = {.cluster_s = 50000, .cluster_us = 1000000};
+    assert_int_equal(coordinators_time_s(&told, 100, 3000000), 50002);
+    assert_int_equal(coordinators_time_s(&told, 90000, 3000000), 50002);
+    assert_int_equal(coordinators_time_s(&told, 49990, 3000000), 49990);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_clock_that_is_far_off_either_way_is_corrected),
         cmocka_unit_test(each_is_asked_in_turn),
         cmocka_unit_test(the_leader_is_asked_between_the_others),
         cmocka_unit_test(a_leader_that_is_silent_is_one_of_many),
