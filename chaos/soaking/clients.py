@@ -85,9 +85,9 @@ class Clients:
             answer.usage = event.get("usage") or answer.usage
             answer.finish += "".join(choice["finish_reason"] or "" for choice in event.get("choices", []))
 
-    def submit(self, tenant: str, router: str, count: int, models: list[str]) -> None:
+    def submit(self, tenant: str, router: str, count: int, models: list[str], text: str = "lines") -> None:
         lines = [json.dumps({"custom_id": str(i), "method": "POST", "url": "/v1/completions", "body": {
-            "model": models[-1 if i == count // 10 else 0], "prompt": f"{next(self.numbers)} lines", "max_tokens": MAX_TOKENS}})
+            "model": models[-1 if i == count // 10 else 0], "prompt": f"{next(self.numbers)} {text}", "max_tokens": MAX_TOKENS}})
             for i in range(count)]
         part = "--soak\r\nContent-Disposition: form-data; name="
         form = f'{part}"purpose"\r\n\r\nbatch\r\n{part}"file"; filename="in.jsonl"\r\n\r\n' + "\n".join(lines) + "\r\n--soak--\r\n"

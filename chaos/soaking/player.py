@@ -24,6 +24,7 @@ STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| sam
          "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": f"{HOST}( in| out)?", "lossy": r"\d\d?", "skew": rf"{HOST} -?\d+", "heal": "",
          "fill": HOST, "gpus": "", "sick": r"n[1-4] [0-3]", "break": r"n[1-4] [0-3]", "hang": r"n[1-4]",
          "slow": r"\d+", "mute": r"n[1-4]", "deadly": r"\S+ \S+ r[12] (exit|error|hang)",
+         "job": r"\S+ r[12] \d+ \S+ (exit|error|hang)",
          "wall": r"n[1-4]( r[12])?", "pause": HOST, "stall": r"n[1-4]", "plague": r"n[1-4]", "reboot": HOST, "abandon": HOST}
 SIMULATED = ("lag", "after", "write", "backup", "restore", "leak")  # steps of seeds that only the simulator can play
 STEPS |= dict.fromkeys(SIMULATED, ".*")
@@ -56,7 +57,7 @@ def with_vllm(text: str) -> str:
     free = [name for name in names if f"--base {name}" not in text]
     if not free or "--engine" in text:
         return text
-    text = re.sub(r"( deadly \S+) \S+", rf"\1 {free[-1]}", text)
+    text = re.sub(r"( deadly \S+| job \S+ \S+ \d+) \S+", rf"\1 {free[-1]}", text)
     return re.sub(rf" model add \S+ --name {re.escape(free[-1])}(?!\S)", r"\g<0> --engine vllm --stall-s 15", text)
 
 
@@ -92,6 +93,9 @@ class Player:
         for sampler in samplers:
             sampler.result()
         self.record.end = self.record.now()
+        for job in (one for one in self.record.deadlies if one.lines):
+            job.kills = self.testbed.kills(job.prompt)
+            job.end = next((batch.end for batch in self.record.batches if batch.begin >= job.begin), job.begin)
         self.record.log = sorted(self.testbed.log(self.record.start), key=lambda line: line[0])
 
     def step(self, at_s: float, verb: str, words: list[str]) -> None:
@@ -193,11 +197,18 @@ class Player:
             stop = self.stops[tenant, model, router] = threading.Event()
             self.asking.append(self.pool.submit(self.clients.keep_asking, tenant, model, router, int(every_ms) / 1000, kind, stop))
 
-    def do_deadly(self, tenant: str, model: str, router: str, how: str) -> None:
+    def poison(self, tenant: str, model: str, how: str, lines: int = 0) -> Deadly:
         if promises.setting(self.record.exports[-1][1], "models", model, "engine") != "vllm":
             raise Skipped("only the stand-in for vLLM dies of a prompt")
-        self.record.deadlies.append(Deadly(self.record.now(), model, tenant=tenant))
-        self.asking.append(self.pool.submit(self.clients.insist, tenant, router, self.testbed.poison(how), self.record.deadlies[-1]))
+        self.record.deadlies.append(Deadly(self.record.now(), model, tenant=tenant, lines=lines, prompt=self.testbed.poison(how)))
+        return self.record.deadlies[-1]
+
+    def do_deadly(self, tenant: str, model: str, router: str, how: str) -> None:
+        deadly = self.poison(tenant, model, how)
+        self.asking.append(self.pool.submit(self.clients.insist, tenant, router, deadly.prompt, deadly))
+
+    def do_job(self, tenant: str, router: str, lines: str, model: str, how: str) -> None:
+        self.clients.submit(tenant, router, int(lines), [model], self.poison(tenant, model, how, int(lines)).prompt)
 
     def do_batch(self, tenant: str, router: str, lines: str, *models: str) -> None:
         self.clients.submit(tenant, router, int(lines), list(models))

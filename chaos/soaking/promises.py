@@ -155,7 +155,7 @@ def is_deserved(record: Record, answer: Answer) -> bool:
     if "budget_unavailable" in answer.error:
         return any(not fault.target.startswith("n") for fault in record.faults_during(answer.begin, answer.end))
     if "key_blocked" in answer.error:
-        return sum(one.tenant == answer.tenant and one.begin < answer.end for one in record.deadlies) > 1
+        return sum(one.lines or 1 for one in record.deadlies if one.tenant == answer.tenant and one.begin < answer.end) > 1
     if "insufficient_quota" in answer.error:
         return has("budget")
     if answer.status == 429 or "rate_limit_exceeded" in answer.error:
@@ -203,7 +203,8 @@ def containment(record: Record) -> Verdict:
         if not (is_changed or has_trial or record.faults_during(one.begin, one.end)):
             nodes = [node for at, node, line in record.log if one.begin <= at <= one.end and line["event"] == "engine_exited"
                      and line["job"].startswith(f"{one.model}/")]
-            verdict.check(one.kills <= 3 + (len(set(nodes[:3])) == 1), one.begin, f"one request killed {one.kills} servers of {one.model}")
+            verdict.check(one.kills <= (6 if one.lines else 3 + (len(set(nodes[:3])) == 1)), one.begin,
+                          f"one {'batch' if one.lines else 'request'} killed {one.kills} servers of {one.model}")
     for answer in (answer for answer in record.answers if "request_quarantined" in answer.error):
         verdict.check(False, answer.begin, f"{describe(answer)} was harmless, and quarantined")
     return verdict
@@ -226,6 +227,43 @@ def charges(record: Record) -> Verdict:
             charged, received = billed.get(tenant, {}).get(column, 0), sum(usage.get(name, 0) for usage in usages)
             verdict.check(received <= charged <= received + slack, record.end,
                           f"{tenant} was charged {charged} {column}, received {received}, and at most {slack} were cut off")
+    return verdict
+
+
+def amounts(record: Record) -> Verdict:
+    """Between the lowest and the highest price that could apply to each answer."""
+    verdict = Verdict("Amounts equal the tokens received times their prices", "sums")
+    for row in record.cost or []:
+        answers = [answer for answer in record.answers if answer.tenant == row["tenant"]]
+        if any(batch.tenant == row["tenant"] for batch in record.batches) or any(
+                one.kind in ("pinned", "same") or (one.error and one.status in (0, 200)) for one in answers):
+            continue
+        least = most = 0.0
+        for answer in (answer for answer in answers if not answer.error):
+            known = min([answer.begin - STATUS_LAG_S, *(fault.begin for fault in record.faults_during(answer.begin, answer.end))])
+            cached = answer.usage.get("prompt_tokens_details", {}).get("cached_tokens", 0)
+            tokens = {"input": answer.usage["prompt_tokens"] - cached, "cached": cached, "output": answer.usage["completion_tokens"]}
+            costs = [sum(count * float(model.get("price", {}).get(name, 0)) for name, count in tokens.items()) / 1e6
+                     for export in around(record.exports, known, answer.end) for model in ((export or {}).get("models") or {}).values()]
+            least, most = least + min(costs, default=0), most + max(costs, default=math.inf)
+        verdict.check(least - 1e-6 <= float(row["amount"]) <= most + 1e-6, record.end,
+                      f"{row['tenant']} was charged {row['amount']} for answers worth {least:.6f} to {most:.6f}")
+    return verdict
+
+
+def rate_limits(record: Record) -> Verdict:
+    """A minute's quota may be saved up. Without a leader each router has the whole limit."""
+    verdict = Verdict("No tenant exceeds its limit of requests", "answers")
+    saved: dict[str, tuple[float, float]] = {}  # by tenant: minutes of quota, and when
+    for answer in sorted((one for one in record.answers if not one.error), key=lambda one: one.begin):
+        limit, *others = {(((export or {}).get("tenants") or {}).get(answer.tenant) or {}).get("limits", {}).get("requests")
+                          for export in around(record.exports, answer.begin - STATUS_LAG_S, answer.end)}
+        minutes, then = saved.pop(answer.tenant, (1, 0))
+        if isinstance(limit, int) and not others and all(one.target.startswith("n") for one in record.faults_during(answer.begin, answer.end)):
+            minutes = min(minutes + (answer.begin - then) / 60, 1) - 1 / limit
+            saved[answer.tenant] = minutes, answer.begin
+            verdict.check(minutes >= -len(ROUTERS) / limit - (answer.end - answer.begin) / 60, answer.begin,
+                          f"{describe(answer)} beyond {limit} requests a minute")
     return verdict
 
 
@@ -316,4 +354,4 @@ def growth(record: Record) -> Verdict:
 
 def judge(record: Record) -> list[Verdict]:
     return [promise(record) for promise in (processes, whole_answers, refusals, truth, isolation, containment, charges, regions, plans,
-                                            batch_lines, endings, growth)]
+                                            amounts, rate_limits, batch_lines, endings, growth)]

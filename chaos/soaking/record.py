@@ -74,6 +74,8 @@ class Deadly:
     end: float = math.inf
     kills: int = 0
     tenant: str = ""
+    lines: int = 0  # of a batch; 0: it is one request
+    prompt: str = ""
 
 
 @dataclass

@@ -27,7 +27,7 @@ def sound_record():
         resources={"Descriptors": {"r1": [(at, min(at, 50)) for at in range(200)]}},
         log=[(2, "r1", {"event": "request", "status": "200", "tenant": "t", "replica": "m/1", "total_ms": "9"}),
              (51, "supervisor", {"event": "ended", "name": "r1", "signal": "9"})],
-        cost=[{"tenant": "t", "input_tokens": 6, "output_tokens": 16}])
+        cost=[{"tenant": "t", "input_tokens": 6, "output_tokens": 16, "amount": "0.00"}])
 
 
 @pytest.mark.parametrize("promise, spoil", [
@@ -43,6 +43,8 @@ def sound_record():
     (promises.isolation, lambda record: vars(record.answers[0]).update(kind="shared", usage={"prompt_tokens_details": {"cached_tokens": 16}})),
     (promises.charges, lambda record: record.cost[0].update(output_tokens=17)),
     (promises.charges, lambda record: record.cost.clear()),
+    (promises.amounts, lambda record: (record.batches.clear(), record.exports[0][1].update(models={"m": {"price": {"output": 9}}}))),
+    (promises.rate_limits, lambda record: (record.answers.extend(record.answers * 9), record.exports[0][1]["tenants"]["t"].update(limits={"requests": 5}))),
     (promises.regions, lambda record: record.exports[0][1].pop("nodes")),
     (promises.plans, lambda record: vars(record.applies[0][1]).update(code=1)),
     (promises.plans, lambda record: vars(record.applies[0][2]).update(code=3)),
