@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from chaos.soaking.record import LINE_TOKENS_MAX, MAX_TOKENS, ROUTERS, Answer, Batch, Json, Record
+from chaos.soaking.record import LINE_TOKENS_MAX, MAX_TOKENS, ROUTERS, Answer, Batch, Fault, Json, Record
 
 T = TypeVar("T")
 STATUS_LAG_S = 5  # `status` may name a trouble so much earlier or later than a client meets it
@@ -114,12 +114,18 @@ def lacks_quorum(record: Record, begin: float, end: float) -> bool:
     return len({fault.target for fault in record.faults_during(begin, end) if fault.target.startswith("c")}) > 1
 
 
+def is_back(record: Record, fault: Fault, at: float) -> bool:
+    """Whether a router has served a request since its fault. After a cut, its connections return one by one."""
+    return fault.kind != "cut" and fault.end + 2 < at and any(
+        one.router == fault.target and not one.error and fault.end < one.begin and one.end + 2 < at for one in record.answers)
+
+
 def excuse(record: Record, answer: Answer) -> str:
     """Why the request could have failed, whatever became of it. "": it is judged strictly."""
     faults = record.faults_during(answer.begin, answer.end)
-    if any(fault.target == answer.router or fault.kind == "lossy" for fault in faults):
+    if any(fault.kind == "lossy" or (fault.target == answer.router and not is_back(record, fault, answer.begin)) for fault in faults):
         return "by a fault of their router or network"
-    struck = {fault.target: fault.begin for fault in faults
+    struck = {fault.target: fault.begin for fault in faults if answer.begin < fault.end + STATUS_LAG_S
               if fault.kind in STOPS_ENGINES and (fault.kind != "wall" or fault.detail in ("", answer.router))}
     models = models_behind(record, answer.model, answer.begin, answer.end)
     export = next(filter(None, (export for at, export in reversed(record.exports) if at <= answer.end)), None)
@@ -131,7 +137,7 @@ def excuse(record: Record, answer: Answer) -> str:
         lost = [struck[row["node"]] for row in rows if row.get("node") in struck]
         if any(row["state"] == "ready" and row["node"] not in struck for row in rows):
             continue
-        if is_leaderless or (lost and answer.begin < max(lost) + REPLACE_S):
+        if (is_leaderless and models & set((export or {}).get("models") or {})) or (lost and answer.begin < max(lost) + REPLACE_S):
             return "for lack of a replica"
         if lost and len(lost) == len(rows) and not rule and has_free_node(status, {fault.target for fault in faults}) and not any(
                 setting(export, "models", model, "on") for model in models):
