@@ -222,6 +222,8 @@ void shares_pass(struct shares *shares, uint64_t now_us)
     const bool is_served = shares->silent_us < (uint64_t)2 * SHARES_ASK_US && !shares->leader_is_new;
     shares->passed_us = now_us;
     shares->silent_us = asks ? shares->silent_us + passed_us : 0;
+    /* A restore from a backup begins the terms again. Once our quotas have lapsed, any leader is better than none. */
+    shares->term = shares->silent_us < SHARE_HOLDS_US ? shares->term : 0;
     LIST_FOR_EACH (node, &shares->waiting) {
         LIST_ENTRY(node, struct shares_hold, node)->waited_us += is_served ? passed_us : 0;
     }
