@@ -149,12 +149,22 @@ bool place_find_inside(struct place_run *run, const struct place_model *model, c
     return fits;
 }
 
+/* A move would lead back to the faulty node, and make the substitute surplus before it serves. */
+static bool is_being_rescued(const struct place_run *run, const struct place_model *model)
+{
+    bool is = false;
+    for (const struct place_seen *seen = run->seen; seen < run->seen + run->input->replicas_count; seen++) {
+        is |= seen->model == model && seen->fate == FATE_GOES && seen->replica->fault != PLACE_SOUND;
+    }
+    return is;
+}
+
 bool place_may_move(const struct place_run *run, const struct place_model *model)
 {
     const struct place_count *count = place_count_of(run, model);
     const bool is_lasting = model->is_former ? model->is_compared : !model->on_trial;
     return is_lasting && !model->standing.rests && !count->has_yielded && count->granted == 0 &&
-           count->stay == count->wanted && place_unmet_rules(run, model) != 0;
+           count->stay == count->wanted && place_unmet_rules(run, model) != 0 && !is_being_rescued(run, model);
 }
 
 /* Only the rules `among` count. */
