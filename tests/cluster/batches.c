@@ -12,7 +12,7 @@
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
-enum { FILE_BYTES_MAX = 16 << 20, STALL_S = 20, CANCEL_S_MAX = 120 };
+enum { FILE_BYTES_MAX = 16 << 20, STALL_S = 20, CANCEL_S_MAX = 120, KILLS_MAX = 6 };
 
 static const struct json *json_of(const struct simulated_call *call)
 {
@@ -20,9 +20,26 @@ static const struct json *json_of(const struct simulated_call *call)
     return call->status == 200 && json_parse(buf_bytes(&call->answer), &value, NULL) == STATUS_OK ? value : NULL;
 }
 
-void batches_submit(const char *tenant, const char *router, uint64_t lines, const char *model, const char *other_model)
+void batches_submit(const char *tenant, const char *router, uint64_t lines, const char *model, const char *other_model,
+                    const char *how)
 {
-    struct client_batch batch = {clients_tenant(tenant), router, model, other_model, NULL, lines, 0};
+    struct client_batch batch = {clients_tenant(tenant),
+                                 router,
+                                 model,
+                                 other_model,
+                                 NULL,
+                                 lines,
+                                 0,
+                                 clients_receipt(router, CLIENTS_LINE_BYTES, CLIENTS_ANSWER_TOKENS),
+                                 "",
+                                 0};
+    if (how[0] != '\0') {
+        snprintf(batch.poison, sizeof(batch.poison), " " SIMULATED_POISON "%.8s %u.", how,
+                 batch.tenant->deadly_prompts);
+        batch.tenant->deadly_prompts += (unsigned)lines;
+    }
+    batch.receipt.is_line = true;
+    batch.tenant->unseen_us = os.now_us;
     struct buf body;
     buf_init(&body, FILE_BYTES_MAX);
     buf_append_text(&body, "--cut\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n"
@@ -31,8 +48,9 @@ void batches_submit(const char *tenant, const char *router, uint64_t lines, cons
         buf_printf(
             &body,
             "{\"custom_id\":\"%" PRIu64 "\",\"method\":\"POST\",\"url\":\"/v1/chat/completions\",\"body\":{\"model\":"
-            "\"%s\",\"max_tokens\":%d,\"messages\":[{\"role\":\"user\",\"content\":\"[line %s] %" PRIu64 "\"}]}}\n",
-            line, line == 1 && other_model[0] != '\0' ? other_model : model, CLIENTS_ANSWER_TOKENS, tenant, line);
+            "\"%s\",\"max_tokens\":%d,\"messages\":[{\"role\":\"user\",\"content\":\"[line %s]%s %" PRIu64 "\"}]}}\n",
+            line, line == 1 && other_model[0] != '\0' ? other_model : model, CLIENTS_ANSWER_TOKENS, tenant,
+            batch.poison, line);
     }
     buf_append_text(&body, "\r\n--cut--\r\n");
     const struct json *file =
@@ -71,12 +89,13 @@ static uint64_t lines_done(const struct json *state)
 
 static bool could_run(const struct client_batch *batch)
 {
-    return !batch->tenant->was_limited && placement_exists(batch->tenant->name, batch->model, PLACEMENT_FREE);
+    return !batch->tenant->was_limited && !clients_may_be_blocked(batch->tenant) &&
+           placement_exists(batch->tenant->name, batch->model, PLACEMENT_FREE);
 }
 
 void batches_count_line(struct tenant *tenant, const char *model)
 {
-    tenant->line_us = os.now_us;
+    tenant->line_us = tenant->unseen_us = os.now_us;
     for (size_t i = 0; i < clients.batches.count; i++) {
         struct client_batch *batch = clients.batches.items[i];
         const uint64_t full_us = cluster_process(batch->router)->host->full_us;
@@ -87,13 +106,28 @@ void batches_count_line(struct tenant *tenant, const char *model)
     }
 }
 
+/* Its router keeps the count in memory, and must see each death. */
+void batches_count_kill(const struct simulated_stream *stream)
+{
+    for (size_t i = 0; i < clients.batches.count; i++) {
+        struct client_batch *batch = clients.batches.items[i];
+        const uint64_t age_us = os.now_us - batch->receipt.begin_us;
+        if (batch->poison[0] != '\0' && strstr(stream->text, batch->poison) != NULL &&
+            strstr(stream->text, batch->tenant->name) != NULL) {
+            batch->kills++;
+            PROMISE("contained", batch->kills <= KILLS_MAX || MIN_OF(faults_calm_us(), oracles_quiet_us()) < age_us,
+                    "%s's batch has killed %u engines", batch->tenant->name, batch->kills);
+        }
+    }
+}
+
 /* A router learns of that when it has a result to save, which a hung engine does not make. */
 static bool is_on_full_disk(const struct client_batch *batch)
 {
     const uint64_t full_us = cluster_process(batch->router)->host->full_us;
     return full_us != 0 && batch->tried_us + OS_SECOND > full_us &&
            (clients.killed_us == 0 || clients.killed_us + ORACLES_SETTLE_US < full_us) &&
-           MIN_OF(os.now_us - MAX_OF(full_us, batch->tried_us), MIN_OF(cluster_calm_us(), oracles_quiet_us())) >
+           MIN_OF(os.now_us - MAX_OF(full_us, batch->tried_us), MIN_OF(faults_calm_us(), oracles_quiet_us())) >
                ORACLES_SETTLE_US;
 }
 
@@ -172,15 +206,13 @@ static uint64_t read_results(const struct client_batch *batch, const struct json
         const uint64_t number = strtoull(json_text(json_get(line, "custom_id")), NULL, 10);
         PROMISE("whole", number < batch->lines && !seen[number], "line %" PRIu64 " of a batch has two results", number);
         seen[number] = true;
-        const struct json *body = json_get(json_get(line, "response"), "body"), *usage = json_get(body, "usage");
-        const int64_t tokens = json_integer(json_get(usage, "completion_tokens"), 0);
-        if (tokens < CLIENTS_ANSWER_TOKENS) { /* it failed, or a budget cut it short */
-            batch->tenant->received_tokens += (uint64_t)tokens;
-            continue;
+        const struct json *body = json_get(json_get(line, "response"), "body");
+        const char *text = json_text(json_get(json_get(json_at(json_get(body, "choices"), 0), "message"), "content"));
+        if (text != NULL) {
+            struct receipt receipt = batch->receipt;
+            clients_receive(batch->tenant, text, body, &receipt);
+            charges_add(batch->tenant, receipt);
         }
-        clients_receive(batch->tenant,
-                        json_text(json_get(json_get(json_at(json_get(body, "choices"), 0), "message"), "content")),
-                        usage);
     }
     return count;
 }
@@ -195,14 +227,17 @@ void batches_collect(void)
             PROMISE("ends", waited_s < CANCEL_S_MAX, "%s's batch can't be cancelled", batch->tenant->name);
         }
         if (state == NULL) {
-            batch->tenant->uncertain_tokens += batch->lines * CLIENTS_ANSWER_TOKENS;
+            for (uint64_t line = 0; line < batch->lines; line++) {
+                charges_add(batch->tenant, batch->receipt);
+            }
             continue;
         }
         bool *seen = mem_new_array(bool, batch->lines);
         uint64_t results = read_results(batch, json_get(state, "output_file_id"), seen);
         results += read_results(batch, json_get(state, "error_file_id"), seen);
-        const bool never_began = results == 0 && json_is_string(json_get(state, "status"), "failed");
-        PROMISE("whole", results == batch->lines || never_began, "a batch of %" PRIu64 " lines has %" PRIu64 " results",
+        const bool has_failed = (results == 0 || batch->poison[0] != '\0' || batch->tenant->was_framed) &&
+                                json_is_string(json_get(state, "status"), "failed");
+        PROMISE("whole", results == batch->lines || has_failed, "a batch of %" PRIu64 " lines has %" PRIu64 " results",
                 batch->lines, results);
     }
 }

@@ -27,7 +27,7 @@ static struct saved *file_of(unsigned number)
 
 static bool is_calm(void)
 {
-    return cluster_calm_us() > ORACLES_SETTLE_US;
+    return faults_calm_us() > ORACLES_SETTLE_US;
 }
 
 static uint64_t last_in_history(void)
@@ -57,14 +57,18 @@ static struct outcome change(const char *words)
     const char **rules = mem_new_array(const char *, clients.all.count); /* of confined clients that are being served */
     for (size_t i = 0; i < clients.all.count; i++) {
         const struct client *client = clients.all.items[i];
-        if (client->tenant->within[0] != '\0' && client->tenant->within_confirmed && client->last_status == 200 &&
+        if (client->tenant->within[0] != '\0' && client->tenant->confirmed_us != 0 && client->last_status == 200 &&
             os.now_us - client->served_us < 5 * OS_SECOND && fsm_model(cluster_state(), client->model) != NULL &&
             placement_exists(client->tenant->name, client->model, PLACEMENT_SERVING) &&
             placement_exists(client->tenant->name, client->model, PLACEMENT_PERMITTED)) {
             rules[i] = mem_strdup(client->tenant->within);
         }
     }
+    const uint64_t begin_us = os.now_us;
     const struct outcome outcome = cluster_shoal("%s", words);
+    if (outcome.status == EXIT_OK && (strstr(words, "--within") != NULL || strstr(words, "--label") != NULL)) {
+        oracles_confirm_regions(begin_us);
+    }
     for (size_t i = 0; is_judged && !is_confirmed && i < clients.all.count; i++) {
         const struct client *client = clients.all.items[i];
         const struct fsm_tenant *tenant = fsm_tenant(cluster_state(), client->tenant->name);
@@ -84,6 +88,39 @@ void oracles_command(const char *words)
 {
     const struct outcome outcome = change(words);
     PROMISE("script", outcome.status != EXIT_USAGE, "shoal %s: %s", words, outcome.err);
+}
+
+/* ---- writes ---- */
+
+static ARRAY(char *) written; /* tenants whose addition was acknowledged */
+
+void oracles_write(void)
+{
+    static unsigned count;
+    char name[32];
+    snprintf(name, sizeof(name), "new%04u", ++count);
+    const struct outcome outcome = cluster_shoal("tenant add %s", name);
+    PROMISE("once", strstr(outcome.err, "already") == NULL && strstr(outcome.out, "already") == NULL,
+            "%s was added twice: %s%s", name, outcome.out, outcome.err);
+    if (outcome.status == EXIT_OK) {
+        *ARRAY_PUSH(&written) = mem_strdup(name);
+    }
+    oracles_check_writes();
+}
+
+void oracles_check_writes(void)
+{
+    const struct outcome list =
+        written.count > 0 ? cluster_shoal("tenant ls") : (struct outcome){.status = EXIT_FAILED};
+    for (size_t i = 0; list.status == EXIT_OK && i < written.count; i++) {
+        PROMISE("durable", strstr(list.out, written.items[i]) != NULL, "%s was added, and is not among\n%s",
+                written.items[i], list.out);
+    }
+}
+
+void oracles_forget_writes(void)
+{
+    written.count = 0;
 }
 
 /* ---- fleet files ---- */
@@ -139,6 +176,7 @@ void oracles_apply(unsigned file, const char *flags)
     if (saved->text == NULL) {
         return;
     }
+    oracles_forget_writes();
     cluster_write("fleet.yaml", saved->text);
     snprintf(words, sizeof(words), "apply fleet.yaml %s", flags);
     const struct outcome plan = cluster_shoal("plan fleet.yaml %s", prune), apply = change(words);
@@ -165,6 +203,7 @@ void oracles_revert(unsigned file)
     const bool is_judged = is_calm();
     snprintf(words, sizeof(words), "revert %" PRIu64 " --yes --timeout 10", file_of(file)->index);
     if (file_of(file)->index > cluster_state()->history_from) {
+        oracles_forget_writes();
         const struct outcome revert = change(words);
         PROMISE("converges", !is_judged || revert.status != EXIT_FAILED, "a revert is refused: %s", revert.err);
     }

@@ -1,4 +1,4 @@
-/* clients: see clients.h. Answers are streamed, but for the repeated prompt. */
+/* clients: see clients.h. Answers are streamed, unless the response cache is to serve them. */
 #include "tests/cluster/clients.h"
 
 #include <inttypes.h>
@@ -11,19 +11,15 @@
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
-enum { BYTES_MAX = 16 << 20, PATIENCE_S = 300, PINNED_SENTENCES = 8 };
-
-struct request {
-    struct simulated_call call; /* the first */
-    struct client *client;      /* NULL: clients_call waits for it */
-    const char *kind;           /* the client's, when it asked */
-    struct os_process *router;
-    uint64_t begin_us;
-    bool is_over;
+enum {
+    BYTES_MAX = 16 << 20,
+    PATIENCE_S = 300,
+    BACK_OFF_S = 15,
+    CONNECTIONS = 16 /* of a client */,
+    PINNED_SENTENCES = 8
 };
 
 struct clients clients;
-static size_t open_requests;
 
 struct tenant *clients_tenant(const char *name)
 {
@@ -36,109 +32,165 @@ struct tenant *clients_tenant(const char *name)
     return *ARRAY_PUSH(&clients.tenants) = mem_dup(&tenant, sizeof(tenant));
 }
 
+static bool is_streamed(const char *kind)
+{
+    return strcmp(kind, "same") != 0 && strcmp(kind, "shared") != 0;
+}
+
 /* ---- answers ---- */
 
-void clients_receive(struct tenant *tenant, const char *text, const struct json *usage)
+static void check_text(const struct tenant *tenant, const char *text)
 {
-    bool is_whole = text != NULL && strlen(text) == CLIENTS_ANSWER_TOKENS &&
-                    json_integer(json_get(usage, "completion_tokens"), 0) == CLIENTS_ANSWER_TOKENS;
-    for (size_t i = 2; is_whole && i < CLIENTS_ANSWER_TOKENS; i++) {
-        is_whole = (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMULATED_LETTERS == 0;
+    for (size_t i = 2, length = strlen(text); i < length; i++) {
+        PROMISE("whole", (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMULATED_LETTERS == 0,
+                "%s got '%s', which no single model writes", tenant->name, text);
     }
-    PROMISE("whole", is_whole, "%s got '%s', which no single model writes", tenant->name, text != NULL ? text : "");
-    tenant->received_tokens += CLIENTS_ANSWER_TOKENS;
+}
+
+void clients_receive(const struct tenant *tenant, const char *text, const struct json *answer, struct receipt *receipt)
+{
+    const struct json *usage = json_get(answer, "usage");
+    const struct json *counts[] = {[MEASURE_INPUT] = json_get(usage, "prompt_tokens"),
+                                   [MEASURE_CACHED] =
+                                       json_get(json_get(usage, "prompt_tokens_details"), "cached_tokens"),
+                                   [MEASURE_OUTPUT] = json_get(usage, "completion_tokens")};
+    for (size_t i = 0; i < COUNT_OF(counts); i++) {
+        const uint64_t count = (uint64_t)json_integer(counts[i], 0);
+        PROMISE("whole", count <= receipt->most[i], "%s is told of %" PRIu64 " tokens, more than it asked for",
+                tenant->name, count);
+        receipt->least[i] = receipt->most[i] = count;
+    }
+    check_text(tenant, text);
+    PROMISE("whole", strlen(text) == receipt->least[MEASURE_OUTPUT], "%s got '%s' as %" PRIu64 " tokens", tenant->name,
+            text, receipt->least[MEASURE_OUTPUT]);
+    receipt->model = mem_strdup(json_text(json_get(answer, "model")));
+    receipt->has_usage = true;
     verdict->answers++;
 }
 
-/* One object, or one in each event. False: the stream ended with an error. */
-static bool read_answer(const struct request *request, const char *answer)
+/* One object, or one in each event. Returns the status that it amounts to: 429 if it was cut short, as by a budget. */
+static unsigned read_answer(struct client_request *request, const char *answer)
 {
-    const struct client *client = request->client;
-    char text[64] = "";
-    bool is_whole = false;
+    struct receipt *receipt = &request->receipt;
+    const uint64_t wanted = receipt->most[MEASURE_OUTPUT];
+    char text[2 * CLIENTS_LONG_TOKENS] = "";
     for (const char *at = answer; (at = strchr(at, '{')) != NULL; at += strcspn(at, "\n")) {
         struct json *value = NULL;
         PROMISE("whole", json_parse(bytes_of(at, strcspn(at, "\n")), &value, NULL) == STATUS_OK, "no JSON: %s", answer);
-        const struct json *choice = json_at(json_get(value, "choices"), 0), *usage = json_get(value, "usage");
+        const struct json *choice = json_at(json_get(value, "choices"), 0);
         const char *more = json_text(json_get(json_get(choice, at == answer ? "message" : "delta"), "content"));
         snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s", more != NULL ? more : "");
-        const bool is_cut = json_integer(json_get(usage, "completion_tokens"), 0) < CLIENTS_ANSWER_TOKENS &&
-                            client->tenant->was_limited;
-        if (json_count(usage) > 0 && !is_cut) {
-            clients_receive(client->tenant, text, usage);
-            is_whole = true;
-        }
-        if (json_count(usage) > 0 && strcmp(request->kind, "pinned") == 0) {
-            client->tenant->pinned_tokens =
-                MAX_OF(client->tenant->pinned_tokens, (uint64_t)json_integer(json_get(usage, "prompt_tokens"), 0));
+        if (json_count(json_get(value, "usage")) > 0) {
+            clients_receive(request->client->tenant, text, value, receipt);
         }
         json_free(value);
     }
-    return is_whole;
+    check_text(request->client->tenant, text);
+    receipt->least[MEASURE_OUTPUT] = strlen(text);
+    if (receipt->has_usage) {
+        return strlen(text) == wanted ? 200 : 429;
+    }
+    return request->call.status != 200                    ? request->call.status
+           : strstr(answer, "insufficient_quota") != NULL ? 429
+                                                          : 503;
 }
 
-static void ended(void *subject, uint64_t value)
+const char *clients_error(const struct client_request *request)
 {
-    struct request *request = subject;
+    const char *error = strstr(buf_text(&request->call.answer), "{\"error\"");
+    return error != NULL ? error : request->call.status == 429 ? "an answer that is cut short" : "";
+}
+
+static void judge(struct client_request *request)
+{
     struct simulated_call *call = &request->call;
+    struct receipt *receipt = &request->receipt;
     struct client *client = request->client;
-    (void)value;
-    if (request->is_over) {
-        return;
-    }
-    request->is_over = true;
-    open_requests--;
-    if (client == NULL) {
-        return;
-    }
-    PROMISE("contained", strstr(buf_text(&call->answer), "request_quarantined") == NULL,
-            "a harmless request of %s was quarantined", client->tenant->name);
-    if (call->status == 200 && !read_answer(request, buf_text(&call->answer))) {
-        call->status = strstr(buf_text(&call->answer), "\"error\"") != NULL ? 503 : 429;
-    }
-    /* A stream that has not begun has had no token. */
-    if (call->status != 200 &&
-        (call->status == 0 || strcmp(request->kind, "same") == 0 || buf_text(&call->answer)[0] != '{')) {
-        client->tenant->uncertain_tokens += CLIENTS_ANSWER_TOKENS;
-    }
+    struct tenant *tenant = client->tenant;
+    call->status = read_answer(request, buf_text(&call->answer));
+    receipt->first_us = call->first_us;
+    receipt->end_us = os.now_us;
     if (call->status != client->last_status) {
-        os_log("%s asks %s for %s: %u %.300s", client->tenant->name, client->router, client->model, call->status,
-               call->status != 200 ? buf_text(&call->answer) : "");
+        os_log("%s asks %s for %s: %u %.300s", tenant->name, client->router, client->model, call->status,
+               clients_error(request));
     }
-    oracles_answered(client, call, request->begin_us);
+    PROMISE("contained", strstr(clients_error(request), "request_quarantined") == NULL || tenant->was_framed,
+            "a harmless request of %s was quarantined", tenant->name);
+    /* A second attempt may find what the first has computed. */
+    PROMISE("isolated",
+            strcmp(request->kind, "shared") != 0 || request->attempts > 1 ||
+                receipt->least[MEASURE_CACHED] <= receipt->least[MEASURE_INPUT] / 2,
+            "%s finds %s in a cache, and has never sent it before", tenant->name, request->mark);
+    if (strcmp(request->kind, "pinned") == 0 && request->attempts > 0) {
+        tenant->pinned_tokens = MAX_OF(tenant->pinned_tokens, receipt->most[MEASURE_INPUT]);
+    }
+    oracles_answered(request);
+    /* A stream that has not begun has had no token. */
+    receipt->is_free = !receipt->has_usage && call->first_us == 0 && call->status != 0 &&
+                       (is_streamed(request->kind) || request->attempts == 0);
+    if (!receipt->is_free || call->status != 429 || strstr(clients_error(request), "rate_limit") == NULL) {
+        charges_add(tenant, *receipt);
+    }
+    client->backs_off_us = call->status == 503 ? os.now_us + BACK_OFF_S * OS_SECOND : 0;
     client->last_status = call->status;
     client->served_us = call->status == 200 ? os.now_us : client->served_us;
     buf_free(&call->answer);
     buf_free(&call->body);
 }
 
+static void ended(void *subject, uint64_t value)
+{
+    struct client_request *request = subject;
+    size_t kept = 0;
+    (void)value;
+    if (!request->is_over && request->client != NULL) {
+        judge(request);
+    }
+    request->is_over = true;
+    for (size_t i = 0; i < clients.open.count; i++) {
+        if (clients.open.items[i] != request) {
+            clients.open.items[kept++] = clients.open.items[i];
+        }
+    }
+    clients.open.count = kept;
+}
+
 static void look_after(void *subject, uint64_t waited_s)
 {
-    struct request *request = subject;
-    if (!request->router->is_alive) {
+    struct client_request *request = subject;
+    if (!request->receipt.router->is_alive) {
         ended(request, 0);
     } else if (!request->is_over) {
         PROMISE("ends", waited_s < PATIENCE_S, "no answer in %d s to %s", PATIENCE_S, buf_text(&request->call.body));
-        os_after(NULL, OS_SECOND, look_after, request, waited_s + 1);
+        os_after(NULL, OS_SECOND, look_after, request, waited_s + !request->receipt.router->is_paused);
     }
 }
 
 /* ---- requests ---- */
 
-/* The caller adds the body. */
-static struct request *begin(const struct tenant *tenant, const char *router, const char *target)
+struct receipt clients_receipt(const char *router, uint64_t prompt_bytes, uint64_t answer_tokens)
 {
-    struct request *request = mem_new(struct request);
+    return (struct receipt){
+        .router = cluster_process(router),
+        .begin_us = os.now_us,
+        .informed_us = cluster_machine(router)->informed_us,
+        .most = {[MEASURE_INPUT] = prompt_bytes, [MEASURE_CACHED] = prompt_bytes, [MEASURE_OUTPUT] = answer_tokens}};
+}
+
+/* The caller adds the body. */
+static struct client_request *begin(const struct tenant *tenant, const char *router, const char *target)
+{
+    struct client_request *request = mem_new(struct client_request);
     struct simulated_call *call = &request->call;
-    *request = (struct request){.call = {.method = "POST", .content_type = "application/json", .ended = ended},
-                                .router = cluster_process(router),
-                                .begin_us = os.now_us};
+    *request = (struct client_request){.call = {.method = "POST", .content_type = "application/json", .ended = ended},
+                                       .tenant = tenant,
+                                       .receipt = clients_receipt(router, 0, 0)};
     snprintf(call->target, sizeof(call->target), "%s", target);
     snprintf(call->authorization, sizeof(call->authorization), "Bearer %s", tenant->key);
     buf_init(&call->body, BYTES_MAX);
     buf_init(&call->answer, BYTES_MAX);
-    open_requests++;
-    simulated_call(request->router, call);
+    *ARRAY_PUSH(&clients.open) = request;
+    simulated_call(cluster_process(router), call);
     os_after(NULL, OS_SECOND, look_after, request, 1);
     return request;
 }
@@ -146,10 +198,14 @@ static struct request *begin(const struct tenant *tenant, const char *router, co
 const struct simulated_call *clients_call(const struct tenant *tenant, const char *router, const char *target,
                                           const char *content_type, const char *body)
 {
-    struct request *request = begin(tenant, router, target);
+    struct client_request *request = begin(tenant, router, target);
     request->call.method = body != NULL ? "POST" : "GET";
     request->call.content_type = content_type;
     buf_append_text(&request->call.body, body != NULL ? body : "");
+    if (request->receipt.router->is_paused) { /* the script could not go on to wake it */
+        request->call.method = "GET";
+        ended(request, 0);
+    }
     while (!request->is_over) {
         os_run(1000);
     }
@@ -164,23 +220,34 @@ static void ask(void *subject, uint64_t turn)
         return;
     }
     os_after(NULL, client->every_us * 3 / 4 + os_below(client->every_us / 2), ask, client, turn);
-    if (!cluster_process(client->router)->is_alive) {
+    size_t open = 0;
+    CLUSTER_EACH (client_request, other, clients.open) {
+        open += other->client == client;
+    }
+    if (!cluster_process(client->router)->is_alive || os.now_us < client->backs_off_us || open == CONNECTIONS) {
         return;
     }
-    const bool is_same = strcmp(client->kind, "same") == 0, is_pinned = strcmp(client->kind, "pinned") == 0;
-    struct request *request = begin(client->tenant, client->router, "/v1/chat/completions");
+    const struct bytes kind = bytes_of_text(client->kind);
+    const bool is_shared = bytes_is(kind, "shared"), is_pinned = bytes_is(kind, "pinned");
+    const unsigned tokens = bytes_is(kind, "long") ? CLIENTS_LONG_TOKENS : CLIENTS_ANSWER_TOKENS;
+    struct client_request *request = begin(client->tenant, client->router, "/v1/chat/completions");
     struct buf *body = &request->call.body;
     request->client = client;
     request->kind = client->kind;
+    request->fallback = oracles_fallback(request);
     client->asked_us = os.now_us;
-    buf_printf(
-        body,
-        "{\"model\":\"%s\",\"max_tokens\":%d,%s%s\"messages\":[{\"role\":\"user\",\"content\":\"[user %s] %" PRIu64,
-        client->model, CLIENTS_ANSWER_TOKENS,
-        is_same ? "\"temperature\":0," : "\"stream\":true,\"stream_options\":{\"include_usage\":true},",
-        is_pinned ? "\"prompt_cache_retention\":\"24h\"," : "", client->tenant->name,
-        is_same || is_pinned ? 0 : os.now_us);
-    for (int i = 0; is_pinned && i < PINNED_SENTENCES; i++) {
+    client->tenant->has_pinned |= is_pinned;
+    snprintf(request->mark, sizeof(request->mark), "[user %s] %" PRIu64 ".",
+             is_shared ? CLIENTS_ANYBODY : client->tenant->name,
+             is_shared                             ? ++client->tenant->shared_prompts
+             : is_pinned || bytes_is(kind, "same") ? 0
+                                                   : os.now_us);
+    buf_printf(body, "{\"model\":\"%s\",\"max_tokens\":%u,%s%s\"messages\":[{\"role\":\"user\",\"content\":\"%s",
+               client->model, tokens,
+               is_streamed(client->kind) ? "\"stream\":true,\"stream_options\":{\"include_usage\":true},"
+                                         : "\"temperature\":0,",
+               is_pinned ? "\"prompt_cache_retention\":\"24h\"," : "", request->mark);
+    for (int i = 0; (is_pinned || is_shared) && i < PINNED_SENTENCES; i++) {
         buf_append_text(body, " Staff may work from home.");
     }
     buf_append_text(body, "\"}");
@@ -189,6 +256,8 @@ static void ask(void *subject, uint64_t turn)
                               "url\":\"data:image/gif;base64,R0lGODlhAQABAAAA\"}]}");
     }
     buf_append_text(body, "]}");
+    request->receipt =
+        clients_receipt(client->router, body->length + (bytes_is(kind, "image") ? SIMULATED_IMAGE_TOKENS : 0), tokens);
 }
 
 static struct client *client_of(const char *tenant, const char *model, const char *router)
@@ -213,7 +282,8 @@ void clients_set(const char *tenant, const char *model, const char *router, uint
     struct client *client = client_of(tenant, model, router);
     client->kind = kind;
     client->every_us = every_ms * 1000;
-    client->wronged_us = 0;
+    client->wronged_us = client->backs_off_us = 0;
+    oracles_look_at_client(client);
     ask(client, ++client->turn);
 }
 
@@ -229,7 +299,7 @@ struct deadly {
     bool has_versions; /* each has a quarantine of its own */
     unsigned kills, first_host_kills;
     const struct os_host *first_host;
-    struct request *last;
+    struct client_request *last;
 };
 
 static ARRAY(struct deadly *) deadlies;
@@ -239,6 +309,7 @@ static void try_deadly(void *subject, uint64_t tries)
     struct deadly *deadly = subject;
     const char *router = deadly->routers[tries / 2 % 2];
     const bool is_over = deadly->last == NULL || deadly->last->is_over;
+    deadly->tenant->unseen_us = os.now_us;
     if (tries % 2 == 0 && cluster_process(router)->is_alive) { /* a turn later, as a client backs off */
         deadly->last = begin(deadly->tenant, router, "/v1/completions");
         buf_printf(&deadly->last->call.body, "{\"model\":\"%s\",\"max_tokens\":8,\"prompt\":\"%s\"}", deadly->model,
@@ -260,13 +331,20 @@ void clients_send_deadly(const char *tenant, const char *model, const char *rout
     snprintf(deadly->prompt, sizeof(deadly->prompt), "[user %s] %zu " SIMULATED_POISON "%s", tenant, deadlies.count,
              how);
     (void)client_of(tenant, model, router); /* any request claims a replica in its region */
+    deadly->tenant->deadly_prompts++;
     try_deadly(deadly, 0);
+}
+
+bool clients_may_be_blocked(const struct tenant *tenant)
+{
+    return tenant->deadly_prompts > 1 || tenant->was_framed;
 }
 
 /* Each kill is a fault, so the time for a repair begins again. Their number is what is promised. */
 void clients_count_kill(const struct simulated_stream *stream)
 {
     clients.killed_us = os.now_us;
+    batches_count_kill(stream);
     for (size_t i = 0; i < clients.all.count; i++) {
         struct client *client = clients.all.items[i];
         client->wronged_us = placement_runs_on(client->model, stream->model) ? 0 : client->wronged_us;
@@ -284,7 +362,7 @@ void clients_count_kill(const struct simulated_stream *stream)
                                   (deadly->first_host_kills == DEADLY_KILLS_MAX);
             PROMISE("contained",
                     deadly->kills <= most || deadly->has_versions || oracles_quiet_us() < age_us ||
-                        cluster_calm_us() < age_us + ORACLES_SETTLE_US,
+                        faults_calm_us() < age_us + ORACLES_SETTLE_US,
                     "%s has killed %u engines", deadly->prompt, deadly->kills);
         }
     }
@@ -295,7 +373,7 @@ void clients_stop(void)
     for (size_t i = 0; i < clients.all.count; i++) {
         clients.all.items[i]->every_us = 0;
     }
-    while (open_requests > 0) {
+    while (clients.open.count > 0) {
         os_run(OS_SECOND);
     }
 }

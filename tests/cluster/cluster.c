@@ -25,34 +25,25 @@ enum {
     COMMAND_S_MAX = 3600
 };
 
-struct machine {
-    struct os_host host;
-    enum member_role role;
-    const char *flags;
-    struct os_process *process;
-};
+#define COORDINATOR .role = MEMBER_COORDINATOR, .flags = "--first-start --snapshot-entries 128"
+#define NODE(n)     .role = MEMBER_NODE, .flags = "--no-preflight --models-spare-mib 0 --host 127.0.0." #n
 
-#define COORDINATOR MEMBER_COORDINATOR, "--first-start --snapshot-entries 128"
-#define NODE(n)     MEMBER_NODE, "--no-preflight --models-spare-mib 0 --host 127.0.0." #n
-
-static struct machine machines[] = {
-    {{.name = "c1"}, COORDINATOR, NULL},
-    {{.name = "c2"}, COORDINATOR, NULL},
-    {{.name = "c3"}, COORDINATOR, NULL},
-    {{.name = "r1"}, MEMBER_ROUTER, "--label region=eu", NULL},
-    {{.name = "r2"}, MEMBER_ROUTER, "--label region=us --quiet-reports-from 1", NULL},
-    {{.name = "n1"}, NODE(1), NULL},
-    {{.name = "n2"}, NODE(2), NULL},
-    {{.name = "n3"}, NODE(3), NULL},
-    {{.name = "n4"}, NODE(4), NULL},
+struct machine cluster_machines[CLUSTER_MACHINES] = {
+    {{.name = "c1"}, COORDINATOR},
+    {{.name = "c2"}, COORDINATOR},
+    {{.name = "c3"}, COORDINATOR},
+    {{.name = "r1"}, .role = MEMBER_ROUTER, .flags = "--label region=eu"},
+    {{.name = "r2"}, .role = MEMBER_ROUTER, .flags = "--label region=us --quiet-reports-from 1"},
+    {{.name = "n1"}, NODE(1)},
+    {{.name = "n2"}, NODE(2)},
+    {{.name = "n3"}, NODE(3)},
+    {{.name = "n4"}, NODE(4)},
 };
-#define EACH_MACHINE(machine)                                                                                          \
-    for (struct machine *machine = machines; machine < machines + COUNT_OF(machines); machine++)
 
 static struct os_host operator_host = {.name = "op"};
 static char *models_folder;
-static uint64_t disturbed_us;
 static bool lacks_adapters, has_gpus;
+static bool is_restoring; /* the next state replaces the newest, whatever its index */
 
 char *cluster_replace(const char *text, const char *old, const char *fresh)
 {
@@ -91,6 +82,11 @@ static void start(struct machine *machine, const char *folder)
         machine->role == MEMBER_NODE ? "worker" : member_role_name(machine->role), folder, machine->host.name, folder,
         folder, machine->host.name, machine->flags, has_gpus && machine->role == MEMBER_NODE ? "--device cuda" : "");
     machine->process = spawn(&machine->host, line);
+}
+
+void cluster_start_program(struct machine *machine)
+{
+    start(machine, "cluster");
 }
 
 /* Laid out as `shoal up` does, so that all programs read models from the same disk. */
@@ -133,7 +129,7 @@ void cluster_start(const char *models, bool with_gpus)
     has_gpus = with_gpus;
     models_folder = file_join(models, "");
     CHECK(crypto_init() == STATUS_OK);
-    found("cluster", machines, COUNT_OF(machines));
+    found("cluster", cluster_machines, COUNT_OF(cluster_machines));
     do {
         os_run(OS_SECOND);
         cluster_check();
@@ -143,7 +139,7 @@ void cluster_start(const char *models, bool with_gpus)
 
 void cluster_start_empty(void)
 {
-    static struct machine only = {{.name = "e1"}, COORDINATOR, NULL};
+    static struct machine only = {{.name = "e1"}, COORDINATOR};
     found("empty", &only, 1);
     os_run(5 * OS_SECOND);
 }
@@ -192,15 +188,16 @@ struct outcome cluster_shoal(const char *format, ...)
     stdout = stderr = own = own != NULL ? own : fdopen(2, "w");
     const struct outcome outcome = {process->exit_status, cluster_replace(out, models_folder, "/models/"),
                                     cluster_replace(err, models_folder, "/models/")};
-    os_log("exit %d\n%s%s", outcome.status, strcmp(format, "export") != 0 ? outcome.out : "", outcome.err);
+    os_log("exit %d\n%s%s", outcome.status,
+           strcmp(format, "export") != 0 && strcmp(format, "status -o json") != 0 ? outcome.out : "", outcome.err);
     return outcome;
 }
 
 /* ---- looks ---- */
 
-static struct machine *machine_named(const char *name)
+struct machine *cluster_machine(const char *name)
 {
-    struct machine *leader = machines;
+    struct machine *leader = cluster_machines;
     uint64_t highest = 0, term;
     EACH_MACHINE (machine) {
         if (strcmp(machine->host.name, name) == 0) {
@@ -217,7 +214,7 @@ static struct machine *machine_named(const char *name)
 
 struct os_process *cluster_process(const char *host)
 {
-    return machine_named(host)->process;
+    return cluster_machine(host)->process;
 }
 
 const struct fsm *cluster_state(void)
@@ -225,8 +222,11 @@ const struct fsm *cluster_state(void)
     static const struct fsm *newest;
     uint64_t term;
     for (size_t i = 0; i < COORDINATORS; i++) {
-        const struct fsm *state = simulated_state(machines[i].process, &term);
-        newest = state != NULL && (newest == NULL || state->index > newest->index) ? state : newest;
+        const struct fsm *state = simulated_state(cluster_machines[i].process, &term);
+        if (state != NULL && (newest == NULL || is_restoring || state->index > newest->index)) {
+            newest = state;
+            is_restoring = false;
+        }
     }
     CHECK(newest != NULL);
     return newest;
@@ -242,7 +242,7 @@ void cluster_check(void)
     uint64_t term;
     fsm_hash(cluster_state(), newest);
     for (size_t i = 0; i < COORDINATORS; i++) {
-        const struct fsm *state = simulated_state(machines[i].process, &term);
+        const struct fsm *state = simulated_state(cluster_machines[i].process, &term);
         if (state != NULL && state->index == cluster_state()->index) {
             fsm_hash(state, other);
             PROMISE("agreed", memcmp(newest, other, sizeof(other)) == 0,
@@ -251,101 +251,35 @@ void cluster_check(void)
     }
 }
 
-/* ---- faults ---- */
+/* ---- backups ---- */
 
-static void kill_engines(const struct machine *machine)
+bool cluster_back_up(void)
 {
-    for (size_t i = 0; i < os.processes.count; i++) {
-        if (os.processes.items[i]->host == &machine->host && os_is(os.processes.items[i], "shoal-engine")) {
-            os_kill(os.processes.items[i]);
+    static char key[CURVE_KEY_BYTES * 2];
+    if (key[0] == '\0') {
+        struct identity identity;
+        CHECK(identity_create("backup.key", "backup", &identity, NULL) == STATUS_OK);
+        crypto_z85_encode(key, identity.keys.public_key);
+    }
+    return cluster_shoal("backup new.backup --for=%s", key).status == 0 && rename("new.backup", "state.backup") == 0;
+}
+
+void cluster_restore(void)
+{
+    for (size_t i = 0; i < COORDINATORS; i++) {
+        os_kill(cluster_machines[i].process);
+    }
+    for (size_t i = 0; i < COORDINATORS; i++) {
+        struct machine *restorer = mem_dup(&cluster_machines[i], sizeof(*restorer));
+        restorer->flags = "--restore state.backup --restore-key backup.key";
+        CHECK(file_remove_tree(file_join("cluster", restorer->host.name), NULL) == STATUS_OK);
+        for (cluster_start_program(restorer); restorer->process->is_alive;) {
+            os_run(1000);
         }
+        PROMISE("alive", restorer->process->exit_status == 0, "%s can't restore the backup", restorer->host.name);
     }
-}
-
-static void break_gpu(struct os_host *host, uint64_t gpu)
-{
-    host->broken_gpus |= gpu;
-    for (size_t i = 0; i < os.processes.count; i++) {
-        if (os.processes.items[i]->host == host && os.processes.items[i]->gpu == gpu) {
-            os_kill(os.processes.items[i]);
-        }
+    for (size_t i = 0; i < COORDINATORS; i++) {
+        cluster_start_program(&cluster_machines[i]);
     }
-}
-
-static bool heal(void)
-{
-    bool was_ill = os.lossy_percent != 0;
-    os.lossy_percent = 0;
-    EACH_MACHINE (machine) {
-        was_ill |= machine->host.is_cut || machine->host.wall_ahead_us != 0 || !machine->process->is_alive;
-        was_ill |= machine->host.broken_gpus != 0 || machine->host.walled_routers != 0 || machine->host.kills_engines;
-        machine->host = (struct os_host){.name = machine->host.name};
-        if (!machine->process->is_alive) {
-            start(machine, "cluster");
-        }
-    }
-    return was_ill;
-}
-
-bool cluster_fault(const char *verb, const char *subject, int64_t amount)
-{
-    if (strcmp(verb, "heal") == 0) {
-        disturbed_us = heal() ? os.now_us : disturbed_us;
-        return true;
-    }
-    if (strcmp(verb, "kill") == 0) {
-        kill_engines(machine_named(subject));
-        os_kill(cluster_process(subject));
-    } else if (strcmp(verb, "mute") == 0) {
-        os_kill(cluster_process(subject));
-    } else if (strcmp(verb, "restart") == 0) {
-        struct machine *machine = machine_named(subject);
-        os_kill(machine->process);
-        start(machine, "cluster");
-    } else if (strcmp(verb, "crash") == 0) {
-        kill_engines(machine_named(subject));
-    } else if (strcmp(verb, "cut") == 0) {
-        machine_named(subject)->host.is_cut = true;
-    } else if (strcmp(verb, "wall") == 0) {
-        machine_named(subject)->host.walled_routers |= amount != 0 ? 1U << amount : ~0U;
-    } else if (strcmp(verb, "plague") == 0) {
-        machine_named(subject)->host.kills_engines = true;
-    } else if (strcmp(verb, "fill") == 0) {
-        PROMISE("script", machine_named(subject)->role != MEMBER_COORDINATOR, "%s's disk can't fill", subject);
-        machine_named(subject)->host.full_us = os.now_us;
-        return true; /* it excuses no failure of other requests */
-    } else if (strcmp(verb, "sick") == 0) {
-        machine_named(subject)->host.sick_gpus |= UINT64_C(1) << amount % OS_GPUS;
-        return true; /* what runs there goes on, so this and the next excuse no failure */
-    } else if (strcmp(verb, "hang") == 0) {
-        machine_named(subject)->host.driver_hangs = true;
-        return true;
-    } else if (strcmp(verb, "break") == 0) {
-        break_gpu(&machine_named(subject)->host, UINT64_C(1) << amount % OS_GPUS);
-    } else if (strcmp(verb, "skew") == 0) {
-        machine_named(subject)->host.wall_ahead_us = amount * (int64_t)OS_SECOND;
-    } else if (strcmp(verb, "lossy") == 0) {
-        os.lossy_percent = (unsigned)amount;
-    } else {
-        return false;
-    }
-    disturbed_us = os.now_us;
-    return true;
-}
-
-unsigned cluster_lost(enum member_role role)
-{
-    unsigned lost = 0;
-    EACH_MACHINE (machine) {
-        lost += machine->role == role && (machine->host.is_cut || !machine->process->is_alive);
-    }
-    return lost;
-}
-
-uint64_t cluster_calm_us(void)
-{
-    if (os.lossy_percent != 0 || cluster_lost(MEMBER_COORDINATOR) > 1 || cluster_lost(MEMBER_ROUTER) > 0) {
-        return 0;
-    }
-    return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;
+    is_restoring = true;
 }

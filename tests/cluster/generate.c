@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/rng.h"
@@ -25,6 +26,7 @@ struct feature {
 };
 
 #define WAIT    "{--detach|--detach|--timeout 10}"
+#define ENDS    "{;+10;heal|;+40;heal|}"
 #define WEIGHTS "/models/{a|b|c|d}.gguf"
 
 /* clang-format off */
@@ -36,13 +38,14 @@ static const struct feature always = {
     "shoal model add /models/a.gguf --name chat --replicas {1|2};shoal model add /models/b.gguf --name night --replicas 1;"
     "shoal model add /models/c.gguf --name rare --replicas 1;shoal price set chat --input 55 --output 2 --pinned 100;"
     "client bank chat r2 2000 plain;client shop {chat|night} r1 {500|2000} plain",
-    {"client $T $M $R {0|0|200|2000|2000|20000} plain", "shoal model set $M $S " WAIT, "shoal model set $M $S " WAIT}};
+    {"client $T $M $R {0 plain|0 plain|200 plain|2000 plain|2000 plain|20000 plain|15000 long}", "shoal model set $M $S " WAIT, "shoal model set $M $S " WAIT}};
 
 static const struct feature features[] = {
     /* regions */
     {"shoal tenant set bank --within region=us;shoal tenant set {bank --within region=us|clinic --within region=eu}",
      {"shoal tenant set {bank --within=region=us|clinic --within=region=eu|$T --within=|$T --within=region=eu}",
-      "shoal node set $N --label region={eu|us|}", "client clinic $M r1 2000 plain"}},
+      "shoal node set $N --label region={eu|us|}",
+      "client clinic $M r1 2000 plain{;shoal node drain n1 --detach|;shoal node drain n3 --detach|}"}},
     /* scaling */
     {"shoal model set chat --replicas 1..{2|4} --shrink-after {3|30}s {--spread region|}",
      {"shoal model set $M --replicas 1..3 --shrink-after 10s " WAIT, "client $T $M $R 50 plain;+10;client $T $M $R 2000 plain"}},
@@ -78,8 +81,8 @@ static const struct feature features[] = {
       "shoal model set $M --alias any --weight {1|9} --detach;client $T any $R 2000 plain"}},
     /* limits and prices */
     {"", {"shoal limit set --tenant $T {--model $M|} {--requests 20/min|--tokens 9k/min|--streams 1}",
-          "shoal budget set --tenant $T {--model $M|} {--day 0.5|--tokens-day 20k} --yes",
-          "shoal price set $M --input {1|55} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
+          "shoal budget set --tenant $T {--model $M|} {--day 0.5|--month 0.1|--tokens-day 20k|--tokens-month 4k} --yes",
+          "shoal price set $M --input {1|55} --cached {0|1} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
     /* the other settings of tenants, keys and nodes; a later key would be lost in a revert */
     {"key shop --tier {flex|priority};key {bank|clinic} --tier {flex|priority}",
      {"shoal tenant set $T {--ttft 200ms|--ttft 5s|--ttft=|--record 1h|--record off}", "shoal node set $N --copies {0|1|2}"}},
@@ -99,10 +102,26 @@ static const struct feature features[] = {
     /* slow loads and restarts */
     {"slow {0|5|10}", {("shoal model restart $M{||/1|/2|/3} --yes " WAIT), "mute $N;+{5|20};heal"}},
     /* the network and clocks */
-    {"", {"cut {$N|$R|leader};+{1|4|20};heal", "cut {$N|$R|leader}", "lossy {2|20}", "skew {$N|$R|leader} {-300|30|300}", "heal",
+    {"", {"cut {$N|$R|leader};+{1|4|20};heal", "cut {$N|$R;+40;heal|leader}", "lossy {2|20};after 30000 lossy 0", "skew {$N|$R|leader} {-300|30|300}", "heal",
           "heal"}},
+    /* long answers, and one prompt from two tenants */
+    {"client shop chat r2 15000 long;client shop rare r1 5000 shared;client clinic rare r1 5000 shared",
+     {"client shop $M r1 2000 shared;client clinic $M r1 2000 shared"}},
+    /* racks, firewalls and cuts in one direction */
+    {"", {"{kill n1;kill n2|kill n3;kill n4|cut n1;cut n3|mute n2;mute n3|kill n1;kill n4;kill c1}" ENDS,
+          "wall $N {||$R}" ENDS, "cut {$N|$R|leader} {in|out};+{1|4|20};heal"}},
+    /* pauses, slow commits, and faults in the middle of a command */
+    {"", {"{pause $N|stall $N|pause $R|pause leader};+{1|4|20};heal", "lag {20|50}",
+          "lag {50|200};after {50|150|400} {kill leader|pause leader|cut leader in|cut leader out};write;+{1|10};heal;write"}},
+    /* sick hosts, full disks and reboots */
+    {"", {"{plague|fill} $N" ENDS, "reboot {$N|$R|leader}"}},
+    /* leaping clocks, lost quorums and restores */
+    {"", {"{skew $N|skew $R|skew leader|skew c1 31536000;skew c2} {3456000|31536000};+{5|40};heal",
+          "kill c1;kill c2;{restart $R|crash $N|kill c3};+{5|40};heal", "backup", "{backup;+5;|}restore"}},
+    /* faults that never heal */
+    {"", {"{kill|cut|mute|pause|wall|plague|fill} n2;abandon n2", "{kill n2;kill n4;abandon n2;abandon n4|kill c3;abandon c3}"}},
     /* requests that kill engines */
-    {"", {"deadly $T $M $R {exit|error|hang}"}},
+    {"", {"{deadly $T $M $R|deadly $T $M $R|job $T $R 50 $M} {exit|error|hang}"}},
 };
 
 /* In every fourth seed. Those have no adapters, which our engine applies only on the CPU. */
@@ -166,6 +185,16 @@ static bool write_setting(const struct setting *setting, char *out, size_t size)
     return true;
 }
 
+/* By rendezvous hashing, so that a new setting replaces only its share of the draws. */
+static void draw_setting(uint64_t seed, char *out, size_t size)
+{
+    uint64_t highest = 0;
+    for (size_t i = 0; i < settings_count; i++) {
+        const uint64_t rank = hash_xx64(settings[i].name, strlen(settings[i].name), seed);
+        highest = rank >= highest && write_setting(&settings[i], out, size) ? rank : highest;
+    }
+}
+
 static void expand(struct generator *generator, struct bytes row, struct buf *out)
 {
     for (const char *at = (const char *)row.data, *end = at + row.length; at < end; at++) {
@@ -200,11 +229,9 @@ static void add_row(struct generator *generator, const char *row)
     generator->names['R'] = tenant % 2 == 0 ? "r1" : "r2";
     generator->names['F'] = rng_below(rng, 2) == 0 ? "1" : "2";
     generator->names['S'] = setting;
-    struct rng after, own; /* so that a new setting changes no other step of a seed */
+    struct rng after; /* so that a new setting changes no other step of a seed */
     rng_init(&after, rng_u64(rng));
-    rng_init(&own, rng_u64(rng));
-    while (!write_setting(&settings[rng_below(&own, settings_count)], setting, sizeof(setting))) {
-    }
+    draw_setting(rng_u64(rng), setting, sizeof(setting));
     struct buf text;
     buf_init(&text, LINE_BYTES_MAX);
     expand(generator, bytes_of_text(row), &text);

@@ -147,6 +147,29 @@ static struct script read_script(const char *path)
     return script;
 }
 
+static double percent_of(const struct verdict *result, enum verdict_excuse excuse)
+{
+    uint64_t all = 0;
+    for (size_t i = 0; i < VERDICT_EXCUSES; i++) {
+        all += result->requests[i];
+    }
+    return all > 0 ? 100 * (double)result->requests[excuse] / (double)all : 100 * (excuse == VERDICT_STRICT);
+}
+
+static void print_excuses(const struct verdict *sum)
+{
+    static const char *const names[VERDICT_EXCUSES] = {[VERDICT_ROUTER] = "lost router",
+                                                       [VERDICT_CHANGE] = "changed access",
+                                                       [VERDICT_NO_ENGINE] = "no engine",
+                                                       [VERDICT_OVERLOAD] = "overload",
+                                                       [VERDICT_LEASE] = "withheld lease"};
+    printf("%.1f %% of requests judged strictly", percent_of(sum, VERDICT_STRICT));
+    for (enum verdict_excuse excuse = VERDICT_ROUTER; excuse < VERDICT_EXCUSES; excuse++) {
+        printf("%s %s %.1f %%", excuse == VERDICT_ROUTER ? "; excuses:" : ",", names[excuse], percent_of(sum, excuse));
+    }
+    printf("\n");
+}
+
 /* `path` NULL: the seed's own script. */
 static bool holds(const char *path, uint64_t seed, struct verdict *sum)
 {
@@ -154,12 +177,16 @@ static bool holds(const char *path, uint64_t seed, struct verdict *sum)
     struct verdict result = play(&script, seed);
     sum->end_us += result.end_us;
     sum->answers += result.answers;
+    for (size_t i = 0; i < VERDICT_EXCUSES; i++) {
+        sum->requests[i] += result.requests[i];
+    }
     for (size_t i = 0; i < VERDICT_STATES_MAX; i++) {
         sum->pairs[i] |= result.pairs[i];
     }
     printf("%s%sseed %" PRIu64 ": ", path != NULL ? basename(path) : "", path != NULL ? ", " : "", seed);
     if (result.promise[0] == '\0') {
-        printf("held; %" PRIu64 " answers, history %016" PRIx64 "\n", result.answers, result.fingerprint);
+        printf("held; %" PRIu64 " answers, %.0f %% strict, history %016" PRIx64 "\n", result.answers,
+               percent_of(&result, VERDICT_STRICT), result.fingerprint);
         return true;
     }
     printf("BROKEN '%s' at %" PRIu64 " s: %s\n", result.promise, result.end_us / OS_SECOND, result.detail);
@@ -201,5 +228,6 @@ int main(int argc, char **argv)
     }
     printf("%zu of %zu histories held: %.1f hours of cluster time, %" PRIu64 " answers\n", played - broken, played,
            (double)sum.end_us / 3.6e9, sum.answers);
+    print_excuses(&sum);
     return (options.pairs && !pairs_report(sum.pairs)) || broken > 0;
 }

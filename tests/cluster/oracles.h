@@ -1,12 +1,13 @@
-/* oracles: the promises that hold whatever is switched on. They read what clients and the operator see, and the replicated state
- * for what exists, but never ask the product's policies. docs/internals/simulator.md has the list. */
+/* oracles: the promises that hold whatever is switched on. They read what clients and the operator see, what the
+ * machine knows, and the replicated state for what exists, but never ask the product's policies.
+ * docs/internals/simulator.md has the list. */
 #ifndef SHOAL_TESTS_CLUSTER_ORACLES_H
 #define SHOAL_TESTS_CLUSTER_ORACLES_H
 
 #include "tests/cluster/clients.h"
-#include "tests/cluster/cluster.h"
+#include "tests/cluster/faults.h"
 
-#define ORACLES_SETTLE_US (30 * OS_SECOND) /* after a fault, promises hold again by then */
+#define ORACLES_SETTLE_US (30 * OS_SECOND) /* after a fault, commands must work again by then */
 
 /* placement.c: whether a replica of the model could serve the tenant, by trying every node. Each kind includes those before it. */
 enum placement {
@@ -18,18 +19,39 @@ enum placement {
 bool placement_exists(const char *tenant, const char *model, enum placement kind);
 /* Whether requests for `name`, which may be an alias or an adapter, run on that model's replicas. */
 bool placement_runs_on(const char *name, const char *model);
+bool placement_answers_to(const struct fsm_model *model, const char *name);
+bool placement_is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model);
+bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model); /* if it works */
+
+/* engines.c: what the machine knows of engines. */
+enum engines_offer { ENGINES_NONE, ENGINES_BUSY, ENGINES_FREE };
+void engines_look(void);
+/* The best of that model's, among those that the request's router knows, reaches and may use for it. */
+enum engines_offer engines_offer(const struct client_request *request, const char *model);
+bool engines_have_worked(const char *model, const char *within); /* so lately that a router may still count on one */
+void engines_check_status(void);
+
+/* limits.c: rate limits and budgets. */
+enum limits_room { LIMITS_FAR, LIMITS_NEAR, LIMITS_WITHHELD /* a fault keeps the rest from the request's router */ };
+void limits_look(void);
+void limits_check(const struct tenant *tenant); /* with its newest receipt */
+enum limits_room limits_room(const struct client_request *request);
 
 /* service.c: clients are served, and within their region. */
-void oracles_answered(struct client *client, const struct simulated_call *call, uint64_t begin_us);
+void oracles_look_at_client(struct client *client);
+const char *oracles_fallback(const struct client_request *request);
+void oracles_answered(const struct client_request *request);
 void oracles_allow_no_failure(void); /* from now on, whatever happens */
 void oracles_check_gpus(void);       /* at each look */
 void oracles_check_status(void);
 
 /* watch.c: what the cluster does by itself, looked at several times a second. */
 void oracles_watch(void);
-uint64_t oracles_quiet_us(void);             /* since the operator last changed anything */
-uint64_t oracles_left_us(const char *model); /* when one of its replicas last left; 0: never */
-bool oracles_has_served(const char *model);  /* since it was added */
+void oracles_look_at_tenants(void);
+void oracles_confirm_regions(uint64_t since_us); /* a command has said that all routers know the changes since then */
+uint64_t oracles_quiet_us(void);                 /* since the operator last changed anything */
+uint64_t oracles_left_us(const char *model);     /* when one of its replicas last left; 0: never */
+bool oracles_has_served(const char *model);      /* since it was added */
 bool oracles_is_used_outside(const char *model,
                              const char *within);                 /* lately, by a confined client; as a fallback too */
 bool oracles_has_answered(const char *model, uint64_t within_us); /* a client */
@@ -41,10 +63,17 @@ void oracles_edit(unsigned file, const char *old, const char *fresh);
 void oracles_drop(unsigned file, const char *section);
 void oracles_apply(unsigned file, const char *flags);
 void oracles_revert(unsigned file);
+void oracles_write(void);
+void oracles_check_writes(void);
+void oracles_forget_writes(void); /* before a step that may undo them */
 void oracles_check_changes_end(void);
 void oracles_check_exports(void);
 
-/* charges.c: once all clients have stopped. */
-void oracles_check_charges(void);
+/* charges.c: bills. */
+void charges_look(void);
+struct receipt charges_priced(struct receipt receipt); /* with its amounts */
+void charges_add(struct tenant *tenant, struct receipt receipt);
+void charges_forgive(const struct machine *router, uint64_t informed_us); /* what it has counted since then is lost */
+void oracles_check_charges(void);                                         /* once all clients have stopped */
 
 #endif

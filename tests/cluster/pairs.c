@@ -43,7 +43,7 @@ void pairs_note(const struct fsm_model *model, bool runs_lines)
                        [ON_TRIAL] = spec->on_trial,
                        [BATCH] = runs_lines,
                        [FALLBACK] = spec->fallback_model.length > 0,
-                       [FAULT] = cluster_calm_us() < 5 * OS_SECOND};
+                       [FAULT] = faults_calm_us() < 5 * OS_SECOND};
     CLUSTER_EACH (fsm_model, other, state->models) {
         is[ADAPTER] |= bytes_equal(other->spec->base, spec->name);
     }

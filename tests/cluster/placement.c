@@ -8,7 +8,7 @@
 
 enum { MOVE_S = 60 };
 
-static bool answers_to(const struct fsm_model *model, const char *name)
+bool placement_answers_to(const struct fsm_model *model, const char *name)
 {
     return strcmp(model->name, name) == 0 ||
            settings_names_have(model->spec->aliases, model->spec->aliases_count, bytes_of_text(name));
@@ -17,7 +17,7 @@ static bool answers_to(const struct fsm_model *model, const char *name)
 bool placement_runs_on(const char *name, const char *model)
 {
     CLUSTER_EACH (fsm_model, named, cluster_state()->models) {
-        if (answers_to(named, name) && strcmp(fsm_host(cluster_state(), named->name), model) == 0) {
+        if (placement_answers_to(named, name) && strcmp(fsm_host(cluster_state(), named->name), model) == 0) {
             return true;
         }
     }
@@ -98,15 +98,15 @@ static bool is_contested(const struct fsm_model *model, const char *within)
     return is_wanted && within[0] != '\0' && settings_replicas_max(model->spec) < 2;
 }
 
-static bool is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model)
+bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model)
 {
-    return strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_READY && !replica->leaving &&
-           replica->retired_index == 0 && model->spec->rest == PROTO_REST_AWAKE &&
+    return strcmp(replica->model, model->name) == 0 && !replica->leaving && replica->retired_index == 0 &&
+           model->spec->rest == PROTO_REST_AWAKE &&
            !(model->spec->on_trial && replica->version == model->spec->version);
 }
 
 /* It will serve if its trial passes, even on a cordoned node. */
-static bool is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model)
+bool placement_is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model)
 {
     return strcmp(replica->model, model->name) == 0 && replica->state == PROTO_REPLICA_READY && !replica->leaving &&
            model->spec->on_trial && replica->version == model->spec->version;
@@ -115,12 +115,14 @@ static bool is_on_trial(const struct fsm_replica *replica, const struct fsm_mode
 static bool has_place(const struct fsm_model *model, const char *within, enum placement kind)
 {
     CLUSTER_EACH (fsm_node, node, cluster_state()->nodes) {
-        if (!labels_allow(&node->labels, within) || (node->state == PROTO_NODE_DOWN && kind != PLACEMENT_PERMITTED)) {
+        if (!labels_allow(&node->labels, within) ||
+            (!faults_is_fit(cluster_machine(node->name)) && kind != PLACEMENT_PERMITTED)) {
             continue;
         }
         CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
-            if (fsm_replica_is_on(replica, node->name) &&
-                (is_for_clients(replica, model) || (kind == PLACEMENT_PERMITTED && is_on_trial(replica, model))) &&
+            if (fsm_replica_is_on(replica, node->name) && replica->state == PROTO_REPLICA_READY &&
+                (placement_is_for_clients(replica, model) ||
+                 (kind == PLACEMENT_PERMITTED && placement_is_on_trial(replica, model))) &&
                 (kind != PLACEMENT_PERMITTED || node->wish <= PROTO_WISH_CORDONED)) {
                 return true;
             }
@@ -140,7 +142,7 @@ bool placement_exists(const char *tenant, const char *model, enum placement kind
     const struct fsm_tenant *who = fsm_tenant(state, tenant);
     bool is_known = false;
     CLUSTER_EACH (fsm_model, named, state->models) {
-        if (who != NULL && answers_to(named, model)) {
+        if (who != NULL && placement_answers_to(named, model)) {
             const struct fsm_model *host = fsm_model(state, fsm_host(state, named->name));
             const bool is_hidden = named->spec->tenant.length > 0 && !bytes_is(named->spec->tenant, tenant);
             if (host == NULL || is_hidden || !oracles_has_served(named->name) ||
@@ -179,7 +181,8 @@ static bool could_move(const struct fsm_replica *replica, const struct fsm_node 
         }
         bytes += fsm_replica_is_on(other, node->name) ? settings_memory_bytes(version->spec) << (other == replica) : 0;
     }
-    return node->state == PROTO_NODE_UP && node->wish == PROTO_WISH_OPEN && node->copies == 0 && has_gpu(node, NULL) &&
+    return faults_is_fit(cluster_machine(node->name)) && node->state == PROTO_NODE_UP &&
+           node->wish == PROTO_WISH_OPEN && node->copies == 0 && has_gpu(node, NULL) &&
            labels_have(&node->labels, &model->on) && bytes <= node->memory_bytes / 8 * 7;
 }
 
@@ -194,7 +197,7 @@ void oracles_check_gpus(void)
             stuck = (bad_gpus(node) & replica->stages[0].devices) != 0 && could_move(replica, node) ? replica : stuck;
         }
     }
-    if (stuck == NULL || stuck->epoch != stuck_epoch || cluster_calm_us() < ORACLES_SETTLE_US) {
+    if (stuck == NULL || stuck->epoch != stuck_epoch || faults_calm_us() < ORACLES_SETTLE_US) {
         stuck_epoch = stuck != NULL ? stuck->epoch : 0;
         since_us = os.now_us;
         return;

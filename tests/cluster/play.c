@@ -8,7 +8,7 @@
 #include "tests/cluster/script.h"
 #include "tests/cluster/verdict.h"
 
-enum { WORDS_MAX = 7, CALM_S = 130 };
+enum { WORDS_MAX = 7, CALM_S = 130, STATUS_S = 15 };
 
 struct step {
     const char *words[WORDS_MAX]; /* "": absent */
@@ -66,7 +66,44 @@ static void check_leaked_keys(void)
 static void heal(void)
 {
     batches_check_paused();
-    (void)cluster_fault("heal", "", 0);
+    faults_heal();
+}
+
+static void strike(void *subject, uint64_t value)
+{
+    const struct step *step = subject;
+    (void)value;
+    if (strcmp(step->words[1], "reboot") == 0 && cluster_machine(step->words[2])->role == MEMBER_ROUTER) {
+        charges_forgive(cluster_machine(step->words[2]), cluster_machine(step->words[2])->informed_us);
+    }
+    PROMISE("script", faults_strike(step->words[1], step->words[2], step->words[3]), "%s: there is no such step",
+            step->rests[0]);
+    engines_look();
+}
+
+/* What the last backup is sure to have. */
+static struct backup {
+    bool exists;
+    uint64_t informed_us[CLUSTER_ROUTERS];
+    size_t thieves;
+} backup;
+
+static void back_up(void)
+{
+    const struct backup next = {true, {CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us}, thieves.count};
+    backup = cluster_back_up() ? next : backup;
+}
+
+static void restore(void)
+{
+    if (backup.exists) {
+        for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
+            charges_forgive(CLUSTER_ROUTER(i), backup.informed_us[i]);
+        }
+        thieves.count = backup.thieves;
+        oracles_forget_writes();
+        faults_restore();
+    }
 }
 
 static void expect(int status, const char *phrase, const char *command)
@@ -102,7 +139,9 @@ static void perform(const struct step *step)
     } else if (bytes_is(verb, "deadly")) {
         clients_send_deadly(words[2], words[3], words[4], words[5]);
     } else if (bytes_is(verb, "batch")) {
-        batches_submit(words[2], words[3], (uint64_t)number(step, 4), words[5], words[6]);
+        batches_submit(words[2], words[3], (uint64_t)number(step, 4), words[5], words[6], "");
+    } else if (bytes_is(verb, "job")) {
+        batches_submit(words[2], words[3], (uint64_t)number(step, 4), words[5], "", words[6]);
     } else if (bytes_is(verb, "save")) {
         oracles_save((unsigned)number(step, 2));
     } else if (bytes_is(verb, "edit")) {
@@ -115,14 +154,30 @@ static void perform(const struct step *step)
         oracles_revert((unsigned)number(step, 2));
     } else if (bytes_is(verb, "heal")) {
         heal();
-    } else if (bytes_is(verb, "sick") || bytes_is(verb, "break")) {
-        (void)cluster_fault(words[1], words[2], abs(number(step, 3)));
-    } else if (bytes_is(verb, "wall")) {
-        (void)cluster_fault(words[1], words[2], words[3][0] == '\0' ? 0 : strcmp(words[3], "r1") == 0 ? 1 : 2);
+    } else if (bytes_is(verb, "write")) {
+        oracles_write();
+    } else if (bytes_is(verb, "backup")) {
+        back_up();
+    } else if (bytes_is(verb, "restore")) {
+        restore();
+    } else if (bytes_is(verb, "after")) {
+        const struct step later = split(step->rests[2]);
+        os_after(NULL, (uint64_t)number(step, 2) * 1000, strike, mem_dup(&later, sizeof(later)), 0);
     } else if (!bytes_is(verb, "gpus")) {
-        const int amount = bytes_is(verb, "lossy") ? number(step, 2) : bytes_is(verb, "skew") ? number(step, 3) : 0;
-        PROMISE("script", cluster_fault(words[1], words[2], amount), "%s: there is no such step", step->rests[0]);
+        strike(mem_dup(step, sizeof(*step)), 0);
     }
+}
+
+/* The operator looks at `status` now and then. */
+static void wait_until(uint64_t due_us)
+{
+    static uint64_t look_us;
+    while ((look_us = MAX_OF(look_us, os.now_us)) + OS_SECOND < due_us) {
+        os_run(look_us - os.now_us);
+        engines_check_status();
+        look_us += STATUS_S * OS_SECOND;
+    }
+    os_run(due_us - MIN_OF(due_us, os.now_us));
 }
 
 void script_play(const struct script *script, uint64_t seed, const char *models)
@@ -134,12 +189,13 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     for (size_t i = 0; i < script->steps.count; i++) {
         const struct step step = split(script->steps.items[i]);
         const uint64_t due_us = begin_us + (uint64_t)number(&step, 0) * OS_SECOND;
-        os_run(due_us - MIN_OF(due_us, os.now_us));
+        wait_until(due_us);
         os_log("== %s", step.rests[0]);
         perform(&step);
     }
     heal();
-    os_run(CALM_S * OS_SECOND);
+    wait_until(os.now_us + CALM_S * OS_SECOND);
+    oracles_check_writes();
     oracles_check_status();
     oracles_check_changes_end();
     check_leaked_keys();

@@ -1,10 +1,13 @@
 /* service: see oracles.h. */
 #include <string.h>
 
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
-enum { REPAIR_S = 60 };
+enum { REPAIR_S = 60, BACKLOG_S = 2, PAUSE_S = 300 /* of preemption, after the loss of a rack */ };
 
 static bool allows_no_failure;
 
@@ -32,38 +35,185 @@ static bool could_be_served(const struct client *client, enum placement kind)
             placement_exists(tenant->name, (const char *)model->spec->fallback_model.data, PLACEMENT_SERVING));
 }
 
-void oracles_answered(struct client *client, const struct simulated_call *call, uint64_t begin_us)
+static bool is_open_to(const struct fsm_model *model, const struct client *client)
 {
-    const struct tenant *tenant = client->tenant;
-    PROMISE("expected", !allows_no_failure || call->status == 200, "%s gets %u %s", tenant->name, call->status,
-            buf_text(&call->answer));
-    const uint64_t steady_us = os.now_us - begin_us + ORACLES_SETTLE_US;
-    const bool is_steady = cluster_calm_us() > steady_us && os.now_us - tenant->within_us > steady_us;
-    PROMISE("region", call->status != 200 || !is_steady || is_at_its_router(client),
-            "%s answered %s, which is within %s", client->router, tenant->name, tenant->within);
-    const struct fsm_model *model = fsm_model(cluster_state(), client->model);
-    const bool is_hidden =
-        model != NULL && model->spec->tenant.length > 0 && !bytes_is(model->spec->tenant, tenant->name);
-    PROMISE("private", call->status != 200 || !is_hidden || !is_steady || oracles_quiet_us() < steady_us,
-            "%s got an answer from another tenant's %s", tenant->name, client->model);
-    const bool is_own_doing = strcmp(tenant->key, "none") == 0 || (call->status == 429 && tenant->was_limited);
-    const enum placement owed = cluster_lost(MEMBER_NODE) > 1 ? PLACEMENT_FREE : PLACEMENT_BY_RIGHT;
-    if (call->status == 200 || is_own_doing || !is_steady || !could_be_served(client, owed)) {
+    return placement_answers_to(model, client->model) &&
+           (model->spec->tenant.length == 0 || bytes_is(model->spec->tenant, client->tenant->name));
+}
+
+/* A hash of the models that may answer it; 0: none may. */
+static uint64_t models_of(const struct client *client)
+{
+    uint64_t hash = 0;
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        hash = is_open_to(model, client) ? hash_xx64(model->name, strlen(model->name), hash) : hash;
+    }
+    return strcmp(client->tenant->key, "none") != 0 && fsm_tenant(cluster_state(), client->tenant->name) != NULL ? hash
+                                                                                                                 : 0;
+}
+
+void oracles_look_at_client(struct client *client)
+{
+    const uint64_t terms = models_of(client) + client->tenant->within_us;
+    if (client->terms_us == 0 || terms != client->terms) {
+        client->terms_us = os.now_us - (client->terms_us == 0 ? oracles_quiet_us() : 0);
+    }
+    client->terms = terms;
+}
+
+/* An alias may lead to any of its models, and an adapter that never ran may have files that can't. */
+static enum engines_offer offer_for(const struct client_request *request)
+{
+    enum engines_offer worst = ENGINES_FREE;
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        if (is_open_to(model, request->client)) {
+            const enum engines_offer offer = oracles_has_served(model->name)
+                                                 ? engines_offer(request, fsm_host(cluster_state(), model->name))
+                                                 : ENGINES_NONE;
+            worst = MIN_OF(worst, offer);
+        }
+    }
+    return worst == ENGINES_NONE && request->fallback != NULL ? engines_offer(request, request->fallback) : worst;
+}
+
+const char *oracles_fallback(const struct client_request *request)
+{
+    const struct fsm *state = cluster_state();
+    const struct fsm_tenant *tenant = fsm_tenant(state, request->tenant->name);
+    const struct fsm_model *model = fsm_model(state, request->client->model);
+    if (tenant == NULL || !tenant->spec->takes_fallback || model == NULL || model->spec->fallback_model.length == 0 ||
+        os.now_us - oracles_quiet_us() > request->receipt.informed_us ||
+        engines_have_worked(fsm_host(state, model->name), request->tenant->within)) {
+        return NULL;
+    }
+    const char *fallback = (const char *)model->spec->fallback_model.data;
+    return engines_offer(request, fallback) == ENGINES_FREE ? mem_strdup(fallback) : NULL;
+}
+
+/* Requests for its model wait long, or longer than its tenant wants to. */
+static bool has_backlog(const struct client_request *request)
+{
+    const uint64_t target_us = fsm_tenant(cluster_state(), request->tenant->name)->spec->ttft_ms * 1000;
+    CLUSTER_EACH (client_request, open, clients.open) {
+        if (open->client != NULL &&
+            MAX_OF(open->receipt.begin_us, open->call.last_us) + BACKLOG_S * OS_SECOND < os.now_us &&
+            (placement_runs_on(open->client->model, fsm_host(cluster_state(), request->client->model)) ||
+             fsm_model(cluster_state(), request->client->model) == NULL)) {
+            return true;
+        }
+    }
+    return target_us != 0;
+}
+
+/* Nothing has happened since its client's last answer, and a node has room: a model that rests must wake for it. */
+static bool is_steady(const struct client_request *request)
+{
+    const struct client *client = request->client;
+    const uint64_t steady_us = os.now_us - request->receipt.begin_us + ORACLES_SETTLE_US;
+    bool are_fit = true;
+    EACH_MACHINE (machine) {
+        are_fit &= faults_is_fit(machine) || faults_is_lost(machine);
+    }
+    return are_fit && client->last_status == 200 && os.now_us - client->served_us < steady_us &&
+           MIN_OF(faults_calm_us(), oracles_quiet_us()) > steady_us &&
+           placement_exists(client->tenant->name, client->model, PLACEMENT_FREE);
+}
+
+/* It does not look at the outcome, so an answer counts as strictly judged only if a failure would have broken the promise. */
+static enum verdict_excuse excuse_of(const struct client_request *request, enum limits_room room)
+{
+    const struct client *client = request->client;
+    const struct machine *router = cluster_machine(client->router);
+    if (!request->receipt.router->is_alive ||
+        request->receipt.router->begin_us + OS_SECOND > request->receipt.begin_us) {
+        return VERDICT_ROUTER;
+    }
+    if (client->terms_us >= request->receipt.informed_us) {
+        return VERDICT_CHANGE;
+    }
+    if (models_of(client) == 0 || !is_at_its_router(client)) {
+        return VERDICT_STRICT;
+    }
+    const enum engines_offer offer = offer_for(request);
+    if (offer == ENGINES_NONE && !is_steady(request)) {
+        return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
+    }
+    if ((offer != ENGINES_FREE || clients_may_be_blocked(client->tenant)) && has_backlog(request)) {
+        return VERDICT_OVERLOAD;
+    }
+    return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;
+}
+
+/* A replica that the other router reaches stays where it is. A new fault of its node begins the repair again. */
+static bool is_repair_held_up(const struct client *client)
+{
+    const struct machine *router = cluster_machine(client->router);
+    bool is = !faults_is_in_contact(router) || router->isolated_us > client->wronged_us;
+    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+        if (replica->stages_count > 0 && placement_runs_on(client->model, replica->model)) {
+            const struct machine *node = cluster_machine(fsm_replica_node(replica));
+            const struct machine *other = CLUSTER_ROUTER(router == CLUSTER_ROUTER(0));
+            is |= node->struck_us > client->wronged_us ||
+                  (!network_connects(&router->host, &node->host) && network_connects(&other->host, &node->host));
+        }
+    }
+    return is;
+}
+
+/* The lack of an engine excuses failures only until one could have been started. */
+static void check_repair(const struct client_request *request)
+{
+    struct client *client = request->client;
+    const bool may_preempt = faults.rack_us == 0 || os.now_us - faults.rack_us > PAUSE_S * OS_SECOND;
+    client->wronged_us = client->wronged_us != 0 ? client->wronged_us : os.now_us;
+    if (is_repair_held_up(client) || !could_be_served(client, may_preempt ? PLACEMENT_BY_RIGHT : PLACEMENT_FREE)) {
         client->wronged_us = 0;
         return;
     }
-    client->wronged_us = client->wronged_us != 0 ? client->wronged_us : os.now_us;
-    PROMISE("served", os.now_us - client->wronged_us < REPAIR_S * OS_SECOND,
-            "%s could have served %s for %d s, but it gets %u %s", client->model, tenant->name, REPAIR_S, call->status,
-            buf_text(&call->answer));
-    /* One refusal is too many for a steady client, unless the operator has just changed something or the model is full. */
-    const bool was_served = client->last_status == 200 && os.now_us - client->served_us < steady_us;
-    PROMISE("served",
-            !was_served || oracles_quiet_us() < steady_us ||
-                !placement_exists(tenant->name, client->model, PLACEMENT_FREE) ||
-                strstr(buf_text(&call->answer), "overloaded") != NULL,
-            "%s served %s, nothing happened, and now it gets %u %s", client->model, tenant->name, call->status,
-            buf_text(&call->answer));
+    PROMISE("served", os.now_us - client->wronged_us < REPAIR_S * OS_SECOND + os.slow_us,
+            "%s could have served %s for %d s, but it gets %u %s", client->model, client->tenant->name, REPAIR_S,
+            request->call.status, clients_error(request));
+}
+
+void oracles_answered(const struct client_request *request)
+{
+    struct client *client = request->client;
+    const char *tenant = client->tenant->name, *error = clients_error(request);
+    const unsigned status = request->call.status;
+    PROMISE("expected", !allows_no_failure || status == 200, "%s gets %u %s", tenant, status, error);
+    oracles_look_at_tenants();
+    oracles_look_at_client(client);
+    engines_look();
+    const enum limits_room room = limits_room(request);
+    const enum verdict_excuse excuse = excuse_of(request, room);
+    const bool is_limited = status == 429 || strstr(error, "budget_unavailable") != NULL;
+    const bool is_owed = models_of(client) != 0 && is_at_its_router(client);
+    const uint64_t confirmed_us = client->tenant->confirmed_us;
+    verdict->requests[excuse]++;
+    if (excuse != VERDICT_STRICT) {
+        os_log("excuse %d for %s at %s for %s: %u", excuse, tenant, client->router, client->model, status);
+    }
+    PROMISE("region", status != 200 || confirmed_us == 0 || is_at_its_router(client),
+            "%s answered %s, which is within %s", client->router, tenant, client->tenant->within);
+    PROMISE("private", status != 200 || is_owed || excuse != VERDICT_STRICT,
+            "%s got an answer from %s, which it may not use", tenant, client->model);
+    PROMISE("limited", !is_limited || room != LIMITS_FAR, "%s is far from its limits, and %s gives it %u %s", tenant,
+            client->router, status, error);
+    const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
+    PROMISE("contained", !is_blamed || clients_may_be_blocked(client->tenant), "%s has done no harm, and gets %s",
+            tenant, error);
+    if (status == 200 || is_limited || is_blamed || !is_owed) {
+        client->wronged_us = 0;
+        return;
+    }
+    PROMISE("served", excuse != VERDICT_STRICT && excuse != VERDICT_LEASE,
+            "%s could serve %s at %s, but after %.1f s it gets %u %s", client->model, request->mark, client->router,
+            (double)(os.now_us - request->receipt.begin_us) / 1e6, status, error);
+    if (excuse == VERDICT_NO_ENGINE) {
+        check_repair(request);
+    } else {
+        client->wronged_us = 0;
+    }
 }
 
 /* The table of models shows the trouble of those that are not confined. */

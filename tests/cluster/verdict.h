@@ -9,9 +9,21 @@
 
 enum { VERDICT_STATES_MAX = 32 };
 
+/* Why a request was allowed to fail, whether it did or not. */
+enum verdict_excuse {
+    VERDICT_STRICT, /* it was not */
+    VERDICT_ROUTER,
+    VERDICT_CHANGE,
+    VERDICT_NO_ENGINE,
+    VERDICT_OVERLOAD,
+    VERDICT_LEASE,
+    VERDICT_EXCUSES
+};
+
 struct verdict {
     char promise[16], detail[4096]; /* the first that was broken; "": none */
     uint64_t end_us, answers;
+    uint64_t requests[VERDICT_EXCUSES];
     uint64_t fingerprint; /* equal for equal histories */
     uint32_t
         pairs[VERDICT_STATES_MAX]; /* for each state of pairs.h, a bit for each that a model had at the same time */

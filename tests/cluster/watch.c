@@ -12,7 +12,7 @@
 #include "tests/cluster/pairs.h"
 #include "tests/cluster/verdict.h"
 
-enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 8 };
+enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 8, LINK_US = 6000000 /* a cut one breaks by then */ };
 
 struct watched {
     const char *name;
@@ -83,8 +83,9 @@ bool oracles_has_answered(const char *model, uint64_t within_us)
 
 /* ---- tenants and their streams ---- */
 
-static void look_at_tenants(const struct fsm *state)
+void oracles_look_at_tenants(void)
 {
+    const struct fsm *state = cluster_state();
     static uint64_t labels_before;
     uint64_t labels = 0;
     CLUSTER_EACH (fsm_node, node, state->nodes) {
@@ -101,15 +102,24 @@ static void look_at_tenants(const struct fsm *state)
         if (strcmp(tenant->within, within) != 0 || (within[0] != '\0' && labels != labels_before)) {
             snprintf(tenant->within, sizeof(tenant->within), "%s", within);
             tenant->within_us = os.now_us;
-            tenant->within_confirmed = false;
+            tenant->confirmed_us = 0;
         }
-        tenant->within_confirmed |=
-            os.now_us - tenant->within_us > 2 * OS_SECOND && cluster_calm_us() > ORACLES_SETTLE_US;
-        tenant->was_limited |= (now->budgets & ~(1U << PURSE_TOTAL_TOKENS)) != 0 || state->allowances.count > 0 ||
-                               (now->limit_requests | now->limit_tokens | now->limit_streams) != 0;
+        if (tenant->confirmed_us == 0 &&
+            tenant->within_us < MIN_OF(CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us)) {
+            tenant->confirmed_us = os.now_us;
+        }
         tenant->was_unbudgeted |= (now->budgets & 1U << PURSE_TOTAL_TOKENS) == 0;
     }
     labels_before = labels;
+}
+
+void oracles_confirm_regions(uint64_t since_us)
+{
+    oracles_look_at_tenants();
+    for (size_t i = 0; i < clients.tenants.count; i++) {
+        struct tenant *tenant = clients.tenants.items[i];
+        tenant->confirmed_us = tenant->within_us >= since_us ? os.now_us : tenant->confirmed_us;
+    }
 }
 
 static size_t number_of(const struct tenant *tenant)
@@ -148,30 +158,69 @@ static void count_pin(struct tenant *tenant, struct watched *model)
     model->pinned_copies[number] = MAX_OF(copies, model->pinned_copies[number]);
 }
 
+/* NULL: the prompt is a golden case, or one that several tenants send. */
+static struct tenant *author_of(const char *text)
+{
+    char name[32];
+    const char *mark = strchr(text, '[');
+    return mark != NULL && sscanf(mark, "[%*s %31[^]]", name) == 1 && strcmp(name, CLIENTS_ANYBODY) != 0
+               ? clients_tenant(name)
+               : NULL;
+}
+
+/* In an engine. A fault of its link may have held up a prompt, or its cancellation, from before the rule. */
+static void check_region(const char *text)
+{
+    const struct tenant *tenant = author_of(text);
+    const struct machine *machine = cluster_machine(os.current->host->name);
+    const struct fsm_node *node = fsm_node(cluster_state(), machine->host.name);
+    oracles_look_at_tenants();
+    if (tenant == NULL || node == NULL || tenant->confirmed_us == 0 || os.now_us < tenant->confirmed_us + LOOK_US) {
+        return;
+    }
+    const bool was_held_up = MAX_OF(machine->struck_us, faults.lossy_us) + LINK_US > os.now_us;
+    PROMISE("region", was_held_up || labels_allow(&node->labels, tenant->within),
+            "%s is within %s, and %s computes its prompt: %s", tenant->name, tenant->within, node->name, text);
+}
+
+/* From a sick host: it is the only host in trouble, and a substitute could start elsewhere. */
+static bool has_way_out(const struct tenant *tenant, const char *model)
+{
+    bool has = placement_exists(tenant->name, model, PLACEMENT_FREE);
+    EACH_MACHINE (machine) {
+        has &= &machine->host == os.current->host || faults_is_fit(machine);
+    }
+    return has;
+}
+
 static void stream_begins(const struct simulated_stream *stream)
 {
-    char origin[8], name[32];
-    const char *mark = strchr(stream->text, '[');
-    if (mark == NULL || sscanf(mark, "[%7s %31[^]]", origin, name) != 2) {
-        return; /* a golden case */
-    }
-    struct tenant *tenant = clients_tenant(name);
+    struct tenant *tenant = author_of(stream->text);
     struct watched *model = watched(stream->model);
-    const struct fsm_node *node = fsm_node(cluster_state(), os.current->host->name);
-    look_at_tenants(cluster_state());
-    PROMISE("region", !tenant->within_confirmed || node == NULL || labels_allow(&node->labels, tenant->within),
-            "%s is within %s, and %s got its prompt: %s", name, tenant->within, os.current->host->name, stream->text);
+    for (size_t i = 0; i < clients.open.count; i++) {
+        struct client_request *request = clients.open.items[i];
+        if (request->client != NULL && strstr(stream->text, request->mark) != NULL) {
+            request->attempts++;
+            request->class_id = request->call.first_us == 0 ? stream->class_id : request->class_id;
+            tenant = request->client->tenant;
+        }
+    }
+    if (tenant == NULL) {
+        return;
+    }
+    check_region(stream->text);
+    tenant->was_framed |= os.current->host->kills_engines && !has_way_out(tenant, stream->model);
     if (stream->kills) {
         clients_count_kill(stream);
     }
-    if (strcmp(origin, "user") == 0) {
+    if (strstr(stream->text, "[user ") != NULL) {
         model->user_streams++;
         /* Demand outlasts the alias that it came by. */
         const bool has_alias = model->spec != NULL && model->spec->aliases_count > 0 && !settings_may_rest(model->spec);
         uint64_t *claimed_us = &model->claimed_us[number_of(tenant)];
         *claimed_us = MAX_OF(*claimed_us, os.now_us + (has_alias ? DEMAND_ACTIVE_MS * 1000 : ORACLES_SETTLE_US));
     }
-    if (strcmp(origin, "line") == 0) {
+    if (strstr(stream->text, "[line ") != NULL) {
         model->line_us = os.now_us;
         batches_count_line(tenant, stream->model);
     }
@@ -195,7 +244,7 @@ static void check_own_change(const struct proto_view_model *before, const struct
     const struct fsm_model *winner =
         now->gave_way_to.length > 0 ? fsm_model(cluster_state(), (const char *)now->gave_way_to.data) : NULL;
     if (winner != NULL && before->rest == PROTO_REST_AWAKE && now->rest == PROTO_REST_RESTING &&
-        settings_may_rest(winner->spec) && MIN_OF(oracles_quiet_us(), cluster_calm_us()) > ORACLES_SETTLE_US) {
+        settings_may_rest(winner->spec) && MIN_OF(oracles_quiet_us(), faults_calm_us()) > ORACLES_SETTLE_US) {
         PROMISE("origin", !has_clients(model->name, 2 * OS_SECOND, true) || has_clients(winner->name, OS_NEVER, false),
                 "%s has clients, and gave way to %s, which has none", model->name, winner->name);
     }
@@ -271,8 +320,16 @@ static void look(void *subject, uint64_t count)
     const struct fsm *state = cluster_state();
     (void)subject;
     commanded_us = commands != state->outcomes_first + state->outcomes_count ? os.now_us : commanded_us;
+    commanded_us = os.now_us < faults.restored_us + OS_SECOND ? os.now_us : commanded_us;
     commands = state->outcomes_first + state->outcomes_count;
-    look_at_tenants(state);
+    faults_look();
+    oracles_look_at_tenants();
+    engines_look();
+    limits_look();
+    charges_look();
+    for (size_t i = 0; i < clients.all.count; i++) {
+        oracles_look_at_client(clients.all.items[i]);
+    }
     CLUSTER_EACH (fsm_model, model, state->models) {
         look_at_model(state, model);
         if (count % 5 == 0) {
@@ -300,5 +357,6 @@ static void look(void *subject, uint64_t count)
 void oracles_watch(void)
 {
     simulated_stream_begins = stream_begins;
+    simulated_stream_goes_on = check_region;
     look(NULL, 0);
 }

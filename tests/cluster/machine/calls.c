@@ -17,7 +17,7 @@
 
 enum { DESCRIPTORS_MAX = 1 << 14, CORES = 2 };
 
-static const uint64_t wall_start_us = 1799999800 * OS_SECOND; /* an hour ends 200 s later */
+static const uint64_t wall_start_us = 1801440000 * OS_SECOND - OS_MIDNIGHT_US;
 static const struct os_process *lockers[DESCRIPTORS_MAX];
 
 static uint64_t us_of(const struct timespec *time)
@@ -176,8 +176,21 @@ WRAP(int, fsync, int fd)
     return 0;
 }
 
+WRAP(char *, getenv, const char *name)
+{
+    static char boot[16];
+    if (os.current == NULL || strcmp(name, "SHOAL_BOOT_ID") != 0) {
+        return __real_getenv(name);
+    }
+    snprintf(boot, sizeof(boot), "%u", os.current->host->boots);
+    return boot;
+}
+
 WRAP(int, fdatasync, int fd)
 {
+    if (os.sync_us != 0 && os.current != NULL && os_is(os.current, "shoal-coordinator") && !os_is_loop()) {
+        os_wait(NULL, os.now_us + os.sync_us / 2 + os_below(os.sync_us));
+    }
     return 0;
 }
 

@@ -13,13 +13,14 @@
 
 enum { SLOTS = 4, STEP_TOKENS = 256, LOAD_US_MIN = 500000, LOAD_US_SPREAD = 2000000, TEXT_BYTES_MAX = 1 << 16 };
 
-enum { HANDLES_KEPT = 256, HANG_US = 12000000, ERROR_US = 500000, IMAGE_TOKENS = 300 };
+enum { HANDLES_KEPT = 256, HANG_US = 12000000, ERROR_US = 500000, SHOWN_TOKENS = 32 };
 
 static const struct cost_model STEP_COST = {.base_s = 0.02, .token_s = 2e-4, .kv_token_s = 1e-8};
 
 struct stream {
     uint32_t prompt_tokens, first, distance, scores;
     bool scores_prompt;
+    char *text; /* of the prompt */
 };
 
 /* The runner has a place for this name. */
@@ -31,7 +32,7 @@ struct foreign {
     uint32_t letters[SIMULATED_LETTERS]; /* their ids */
     struct stream *streams;
     uint32_t drawn[STEP_TOKENS];
-    uint64_t steps;
+    uint64_t steps, full_us;
     uint64_t with_images[HANDLES_KEPT]; /* by handle */
     bool is_stepping, is_over;
     struct report *next; /* of the step under way */
@@ -40,6 +41,24 @@ struct foreign {
 };
 
 void (*simulated_stream_begins)(const struct simulated_stream *stream);
+void (*simulated_stream_goes_on)(const char *text);
+
+bool simulated_engine(const struct os_process *process, struct simulated_engine *out)
+{
+    const struct shell *shell = process->is_alive ? process->shell : NULL;
+    const struct foreign *engine = shell != NULL ? shell->runner.foreign : NULL;
+    if (engine != NULL) {
+        *out = (struct simulated_engine){.model = shell->model_name,
+                                         .replica = shell->options.replica,
+                                         .epoch = (uint64_t)shell->options.epoch,
+                                         .incarnation = shell->incarnation,
+                                         .class_id = shell->info.class_id,
+                                         .works = shell->phase == PROTO_ENGINE_READY && !engine->is_over &&
+                                                  !process->is_paused,
+                                         .full_us = engine->full_us};
+    }
+    return engine != NULL;
+}
 
 static void push(struct foreign *engine, struct report *report)
 {
@@ -52,6 +71,9 @@ static void push_with_load(struct foreign *engine, struct report *report)
     report->load = (struct engine_load){.step = engine->steps, .cost = engine->cost.model};
     batch_load(engine->batch, &report->load.batch);
     report->load.prompt_room = batch_prompt_room(engine->batch, &engine->cost, &report->load.batch);
+    if (report->load.batch.running >= SLOTS - 1 || report->load.batch.waiting > 0) {
+        engine->full_us = os.now_us;
+    }
     report->handle_last = engine->runner->handle_last;
     push(engine, report);
 }
@@ -87,7 +109,7 @@ static void end_step(void *subject, uint64_t rows)
     report->image_tokens = mem_new_array(uint32_t, report->events_count);
     for (size_t i = 0; i < report->events_count; i++) {
         report->image_tokens[i] =
-            engine->with_images[events[i].handle % HANDLES_KEPT] == events[i].handle ? IMAGE_TOKENS : 0;
+            engine->with_images[events[i].handle % HANDLES_KEPT] == events[i].handle ? SIMULATED_IMAGE_TOKENS : 0;
     }
     batch_events_clear(engine->batch);
     push_with_load(engine, report);
@@ -120,6 +142,9 @@ static void begin_step(void *subject, uint64_t value)
             if (row->position + at < stream->prompt_tokens) {
                 add_score(engine->next, row->handle, row->position + at, row->ids[at], stream);
             }
+        }
+        if (position > stream->prompt_tokens && (position - stream->prompt_tokens) % SHOWN_TOKENS == 0) {
+            simulated_stream_goes_on(stream->text);
         }
         if (row->want_token && stream->scores > 0) {
             add_score(engine->next, row->handle, position, engine->drawn[i], stream);
@@ -156,7 +181,8 @@ static void die(struct foreign *engine, const char *how)
     }
 }
 
-static void show_to_test(struct foreign *engine, const struct batch_request *request)
+/* Returns the prompt's text. */
+static char *show_to_test(struct foreign *engine, const struct batch_request *request)
 {
     struct buf text;
     buf_init(&text, TEXT_BYTES_MAX);
@@ -167,6 +193,7 @@ static void show_to_test(struct foreign *engine, const struct batch_request *req
     const char *poison = engine->is_over ? NULL : strstr(buf_text(&text), SIMULATED_POISON);
     simulated_stream_begins(&(struct simulated_stream){.model = ((struct shell *)os.current->shell)->model_name,
                                                        .text = buf_text(&text),
+                                                       .class_id = ((struct shell *)os.current->shell)->info.class_id,
                                                        .kills = poison != NULL,
                                                        .is_pinned = request->marks_count > 0});
     if (poison != NULL) {
@@ -174,7 +201,7 @@ static void show_to_test(struct foreign *engine, const struct batch_request *req
     } else if (!engine->is_over && os.current->host->kills_engines) {
         die(engine, "exit");
     }
-    buf_free(&text);
+    return (char *)text.data;
 }
 
 static enum status check_adapter(const struct foreign *engine, const struct engine_request *request,
@@ -195,7 +222,7 @@ static void submit(struct foreign *engine, const struct engine_request *request)
     stream.apart = request->scores_prompt;
     engine->runner->handle_last = stream.handle;
     engine->with_images[stream.handle % HANDLES_KEPT] = request->images != NULL ? stream.handle : 0;
-    show_to_test(engine, &stream);
+    char *text = show_to_test(engine, &stream);
     if ((request->adapter_path != NULL && check_adapter(engine, request, &error) != STATUS_OK) ||
         batch_submit(engine->batch, &stream, &at, &error) != STATUS_OK) {
         const struct report refusal = {.kind = REPORT_REFUSED, .handle = stream.handle, .error = error};
@@ -203,12 +230,14 @@ static void submit(struct foreign *engine, const struct engine_request *request)
         return;
     }
     const uint64_t weights = hash_xx64(request->adapter, sizeof(request->adapter), load_u64le(engine->desc->hash));
+    mem_free(engine->streams[at].text);
     engine->streams[at] =
         (struct stream){.prompt_tokens = stream.prompt_tokens,
                         .first = (uint32_t)(hash_xx64(stream.ids, stream.prompt_tokens * sizeof(uint32_t), weights) %
                                             SIMULATED_LETTERS),
                         .distance = 1 + (uint32_t)(weights % (SIMULATED_LETTERS / 2 - 1)),
                         .scores = request->scores,
+                        .text = text,
                         .scores_prompt = request->scores_prompt};
     if (engine->is_over) {
         push_with_load(engine, report_new(REPORT_STEP));

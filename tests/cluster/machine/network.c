@@ -43,7 +43,7 @@ struct bus_client {
 
 struct frame {
     struct list node;
-    uint64_t sent_us, due_us;
+    uint64_t due_us;
     size_t length;
     uint8_t data[];
 };
@@ -52,7 +52,8 @@ struct connection {
     struct bus_client *client;
     struct bus_server *server;
     struct bus_peer peer;
-    struct list frames[2]; /* by direction; one event is queued for each list that has any */
+    struct list frames[2];    /* by direction; one event is queued for each list that has any */
+    uint64_t acknowledged_us; /* when packets last went both ways */
     bool is_broken, was_heard;
 };
 
@@ -65,11 +66,17 @@ static uint16_t port_of(const char *endpoint)
     return (uint16_t)strtoul(strrchr(endpoint, ':') + 1, NULL, 10);
 }
 
-static bool is_cut(const struct os_process *client, const struct os_process *server)
+static bool passes(const struct os_host *client, const struct os_host *server, uint64_t direction)
 {
-    const struct os_host *from = client->host, *to = server->host;
-    const bool is_walled = from->name[0] == 'r' && (to->walled_routers >> (from->name[1] - '0') & 1) != 0;
-    return from != to && (from->is_cut || to->is_cut || is_walled);
+    const bool is_walled = client->name[0] == 'r' && (server->walled_routers >> (client->name[1] - '0') & 1) != 0;
+    const bool is_dropped =
+        direction == TO_SERVER ? client->drops_out || server->drops_in : server->drops_out || client->drops_in;
+    return client == server || !(is_walled || is_dropped);
+}
+
+bool network_connects(const struct os_host *client, const struct os_host *server)
+{
+    return passes(client, server, TO_SERVER) && passes(client, server, TO_CLIENT);
 }
 
 static struct os_process *receiver_of(const struct connection *connection, uint64_t direction)
@@ -86,13 +93,15 @@ static void dial(void *subject, uint64_t value)
     if (client->is_closed) {
         return;
     }
-    if (server == NULL || !server->process->is_alive || is_cut(client->process, server->process)) {
+    if (server == NULL || !server->process->is_alive ||
+        !network_connects(client->process->host, server->process->host)) {
         os_after(client->process, REDIAL_US, dial, client, 0);
         return;
     }
     struct connection *connection = *ARRAY_PUSH(&connections) = mem_new(struct connection);
     client->peer.channel = connections.count;
-    *connection = (struct connection){.client = client, .server = server, .peer = client->peer};
+    *connection =
+        (struct connection){.client = client, .server = server, .peer = client->peer, .acknowledged_us = os.now_us};
     list_init(&connection->frames[TO_SERVER]);
     list_init(&connection->frames[TO_CLIENT]);
     if (client->config.connected != NULL) {
@@ -140,11 +149,13 @@ static void deliver(void *subject, uint64_t direction)
     struct connection *connection = subject;
     struct list *frames = &connection->frames[direction];
     struct frame *frame = LIST_ENTRY(list_first(frames), struct frame, node);
-    if (connection->is_broken || os.now_us - frame->sent_us > SILENCE_US) {
+    const struct os_host *client = connection->client->process->host, *server = connection->server->process->host;
+    connection->acknowledged_us = network_connects(client, server) ? os.now_us : connection->acknowledged_us;
+    if (connection->is_broken || os.now_us - connection->acknowledged_us > SILENCE_US) {
         break_off(connection);
         return;
     }
-    if (is_cut(connection->client->process, connection->server->process)) {
+    if (!passes(client, server, direction)) {
         os_after(os.current, RESEND_US, deliver, connection, direction);
         return;
     }
@@ -167,7 +178,7 @@ static void enqueue(struct connection *connection, enum direction direction, str
 {
     const uint64_t delay_us = HOP_US + os_below(HOP_US) + late_us;
     struct frame *frame = mem_alloc(sizeof(*frame) + data.length);
-    *frame = (struct frame){.sent_us = os.now_us, .due_us = os.now_us + delay_us, .length = data.length};
+    *frame = (struct frame){.due_us = os.now_us + delay_us, .length = data.length};
     memcpy(frame->data, data.data, data.length);
     if (list_first(&connection->frames[direction]) == NULL) {
         os_after(receiver_of(connection, direction), delay_us, deliver, connection, direction);

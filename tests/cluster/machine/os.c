@@ -35,7 +35,7 @@ struct os_thread {
 };
 
 struct os os = {.now_us = OS_SECOND};
-static ARRAY(struct event) events;
+static ARRAY(struct event) events, overdue; /* the latter of paused processes */
 static struct os_thread *running;
 
 uint64_t os_below(uint64_t bound)
@@ -98,13 +98,30 @@ void os_run(uint64_t duration_us)
     while (events.count > 0 && events.items[0].at_us <= until_us) {
         const struct event event = take_first();
         os.now_us = event.at_us;
-        if (event.process == NULL || event.process->is_alive) {
+        if (event.process != NULL && event.process->is_paused) {
+            *ARRAY_PUSH(&overdue) = event;
+        } else if (event.process == NULL || event.process->is_alive) {
             os.current = event.process;
             event.run(event.subject, event.value);
             os.current = NULL;
         }
     }
     os.now_us = until_us;
+}
+
+void os_continue(struct os_process *process)
+{
+    size_t kept = 0;
+    process->is_paused = false;
+    for (size_t i = 0; i < overdue.count; i++) {
+        const struct event event = overdue.items[i];
+        if (event.process == process) {
+            os_after(process, 0, event.run, event.subject, event.value);
+        } else {
+            overdue.items[kept++] = event;
+        }
+    }
+    overdue.count = kept;
 }
 
 /* ---- threads ---- */
@@ -186,9 +203,14 @@ void os_notify(const void *awaited)
     }
 }
 
+bool os_is_loop(void)
+{
+    return running == NULL || running == os.current->threads.items[0];
+}
+
 bool os_yield_loop(void)
 {
-    const bool is_loop = running == NULL || running == os.current->threads.items[0];
+    const bool is_loop = os_is_loop();
     for (size_t i = 1; is_loop && i < os.current->threads.count; i++) {
         resume(os.current->threads.items[i], os.current->threads.items[i]->turn);
     }
@@ -254,6 +276,7 @@ struct os_process *os_spawn(struct os_host *host, const char *const *argv)
                                    .host = host,
                                    .argv = words.items,
                                    .is_alive = true,
+                                   .begin_us = os.now_us,
                                    .parent = os.current};
     *ARRAY_PUSH(&os.processes) = process;
     (void)start_thread(process, run_main, process);

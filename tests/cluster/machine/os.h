@@ -17,14 +17,16 @@
 #include "base/rng.h"
 #include "base/status.h"
 
-#define OS_SECOND UINT64_C(1000000)
-#define OS_NEVER  UINT64_MAX
+#define OS_SECOND      UINT64_C(1000000)
+#define OS_NEVER       UINT64_MAX
+#define OS_MIDNIGHT_US (200 * OS_SECOND) /* January 2027 ends */
 
 enum { OS_GPUS = 4 }; /* of each node, if the cluster has any */
 
 struct os_host {
     const char *name;
-    bool is_cut; /* from all other hosts */
+    bool drops_in, drops_out; /* what comes from other hosts, and what goes to them */
+    unsigned boots;
     int64_t wall_ahead_us;
     uint64_t full_us; /* since when the disk of its batches or its agent is full; 0: it is not */
     uint64_t sick_gpus,
@@ -41,7 +43,8 @@ struct os_process {
     struct os_host *host;
     char **argv;
     uint64_t gpu; /* the bit of the first that it sees; 0: none */
-    bool is_alive;
+    bool is_alive, is_paused;
+    uint64_t begin_us;
     int exit_status, signal_number;
     ARRAY(struct os_thread *) threads; /* the first runs main() and the loop */
     struct os_process *parent;
@@ -58,6 +61,7 @@ struct os {
     ARRAY(struct os_process *) processes;
     unsigned lossy_percent; /* of messages, that are lost, late or repeated */
     uint64_t slow_us;       /* that loads take longer */
+    uint64_t sync_us;       /* that a coordinator takes to sync its log, on average */
     uint64_t node_mib;      /* of agents that start from now on, which then have 64 cores; 0: the usual node */
     bool is_loud;           /* log lines go to standard error */
 };
@@ -75,7 +79,8 @@ void os_run(uint64_t duration_us); /* only the test calls it */
 struct os_process *os_spawn(struct os_host *host, const char *const *argv);
 struct os_process *os_find(int pid); /* NULL: it is not alive */
 bool os_is(const struct os_process *process, const char *program);
-void os_kill(struct os_process *process); /* SIGKILL */
+void os_kill(struct os_process *process);     /* SIGKILL */
+void os_continue(struct os_process *process); /* ends its pause */
 
 struct os_thread *os_start_thread(void *(*run)(void *), void *argument);
 bool os_thread_has_ended(const struct os_thread *thread); /* its end is an os_notify of it */
@@ -84,6 +89,9 @@ void os_wait(const void *awaited, uint64_t deadline_us);
 void os_notify(const void *awaited);
 /* The loop's thread must not sleep while callbacks could run, so it lets the others work instead. False: this is not that thread. */
 bool os_yield_loop(void);
+bool os_is_loop(void);
+
+bool network_connects(const struct os_host *client, const struct os_host *server);
 
 /* What the other files do when a process has ended. */
 void calls_forget(const struct os_process *process);

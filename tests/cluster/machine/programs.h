@@ -14,20 +14,33 @@ struct simulated_call {
     const char *method, *content_type;
     char target[128], authorization[128];
     struct buf body, answer;
-    unsigned status; /* 0: the connection broke */
-    os_event *ended; /* in the test, with the call as its subject; never, if the router dies */
+    unsigned status;            /* 0: the connection broke */
+    uint64_t first_us, last_us; /* when the first and the last text of a stream came; 0: none did */
+    os_event *ended;            /* in the test, with the call as its subject; never, if the router dies */
 };
 void simulated_call(struct os_process *router, struct simulated_call *call);
 
 /* engine.c: the scheduler of our engine, with a model that writes letters. Each is a fixed distance in the alphabet from the one
  * before it, and the distance depends on the weights and the adapter. So a client can tell whether its answer is whole. */
-enum { SIMULATED_LETTERS = 26 };
+enum { SIMULATED_LETTERS = 26, SIMULATED_IMAGE_TOKENS = 300 };
 #define SIMULATED_POISON "deadly:" /* in a prompt, before exit, error or hang */
 struct simulated_stream {
     const char *model;
-    const char *text; /* of the prompt */
+    const char *text;  /* of the prompt */
+    uint64_t class_id; /* of the weights */
     bool is_pinned, kills;
 };
 extern void (*simulated_stream_begins)(const struct simulated_stream *stream); /* in the engine's process */
+
+extern void (*simulated_stream_goes_on)(const char *text); /* likewise, now and then in a long answer */
+
+struct simulated_engine {
+    const char *model, *replica;
+    uint64_t epoch, incarnation, class_id;
+    bool works;       /* it has loaded, and neither hangs nor stops */
+    uint64_t full_us; /* when it last had no room for another stream */
+};
+bool simulated_engine(const struct os_process *process,
+                      struct simulated_engine *out); /* false: it has not begun to load */
 
 #endif

@@ -92,8 +92,14 @@ struct buf http_give_body(struct http *http, uint64_t request)
 
 void http_stream_data(struct http *http, uint64_t request, struct bytes data, bool may_wait)
 {
-    if (call_of(http, request) != NULL) {
-        buf_append_bytes(&call_of(http, request)->answer, data);
+    struct simulated_call *call = call_of(http, request);
+    if (call == NULL || data.length == 0) {
+        return;
+    }
+    buf_append_bytes(&call->answer, data);
+    if (memmem(data.data, data.length, "\"delta\"", strlen("\"delta\"")) != NULL) {
+        call->first_us = call->first_us != 0 ? call->first_us : os.now_us;
+        call->last_us = os.now_us;
     }
 }
 

@@ -1,0 +1,140 @@
+/* engines: see oracles.h. The machine knows which engines work and who reaches them. The replicated state says only which of them
+ * routers were told of, and are meant for clients. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "tests/cluster/oracles.h"
+#include "tests/cluster/verdict.h"
+
+enum { CONNECT_US = 700000, LATELY_US = 1500000, NOTICE_US = 25000000, FENCE_US = 60000000 };
+
+struct seen_engine {
+    const struct os_process *process;
+    const struct machine *node;
+    struct simulated_engine is;
+    uint64_t offered_us;                   /* since when it is meant for clients; 0: it is not */
+    uint64_t unusable_us[CLUSTER_ROUTERS]; /* when that router last could not have used it */
+    uint64_t reached_us;                   /* when it last worked, and a router could reach it */
+    uint64_t placed_us;                    /* when it last had a placement */
+    bool is_on_trial;
+};
+
+static ARRAY(struct seen_engine *) engines;
+
+static void look_at(struct seen_engine *engine, const struct fsm *state)
+{
+    struct simulated_engine now;
+    if (!simulated_engine(engine->process, &now)) {
+        engine->offered_us = 0;
+        return;
+    }
+    now.model = engine->is.epoch != 0 ? engine->is.model : mem_strdup(now.model);
+    now.replica = engine->is.epoch != 0 ? engine->is.replica : mem_strdup(now.replica);
+    engine->is = now;
+    const struct fsm_replica *replica = fsm_replica(state, now.replica);
+    const struct fsm_model *model = fsm_model(state, now.model);
+    const bool is_placed = replica != NULL && replica->epoch == now.epoch;
+    engine->placed_us = is_placed ? os.now_us : engine->placed_us;
+    PROMISE("fenced", os.now_us - MAX_OF(engine->placed_us, engine->node->isolated_us) < FENCE_US,
+            "an engine of %s runs on %s long after its placement has ended", now.replica, engine->node->host.name);
+    const bool was_on_trial = engine->is_on_trial;
+    engine->is_on_trial = is_placed && model != NULL && placement_is_on_trial(replica, model);
+    if (!is_placed || model == NULL || was_on_trial != engine->is_on_trial ||
+        !(engine->is_on_trial || placement_is_for_clients(replica, model)) || replica->incarnation != now.incarnation) {
+        engine->offered_us = 0;
+    } else if (engine->offered_us == 0 && replica->state == PROTO_REPLICA_READY) {
+        engine->offered_us = os.now_us;
+    }
+    for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
+        const bool is_reached = now.works && network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
+        engine->reached_us = is_reached ? os.now_us : engine->reached_us;
+        engine->unusable_us[i] = is_reached && !engine->node->host.kills_engines ? engine->unusable_us[i] : os.now_us;
+    }
+}
+
+void engines_look(void)
+{
+    static size_t known;
+    for (; known < os.processes.count; known++) {
+        const struct os_process *process = os.processes.items[known];
+        if (os_is(process, "shoal-engine")) {
+            const struct seen_engine engine = {process, cluster_machine(process->host->name),
+                                               .is = {.model = "", .replica = ""}, .placed_us = os.now_us};
+            *ARRAY_PUSH(&engines) = mem_dup(&engine, sizeof(engine));
+        }
+    }
+    const struct fsm *state = cluster_state();
+    for (size_t i = 0; i < engines.count; i++) {
+        look_at(engines.items[i], state);
+    }
+}
+
+enum engines_offer engines_offer(const struct client_request *request, const char *model)
+{
+    const struct machine *router = cluster_machine(request->client->router);
+    enum engines_offer best = ENGINES_NONE;
+    bool has_stable = false; /* a canary counts only for the streams that were given to it */
+    CLUSTER_EACH (seen_engine, engine, engines) {
+        if (engine->offered_us == 0 || strcmp(engine->is.model, model) != 0) {
+            continue;
+        }
+        const struct fsm_node *node = fsm_node(cluster_state(), engine->node->host.name);
+        if (node != NULL && labels_allow(&node->labels, request->tenant->within) &&
+            engine->offered_us < router->informed_us &&
+            engine->unusable_us[router - CLUSTER_ROUTER(0)] + CONNECT_US < os.now_us) {
+            const enum engines_offer offer = engine->is.full_us + LATELY_US > os.now_us ? ENGINES_BUSY : ENGINES_FREE;
+            const bool suits = request->class_id == 0 ? !engine->is_on_trial : request->class_id == engine->is.class_id;
+            best = suits ? MAX_OF(best, offer) : best;
+            has_stable |= !engine->is_on_trial;
+        }
+    }
+    return has_stable ? best : ENGINES_NONE;
+}
+
+bool engines_have_worked(const char *model, const char *within)
+{
+    bool have = false;
+    CLUSTER_EACH (seen_engine, engine, engines) {
+        if (engine->reached_us + LATELY_US > os.now_us && strcmp(engine->is.model, model) == 0) {
+            const struct fsm_node *node = fsm_node(cluster_state(), engine->node->host.name);
+            have |= node == NULL || labels_allow(&node->labels, within);
+        }
+    }
+    return have;
+}
+
+static bool was_reached(const char *replica, uint64_t since_us)
+{
+    bool was = false;
+    CLUSTER_EACH (seen_engine, engine, engines) {
+        was |= engine->reached_us >= since_us && strcmp(engine->is.replica, replica) == 0;
+    }
+    return was;
+}
+
+void engines_check_status(void)
+{
+    const uint64_t since_us = os.now_us - MIN_OF(os.now_us, (uint64_t)NOTICE_US);
+    struct json *status = NULL;
+    if (MAX_OF(CLUSTER_ROUTER(0)->isolated_us, CLUSTER_ROUTER(1)->isolated_us) >= since_us) {
+        return; /* the leader may be new, or lack witnesses */
+    }
+    const struct outcome outcome = cluster_shoal("status -o json");
+    PROMISE("truthful", json_parse(bytes_of_text(outcome.out), &status, NULL) == STATUS_OK, "no status: %s",
+            outcome.err);
+    engines_look();
+    const struct json *rows = json_get(status, "rows");
+    for (size_t i = 0; i < json_count(rows); i++) {
+        const struct json *row = json_at(rows, i), *role = json_get(row, "role"), *state = json_get(row, "state");
+        const char *name = json_text(json_get(row, "name"));
+        if (json_is_string(role, "replica") && json_is_string(state, "ready")) {
+            PROMISE("truthful", was_reached(name, since_us), "status calls %s ready, and no router can use it", name);
+        } else if (json_is_string(role, "node") && json_is_string(state, "up")) {
+            const struct machine *node = cluster_machine(name);
+            PROMISE("truthful", !faults_is_lost(node) || node->struck_us >= since_us,
+                    "status calls %s up, and it is lost", name);
+        }
+    }
+    json_free(status);
+}
