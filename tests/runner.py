@@ -30,6 +30,7 @@ SMOKE = ROOT / "tests/e2e/smoke.txt"
 CORES = len(os.sched_getaffinity(0))
 E2E_WORKERS = min(2 * CORES, 12)  # these tests wait about half of the time
 SKIPPED = 77  # the exit status of a script that can't run here
+NEW_SEEDS = 300  # of the cluster simulator
 CTEST_OUTPUT_BYTES = str(1 << 20)
 # ThreadSanitizer takes the rooms that have threads, without their slow tests that start none.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
@@ -286,6 +287,18 @@ def differential(results: Results, shard: Shard, *paths: str) -> None:
     pytest(results, "release", ["--timeout=600", *shard.of(list(paths))], shard.environment(), python=fetched.stdout.strip())
 
 
+def script(results: Results, name: str, *command: str) -> None:
+    if run(command) == 0:
+        results.passed.append(name)
+    else:
+        results.fail(name, f"{shlex.join(command)} failed; see above")
+
+
+def new_seeds(results: Results, shard: Shard) -> None:
+    first = shard.seed * NEW_SEEDS if shard.seed else random.randrange(1000, 10**9)
+    script(results, "new-seeds", "chaos/simulate", "--no-shrink", "--seed", str(first), "--seeds", str(NEW_SEEDS // shard.count))
+
+
 def rdma(results: Results) -> None:
     """The machine's clock leaps while it waits for a file, so pytest can't time the tests."""
     folder = ROOT / "build/release/rdma"
@@ -341,6 +354,8 @@ PARTS = {
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "arm64": Part([RELEASE, "arm64 build"], arm64),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
+    "new-seeds": Part([RELEASE], new_seeds),
+    "planted": Part([], lambda results, _: script(results, "planted", "tests/cluster/plant.py")),
     "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy")),
     "asan-heavy": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "heavy")),
     "asan-e2e": Part([ASAN, "ONNX Runtime"], asan_e2e),

@@ -1,6 +1,7 @@
 """The files that scripts find in /models."""
 
 import json
+import sys
 from pathlib import Path
 
 from tests.support.tiny_adapter import TinyAdapter
@@ -20,3 +21,7 @@ def write(folder: Path) -> Path:
     cases = [{"messages": [{"role": "user", "content": f"Case {n}."}], "max_tokens": 8, "contains": "e"} for n in range(12)]
     (folder / "golden.jsonl").write_text("".join(json.dumps(case) + "\n" for case in cases))
     return folder
+
+
+if __name__ == "__main__":
+    write(Path(sys.argv[1]))
