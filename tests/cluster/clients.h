@@ -32,6 +32,8 @@ struct tenant {
     ARRAY(struct receipt) receipts; /* in the order of their ends */
     uint64_t shared_prompts;        /* that it has sent */
     uint64_t unseen_us;             /* when it last had a request without a receipt: a line, or a deadly one */
+    const char *response;           /* the ID of its last stored one; NULL: none */
+    uint64_t response_tokens;       /* of the conversation up to that */
     bool has_pinned;
     unsigned deadly_prompts; /* two may get its key blocked */
     bool was_framed;         /* sick hosts killed engines under its request, and the evidence could not clear it */
@@ -105,6 +107,9 @@ const struct simulated_call *clients_call(const struct tenant *tenant, const cha
 struct receipt clients_receipt(const char *router, uint64_t prompt_bytes, uint64_t answer_tokens);
 /* Checks the text of an answer against the object that has its usage, and completes the receipt. */
 void clients_receive(const struct tenant *tenant, const char *text, const struct json *answer, struct receipt *receipt);
+
+/* conversations.c: the next turn of the tenant's one conversation, which refers to the last response that was said to be stored. */
+void conversations_go_on(const char *tenant, const char *model, const char *router);
 
 /* batches.c. One line names `other_model`, unless that is "". All lines kill engines in the way `how`, unless that is "". */
 void batches_submit(const char *tenant, const char *router, uint64_t lines, const char *model, const char *other_model,

@@ -136,6 +136,8 @@ static void perform(const struct step *step)
         leak_key(words[2], (unsigned)number(step, 3), step->rests[4]);
     } else if (bytes_is(verb, "client")) {
         clients_set(words[2], words[3], words[4], (uint64_t)number(step, 5), words[6]);
+    } else if (bytes_is(verb, "turn")) {
+        conversations_go_on(words[2], words[3], words[4]);
     } else if (bytes_is(verb, "deadly")) {
         clients_send_deadly(words[2], words[3], words[4], words[5]);
     } else if (bytes_is(verb, "batch")) {
