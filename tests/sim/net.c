@@ -376,6 +376,13 @@ void bus_disallow(struct bus *bus, const uint8_t public_key[CURVE_KEY_BYTES])
     memcpy(bus->host->disallowed, public_key, CURVE_KEY_BYTES);
 }
 
+const char *bus_refused_key(const struct bus *bus, size_t position)
+{
+    (void)bus;
+    (void)position;
+    return NULL;
+}
+
 enum status bus_serve(struct bus *bus, const struct bus_server_config *config, struct bus_server **out,
                       struct error *error)
 {
