@@ -22,6 +22,7 @@
 enum {
     QUOTA_PARTS = 16,
     BLOCK_BYTES = 4096,
+    CLOCK_OFF_S = 600,
     SWEEP_GRACE_S = 60 /* another router may know a tenant's setting first */
 };
 enum section { SECTION_OUTPUT, SECTION_TURN, SECTION_RESPONSE, SECTIONS };
@@ -241,6 +242,15 @@ static enum status make_room(struct store_responses *store, struct store_job *jo
     return STATUS_OK;
 }
 
+/* A response expires by its file's time, so that must not come from a wrong clock. A right one orders files more finely. */
+static bool stamp(int fd, uint64_t wall_s)
+{
+    struct stat facts;
+    const struct timespec times[2] = {{.tv_sec = (time_t)wall_s}, {.tv_sec = (time_t)wall_s}};
+    return fstat(fd, &facts) == 0 &&
+           (llabs(facts.st_mtime - times[0].tv_sec) < CLOCK_OFF_S || futimens(fd, times) == 0);
+}
+
 static enum status save(struct store_responses *store, struct store_job *job)
 {
     char path[PATH_MAX];
@@ -259,7 +269,8 @@ static enum status save(struct store_responses *store, struct store_job *job)
         return fail(job, "create", path);
     }
     const bool is_written = file_write_all(fd, bytes_of(&header, sizeof(header))) &&
-                            file_write_all(fd, buf_bytes(&job->data)) && file_write_all(fd, buf_bytes(&job->record));
+                            file_write_all(fd, buf_bytes(&job->data)) && file_write_all(fd, buf_bytes(&job->record)) &&
+                            stamp(fd, job->wall_s);
     const enum status status = close(fd) == 0 && is_written ? STATUS_OK : fail(job, "write", path);
     if (status != STATUS_OK) {
         (void)unlink(path);
