@@ -39,7 +39,8 @@ IS_X86 = os.uname().machine == "x86_64"
 # A program under qemu-user can't execute or trace ARM programs, become a subreaper, or collapse huge pages.
 NOT_EMULATED = r"^unit\.(support\.seeds|net\.link_guests|router\.wallet_kill|worker\.(engine_shell|pipe_link|scope|weights_shared))$"
 # These start first, so that no worker is left alone with one at the end.
-LONGEST_FILES = {"test_alerts", "test_backup", "test_docs", "test_group_chain", "test_install", "test_reference", "test_run"}
+LONGEST_FILES = {"test_alerts", "test_backup", "test_docs", "test_group_chain", "test_install", "test_reference", "test_run",
+                 "test_simulated_cluster"}
 # The tests of folders that have no unit tests.
 TESTS_OF = {"ansible": "tests/lint", "packaging": "tests/lint", "docs": "tests/e2e/test_docs.py"}
 
