@@ -44,6 +44,7 @@ ELSEWHERE = {
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
     "chaos/simulate": "takes minutes; test_simulated_cluster plays fixed seeds",
+    "tests/cluster/plant.py": "builds a copy of the tree; the part planted runs it",
     "chaos/degrade": "takes minutes; test_degrade makes a short run",
     "chaos/soak": "takes minutes; test_soak plays a short script",
     "cpack --config": "tests/fleet does, on hosts that boot",

@@ -162,7 +162,7 @@ class Server:
         self.name, self.key = flags.get("--served-model-name", model), flags.get("--api-key")
         self.bytes = {id_: bytes([byte]) for byte, id_ in enumerate(self.ids)}
         self.steps, self.blocks, self.faults = 0, set(), {}
-        self.slots = Slots(self.script.get("slots", sys.maxsize))
+        self.queue = Slots(self.script.get("slots", sys.maxsize))
 
     @staticmethod
     def script_of(folder):
@@ -308,7 +308,7 @@ class Server:
                 if streams := self.script.get("keeps_alive", 0):
                     with (self.folder / "streams").open("a") as log:
                         print(number, file=log)
-                async with self.slots.one(body.get("priority", 0), reader):
+                async with self.queue.one(body.get("priority", 0), reader):
                     await self.stream(answer, self.next_fault(body), writer)
                 return await self.answer(reader, writer, number + 1) if number < streams else None
             answer = await answer if asyncio.iscoroutine(answer) else answer
