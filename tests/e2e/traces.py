@@ -1,4 +1,4 @@
-"""The five traces of docs/guides/operate/troubleshooting.md: each causes trouble, and finds its cause with `shoal status` and the command
+"""Five traces of docs/guides/operate/troubleshooting.md: each causes trouble, and finds its cause with `shoal status` and the command
 that it names. They run on any cluster that serves `tiny`, and print what the operator sees.
 """
 
