@@ -12,7 +12,8 @@ from typing import NamedTuple
 from docs.generate.markdown import document, sentence, sources, table
 
 INTRODUCTION = """
-[Monitor a cluster](../guides/operate/monitoring.md#metrics) explains where metrics are served and what the label values mean. Histograms
+[Monitor a cluster](../guides/operate/monitoring.md#metrics) explains where metrics are served, and
+[Labels](telemetry.md#labels-of-metrics) what the label values mean. Histograms
 are in seconds, with buckets from 100 µs to 100 s. Beyond the [series limits](limits.md#monitoring), label values become `other`.
 """
 SECTIONS = {"router": "Routers", "coordinator": "Coordinators", "worker": "Nodes", "base": "All programs"}
