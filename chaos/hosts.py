@@ -17,6 +17,7 @@ import ctypes
 import json
 import os
 import select
+import shlex
 import shutil
 import signal
 import subprocess
@@ -160,6 +161,14 @@ class Lab:
         """The words that run a command in the lab, on a host."""
         words = ["nsenter", f"--target={self.init}", "--mount", "--pid", "--net", f"--wd={os.getcwd()}", "--"]
         return words if host is None else [*words, "ip", "netns", "exec", self.known(host)]
+
+    def write_hosts(self, cluster: Path, marks: Path) -> None:
+        """Tells `shoal up` where programs run. They wait while marks/HOST.down exists, and source HOST.boot and HOST.clock."""
+        gate, own = marks / "enter", f'{shlex.quote(str(marks))}/"$1"'
+        gate.write_text(f'while [ -e {own}.down ]; do sleep 0.5; done\n'
+                        f'for file in {own}.boot {own}.clock; do [ -e "$file" ] && . "$file"; done\nexec ip netns exec "$@"\n')
+        where = {host: {"address": address, "enter": ["sh", str(gate), host]} for host, address in self.hosts.items()}
+        (cluster / "hosts.json").write_text(json.dumps(where))
 
     def known(self, host):
         if host not in self.hosts:

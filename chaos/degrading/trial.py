@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import json
 import os
-import shlex
 import time
 from pathlib import Path
 
@@ -36,10 +35,7 @@ class Trial:
         TinyModel(1).write(self.folder / "fish.gguf")
         server = scripted_server.install(self.folder, "vllm")
         scripted_server.script(self.folder, step_s=TOKEN_S, slots=SLOTS)
-        gate = self.folder / "enter"  # the supervisor restarts programs at once; this holds them back while the power is off
-        gate.write_text(f'while [ -e {shlex.quote(str(self.folder))}/"$1.down" ]; do sleep 1; done\nexec ip netns exec "$@"\n')
-        where = {host: {"address": address, "enter": ["sh", str(gate), host]} for host, address in self.lab.hosts.items()}
-        (self.folder / "cluster/hosts.json").write_text(json.dumps(where))
+        self.lab.write_hosts(self.folder / "cluster", self.folder)
         self.shoal("up", f"--model={self.folder}/fish.gguf", f"--nodes={len(self.nodes)}", f"--routers={len(ROUTERS)}", f"--port={PORT}",
                    "--engine=vllm", f"--engine-path=vllm={server}", f"--engine-arg=--max-num-seqs={SLOTS}", "--timeout=180")
         for tier in TIERS:

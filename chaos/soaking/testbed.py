@@ -3,7 +3,6 @@ import contextlib
 import json
 import os
 import re
-import shlex
 import shutil
 import signal
 import subprocess
@@ -50,12 +49,7 @@ class Testbed:
         self.lab.up(HOSTS, os.getpid())
         for host in HOSTS:  # agents copy no files to a disk as small as the lab's
             self.resize(host)
-        gate = self.folder / "enter"  # the supervisor restarts programs at once; this holds them back until `heal`
-        marks = f'{shlex.quote(str(self.folder))}/"$1"'
-        gate.write_text(f'while [ -e {marks}.down ]; do sleep 0.2; done\n'
-                        f'for file in {marks}.boot {marks}.clock; do [ -e "$file" ] && . "$file"; done\nexec ip netns exec "$@"\n')
-        where = {host: {"address": address, "enter": ["sh", str(gate), host]} for host, address in self.lab.hosts.items()}
-        (self.cluster / "hosts.json").write_text(json.dumps(where))
+        self.lab.write_hosts(self.cluster, self.folder)
         flags = [f"--router-label={router}:{label}" for router, label in ROUTERS.items()]
         self.gpus.set(fake_gpus.DRIVER, count=len(NODES) * NODE_GPUS)
         flags += ["--device=cuda", "--engine=vllm"] if self.has_gpus else []
