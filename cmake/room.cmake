@@ -46,7 +46,7 @@ endmacro()
 # shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long] [COUNTED globs…]): test_NAME.c, in or below
 # tests/unit/ROOM, as the CTest unit.ROOM.NAME. The label `long` puts it into the slow part `simulations`. Exit status 77 means
 # skipped. The product's sources after COUNTED are compiled again, for tests/support/steps.h. The target unit_ROOM builds all of
-# a room's tests, and unit_quick all that are neither long nor emulated.
+# a room's tests, unit_quick all that are neither long nor emulated, and unit_light those of them that are not heavy.
 function(shoal_unit_test room name)
     cmake_parse_arguments(ARG "" "TIMEOUT" "LIBS;SOURCES;LABELS;COUNTED" ${ARGN})
     if(NOT ARG_TIMEOUT)
@@ -85,7 +85,9 @@ function(shoal_unit_test room name)
         add_custom_target(unit_${room})
     endif()
     add_dependencies(unit_${room} ${target})
-    if(NOT "${ARG_LABELS}" MATCHES "long|emulated")
+    if(NOT "${ARG_LABELS}" MATCHES "long|emulated|heavy")
+        add_dependencies(unit_light ${target})
+    elseif(NOT "${ARG_LABELS}" MATCHES "long|emulated")
         add_dependencies(unit_quick ${target})
     endif()
 endfunction()

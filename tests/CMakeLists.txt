@@ -3,14 +3,18 @@ find_program(LLD ld.lld)
 if(LLD AND NOT CMAKE_CROSSCOMPILING) # links these hundreds of programs several times as fast
     add_link_options(-fuse-ld=lld)
 endif()
+add_custom_target(unit_light)
 add_custom_target(unit_quick)
+add_dependencies(unit_quick unit_light)
 
 # Unit tests that compute for several seconds, and longer with AddressSanitizer, which runs them only in slices of CI.
 set(SHOAL_HEAVY_TESTS cli.manifest_forecast coordinator.control coordinator.control_memory coordinator.fsm
-    coordinator.fsm_replicas coordinator.givers coordinator.replog_cluster coordinator.replog_members grammar.guards
-    grammar.regex_pcre net.link_storm proto.codec router.bound_calls sched.batch_tenants sim.capacity text.bpe text.pretok_fast
-    text.reuse worker.agent_random worker.cuda_kernels worker.cuda_sample worker.decoder worker.device worker.device_fast
-    worker.encoder worker.engine worker.kernels worker.kernels_standins worker.kvlayout)
+    coordinator.fsm_replicas coordinator.givers coordinator.replog_cluster coordinator.replog_members grammar.grammar
+    grammar.guards grammar.regex_pcre model.gguf net.link_storm proto.codec router.bound_calls sched.batch_random
+    sched.batch_tenants sched.place_devices sched.place_labels sim.capacity sim.coordinators text.bpe text.conversation
+    text.pretok_fast text.reuse text.template text.toolcall worker.agent_random worker.cuda_kernels worker.cuda_sample
+    worker.decoder worker.device worker.device_fast worker.encoder worker.engine worker.kernels worker.kernels_standins
+    worker.kvlayout worker.proxy worker.sampler)
 # Unit tests on an emulated GPU or AVX-512, which take minutes to compile. CI runs them, and a plain tools/test does not.
 set(SHOAL_EMULATED_TESTS "^worker[.](cuda_.*|device|device_fast|ranges|kernels_standins)$")
 

@@ -121,6 +121,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release build": lambda _: build("release"),
     "program build": lambda _: build("release", "smoke_programs"),
     "unit test build": lambda _: build("release", "--quiet", "unit_quick"),
+    "asan unit build": lambda _: build("asan", "unit_light"),
     "asan build": lambda _: build("asan"),
     "tsan build": lambda _: build("tsan", *(f"unit_{room}" for room in TSAN_ROOMS)),
     "arm64 build": lambda _: build("arm64", "unit_quick", "shoal", "shoal-coordinator", "shoal-router", "shoal-worker", "shoal-engine",
@@ -357,8 +358,8 @@ PARTS = {
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
     "new-seeds": Part([RELEASE], new_seeds),
     "planted": Part([], lambda results, _: script(results, "planted", "tests/cluster/plant.py")),
-    "asan-unit": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy")),
-    "asan-heavy": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "heavy")),
+    "asan-unit": Part(["asan unit build"], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy|emulated")),
+    "asan-heavy": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "heavy|emulated", "-LE", "long")),
     "asan-e2e": Part([ASAN, "ONNX Runtime"], asan_e2e),
     "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
@@ -391,7 +392,7 @@ QUICK, ALL = ",".join(DEFAULT), ",".join(PARTS)
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
           "fleet-kubernetes", "simulations",
-          *(f"{part}:{number + 1}/{count}" for part, count in {"long-e2e": 4, "asan-e2e": 4, "asan-heavy": 2, "tidy": 4}.items()
+          *(f"{part}:{number + 1}/{count}" for part, count in {"long-e2e": 5, "asan-e2e": 4, "asan-heavy": 3, "tidy": 4}.items()
             for number in range(count))]
 
 

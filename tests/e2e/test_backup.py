@@ -153,6 +153,7 @@ def test_restores_in_one_second_keep_every_state(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("damaged", [False, True], ids=["whole", "damaged"])
+@pytest.mark.long
 def test_one_disk_is_left(tmp_path: Path, tiny_model: Path, monkeypatch: pytest.MonkeyPatch, damaged: bool) -> None:
     """By the steps of the manual. The survivor has a snapshot, entries after it, and a file of usage."""
     cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1)

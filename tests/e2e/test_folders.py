@@ -39,6 +39,7 @@ def ids_of(folder, text):
     return json.loads(shoal("tokenize", folder, "--jsonl", given=json.dumps({"id": 1, "text": text})).stdout)["ids"]
 
 
+@pytest.mark.long
 def test_no_family_has_findings(tmp_path):
     for name in NAMES:
         facts = shown(with_tokenizer(name, tmp_path / name))

@@ -97,6 +97,7 @@ def ask_of(line):
     return {key: line[key] for key in ("messages", "prompt") if key in line}
 
 
+@pytest.mark.long
 def test_smollm2_prompts_become_the_same_ids(demo_model, smollm2):
     """Rendered chats and raw prompts. Ids don't come out of `shoal run`, but each of them moves the odds of all that
     follow: right ids give the same random answers in both forms."""

@@ -36,6 +36,7 @@ def ask_api(client, cluster, line, tokens, **more):
     return answer.choices[0].text, answer.choices[0].finish_reason, answer.usage
 
 
+@pytest.mark.long
 def test_references_prompts_through_the_api(client, cluster, demo_model):
     """Chats and raw prompts: the text that `shoal run` gives, and as many prompt tokens as the reference counts."""
     chosen = ["o-hello", "o-multiturn3", "o-emptysystem", "o-chinese", "o-emoji", "o-code-comment", "o-raw-code",

@@ -91,6 +91,7 @@ def test_a_stopped_engine_is_left_within_a_second(fleet):
     fleet.wait_serving(2)
 
 
+@pytest.mark.long
 def test_all_engines_gone_for_a_while(fleet):
     """Streams wait, and go on when one comes back."""
     requests = asks(8, 400)

@@ -70,6 +70,7 @@ def test_gguf_of_both_versions(tmp_path, kind):
 
 
 @pytest.mark.parametrize("kind", MIXED)
+@pytest.mark.long
 def test_types_of_mixed_files(tmp_path, kind):
     path = tmp_path / f"m-{kind}.gguf"
     TinyModel(3, Shape(dim=256, heads=8, kv_heads=2, head_dim=32, ffn=256)).write(path, kind)

@@ -68,6 +68,7 @@ def test_open_requests_have_their_time(tmp_path, slow_model):
         fleet.stop()
 
 
+@pytest.mark.long
 def test_they_have_it_after_a_load_balancer_had_its_own(tmp_path, slow_model):
     fleet = Fleet(tmp_path, slow_model, engines=1, router_options=("--leave-s", 1, "--drain-s", 300))
     try:

@@ -129,6 +129,7 @@ def test_seeds_reproduce_and_matter(tiny_model):
 
 
 @pytest.mark.parametrize("kind", ["F32", "Q4_1"])
+@pytest.mark.long
 def test_a_batch_of_32_gives_what_each_gives_alone(tmp_path, kind):
     """Prompts and limits of all lengths, greedy and by chance: who else is in the batch changes nothing."""
     TinyModel(9).write(tmp_path / "m.gguf", kind)

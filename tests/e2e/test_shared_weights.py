@@ -66,6 +66,7 @@ def ready_line(folder):
     return [line for line in log.splitlines() if "event=ready" in line][-1]
 
 
+@pytest.mark.long
 def test_two_replicas_share_one_copy(tmp_path, model):
     cluster = Cluster(tmp_path, model, "--nodes", 2, "--coordinators", 1).up()
     try:

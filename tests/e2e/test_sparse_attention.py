@@ -37,6 +37,7 @@ def complete(cluster, name, **more):
     return client.completions.create(model=name, prompt=PROMPT, extra_body={"ignore_eos": True}, **{**REQUEST, **more})
 
 
+@pytest.mark.long
 def test_a_cluster_answers_as_run_does_in_every_layout_and_after_a_change(tmp_path, model):
     dense, sparse = run(model), run(model, "--attention", "sparse")
     assert dense != sparse

@@ -153,12 +153,12 @@ class Counting(unittest.TestCase):
 
 
 class Choosing(unittest.TestCase):
-    def test_each_preset_is_built_once(self):
+    def test_each_job_runs_once(self):
         self.assertEqual(of_run("unit,e2e,asan,fleet,fuzz"), (
-            ["ctest", "pytest", "fleet", "asan:ctest", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 1}))
+            ["ctest", "pytest", "fleet", "asan:ctest", "asan:ctest", "asan:pytest", "asan:ctest"], [], {"release": 1, "asan": 2}))
 
     def test_a_failed_job_stops_only_the_parts_that_need_it(self):
-        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan build", "asan-heavy", "asan-e2e", "fuzz"], {"release": 1, "asan": 1}))
+        self.assertEqual(of_run("e2e,asan,fuzz", "build/asan"), (["pytest"], ["asan unit build", "asan build", "asan-e2e", "fuzz"], {"release": 1, "asan": 2}))
         self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build", "unit", "e2e"]))
         self.assertEqual(of_run("lint,unit", "mypy")[:2], (["ctest"], ["mypy"]))
 
