@@ -343,13 +343,21 @@ static void add_stages(struct proto_status *status, const struct control *contro
     }
 }
 
-/* The log has how a lost replica was lost; only the leader knows why it has no other place yet. */
+/* The log has how a lost replica was lost; only the leader knows why it has no other place yet, and what the later stages
+ * of a ready one warn of. */
 static struct bytes reason_of(const struct control *control, const struct fsm_replica *replica, struct arena *arena)
 {
     const enum place_wait wait = control_wait_of(control, replica->name);
     if (wait == PLACE_WAITS_FOR_REGION) {
         return BYTES_LITERAL("holds up the change, since no new replica serves its confined tenants: add a node in "
                              "their region, undrain its node, or drain it with --accept-loss");
+    }
+    for (size_t i = 1; replica->state == PROTO_REPLICA_READY && replica->reason[0] == '\0' && i < replica->stages_count;
+         i++) {
+        const struct control_engine *engine = control_engine(control, replica, i);
+        if (engine != NULL && engine->state == PROTO_ENGINE_READY && engine->reason[0] != '\0') {
+            return bytes_of_text(engine->reason);
+        }
     }
     char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
     if (text != NULL) {

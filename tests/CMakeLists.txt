@@ -16,7 +16,7 @@ set(SHOAL_HEAVY_TESTS cli.manifest_forecast coordinator.control coordinator.cont
     worker.decoder worker.device worker.device_fast worker.encoder worker.engine worker.kernels worker.kernels_standins
     worker.kvlayout worker.proxy worker.sampler)
 # Unit tests on an emulated GPU or AVX-512, which take minutes to compile. CI runs them, and a plain tools/test does not.
-set(SHOAL_EMULATED_TESTS "^worker[.](cuda_.*|device|device_fast|ranges|kernels_standins)$")
+set(SHOAL_EMULATED_TESTS "^worker[.](cuda_.*|device|device_blocks|device_fast|ranges|kernels_standins)$")
 
 add_subdirectory(support)
 foreach(part lint bench gpu sim cluster)

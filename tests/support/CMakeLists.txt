@@ -37,7 +37,7 @@ if(SHOAL_CUDA_INCLUDE AND SHOAL_CUBLAS_INCLUDE AND SHOAL_NCCL_INCLUDE AND CMAKE_
     target_link_libraries(shoal_cuda_host PUBLIC shoal_engine shoal_base shoal_flags Threads::Threads)
     target_include_directories(shoal_cuda_host SYSTEM PUBLIC ${SHOAL_CUDA_INCLUDE} ${SHOAL_CUBLAS_INCLUDE} ${SHOAL_NCCL_INCLUDE})
     # The module as engines open it, with the stand-ins inside: SHOAL_MODULES says where it is.
-    add_library(shoal_cuda_test MODULE EXCLUDE_FROM_ALL ${cuda}/device_cuda.c ${cuda}/step_cuda.c ${cuda}/exam_nccl.c
+    add_library(shoal_cuda_test MODULE EXCLUDE_FROM_ALL ${cuda}/blocks_cuda.c ${cuda}/device_cuda.c ${cuda}/step_cuda.c ${cuda}/exam_nccl.c
         ${cuda}/peaks.c ${cuda}/ranks_nccl.c ${cuda}/ranges.c ${cuda}/cublaslt.c ${cuda}/fast.c ${cuda}/fast_choose.c)
     set_target_properties(shoal_cuda_test PROPERTIES PREFIX "" OUTPUT_NAME shoal-cuda C_VISIBILITY_PRESET hidden
         LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/modules)

@@ -1,4 +1,4 @@
-/* device_host: see device_host.h. A launch is over when it returns, as on a stream that is always idle.
+/* device_host: see device_host.h. A launch runs when the host waits for its stream, and at once if it has none.
  *
  * A block's threads are fibres of the calling thread. They run until they meet: at the block's barrier, or at an
  * operation of their warp, which is carried out when all 32 have come. What is wrong on a device is made to show:
@@ -17,6 +17,7 @@
 #include <sys/mman.h>
 
 #include "base/check.h"
+#include "tests/support/fake_cuda.h"
 #include "worker/engine/compute/cpu/cpu.h"
 #include "worker/engine/threads/float_mode.h"
 
@@ -300,20 +301,39 @@ static struct device *device_new(void)
     return new;
 }
 
-cudaError_t cudaLaunchKernel(const void *kernel, struct dim3 grid, struct dim3 block, void **arguments, size_t shared,
-                             cudaStream_t stream)
+enum { KERNELS_MAX = 256, PARAMETERS_MAX = 4096 };
+
+static struct {
+    void (*kernel)(void);
+    size_t parameters_bytes;
+} registered[KERNELS_MAX];
+static size_t registered_count;
+
+void device_register(void (*kernel)(void), size_t parameters_bytes)
 {
-    (void)stream;
-    if (grid.x == 0 || grid.y == 0 || grid.z == 0 || grid.y > 65535 || grid.z > 65535)
-        return last_error = cudaErrorInvalidConfiguration;
-    CHECK(block.x % WARP == 0 && block.x > 0 && block.x <= THREADS_MAX && block.y == 1 && block.z == 1);
-    CHECK(shared <= SHARED_MAX);
+    CHECK(registered_count < KERNELS_MAX && parameters_bytes <= PARAMETERS_MAX);
+    registered[registered_count].kernel = kernel;
+    registered[registered_count++].parameters_bytes = parameters_bytes;
+}
+
+struct launched {
+    const void *kernel;
+    struct dim3 grid;
+    unsigned threads;
+    size_t shared;
+    _Alignas(16) uint8_t parameters[PARAMETERS_MAX];
+};
+
+static void run_grid(void *data)
+{
+    struct launched *launched = data;
+    const struct dim3 grid = launched->grid;
     if (device == NULL)
         device = device_new();
-    device->threads = block.x;
-    device->shared_bytes = shared;
-    memcpy(&device->kernel, &kernel, sizeof kernel);
-    device->parameters = arguments[0];
+    device->threads = launched->threads;
+    device->shared_bytes = launched->shared;
+    memcpy(&device->kernel, &launched->kernel, sizeof launched->kernel);
+    device->parameters = launched->parameters;
     const unsigned mode = float_mode_enter();
     for (device_place.z = 0; device_place.z < grid.z; device_place.z++) {
         for (device_place.y = 0; device_place.y < grid.y; device_place.y++) {
@@ -324,6 +344,21 @@ cudaError_t cudaLaunchKernel(const void *kernel, struct dim3 grid, struct dim3 b
     float_mode_leave(mode);
     free(device->shared);
     device->shared = NULL;
+}
+
+cudaError_t cudaLaunchKernel(const void *kernel, struct dim3 grid, struct dim3 block, void **arguments, size_t shared,
+                             cudaStream_t stream)
+{
+    if (grid.x == 0 || grid.y == 0 || grid.z == 0 || grid.y > 65535 || grid.z > 65535)
+        return last_error = cudaErrorInvalidConfiguration;
+    CHECK(block.x % WARP == 0 && block.x > 0 && block.x <= THREADS_MAX && block.y == 1 && block.z == 1);
+    CHECK(shared <= SHARED_MAX);
+    struct launched launched = {.kernel = kernel, .grid = grid, .threads = block.x, .shared = shared};
+    size_t at = 0;
+    while (memcmp(&registered[at].kernel, &kernel, sizeof kernel) != 0)
+        CHECK(++at < registered_count);
+    memcpy(launched.parameters, arguments[0], registered[at].parameters_bytes);
+    fake_stream_add(stream, run_grid, &launched, sizeof launched);
     return cudaSuccess;
 }
 

@@ -19,7 +19,15 @@
 #define ALIGNED(bytes)     __attribute__((aligned(bytes)))
 #define SHARED(type, name) struct type *const name = device_shared(sizeof(struct type))
 
-#define KERNEL(name, parameters, threads, per_sm) static void name(const struct parameters *p)
+/* A launch copies the parameters, so each kernel tells their size, as nvcc's do. */
+void device_register(void (*kernel)(void), size_t parameters_bytes);
+#define KERNEL(name, parameters, threads, per_sm)                                                                      \
+    static void name(const struct parameters *p);                                                                      \
+    __attribute__((constructor)) static void register_##name(void)                                                     \
+    {                                                                                                                  \
+        device_register((void (*)(void))name, sizeof(struct parameters));                                              \
+    }                                                                                                                  \
+    static void name(const struct parameters *p)
 
 struct device_place {
     unsigned thread, x, y, z;

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "tests/support/fake_cuda.h"
 #include "worker/engine/compute/types/half.h"
 
 enum mood {
@@ -312,6 +313,44 @@ static void multiply_column(const struct problem *p, enum mood mood, size_t run,
     sum[m - 1] = mood == NOT_FINITE ? NAN : sum[m - 1];
 }
 
+struct matmul {
+    struct problem problem;
+    struct algorithm algorithm;
+    enum mood mood;
+    const void *a, *b;
+    float *d;
+    uint8_t *workspace;
+};
+
+static bool ends_in_zeros(const struct problem *p, const float *b)
+{
+    return b[p->n * p->k - 1] == 0 && b[p->n * p->k - 2] == 0;
+}
+
+static void run_matmul(void *data)
+{
+    const struct matmul *call = data;
+    const struct problem p = call->problem;
+    const struct algorithm algorithm = call->algorithm;
+    const enum mood mood = call->mood;
+    if (algorithm.workspace_bytes > 0) {
+        call->workspace[0] = call->workspace[algorithm.workspace_bytes - 1] = 0xee;
+    }
+    float *a = floats_of(call->a, &p.a, p.operation.transposed_a),
+          *b = floats_of(call->b, &p.b, p.operation.transposed_b);
+    float *part = malloc(p.m * sizeof(float));
+    const bool is_padded = ends_in_zeros(&p, b);
+    CHECK(part != NULL);
+    for (size_t j = 0; j < p.n; j++) {
+        const size_t run = mood == PLACE && j >= 100 ? 8 : algorithm.run;
+        const size_t from = mood == LATE && is_padded ? (j + 1) % p.n : j;
+        multiply_column(&p, mood, run, a, b + from * p.k, part, call->d + j * p.d.leading);
+    }
+    free(part);
+    free(a);
+    free(b);
+}
+
 cublasStatus_t cublasLtMatmul(cublasLtHandle_t lightHandle, cublasLtMatmulDesc_t computeDesc, const void *alpha,
                               const void *A, cublasLtMatrixLayout_t Adesc, const void *B, cublasLtMatrixLayout_t Bdesc,
                               const void *beta, const void *C, cublasLtMatrixLayout_t Cdesc, void *D,
@@ -325,20 +364,14 @@ cublasStatus_t cublasLtMatmul(cublasLtHandle_t lightHandle, cublasLtMatmulDesc_t
     CHECK((uintptr_t)A % algorithm.alignment_a == 0 && (uintptr_t)B % 256 == 0 && (uintptr_t)D % 256 == 0);
     CHECK((uintptr_t)workspace % 256 == 0 && workspaceSizeInBytes >= algorithm.workspace_bytes);
     CHECK(C == D && Cdesc == Ddesc && *(const float *)alpha == 1 && *(const float *)beta == 0);
-    if (algorithm.workspace_bytes > 0) {
-        ((uint8_t *)workspace)[0] = ((uint8_t *)workspace)[algorithm.workspace_bytes - 1] = 0xee;
+    struct matmul call = {p, algorithm, mood, A, B, D, workspace};
+    fake_stream_add(stream, run_matmul, &call, sizeof(call));
+    if (mood != REFUSES) {
+        return CUBLAS_STATUS_SUCCESS;
     }
-    float *a = floats_of(A, &p.a, p.operation.transposed_a), *b = floats_of(B, &p.b, p.operation.transposed_b);
-    float *part = malloc(p.m * sizeof(float));
-    const bool is_padded = b[p.n * p.k - 1] == 0 && b[p.n * p.k - 2] == 0;
-    CHECK(part != NULL);
-    for (size_t j = 0; j < p.n; j++) {
-        const size_t run = mood == PLACE && j >= 100 ? 8 : algorithm.run;
-        const size_t from = mood == LATE && is_padded ? (j + 1) % p.n : j;
-        multiply_column(&p, mood, run, a, b + from * p.k, part, (float *)D + j * p.d.leading);
-    }
-    free(part);
-    free(a);
+    fake_stream_finish(stream); /* this mood depends on the input */
+    float *b = floats_of(B, &p.b, p.operation.transposed_b);
+    const bool is_padded = ends_in_zeros(&p, b);
     free(b);
-    return mood == REFUSES && is_padded ? CUBLAS_STATUS_EXECUTION_FAILED : CUBLAS_STATUS_SUCCESS;
+    return is_padded ? CUBLAS_STATUS_EXECUTION_FAILED : CUBLAS_STATUS_SUCCESS;
 }

@@ -46,6 +46,7 @@ struct call {
 
 static _Thread_local struct call calls[CALLS_MAX];
 static _Thread_local size_t calls_count;
+static _Thread_local cudaStream_t calls_stream; /* NULL: they are part of work that a stream runs already */
 
 /* NULL: nobody has made it yet. */
 static struct room *open_room(const char *path, int flags)
@@ -139,6 +140,7 @@ const char *ncclGetErrorString(ncclResult_t status)
 ncclResult_t ncclGroupStart(void)
 {
     calls_count = 0;
+    calls_stream = NULL;
     return ncclSuccess;
 }
 
@@ -153,13 +155,13 @@ static ncclResult_t add(bool send, void *data, size_t floats, ncclDataType_t typ
 ncclResult_t ncclSend(const void *data, size_t count, ncclDataType_t type, int peer, ncclComm_t comm,
                       cudaStream_t stream)
 {
-    (void)stream;
+    calls_stream = stream;
     return add(true, (void *)data, count, type, peer, comm);
 }
 
 ncclResult_t ncclRecv(void *data, size_t count, ncclDataType_t type, int peer, ncclComm_t comm, cudaStream_t stream)
 {
-    (void)stream;
+    calls_stream = stream;
     return add(false, data, count, type, peer, comm);
 }
 
@@ -180,19 +182,25 @@ static bool move(struct call *call)
     return true;
 }
 
-ncclResult_t ncclGroupEnd(void)
+struct group {
+    struct call calls[CALLS_MAX];
+    size_t count;
+};
+
+static void run_group(void *data)
 {
-    struct room *room = calls_count > 0 ? calls[0].comm->room : NULL;
-    size_t left = calls_count;
+    struct group *group = data;
+    struct room *room = group->count > 0 ? group->calls[0].comm->room : NULL;
+    size_t left = group->count;
     if (room == NULL)
-        return ncclSuccess;
+        return;
     CHECK(pthread_mutex_lock(&room->lock) == 0);
     while (left > 0) {
         bool moved = false;
         left = 0;
-        for (size_t i = 0; i < calls_count; i++) {
-            moved |= move(&calls[i]);
-            left += calls[i].done < calls[i].bytes;
+        for (size_t i = 0; i < group->count; i++) {
+            moved |= move(&group->calls[i]);
+            left += group->calls[i].done < group->calls[i].bytes;
         }
         if (moved)
             (void)pthread_cond_broadcast(&room->changed);
@@ -200,6 +208,13 @@ ncclResult_t ncclGroupEnd(void)
             (void)pthread_cond_wait(&room->changed, &room->lock);
     }
     CHECK(pthread_mutex_unlock(&room->lock) == 0);
+}
+
+ncclResult_t ncclGroupEnd(void)
+{
+    struct group group = {.count = calls_count};
+    memcpy(group.calls, calls, sizeof(calls));
+    fake_stream_add(calls_stream, run_group, &group, sizeof(group));
     return ncclSuccess;
 }
 
@@ -214,7 +229,7 @@ static ncclResult_t exchange(bool send, void *data, size_t count, int peer, nccl
 ncclResult_t ncclAllReduce(const void *from, void *to, size_t count, ncclDataType_t type, ncclRedOp_t operation,
                            ncclComm_t comm, cudaStream_t stream)
 {
-    (void)stream;
+    fake_stream_finish(stream); /* only the exam sums */
     CHECK(type == ncclFloat && operation == ncclSum);
     if (comm->rank > 0) {
         (void)exchange(true, (void *)from, count, 0, comm);

@@ -127,6 +127,8 @@ enum status crew_join(struct crew *crew, const struct decoder_config *config, st
         memcpy(answer.kernels, info.cpu_path, sizeof(answer.kernels));
         status = crew->ops->done(crew, &answer, member->mapping, error);
     }
+    if (status == STATUS_OK)
+        status = decoder_meet(member->decoder, error);
     if (status != STATUS_OK) {
         crew_member_close(member);
         return status;

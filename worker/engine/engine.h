@@ -78,6 +78,7 @@ struct engine_info {
     const char *weights;    /* as in struct decoder_info */
     uint32_t vector_length; /* an embedding model's: streams get vectors instead of tokens; 0: it writes text */
     bool context_cut;       /* the model's own context is longer than the memory holds */
+    struct device_warning warning;
 };
 
 struct engine_request {

@@ -44,6 +44,7 @@ static void fill_info(struct engine *engine, const struct engine_config *config,
                                         .block_tokens = DECODER_BLOCK_TOKENS,
                                         .vocab_size = (uint32_t)config->desc->vocab_size,
                                         .context_cut = sizes->context_cut,
+                                        .warning = decoder->warning,
                                         .weights = decoder->weights};
     memcpy(engine->info.cpu_path, decoder->cpu_path, sizeof(engine->info.cpu_path));
     engine_cache_salt(decoder, engine->info.cache_salt);

@@ -156,9 +156,18 @@ struct engine_defaults engine_defaults(const char *device)
     return (struct engine_defaults){times * STREAMS_DEFAULT, times * STEP_TOKENS_DEFAULT};
 }
 
+/* A step's activations go to the next stage in one message. */
+static uint32_t within_message(const struct engine_config *config, uint32_t tokens)
+{
+    return stages_of(config) > 1
+               ? MIN_OF(tokens, (uint32_t)(PIPE_SEND_BYTES_MAX / sizeof(float) / config->desc->hidden))
+               : tokens;
+}
+
 static uint32_t streams_of(const struct engine_config *config)
 {
-    return config->streams_max > 0 ? config->streams_max : engine_defaults(config->device).streams;
+    return within_message(config,
+                          config->streams_max > 0 ? config->streams_max : engine_defaults(config->device).streams);
 }
 
 /* Each running stream has a live state. The default number of streams is cut to what a share of the memory holds. */
@@ -250,6 +259,10 @@ static enum status choose_tokens(const struct engine_config *config, struct deco
     }
     needs.present = all_is_here ? decoder_present(decoder, &shareable) : 0;
     enum status status = all_is_here ? fit_context(config, &needs, &memory, context, error) : STATUS_OK;
+    uint64_t fit;
+    if (config->context_tokens == 0 && config->pool_tokens == 0 && device_blocks(config, decoder, UINT64_MAX, &fit) &&
+        fit * DECODER_BLOCK_TOKENS >= CONTEXT_LEAST)
+        *context = MIN_OF(*context, tokens_within(&needs, fit * needs.block, *context));
     *pool = config->pool_tokens > 0 ? config->pool_tokens
                                     : default_pool_tokens(config, decoder, &needs, memory.total, *context);
     return status;
@@ -273,7 +286,7 @@ enum status engine_choose_sizes(const struct engine_config *config, struct decod
     if (config->draft != NULL && drafter_check(config, error) != STATUS_OK)
         return STATUS_INVALID;
     decoder->windows_apart = keeps_windows_apart(config);
-    decoder->tokens_max = MAX_OF(step_tokens, streams);
+    decoder->tokens_max = MAX_OF(within_message(config, step_tokens), streams);
     decoder->slots = engine_speculates(config) ? MIN_OF(MAX_OF(streams, ROWS_LEAST), decoder->tokens_max) : streams;
     uint64_t context = config->context_tokens > 0 ? config->context_tokens : own, pool;
     const uint64_t wanted = context;

@@ -59,8 +59,12 @@ static void follow(void *argument)
     struct ranks_member *member = argument;
     const struct plan *plan;
     struct plan_result *result;
+    struct error error;
+    if (decoder_meet(member->decoder, &error) != STATUS_OK) {
+        member_lost(member);
+        return;
+    }
     while (member->group->ops->next(member->group, &plan, &result) == STATUS_OK) {
-        struct error error;
         if (decoder_run(member->decoder, plan, result, &error) != STATUS_OK) {
             member_lost(member);
             return;
@@ -206,6 +210,18 @@ static enum status map_group(struct ranks *ranks, const struct decoder_config *c
     return STATUS_OK;
 }
 
+/* A lost pipe or crew says why better than whoever ran into it. */
+static enum status blame(const struct ranks *ranks, enum status status, struct error *error)
+{
+    struct error reason;
+    if (status == STATUS_OK)
+        return status;
+    if ((ranks->pipe == NULL || ranks->pipe->ops->failure(ranks->pipe, &reason) == STATUS_OK) &&
+        (ranks->crew == NULL || ranks->crew->ops->failure(ranks->crew, &reason) == STATUS_OK))
+        return status;
+    return error_set(error, reason.status, "%s", reason.text);
+}
+
 static enum status open_all(const struct decoder_config *config, unsigned rank_count, unsigned stages,
                             struct pipe *pipe, struct crew *crew, struct ranks **out, struct error *error)
 {
@@ -230,13 +246,16 @@ static enum status open_all(const struct decoder_config *config, unsigned rank_c
         status = open_member(ranks, i, config, error);
     if (status == STATUS_OK && crew != NULL)
         status = await_crew(ranks, error);
+    if (status == STATUS_OK) {
+        start_members(ranks);
+        status = blame(ranks, decoder_meet(ranks->members[0].decoder, error), error);
+    }
     if (status != STATUS_OK) {
         if (ranks->mapping != NULL)
             group_shm_abort(ranks->mapping, false);
         ranks_close(ranks);
         return status;
     }
-    start_members(ranks);
     *out = ranks;
     return STATUS_OK;
 }
@@ -379,18 +398,6 @@ static enum status run_own(struct ranks *ranks, const struct plan *plan, struct 
     if (status == STATUS_OK)
         status = first->group->ops->complete(first->group);
     return status;
-}
-
-/* A lost pipe or crew says why better than whoever ran into it. */
-static enum status blame(const struct ranks *ranks, enum status status, struct error *error)
-{
-    struct error reason;
-    if (status == STATUS_OK)
-        return status;
-    if ((ranks->pipe == NULL || ranks->pipe->ops->failure(ranks->pipe, &reason) == STATUS_OK) &&
-        (ranks->crew == NULL || ranks->crew->ops->failure(ranks->crew, &reason) == STATUS_OK))
-        return status;
-    return error_set(error, reason.status, "%s", reason.text);
 }
 
 enum status ranks_launch(struct ranks *ranks, const struct plan *plan, struct plan_result *result, struct error *error)

@@ -11,7 +11,7 @@
  * is host memory as large as the device's pool.
  *
  * A device is a module that is opened with dlopen (cuda/), so every program runs where no driver is. Calls of one
- * device come from one thread at a time; `run` waits until the step is through. A failed call ends the engine. */
+ * device come from one thread at a time, except `save`. Each returns when its work is done. A failed call ends the engine. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_DEVICE_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_DEVICE_H
 
@@ -50,9 +50,10 @@ struct device_config {
     struct weights_slices slices[DEVICE_RANKS_MAX]; /* of all ranks */
     const struct kvpool *pool; /* the host's, with all of the stage's kv heads that this rank has */
     struct group_slice places; /* of them this rank's, in the pool */
-    bool first_is_anothers;    /* the rank before this one computes the first of them, too, and saves it */
+    struct group_slice saved;  /* of those the ones that it saves: the rank before may compute the first, too */
     size_t tokens_max, slots, blocks_per_slot_max;
     const struct device_products *products; /* outlives the device */
+    struct device_warning *warning;         /* likewise; `open`, `join` and `pin` may add to it */
 };
 
 /* New entries of a slot's block table. */
@@ -80,8 +81,6 @@ struct device_draw {
 };
 
 struct device_step {
-    const uint32_t *loads, *saves; /* blocks: from the host's pool before, to it behind the layers */
-    size_t loads_count, saves_count;
     const struct device_entries *entries;
     size_t entries_count;
     const struct device_row *rows; /* all tokens, in order */
@@ -109,9 +108,14 @@ struct device_ops {
     enum status (*open)(const struct device_config *config, struct device **out, uint8_t **weights,
                         struct error *error);
     void (*close)(struct device *device);
-    /* One rank makes a name for the group, all join by it: any thread. Returns when all have, which takes seconds. */
+    /* One rank makes a name for the group, all join by it. Returns when all are connected, which takes seconds. */
     enum status (*name)(struct device *device, uint8_t id[DEVICE_ID_BYTES], struct error *error);
     enum status (*join)(struct device *device, const uint8_t id[DEVICE_ID_BYTES], struct error *error);
+    /* Pins the host's pool, which must have its final pages by now: see kvpool.h, `joined`. A failure is only a warning. */
+    void (*pin)(struct device *device);
+    /* This rank's kv heads of blocks: from the host's pool between steps, and to it from one other thread, beside steps. */
+    enum status (*load)(struct device *device, const uint32_t *blocks, size_t count, struct error *error);
+    enum status (*save)(struct device *device, const uint32_t *blocks, size_t count, struct error *error);
     enum status (*run)(struct device *device, const struct weights *weights, const struct device_step *step,
                        struct error *error);
 };

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "model/desc.h"
+#include "worker/engine/compute/device_warning.h"
 
 /* From the slowest to the fastest. On each, a row's bits don't depend on its batch; the upper two have the same bits. */
 enum device_rung {
@@ -39,6 +40,7 @@ struct device_products {
     uint64_t version, hash; /* the library's, and of its results */
     size_t shapes_count;
     struct device_shape shapes[DEVICE_SHAPES_MAX];
+    struct device_warning warning;
 };
 
 static inline const char *device_rung_name(enum device_rung rung)

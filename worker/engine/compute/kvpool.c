@@ -1,7 +1,7 @@
 /* kvpool: one mapping, anonymous or of a memory file, huge pages where the kernel gives them, zeroed by the kernel.
  *
  * A file's content is not trusted beyond its size: the header must be the very one that this shape and name give, and a
- * seal is a state word that is either of two values; everything else in it is compared before it is used. */
+ * seal counts only if its state word is exactly SEALED; everything else in it is compared before it is used. */
 #include "worker/engine/compute/kvpool.h"
 
 #include <errno.h>
@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -19,6 +20,8 @@ enum { PAGE_BYTES = 4096 };
 static const uint64_t POOL_MAGIC = 0x6c6f6f70766b6873; /* "shkvpool" */
 static const uint32_t POOL_VERSION = 3;
 static const uint64_t SEALED = 0x64656c616573; /* "sealed" */
+/* Above it in a state word: a flag, and the number of expected parts. */
+static const uint64_t VOUCHED = UINT64_C(1) << 47, EXPECTED = UINT64_C(1) << 48;
 
 struct pool_header {
     uint64_t magic;
@@ -90,6 +93,12 @@ static struct pool_header header_of(const struct kvpool *pool, const struct kvpo
     return header;
 }
 
+static struct seal *seal_at(const struct kvpool *pool, uint32_t block)
+{
+    CHECK(block < pool->blocks);
+    return (struct seal *)(void *)(pool->seals + (size_t)block * pool->seal_bytes);
+}
+
 /* Whether the file holds this very pool; empties and sizes it when not. */
 static enum status take_file(struct kvpool *pool, int file, const struct pool_header *header, struct error *error)
 {
@@ -146,6 +155,10 @@ enum status kvpool_open(struct kvpool *pool, const struct kvpool_shape *shape, u
     pool->memory = pool->mapping + payload_at;
     pool->view.blocks = pool->memory;
     pool->view.block_bytes = pool->stride_bytes;
+    for (uint32_t block = 0; pool->kept && block < blocks; block++) {
+        if (!kvpool_sealed(pool, block, NULL, NULL)) /* what the last engine expected will never come */
+            atomic_store(&seal_at(pool, block)->state, 0);
+    }
     return STATUS_OK;
 }
 
@@ -189,12 +202,6 @@ uint8_t *kvpool_unit(const struct kvpool *pool, uint32_t block, size_t layer, si
     return kvpool_block(pool, block) + place_at(pool, layer, kv_head);
 }
 
-static struct seal *seal_at(const struct kvpool *pool, uint32_t block)
-{
-    CHECK(block < pool->blocks);
-    return (struct seal *)(void *)(pool->seals + (size_t)block * pool->seal_bytes);
-}
-
 void kvpool_spread(const struct kvpool *pool, uint32_t block)
 {
     uint8_t *bytes = kvpool_block(pool, block);
@@ -224,22 +231,53 @@ uint64_t kvpool_checksum(const struct kvpool *pool, uint32_t block, size_t unit)
     return kvpool_checksum_of(pool, unit, kvpool_block(pool, block) + unit * pool->unit_bytes);
 }
 
+void kvpool_vouch(const struct kvpool *pool, uint32_t block)
+{
+    atomic_fetch_or(&seal_at(pool, block)->state, VOUCHED);
+}
+
+void kvpool_expect(const struct kvpool *pool, uint32_t block)
+{
+    kvpool_vouch(pool, block);
+    atomic_fetch_add(&seal_at(pool, block)->state, EXPECTED);
+}
+
+void kvpool_deliver(const struct kvpool *pool, uint32_t block)
+{
+    atomic_fetch_sub(&seal_at(pool, block)->state, EXPECTED);
+}
+
+bool kvpool_is_expected(const struct kvpool *pool, uint32_t block)
+{
+    return atomic_load(&seal_at(pool, block)->state) >= EXPECTED;
+}
+
+void kvpool_await(const struct kvpool *pool, uint32_t block)
+{
+    const struct timespec moment = {.tv_nsec = 100000};
+    while (kvpool_is_expected(pool, block))
+        (void)nanosleep(&moment, NULL);
+}
+
 void kvpool_seal(struct kvpool *pool, uint32_t block, const uint8_t hash[KVPOOL_HASH_BYTES],
                  const uint8_t parent[KVPOOL_HASH_BYTES])
 {
     struct seal *seal = seal_at(pool, block);
-    atomic_store_explicit(&seal->state, 0, memory_order_relaxed);
-    atomic_thread_fence(memory_order_seq_cst);
-    for (size_t unit = 0; unit < pool->layers * pool->kv_heads; unit++)
+    const bool is_vouched = atomic_load(&seal->state) >= VOUCHED;
+    kvpool_unseal(pool, block);
+    for (size_t unit = 0; !is_vouched && unit < pool->layers * pool->kv_heads; unit++)
         seal->checksums[unit] = kvpool_checksum(pool, block, unit);
     memcpy(seal->hash, hash, KVPOOL_HASH_BYTES);
     memcpy(seal->parent, parent, KVPOOL_HASH_BYTES);
-    atomic_store_explicit(&seal->state, SEALED, memory_order_release);
+    atomic_fetch_or(&seal->state, SEALED);
 }
 
 void kvpool_unseal(struct kvpool *pool, uint32_t block)
 {
-    atomic_store_explicit(&seal_at(pool, block)->state, 0, memory_order_relaxed);
+    _Atomic uint64_t *state = &seal_at(pool, block)->state;
+    if (atomic_load(state) % EXPECTED == 0)
+        return;
+    atomic_fetch_and(state, ~(EXPECTED - 1));
     atomic_thread_fence(memory_order_seq_cst); /* before any write to the payload */
 }
 
@@ -256,7 +294,7 @@ bool kvpool_sealed(const struct kvpool *pool, uint32_t block, uint8_t hash[KVPOO
     return true;
 }
 
-const uint64_t *kvpool_checksums(const struct kvpool *pool, uint32_t block)
+uint64_t *kvpool_checksums(const struct kvpool *pool, uint32_t block)
 {
     return seal_at(pool, block)->checksums;
 }

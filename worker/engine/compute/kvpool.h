@@ -25,6 +25,9 @@
  * seals outlive the engine: the next one finds, under the same name and shape, what was sealed. A kept block is
  * believed only once kvpool_verify has compared its checksums.
  *
+ * Whoever brings a payload may bring its checksums, and kvpool_seal then hashes nothing. A device's payload may even come after
+ * kvpool_seal: each rank announces its part with kvpool_expect, and the block counts as sealed when the last has delivered.
+ *
  *   file: header [4096] | seals [blocks][seal_bytes] | payload [blocks][block_bytes], at multiples of 4096 */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_KVPOOL_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_KVPOOL_H
@@ -89,7 +92,16 @@ uint8_t *kvpool_block(const struct kvpool *pool, uint32_t block);
 /* One unit's bytes: [unit_bytes]. */
 uint8_t *kvpool_unit(const struct kvpool *pool, uint32_t block, size_t layer, size_t kv_head);
 
-/* The block's payload is complete. A first block's parent is all zeros. */
+/* Those who fill this unsealed block write all of its kvpool_checksums, too. Any thread. */
+void kvpool_vouch(const struct kvpool *pool, uint32_t block);
+/* Announces a part of the payload with its checksums, and tells that it has come. Any thread or process. */
+void kvpool_expect(const struct kvpool *pool, uint32_t block);
+void kvpool_deliver(const struct kvpool *pool, uint32_t block);
+bool kvpool_is_expected(const struct kvpool *pool, uint32_t block);
+/* Returns when no part is expected. A rank that has died delivers nothing, and its supervisor ends the others. */
+void kvpool_await(const struct kvpool *pool, uint32_t block);
+
+/* The block's payload is complete, or expected. A first block's parent is all zeros. */
 void kvpool_seal(struct kvpool *pool, uint32_t block, const uint8_t hash[KVPOOL_HASH_BYTES],
                  const uint8_t parent[KVPOOL_HASH_BYTES]);
 void kvpool_unseal(struct kvpool *pool, uint32_t block);
@@ -97,7 +109,7 @@ void kvpool_unseal(struct kvpool *pool, uint32_t block);
 bool kvpool_sealed(const struct kvpool *pool, uint32_t block, uint8_t hash[KVPOOL_HASH_BYTES],
                    uint8_t parent[KVPOOL_HASH_BYTES]);
 /* A sealed block's checksums, [layers · kv_heads], unit by unit. */
-const uint64_t *kvpool_checksums(const struct kvpool *pool, uint32_t block);
+uint64_t *kvpool_checksums(const struct kvpool *pool, uint32_t block);
 /* What the unit's checksum is by its bytes; any thread that may read them. */
 uint64_t kvpool_checksum(const struct kvpool *pool, uint32_t block, size_t unit);
 /* What it would be with these bytes, [unit_bytes]. */

@@ -24,6 +24,7 @@
 #include "worker/engine/group/plan.h"
 
 enum { PIPE_WINDOWS_APART = 1 << 8 /* as in struct decoder_config */ };
+enum { PIPE_SEND_BYTES_MAX = 64 << 20 /* of a step's activations */ };
 
 struct pipe;
 

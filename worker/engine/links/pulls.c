@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "worker/engine/links/pulls_internal.h"
 
-static const uint64_t WAIT_US = 20000, REST_AFTER_US = 2000000, REST_WAIT_US = 1000000;
+static const uint64_t WAIT_US = 20000, SAVING_WAIT_US = 1000, REST_AFTER_US = 2000000, REST_WAIT_US = 1000000;
 
 void pulls_result_free(struct pulls_result *result)
 {
@@ -135,11 +135,11 @@ static void run(void *argument)
         const uint64_t now_us = clock_mono_us();
         pulls_tend_siblings(pulls, now_us);
         fetch_tick(pulls, now_us);
-        lend_tick(pulls, now_us);
+        const uint64_t wait_us = lend_tick(pulls, now_us) ? SAVING_WAIT_US : WAIT_US;
         busy_us = is_busy(pulls) ? now_us : busy_us;
         const bool rests = now_us - busy_us >= REST_AFTER_US; /* or n replicas would exchange 20 n² beats a second */
         link_rest(pulls->link, rests);
-        (void)link_wait(pulls->link, rests && !stopping ? REST_WAIT_US : WAIT_US, 0);
+        (void)link_wait(pulls->link, rests && !stopping ? REST_WAIT_US : wait_us, 0);
     }
     pulls_fabric_close(pulls);
 }

@@ -2,7 +2,7 @@
  *
  *   fetching:  ASKING ──offer──▶ FETCHING ──last get has ended──▶ (PULLED, gone)
  *                 └──refused, late, cancelled, peer lost──────────────▲
- *   lending:   PINNING ──pinned──▶ OFFERED ──done, late, peer lost──▶ RELEASING ──nobody reads──▶ (UNPIN, gone)
+ *   lending:   PINNING ──▶ SAVING ──all on the host──▶ OFFERED ──done, late, peer lost──▶ RELEASING ──nobody reads──▶ (UNPIN, gone)
  *
  * One thread owns the link (net/link) and everything here that moves; the engine's thread talks to it through two
  * queues under one mutex, and never waits for it. What is fetched is written straight into the pool's blocks of the
@@ -138,7 +138,7 @@ void pulls_cancel(struct pulls *pulls, uint64_t handle); /* unknown: ignored; th
 /* How long the engine's last step took. An owner answers between two of its own, which are hardly shorter: questions
  * have three such steps of time, where that is more than usual. */
 void pulls_note_step(struct pulls *pulls, uint64_t step_us);
-/* Answers PIN: these blocks, the leading ones of what was asked for, are held and sealed. */
+/* Answers PIN: these blocks, the leading ones of what was asked for, are held, and sealed or expected (kvpool.h). */
 void pulls_pinned(struct pulls *pulls, uint64_t id, const uint32_t *blocks, uint32_t count);
 struct pulls_result *pulls_receive(struct pulls *pulls); /* NULL: none */
 

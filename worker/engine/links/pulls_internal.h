@@ -120,7 +120,7 @@ struct fetch {
     uint64_t begin_us, flow_us;
 };
 
-enum lend_state { LEND_PINNING, LEND_OFFERED, LEND_RELEASING };
+enum lend_state { LEND_PINNING, LEND_SAVING, LEND_OFFERED, LEND_RELEASING };
 
 struct lend {
     struct list node;
@@ -208,6 +208,6 @@ bool lend_asked(struct pulls *pulls, struct link_peer *peer, const struct link_m
 void lend_pinned(struct pulls *pulls, const struct task *task);
 void lend_done(struct pulls *pulls, struct link_peer *peer, uint64_t tag);
 void lend_lost(struct pulls *pulls, struct link_peer *peer);
-void lend_tick(struct pulls *pulls, uint64_t now_us);
+bool lend_tick(struct pulls *pulls, uint64_t now_us); /* true: an offer waits for a device to save its blocks */
 
 #endif

@@ -146,12 +146,10 @@ void lend_pinned(struct pulls *pulls, const struct task *task)
         CHECK(lend->state == LEND_PINNING);
         lend->count = task->count;
         lend->blocks = mem_dup(task->blocks, sizeof(*task->blocks) * task->count);
-        if (lend->peer != NULL && !lend->over) {
-            offer(lend);
-        } else {
-            lend->state = LEND_OFFERED;
+        lend->state = LEND_SAVING;
+        lend->deadline_us = clock_mono_us() + LEND_LEAST_US;
+        if (lend->peer == NULL || lend->over)
             release(lend);
-        }
         return;
     }
     UNREACHABLE(); /* a lend waits for its pins, whatever happens */
@@ -180,12 +178,27 @@ void lend_lost(struct pulls *pulls, struct link_peer *peer)
     }
 }
 
-void lend_tick(struct pulls *pulls, uint64_t now_us)
+static bool is_on_host(const struct lend *lend)
 {
+    for (uint32_t i = lend->count; i > lend->first; i--) {
+        if (kvpool_is_expected(lend->pulls->memory.pool, lend->blocks[i - 1]))
+            return false;
+    }
+    return true;
+}
+
+bool lend_tick(struct pulls *pulls, uint64_t now_us)
+{
+    bool waits = false;
     for (struct list *node = pulls->lends.next, *next; node != &pulls->lends; node = next) {
         struct lend *lend = LIST_ENTRY(node, struct lend, node);
         next = node->next;
         if (now_us >= lend->deadline_us)
             release(lend);
+        else if (lend->state == LEND_SAVING && is_on_host(lend))
+            offer(lend);
+        else
+            waits = waits || lend->state == LEND_SAVING;
     }
+    return waits;
 }

@@ -299,6 +299,7 @@ static bool put(struct tier *tier, const uint8_t hash[KVPOOL_HASH_BYTES], uint32
 
 bool tier_put(struct tier *tier, const uint8_t hash[KVPOOL_HASH_BYTES], uint32_t block)
 {
+    kvpool_await(tier->config.pool, block);
     pthread_mutex_lock(&tier->mutex);
     const bool is_here = put(tier, hash, block);
     pthread_mutex_unlock(&tier->mutex);

@@ -498,6 +498,7 @@ static void on_stage_ready(void *context, const struct decoder_info *info, const
     struct report *report = report_new(REPORT_READY);
     report->info.class_id = info->class_id;
     report->info.weights = info->weights;
+    report->info.warning = info->warning;
     snprintf(report->info.cpu_path, sizeof(report->info.cpu_path), "%s", info->cpu_path);
     push(runner, report);
 }

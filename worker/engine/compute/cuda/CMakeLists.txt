@@ -19,7 +19,7 @@ endif()
 
 set_source_files_properties(nccl_load.c PROPERTIES
     COMPILE_OPTIONS "-Wno-missing-prototypes") # nccl.h declares functions without any
-add_library(shoal_cuda_objects OBJECT device_cuda.c step_cuda.c exam_nccl.c nccl_load.c peaks.c ranks_nccl.c ranges.c products.c
+add_library(shoal_cuda_objects OBJECT blocks_cuda.c device_cuda.c step_cuda.c exam_nccl.c nccl_load.c peaks.c ranks_nccl.c ranges.c products.c
     cublaslt.c fast.c fast_choose.c)
 set_target_properties(shoal_cuda_objects PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(shoal_cuda_objects SYSTEM PRIVATE ${SHOAL_CUDA_INCLUDE} ${SHOAL_CUBLAS_INCLUDE} ${SHOAL_NCCL_INCLUDE})

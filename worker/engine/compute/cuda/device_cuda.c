@@ -104,12 +104,16 @@ static void set_columns(struct device *device)
     device->vocab_first[config->ranks] = config->vocab;
 }
 
-/* Copies to and from the host's pool are faster, and don't wait, when its pages are pinned. */
-static void pin_pool(struct device *device)
+static void take_pool(struct device *device)
 {
-    const struct kvpool *pool = device->config.pool;
-    device->pinned = cudaHostRegister(pool->mapping, pool->mapping_bytes, cudaHostRegisterPortable) == cudaSuccess;
-    (void)cudaGetLastError(); /* without, it works as well */
+    const bool was_well = device->ranks.error[0] == '\0';
+    const size_t blocks = device->config.pool->blocks;
+    device->blocks = take(device, blocks, device->block_bytes);
+    if (was_well && device->blocks == NULL)
+        (void)format_into(
+            device->ranks.error, sizeof(device->ranks.error),
+            "device %d: out of memory for %zu tokens of KV cache (%zu MiB); lower --context or --pool-tokens",
+            device->ranks.device, blocks * DECODER_BLOCK_TOKENS, blocks * device->block_bytes >> 20);
 }
 
 static void take_events(struct device *device)
@@ -128,8 +132,7 @@ static void cuda_close(struct device *device)
         if (device->layer_done[layer] != NULL)
             (void)cudaEventDestroy(device->layer_done[layer]);
     }
-    if (device->pinned)
-        (void)cudaHostUnregister(device->config.pool->mapping);
+    blocks_close(device);
     void *const pinned[] = {device->inputs.host, device->host_logits, device->host_drawn};
     for (size_t i = 0; i < COUNT_OF(pinned); i++) {
         if (pinned[i] != NULL)
@@ -154,14 +157,14 @@ static enum status cuda_open(const struct device_config *config, struct device *
     set_columns(device);
     if (cuda_ranks_prepare(&device->ranks, (int)config->index, config->ranks > 1 ? area : 0)) {
         *weights = take(device, config->weights->slab_bytes, 1);
-        device->blocks = take(device, pool->blocks, device->block_bytes);
         device->tables = take(device, config->slots * config->blocks_per_slot_max, sizeof(uint32_t));
         take_activations(device);
         take_inputs(device);
         take_events(device);
+        blocks_open(device);
+        take_pool(device);
     }
     if (device->ranks.error[0] == '\0') {
-        pin_pool(device);
         (void)cuda_ranks_cuda(
             &device->ranks,
             cudaMemcpy(*weights, config->weights->slab, config->weights->slab_bytes, cudaMemcpyHostToDevice),
@@ -233,6 +236,8 @@ static enum status cuda_facts(unsigned index, struct device_facts *out, struct e
 
 /* ── meeting ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
+enum { CONNECT_S = 60 };
+
 static enum status cuda_name(struct device *device, uint8_t id[DEVICE_ID_BYTES], struct error *error)
 {
     ncclUniqueId made;
@@ -243,13 +248,19 @@ static enum status cuda_name(struct device *device, uint8_t id[DEVICE_ID_BYTES],
     return STATUS_OK;
 }
 
+/* NCCL connects ranks at their first exchange of a kind, which must not fall into a step that is watched for hangs. */
 static enum status cuda_join(struct device *device, const uint8_t id[DEVICE_ID_BYTES], struct error *error)
 {
     ncclUniqueId given;
     memcpy(&given, id, sizeof(given));
-    return cuda_ranks_join(&device->ranks, given, device->config.rank, device->config.ranks)
-               ? STATUS_OK
-               : device_failed(device, error);
+    bool good = cuda_ranks_join(&device->ranks, given, device->config.rank, device->config.ranks);
+    const size_t rows[] = {1, device->config.tokens_max};
+    for (size_t i = 0; i < COUNT_OF(rows) && good; i++) {
+        const struct cuda_area area = {
+            .data = device->x, .rows = rows[i], .columns = device->config.hidden, .first = device->hidden_first};
+        good = cuda_ranks_gather(&device->ranks, &area) && cuda_ranks_wait(&device->ranks, CONNECT_S);
+    }
+    return good ? STATUS_OK : device_failed(device, error);
 }
 
 extern const struct device_ops cuda_device;
@@ -260,4 +271,7 @@ __attribute__((visibility("default"))) const struct device_ops cuda_device = {.m
                                                                               .close = cuda_close,
                                                                               .name = cuda_name,
                                                                               .join = cuda_join,
+                                                                              .pin = blocks_pin,
+                                                                              .load = blocks_load,
+                                                                              .save = blocks_save,
                                                                               .run = device_run};

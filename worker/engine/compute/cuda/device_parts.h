@@ -1,5 +1,5 @@
-/* cuda/device_parts: what device_cuda.c (memory, meeting) and step_cuda.c (the layers) share. Private to the CUDA
- * module. */
+/* cuda/device_parts: what device_cuda.c (memory, meeting), blocks_cuda.c (copies of KV blocks) and step_cuda.c (the layers)
+ * share. Private to the CUDA module. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CUDA_DEVICE_PARTS_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_CUDA_DEVICE_PARTS_H
 
@@ -19,10 +19,12 @@ enum { ADJUSTS_PER_SLOT = 2048 };
 
 struct device {
     struct device_config config; /* `weights` only until it is open */
-    struct cuda_ranks ranks;     /* all work goes to its stream */
+    struct cuda_ranks ranks;     /* all work of a step goes to its stream */
     struct fast fast;
-    bool pinned;      /* the host's pool */
-    void *memory[24]; /* all that was taken */
+    struct cuda_ranks saving; /* a stream and an error for the thread that saves blocks */
+    cudaEvent_t saved;
+    size_t pinned_blocks; /* the leading ones of the host's pool */
+    void *memory[24];     /* all that was taken */
     size_t memory_count;
     cudaEvent_t *layer_done; /* [layers] */
 
@@ -58,5 +60,12 @@ struct device {
 enum status device_failed(struct device *device, struct error *error);
 enum status device_run(struct device *device, const struct weights *weights, const struct device_step *step,
                        struct error *error);
+
+/* blocks_cuda.c. Opening tests the stream for saves, and needs neither pool. The last three are in struct device_ops. */
+void blocks_open(struct device *device);
+void blocks_close(struct device *device);
+void blocks_pin(struct device *device);
+enum status blocks_load(struct device *device, const uint32_t *blocks, size_t count, struct error *error);
+enum status blocks_save(struct device *device, const uint32_t *blocks, size_t count, struct error *error);
 
 #endif

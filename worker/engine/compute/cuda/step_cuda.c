@@ -1,5 +1,5 @@
-/* cuda/step_cuda: one step on a CUDA device, queued on one stream: loads, embed, the layers (layer.h), norm and logits,
- * sampling, saves.
+/* cuda/step_cuda: one step on a CUDA device, queued on one stream: embed, the layers (layer.h), norm and logits,
+ * sampling.
  *
  * Nothing waits for the host in between; the host waits at the end, and tells meanwhile which layer was reached. Only
  * then are results copied into ordinary memory: such a copy holds up the host's thread until all that was queued before
@@ -154,35 +154,6 @@ static bool copy_inputs(struct step *step)
                      "a block table");
     }
     return good;
-}
-
-/* The rank's kv heads of a block, all layers, from or to the host's pool. Who shares a head with the rank before
- * leaves saving it to that one. */
-static bool copy_block(struct device *device, uint32_t block, bool save)
-{
-    const struct kvpool *pool = device->config.pool;
-    const struct group_slice places = device->config.places;
-    const size_t skip = save && device->config.first_is_anothers ? 1 : 0;
-    const size_t width = (places.count - skip) * pool->unit_bytes;
-    const size_t host_pitch = pool->kv_heads * pool->unit_bytes, device_pitch = places.count * pool->unit_bytes;
-    uint8_t *host = pool->memory + block * pool->stride_bytes + (places.first + skip) * pool->unit_bytes;
-    uint8_t *own = device->blocks + block * device->block_bytes + skip * pool->unit_bytes;
-    if (width == 0)
-        return true;
-    const cudaError_t status = save ? cudaMemcpy2DAsync(host, host_pitch, own, device_pitch, width, pool->layers,
-                                                        cudaMemcpyDeviceToHost, device->ranks.stream)
-                                    : cudaMemcpy2DAsync(own, device_pitch, host, host_pitch, width, pool->layers,
-                                                        cudaMemcpyHostToDevice, device->ranks.stream);
-    return check(device, status, "KV blocks between it and the host");
-}
-
-static bool copy_blocks(struct device *device, const uint32_t *blocks, size_t count, bool save)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (!copy_block(device, blocks[i], save))
-            return false;
-    }
-    return true;
 }
 
 /* ── layers ──────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -440,17 +411,12 @@ static bool compute_logits(struct step *step)
                  "tokens from it");
 }
 
-static bool save_blocks(struct step *step)
-{
-    return copy_blocks(step->device, step->given->saves, step->given->saves_count, true);
-}
-
 /* When all is computed. */
 static bool copy_results(struct step *step)
 {
     struct device *device = step->device;
     float *out = step->given->x_out;
-    return (device->pinned || save_blocks(step)) && copy_logits(step) &&
+    return copy_logits(step) &&
            (out == NULL || check(device,
                                  cudaMemcpyAsync(out, device->x, step->tokens * device->config.hidden * sizeof(float),
                                                  cudaMemcpyDeviceToHost, device->ranks.stream),
@@ -471,14 +437,13 @@ static bool queue_layer(struct step *step, size_t layer)
 static bool queue(struct step *step)
 {
     struct device *device = step->device;
-    bool good = check(device, cudaSetDevice(device->ranks.device), "can't be used") && copy_inputs(step) &&
-                copy_blocks(device, step->given->loads, step->given->loads_count, false) && enter(step);
+    bool good = check(device, cudaSetDevice(device->ranks.device), "can't be used") && copy_inputs(step) && enter(step);
     for (size_t layer = 0; layer < device->config.layers && good; layer++)
         good = queue_layer(step, layer);
     if (step->given->x_out != NULL && (step->post_norm != NULL || step->bias != NULL))
         (void)prepare(step, device->x, NULL, step->tokens, device->config.hidden, NULL, false);
-    return good && compute_logits(step) && (!device->pinned || save_blocks(step)) &&
-           check(device, cudaGetLastError(), "a kernel") && device->ranks.error[0] == '\0';
+    return good && compute_logits(step) && check(device, cudaGetLastError(), "a kernel") &&
+           device->ranks.error[0] == '\0';
 }
 
 enum status device_run(struct device *device, const struct weights *weights, const struct device_step *given,

@@ -13,6 +13,7 @@
 
 #include "base/status.h"
 #include "model/desc.h"
+#include "worker/engine/compute/device_warning.h"
 #include "worker/engine/compute/kv_format.h"
 #include "worker/engine/compute/kvlayout.h"
 #include "worker/engine/group/plan.h"
@@ -68,6 +69,7 @@ struct decoder_info {
     uint64_t weights_bytes; /* packed, resident */
     /* A device's nominal time for reading a byte, and for one token's products on this rank; 0 on the CPU. */
     double byte_s, token_s;
+    struct device_warning warning; /* of all ranks of the stage */
     const char
         *weights; /* "found" where another process had packed them, "shared" where others will find them, "own" */
 };
@@ -75,6 +77,8 @@ struct decoder_info {
 /* UNSUPPORTED: the model or the device can't do what the configuration asks for. decoder_open checks that, too. */
 MUST_CHECK enum status decoder_check(const struct decoder_config *config, struct error *error);
 MUST_CHECK enum status decoder_open(const struct decoder_config *config, struct decoder **out, struct error *error);
+/* Where a stage has several ranks, each calls this on its own thread before the first plan. Returns when all have. */
+MUST_CHECK enum status decoder_meet(struct decoder *decoder, struct error *error);
 void decoder_close(struct decoder *decoder);
 /* `from` has one rank and one stage, and outlives it. Before the first plan. */
 void decoder_borrow(struct decoder *decoder, const struct decoder *from);
@@ -93,7 +97,7 @@ size_t decoder_shared_bytes(const struct decoder_config *config);
 /* The pool's sealed blocks (kvpool.h). Sealing is for who knows the content's name, the head; a block that a plan
  * writes to loses its seal. Not during decoder_run. */
 void decoder_seal(struct decoder *decoder, uint32_t block, const uint8_t hash[16], const uint8_t parent[16]);
-void decoder_unseal(struct decoder *decoder, uint32_t block);
+void decoder_unseal(struct decoder *decoder, uint32_t block); /* and waits until no device saves to it */
 bool decoder_sealed(const struct decoder *decoder, uint32_t block, uint8_t hash[16], uint8_t parent[16]);
 /* A block that is what was sealed is ready to be read by all ranks that share the pool. */
 bool decoder_verify(const struct decoder *decoder, uint32_t block);

@@ -1,25 +1,30 @@
 /* decoder_device: a decoder's half of a device (device.h): which KV blocks go where, and the steps' ends.
  *
  * The device has the blocks that its own layers wrote. Others (fetched, from the tier, an earlier engine's) are loaded
- * when a stream first reads them; kvpool_arrivals tells which those are. A block that becomes full is saved in the step
- * that filled it, so it is in the host's pool before the head seals it. */
+ * when a stream first reads them; kvpool_arrivals tells which those are. A block that becomes full can be read on the
+ * device at once, and is saved beside the next steps (saver.h). */
 #include "worker/engine/compute/decoder/decoder_parts.h"
 
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "base/mem.h"
+#include "worker/engine/compute/decoder/saver.h"
+
+enum { LOADED_AT_ONCE = 16, UNSAVED_STEPS_MAX = 2, HASHERS_MAX = 4 };
 
 /* Which of the places in the pool are this rank's. */
 static void set_places(const struct decoder *decoder, struct device_config *out)
 {
     const struct weights_slices *own = &decoder->weights.slices;
     out->places = (struct group_slice){decoder->config.pool_shared ? own->kv_heads.first : 0, own->kv_heads.count};
+    out->saved = out->places;
     if (decoder->config.pool_shared && out->rank > 0) {
         const struct group_slice before = out->slices[out->rank - 1].kv_heads;
-        out->first_is_anothers = before.first + before.count > own->kv_heads.first;
+        if (before.first + before.count > own->kv_heads.first)
+            out->saved = (struct group_slice){out->places.first + 1, out->places.count - 1};
     }
 }
 
@@ -52,6 +57,12 @@ static void fill_angles(void *context, unsigned thread)
     }
 }
 
+/* Of one step. */
+static size_t saves_max(const struct decoder_config *config)
+{
+    return config->tokens_max / DECODER_BLOCK_TOKENS + config->slots;
+}
+
 static void take_lists(struct decoder *decoder)
 {
     struct decoder_device *own = decoder->device;
@@ -63,7 +74,7 @@ static void take_lists(struct decoder *decoder)
     own->sines = mem_new_array(float, angles);
     own->arrivals = mem_new_array(uint64_t, config->blocks);
     own->loads = mem_new_array(uint32_t, config->blocks);
-    own->saves = mem_new_array(uint32_t, config->tokens_max / DECODER_BLOCK_TOKENS + config->slots);
+    own->saves = mem_new_array(uint32_t, saves_max(config));
     own->entries = mem_new_array(struct device_entries, config->slots);
     own->rows = mem_new_array(struct device_row, config->slots);
     own->wanted = mem_new_array(uint32_t, config->slots);
@@ -95,6 +106,32 @@ static enum status set_times(struct decoder *decoder, struct error *error)
     return STATUS_OK;
 }
 
+static enum status await_ranks(struct decoder *decoder, struct error *error)
+{
+    struct group *group = decoder->group;
+    const enum status status = group->ranks > 1 ? group->ops->gather(group) : STATUS_OK;
+    return status == STATUS_OK ? STATUS_OK : error_set(error, status, "The group is lost.");
+}
+
+/* Only when rank 0 has opened the pool: it may empty the file, and a device would go on writing to the pages that it pinned
+ * before. Nothing falls back after this, so the ranks then take turns to tell their warnings. */
+static enum status pin_pool(struct decoder *decoder, struct error *error)
+{
+    struct decoder_device *own = decoder->device;
+    const char *warning = own->products.warning.text;
+    enum status status = STATUS_OK;
+    own->ops->pin(own->device);
+    if (warning[0] != '\0' && decoder->config.device_probed == NULL)
+        LOG_W("engine", "device_fallback", "device=%u detail=%s", own->index, log_quoted(warning));
+    for (unsigned rank = 0; rank < decoder->group->ranks && status == STATUS_OK; rank++) {
+        if (rank == decoder->group->rank)
+            device_warn(&own->meeting->warning, "%s", warning);
+        status = await_ranks(decoder, error);
+    }
+    decoder->info.warning = own->meeting->warning;
+    return status;
+}
+
 enum status decoder_device_open(struct decoder *decoder, const struct model_desc *desc, struct error *error)
 {
     struct decoder_device *own = decoder->device;
@@ -120,6 +157,7 @@ enum status decoder_device_open(struct decoder *decoder, const struct model_desc
                                    .weights = &decoder->weights,
                                    .pool = &decoder->kv,
                                    .products = &own->products,
+                                   .warning = &own->products.warning,
                                    .tokens_max = decoder->config.tokens_max,
                                    .slots = decoder->config.slots,
                                    .blocks_per_slot_max = decoder->config.blocks_per_slot_max};
@@ -133,13 +171,36 @@ enum status decoder_device_open(struct decoder *decoder, const struct model_desc
         return status;
     weights_move(&decoder->weights, weights);
     take_lists(decoder);
-    return set_times(decoder, error);
+    const struct saver_config saver = {.ops = own->ops,
+                                       .device = own->device,
+                                       .pool = &decoder->kv,
+                                       .heads = config.saved,
+                                       .blocks_max = UNSAVED_STEPS_MAX * saves_max(&decoder->config),
+                                       .threads = MIN_OF(decoder->threads, (unsigned)HASHERS_MAX)};
+    status = saver_open(&saver, &own->saver, error);
+    if (status == STATUS_OK && config.ranks == 1)
+        status = pin_pool(decoder, error);
+    return status == STATUS_OK ? set_times(decoder, error) : status;
+}
+
+enum status decoder_meet(struct decoder *decoder, struct error *error)
+{
+    struct decoder_device *own = decoder->device;
+    if (own == NULL || decoder->group->ranks == 1)
+        return STATUS_OK;
+    enum status status = decoder->group->rank == 0 ? own->ops->name(own->device, own->meeting->id, error) : STATUS_OK;
+    if (status == STATUS_OK)
+        status = await_ranks(decoder, error);
+    if (status == STATUS_OK)
+        status = own->ops->join(own->device, own->meeting->id, error);
+    return status == STATUS_OK ? pin_pool(decoder, error) : status;
 }
 
 void decoder_device_close(struct decoder_device *own)
 {
     if (own == NULL)
         return;
+    saver_close(own->saver);
     if (own->device != NULL)
         own->ops->close(own->device);
     mem_free(own->cosines);
@@ -166,13 +227,13 @@ static void list_blocks(struct decoder *decoder, const struct plan_row *row, str
     for (uint32_t i = count - row->new_blocks_count; i < first_written; i++) {
         const uint64_t arrivals = kvpool_arrivals(&decoder->kv, table[i]);
         if (own->arrivals[table[i]] != arrivals)
-            own->loads[step->loads_count++] = table[i];
+            own->loads[own->loads_count++] = table[i];
         own->arrivals[table[i]] = arrivals;
     }
     for (uint32_t i = first_written; i * DECODER_BLOCK_TOKENS < end; i++) {
         own->arrivals[table[i]] = kvpool_arrivals(&decoder->kv, table[i]);
         if ((i + 1) * DECODER_BLOCK_TOKENS <= end)
-            own->saves[step->saves_count++] = table[i];
+            own->saves[own->saves_count++] = table[i];
     }
     if (row->new_blocks_count > 0)
         own->entries[step->entries_count++] =
@@ -185,6 +246,7 @@ static void list_step(struct decoder *decoder, struct device_step *step)
     const struct plan *plan = decoder->plan;
     const size_t half = decoder->shape.rope_dim / 2;
     uint32_t token = 0;
+    own->loads_count = own->saves_count = 0;
     for (size_t i = 0; i < plan->rows_count; i++) {
         const struct plan_row *row = &plan->rows[i];
         list_blocks(decoder, row, step);
@@ -217,54 +279,31 @@ static void at_layer(void *context, size_t layer)
     decoder_note(context, layer, GROUP_DEVICE);
 }
 
-struct joining {
-    struct decoder_device *device;
-    enum status status;
-    struct error error;
-    _Atomic bool is_over;
-};
-
-static void join_others(void *argument)
-{
-    struct joining *joining = argument;
-    struct decoder_device *own = joining->device;
-    joining->status = own->ops->join(own->device, own->id, &joining->error);
-    atomic_store(&joining->is_over, true);
-}
-
-/* Joining says nothing for seconds, which who watches this rank must not take for a hang. A rank whose peers don't come
- * stays here until its supervisor ends it, like all of its group. */
-static enum status join_noticeably(struct decoder *decoder, struct error *error)
-{
-    const struct timespec moment = {.tv_nsec = 10000000};
-    struct joining joining = {.device = decoder->device};
-    struct pool_thread *thread;
-    enum status status = pool_thread_start(join_others, &joining, &thread, error);
-    if (status != STATUS_OK)
-        return status;
-    while (!atomic_load(&joining.is_over)) {
-        decoder_note(decoder, 0, GROUP_DEVICE);
-        (void)nanosleep(&moment, NULL);
-    }
-    pool_thread_join(thread);
-    return joining.status == STATUS_OK ? STATUS_OK : error_set(error, joining.status, "%s", joining.error.text);
-}
-
-/* The stage's devices meet before their first step: only then is every rank on a thread of its own. */
-static enum status join(struct decoder *decoder, struct error *error)
+/* A whole pool takes seconds, which must not look like a hang: neither on this rank, nor on a quicker one that would wait for it
+ * in the first layer. All ranks load the same blocks. */
+static enum status load_blocks(struct decoder *decoder, struct error *error)
 {
     struct decoder_device *own = decoder->device;
-    struct group *group = decoder->group;
     enum status status = STATUS_OK;
-    if (own->joined || group->ranks == 1)
-        return STATUS_OK;
-    if (group->rank == 0)
-        status = own->ops->name(own->device, own->id, error);
-    if (status == STATUS_OK && group->ops->gather(group) != STATUS_OK)
-        status = error_set(error, STATUS_CLOSED, "The group is lost.");
-    if (status == STATUS_OK)
-        status = join_noticeably(decoder, error);
-    own->joined = status == STATUS_OK;
+    for (size_t done = 0; done < own->loads_count && status == STATUS_OK; done += LOADED_AT_ONCE) {
+        status = own->ops->load(own->device, own->loads + done, MIN_OF(own->loads_count - done, (size_t)LOADED_AT_ONCE),
+                                error);
+        if (status == STATUS_OK)
+            status = await_ranks(decoder, error);
+        decoder_note(decoder, 0, GROUP_ENTER);
+    }
+    return status;
+}
+
+/* One by one, because each block for which the saver has found room is progress. */
+static enum status save_blocks(struct decoder *decoder, struct error *error)
+{
+    struct decoder_device *own = decoder->device;
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < own->saves_count && status == STATUS_OK; i++) {
+        status = saver_add(own->saver, own->saves[i], error);
+        decoder_note(decoder, decoder->weights.slices.layers.count - 1, GROUP_DEVICE);
+    }
     return status;
 }
 
@@ -280,7 +319,7 @@ static enum status receive(struct decoder *decoder)
     return status == STATUS_OK && group->ranks > 1 ? group->ops->gather(group) : status;
 }
 
-/* Behind the layers: tokens, or the next stage. Who seals the blocks that the step filled must find all ranks' parts.
+/* Behind the layers: tokens, or the next stage. Who seals the blocks that the step filled must find all ranks' parts announced.
  */
 static enum status finish(struct decoder *decoder, bool has_saved)
 {
@@ -303,9 +342,7 @@ enum status decoder_device_run(struct decoder *decoder, struct error *error)
 {
     struct decoder_device *own = decoder->device;
     const bool last = group_is_last_stage(decoder->group);
-    struct device_step step = {.loads = own->loads,
-                               .saves = own->saves,
-                               .entries = own->entries,
+    struct device_step step = {.entries = own->entries,
                                .rows = own->rows,
                                .rows_count = decoder->plan->rows_count,
                                .tokens = decoder->tokens,
@@ -318,18 +355,20 @@ enum status decoder_device_run(struct decoder *decoder, struct error *error)
                                .at = at_layer,
                                .context = decoder};
     decoder_note(decoder, 0, GROUP_ENTER);
-    enum status status = join(decoder, error);
+    list_step(decoder, &step);
+    enum status status = load_blocks(decoder, error);
     if (status != STATUS_OK)
         return status;
-    list_step(decoder, &step);
     if (!last)
         step.wanted_count = 0;
     status = decoder->group->stage > 0 ? receive(decoder) : STATUS_OK;
     if (status == STATUS_OK) {
         status = own->ops->run(own->device, &decoder->weights, &step, error);
+        if (status == STATUS_OK)
+            status = save_blocks(decoder, error);
         if (status != STATUS_OK)
             return status;
-        status = finish(decoder, step.saves_count > 0);
+        status = finish(decoder, own->saves_count > 0);
     }
     decoder_note(decoder, decoder->weights.slices.layers.count, GROUP_IDLE);
     return status == STATUS_OK ? STATUS_OK : error_set(error, status, "The group is lost.");

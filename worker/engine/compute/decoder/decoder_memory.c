@@ -137,7 +137,7 @@ void decoder_memory_open(struct decoder *decoder)
     if (group_is_last_stage(decoder->group) && shape->pooling == MODEL_POOLING_NONE && decoder->device == NULL)
         decoder->logits = decoder_take(decoder, slots * shape->vocab_size, sizeof(float), true);
     if (decoder->device != NULL)
-        decoder->device->id = decoder_take(decoder, DEVICE_ID_BYTES, 1, true);
+        decoder->device->meeting = decoder_take(decoder, 1, sizeof(struct decoder_meeting), true);
     else if (!shape->encoder)
         take_activations(decoder);
     decoder->cosines = decoder_take(decoder, decoder->ropes * tokens * half, sizeof(float), false);
@@ -169,7 +169,7 @@ void decoder_memory_close(struct decoder *decoder)
 struct decoder_counted decoder_memory_count(const struct decoder_config *config, const struct weights_slices *slices)
 {
     static const struct backend unknown; /* for a path that no decoder will open with */
-    struct decoder_counted counted = {.shared = DEVICE_ID_BYTES};
+    struct decoder_counted counted = {.shared = sizeof(struct decoder_meeting)};
     struct decoder *decoder = mem_new(struct decoder);
     decoder_describe(decoder, config);
     decoder->counted = &counted;

@@ -40,19 +40,26 @@ struct decoder_thread {
     struct sampler sampler;
 };
 
+/* What the ranks of a stage tell each other when their devices meet. */
+struct decoder_meeting {
+    uint8_t id[DEVICE_ID_BYTES]; /* the name by which the devices find each other */
+    struct device_warning warning;
+};
+
 /* Of a decoder whose layers a device computes. */
 struct decoder_device {
     const struct device_ops *ops;
     unsigned index;
     struct device *device;
     struct device_products products;
-    uint8_t *id; /* shared [DEVICE_ID_BYTES]: the name by which the stage's devices find each other */
-    bool joined;
+    struct decoder_meeting *meeting; /* shared */
+    struct saver *saver;
     size_t positions;
     float *cosines, *sines; /* [ropes][positions][rope_dim / 2] */
     uint64_t *arrivals;     /* [blocks]: kvpool_arrivals of the content that the device has */
     /* Of one step, at their most. */
     uint32_t *loads, *saves, *wanted;
+    size_t loads_count, saves_count;
     struct device_entries *entries;
     struct device_row *rows;
     struct device_draw *draws;

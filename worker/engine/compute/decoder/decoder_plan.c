@@ -93,10 +93,8 @@ static void add_to_tile(struct decoder *decoder, const struct plan *plan, uint32
 /* The step writes to these blocks. */
 static void unseal(struct decoder *decoder, const uint32_t *blocks, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (kvpool_sealed(&decoder->kv, blocks[i], NULL, NULL))
-            kvpool_unseal(&decoder->kv, blocks[i]);
-    }
+    for (size_t i = 0; i < count; i++)
+        kvpool_unseal(&decoder->kv, blocks[i]);
 }
 
 static void take_blocks(struct decoder *decoder, const struct plan_row *row)

@@ -235,6 +235,7 @@ void decoder_seal(struct decoder *decoder, uint32_t block, const uint8_t hash[16
 void decoder_unseal(struct decoder *decoder, uint32_t block)
 {
     kvpool_unseal(&decoder->kv, block);
+    kvpool_await(&decoder->kv, block);
 }
 
 bool decoder_sealed(const struct decoder *decoder, uint32_t block, uint8_t hash[16], uint8_t parent[16])

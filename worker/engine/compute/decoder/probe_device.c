@@ -296,6 +296,10 @@ static enum status probe_fast(struct probe *probe, struct device_products *produ
         status = judge(probe, products, error);
         *class_id = hash_xx64(&probe->device, sizeof(probe->device), hash_xx64(like, sizeof(like), *class_id));
     }
+    if (products->rung != DEVICE_RUNG_TUNED && products->shapes_count > 0) {
+        device_warn(&products->warning, "cuda-fast fell back to the slower mode %s: %s",
+                    device_rung_name(products->rung), products->why);
+    }
     if (status == STATUS_OK) {
         log_event(products->rung == DEVICE_RUNG_TUNED || products->shapes_count == 0 ? LOG_INFO : LOG_WARN, "engine",
                   "device_products", "device=%u rung=%s shapes=%zu from_cpu=%.4f detail=%s", probe->index,
