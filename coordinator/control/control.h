@@ -168,6 +168,7 @@ struct control_node {
     struct health_flaps flaps;
     enum place_fault fault; /* control_hosts.c */
     uint64_t fault_us;
+    uint64_t crashed_trial; /* a hash of the last version on trial that kept crashing here */
     struct control_channel channel;
     struct control_engine *engines;
     size_t engines_count;

@@ -1,6 +1,9 @@
 /* coordinator/control/control_hosts.c: evidence of faults of whole hosts. Placement chooses such a node last, and replaces the
  * replicas that show the fault. The evidence is soft state, and expires. */
+#include <string.h>
+
 #include "base/check.h"
+#include "base/hash.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
 
@@ -38,13 +41,29 @@ static bool are_many(const struct crashes *crashes)
            crashes->times_us[0] < crashes->times_us[CRASHES - 1] + CRASHES_WITHIN_US;
 }
 
-/* The crashes of a pipeline, an attached server or a version on trial say too little about one host. */
+/* A version on trial that keeps crashing on a second host is at fault itself, which clears the first host. */
+static void blame_host_or_trial(struct control *control, const struct fsm_replica *replica)
+{
+    const uint64_t trial = hash_xx64(replica->model, strlen(replica->model), replica->version);
+    struct control_node *own = fsm_table_find(&control->nodes, fsm_replica_node(replica));
+    for (size_t i = 0; i < control->nodes.count; i++) {
+        const struct control_node *other = FSM_AT(control->nodes, control_node, i);
+        if (other != own && other->crashed_trial == trial) {
+            control_clear_host(control, other->name, PLACE_CRASHES);
+            return;
+        }
+    }
+    own->crashed_trial = trial;
+    control_blame_host(control, own->name, PLACE_CRASHES);
+}
+
+/* The crashes of a pipeline or an attached server say too little about one host. */
 static void count_crashes(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica)
 {
     const struct control_engine *engine =
         replica->stages_count == 1 && replica->url[0] == '\0' ? control_engine(control, replica, 0) : NULL;
     const struct fsm_model *model = engine != NULL ? fsm_replica_model(fsm, replica) : NULL;
-    if (model == NULL || model->spec->on_trial) {
+    if (model == NULL) {
         return;
     }
     struct crashes *crashes = fsm_table_put(&control->crashes, replica->name, sizeof(*crashes));
@@ -53,10 +72,12 @@ static void count_crashes(struct control *control, const struct fsm *fsm, const 
             crashes->times_us[i] = crashes->times_us[i - 1];
         }
         crashes->times_us[0] = control->stepped_us;
-        if (are_many(crashes)) {
+        if (are_many(crashes) && model->spec->on_trial) {
+            blame_host_or_trial(control, replica);
+        } else if (are_many(crashes)) {
             control_blame_host(control, fsm_replica_node(replica), PLACE_CRASHES);
-            control->placed_index = 0;
         }
+        control->placed_index = 0;
     }
     crashes->epoch = replica->epoch;
     crashes->exits = engine->exits;
