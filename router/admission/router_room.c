@@ -7,7 +7,11 @@
 #include "router/core/whole.h"
 #include "router/openai/openai_tier.h"
 
-enum { MIB = 1 << 20, GROWTH_BYTES = 256 << 10 };
+enum {
+    MIB = 1 << 20,
+    GROWTH_BYTES = 256 << 10, /* by which a request may exceed its hold */
+    SHORT_BYTES = 2048        /* that each stream may grow by; what does not fit GROWTH_BYTES is held in advance */
+};
 
 static const struct {
     const char *option;
@@ -117,9 +121,10 @@ bool room_enter(struct router *router, const struct view_caller *caller, size_t 
 bool room_update(struct router *router, struct request *request, struct openai_error *error)
 {
     const size_t streams = MAX_OF(openai_request_prompts(&request->asked) * request->asked.best_of, (size_t)1);
+    const size_t reserve = MAX_OF(streams * SHORT_BYTES, (size_t)GROWTH_BYTES) - GROWTH_BYTES;
     const size_t places_max = MIN_OF((size_t)REQUEST_WINDOW_STREAMS, router->admit.max[ADMIT_PLACES]);
     const size_t wanted[ADMIT_POOLS] = {MIN_OF(streams, places_max), request->body_bytes,
-                                        footprint_of(request).memory_bytes};
+                                        footprint_of(request).memory_bytes + reserve};
     if (request->sizes.echo_bytes * request->asked.n > router->config.whole_bytes_max) {
         return whole_too_large(router->config.whole_bytes_max, error);
     }

@@ -11,7 +11,7 @@
 /* For a client's new request, which must take *hold over. */
 bool room_enter(struct router *router, const struct view_caller *caller, size_t body_bytes, struct admit_hold *hold,
                 struct openai_error *error);
-/* Makes the request's hold what its footprint is now. */
+/* Makes the request's hold what its footprint is now, with a reserve for the next tokens. */
 bool room_update(struct router *router, struct request *request, struct openai_error *error);
 gate_check room_gate; /* the same */
 /* The same for a response that grows. Short ones never fail by this. */

@@ -4,6 +4,7 @@ SHOAL_LIMITS_SEEDS=0:1000 draws those seeds in place of the fixed ones.
 """
 
 import concurrent.futures
+import itertools
 import json
 import os
 import resource
@@ -13,6 +14,8 @@ from pathlib import Path
 import httpx2
 import pytest
 
+from tests.e2e.batches import line
+from tests.e2e.cluster import wait_for
 from tests.e2e.fleet import KEYS
 from tests.e2e.instant_fleet import CONTEXT, DIMENSIONS, LONG_TOKEN, InstantFleet, second_tenant, send
 from tests.e2e.large_requests import BODY_MIB, Body, draw, image_url, limit
@@ -20,7 +23,8 @@ from tests.e2e.large_requests import BODY_MIB, Body, draw, image_url, limit
 REQUESTS_MIB, THREAD_MIB, OTHER_MIB, COPIES = 1024, 512, 128, 2
 STATED_MIB = REQUESTS_MIB + min(max(os.cpu_count() or 0, 2), 8) * THREAD_MIB + OTHER_MIB  # as in production.md
 RANGE = os.environ.get("SHOAL_LIMITS_SEEDS")
-SEEDS = range(*map(int, RANGE.split(":"))) if RANGE else (0, 1, 2, 8, 14)
+SEEDS = range(*map(int, RANGE.split(":"))) if RANGE else (0, 1, 2, 8, 14, 817)
+BATCH_SEEDS, BATCH_LINES = SEEDS[::50], 8
 CHAT, COMPLETIONS = "/v1/chat/completions", "/v1/completions"
 NAMED_LIMITS = ("_too_large", "context_length_exceeded", "prompt is too long", "maximum", "at most", "more than", "would exceed",
                 "--requests-memory-mib")
@@ -94,3 +98,24 @@ def test_sizes_at_their_limits(fleet: InstantFleet, seed: int) -> None:
         is_served = status == 200 and '"error":{' not in end
         assert is_served or (status in (400, 503, 529) and any(words in end for words in NAMED_LIMITS)), (status, end)
     assert is_sanitized(fleet) or fleet.memory_mib("VmHWM") <= STATED_MIB
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", BATCH_SEEDS)
+def test_such_requests_as_lines_of_a_batch(fleet: InstantFleet, seed: int) -> None:
+    paths = (CHAT, COMPLETIONS, "/v1/embeddings", "/v1/responses")
+    path, large, body = next(drawn for drawn in map(draw, itertools.count(seed)) if drawn[0] in paths)
+    request = {name: value for name, value in json.loads(body).items() if name != "stream"}
+    client = fleet.client()
+    file = client.files.create(file=("large", "".join(line(f"r{i}", request, path) for i in range(BATCH_LINES)).encode()), purpose="batch")
+    begun = client.batches.create(input_file_id=file.id, endpoint=path, completion_window="24h")
+    wait_for("the batch", lambda: client.batches.retrieve(begun.id).status in ("completed", "failed"), timeout=300)
+    batch = client.batches.retrieve(begun.id)
+    print(seed, path, large, batch.status, batch.request_counts, fleet.memory_mib("VmHWM"), "MiB")
+    refusals = client.files.content(batch.error_file_id).text.splitlines() if batch.error_file_id else []
+    refusals += map(str, batch.errors.data) if batch.errors else []
+    assert all(any(words in refusal for words in NAMED_LIMITS) for refusal in refusals), refusals
+    assert batch.request_counts.completed + len(refusals) == BATCH_LINES
+    assert is_sanitized(fleet) or fleet.memory_mib("VmHWM") <= STATED_MIB
+    for stored in filter(None, (file.id, batch.output_file_id, batch.error_file_id)):
+        client.files.delete(stored)
