@@ -259,6 +259,9 @@ static void begin(struct router *router, struct stream *stream)
         request->answer.dialect->begin(&router->actions->payload, &request->answer, stream->choice);
         say(router, request, stream);
     }
+    if (!stream->begun) {
+        router_continue(router, request);
+    }
     stream->begun = true;
 }
 

@@ -7,11 +7,21 @@
 
 /* By stream_weight. What waits is bounded because one step may submit all of it. */
 enum { TURN_TOKENS = 128 << 10, WAITING_TOKENS = 1 << 20 };
+enum { ECHO_BYTES = 512 << 10 };
+
+/* A streamed echo is written with its stream's first token, and one turn may receive many of those. */
+static bool has_unwritten_echoes(const struct request *request)
+{
+    const size_t each = request->asked.stream ? request->sizes.echo_bytes / openai_request_prompts(&request->asked) : 0;
+    const size_t window = each > 0 ? 1 + ECHO_BYTES / each : SIZE_MAX;
+    return request->streams_entered >= window && !request->streams[request->streams_entered - window]->begun;
+}
 
 void pacing_feed(struct router *router, struct request *request)
 {
     for (size_t count = 0, tokens = 0; count < REQUEST_WINDOW_STREAMS && tokens < TURN_TOKENS; count++) {
-        if (request->state != REQUEST_OPEN || request->streams_entered == request->streams_count) {
+        if (request->state != REQUEST_OPEN || request->streams_entered == request->streams_count ||
+            has_unwritten_echoes(request)) {
             return;
         }
         struct stream *stream = request->streams[request->streams_entered];

@@ -300,7 +300,8 @@ static void write_escape(struct buf *out, uint8_t c)
             return;
         }
     }
-    buf_printf(out, "\\u%04x", c);
+    const char unit[] = {'\\', 'u', '0', '0', (char)('0' + (c >> 4)), "0123456789abcdef"[c & 15]};
+    buf_append(out, unit, sizeof unit);
 }
 
 void json_write_string(struct buf *out, struct bytes text)

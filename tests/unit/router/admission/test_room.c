@@ -112,8 +112,8 @@ static void inputs_enter_a_few_at_a_time_and_time_out_only_without_progress(void
     lab_free(lab);
 }
 
-/* About 760 kB, of which the first piece is out. */
-static uint64_t begin_large_response(struct lab *lab)
+/* About 760 kB. */
+static uint64_t ask_for_echoes(struct lab *lab, bool is_streamed)
 {
     struct buf body;
     lab->context = LAB_IDS_MAX;
@@ -124,9 +124,30 @@ static uint64_t begin_large_response(struct lab *lab)
     for (int i = 0; i < 980; i++) {
         buf_append_text(&body, "\\u0001");
     }
-    buf_append_text(&body, "\"}");
+    buf_append_text(&body, is_streamed ? "\",\"stream\":true}" : "\"}");
     const uint64_t request = lab_request(lab, "POST", "/v1/completions", "sk-1", buf_text(&body));
     buf_free(&body);
+    return request;
+}
+
+static void streamed_echoes_begin_a_few_at_a_time(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(0);
+    const uint64_t request = ask_for_echoes(lab, true);
+    lab->engines[0].submits_end = LAB_SUBMITS_MAX;
+    assert_int_equal(LIST_ENTRY(list_first(&lab->router->requests), struct request, node)->streams_entered, 90);
+    for (uint64_t i = 0; i < 128; i++) {
+        finish(lab, request, i);
+    }
+    assert_over(lab, request, 200);
+    lab_free(lab);
+}
+
+/* Its first piece is out. */
+static uint64_t begin_large_response(struct lab *lab)
+{
+    const uint64_t request = ask_for_echoes(lab, false);
     lab->hold_turns = true;
     lab->engines[0].submits_end = LAB_SUBMITS_MAX;
     for (uint64_t i = 0; i < 128; i++) {
@@ -190,6 +211,7 @@ int main(void)
         cmocka_unit_test(a_full_router_sheds_the_largest_tenant_until_both_hold_half),
         cmocka_unit_test(running_requests_are_shed_only_for_a_much_smaller_tenant),
         cmocka_unit_test(what_could_never_fit_gets_400_before_it_is_tokenized),
+        cmocka_unit_test(streamed_echoes_begin_a_few_at_a_time),
         cmocka_unit_test(a_response_that_outgrows_the_memory_ends),
         cmocka_unit_test(inputs_enter_a_few_at_a_time_and_time_out_only_without_progress),
         cmocka_unit_test(a_large_response_leaves_one_piece_in_each_turn_while_its_client_reads),
