@@ -230,7 +230,7 @@ static void tell_products(const struct device_products *products, double bytes_p
         const double weights = (double)(shape->rows * shape->columns);
         for (size_t size = 0; size < DEVICE_SIZES; size++) {
             const double seconds = shape->seconds[size];
-            if (products->rung == DEVICE_RUNG_TUNED || size == DEVICE_SIZE_FIXED)
+            if (seconds > 0 && (products->rung == DEVICE_RUNG_TUNED || size == DEVICE_SIZE_FIXED))
                 printf("shape=%zux%zu tokens=%zu us=%.1f of_bandwidth=%.3f of_peak=%.3f\n", shape->rows, shape->columns,
                        device_size(size), seconds * 1e6, 2 * weights / seconds / bytes_per_s,
                        2 * weights * (double)device_size(size) / seconds / ops_per_s);
@@ -269,7 +269,11 @@ int main(int argc, char **argv)
     printf("device=%s gb_per_s=%.0f int8_tops=%.1f fp32_tflops=%.1f weights=%s parameters=%.2fe9\n", options.device,
            peaks.bytes_per_s * 1e-9, peaks.integer_ops_per_s * 1e-12, peaks.float_ops_per_s * 1e-12,
            model_type_name((enum model_type)options.type), model.weights * 1e-9);
-    const struct decoder_config probed = {.desc = &model.desc, .device = options.device, .kv_type = DECODER_KV_F16};
+    const struct decoder_config probed = {.desc = &model.desc,
+                                          .device = options.device,
+                                          .kv_type = DECODER_KV_F16,
+                                          .slots = STREAMS_MAX,
+                                          .tokens_max = options.quick ? STREAMS_MAX : PROMPT_MAX};
     uint64_t class_id = 0;
     if (probe_device(&probed, &model.products, &class_id, &error) != STATUS_OK)
         die(&error);

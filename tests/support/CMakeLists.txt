@@ -27,13 +27,14 @@ if(SHOAL_CUDA_INCLUDE AND SHOAL_CUBLAS_INCLUDE AND SHOAL_NCCL_INCLUDE AND CMAKE_
     set(cuda ${CMAKE_SOURCE_DIR}/worker/engine/compute/cuda)
     set(kernels ${cuda}/kernels_attention.cu ${cuda}/kernels_sample.cu ${cuda}/kernels_float.cu ${cuda}/kernels_integer.cu
         ${cuda}/kernels_fast.cu ${cuda}/kernels_peaks.cu ${cuda}/kernels_rows.cu ${cuda}/kernels_tiled.cu
-        ${cuda}/kernels_wide.cu)
+        ${cuda}/kernels_tensor.cu ${cuda}/kernels_wide.cu)
     set_source_files_properties(${kernels} PROPERTIES LANGUAGE C
         COMPILE_OPTIONS "-x;c;-O2;-include;${CMAKE_CURRENT_SOURCE_DIR}/device_host.h")
-    set_source_files_properties(${CMAKE_CURRENT_SOURCE_DIR}/device_host.c PROPERTIES COMPILE_OPTIONS "-O3")
+    set_source_files_properties(${CMAKE_CURRENT_SOURCE_DIR}/device_host.c device_tensor.c PROPERTIES COMPILE_OPTIONS "-O3")
     set_source_files_properties(fake_nccl.c PROPERTIES
         COMPILE_OPTIONS "-Wno-missing-prototypes") # nccl.h declares functions without any
-    add_library(shoal_cuda_host STATIC EXCLUDE_FROM_ALL device_host.c fake_cuda.c fake_nccl.c ${cuda}/products.c ${kernels})
+    add_library(shoal_cuda_host STATIC EXCLUDE_FROM_ALL device_host.c fake_cuda.c fake_nccl.c ${cuda}/products.c ${kernels}
+        device_tensor.c ${cuda}/attention_plan.c)
     target_link_libraries(shoal_cuda_host PUBLIC shoal_engine shoal_base shoal_flags Threads::Threads)
     target_include_directories(shoal_cuda_host SYSTEM PUBLIC ${SHOAL_CUDA_INCLUDE} ${SHOAL_CUBLAS_INCLUDE} ${SHOAL_NCCL_INCLUDE})
     # The module as engines open it, with the stand-ins inside: SHOAL_MODULES says where it is.

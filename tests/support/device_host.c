@@ -52,7 +52,8 @@ struct fibre {
     enum fibre_state state;
     uint32_t *value; /* of an operation of the warp: the results, too */
     unsigned distance;
-    const uint32_t *a, *b;
+    void (*instruction)(const struct tensor_lane *);
+    const void *a, *b;
     struct copy copies[COPIES_MAX];
     unsigned copies_first, copies_end, group;
 };
@@ -160,27 +161,14 @@ static void shuffle(struct fibre *warp)
     }
 }
 
-/* PTX's fragments of m16n8k32: lane 4g + t has words t and t + 4 of rows g and g + 8 of a, of column g of b, and
- * columns 2t and 2t + 1 of rows g and g + 8 of c. */
-static void multiply(struct fibre *warp)
+static void use_tensor_cores(const struct fibre *warp)
 {
-    int8_t a[16][32], b[8][32];
+    struct tensor_lane lanes[WARP];
     for (unsigned lane = 0; lane < WARP; lane++) {
-        const unsigned g = lane / 4, t = lane % 4;
-        for (unsigned i = 0; i < 4; i++)
-            memcpy(&a[g + i % 2 * 8][t * 4 + i / 2 * 16], &warp[lane].a[i], 4);
-        for (unsigned i = 0; i < 2; i++)
-            memcpy(&b[g][t * 4 + i * 16], &warp[lane].b[i], 4);
+        CHECK(warp[lane].instruction == warp[0].instruction);
+        lanes[lane] = (struct tensor_lane){warp[lane].value, warp[lane].a, warp[lane].b};
     }
-    for (unsigned lane = 0; lane < WARP; lane++) {
-        for (unsigned i = 0; i < 4; i++) {
-            const int8_t *row = a[lane / 4 + i / 2 * 8], *column = b[lane % 4 * 2 + i % 2];
-            int32_t sum = 0;
-            for (unsigned k = 0; k < 32; k++)
-                sum += row[k] * column[k];
-            warp[lane].value[i] += (uint32_t)sum;
-        }
-    }
+    warp[0].instruction(lanes);
 }
 
 /* Until all threads of the warp have ended or are at the block's barrier. */
@@ -194,7 +182,7 @@ static void run_warp(unsigned first)
         if (state == AT_XOR)
             shuffle(&device->fibre[first]);
         else if (state == AT_MMA)
-            multiply(&device->fibre[first]);
+            use_tensor_cores(&device->fibre[first]);
         else
             return;
     }
@@ -240,10 +228,11 @@ void device_warp_xor(uint32_t *value, unsigned distance)
     leave(AT_XOR);
 }
 
-void device_mma_s8(int32_t c[4], const uint32_t a[4], const uint32_t b[2])
+void device_tensor(void (*instruction)(const struct tensor_lane *), void *c, const void *a, const void *b)
 {
     struct fibre *fibre = &device->fibre[device->running];
-    fibre->value = (uint32_t *)c;
+    fibre->instruction = instruction;
+    fibre->value = c;
     fibre->a = a;
     fibre->b = b;
     leave(AT_MMA);

@@ -6,10 +6,12 @@
 #ifndef SHOAL_TESTS_SUPPORT_DEVICE_HOST_H
 #define SHOAL_TESTS_SUPPORT_DEVICE_HOST_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
+#include "tests/support/device_tensor.h"
 #include "worker/engine/compute/types/half.h"
 
 #define DEVICE static inline __attribute__((always_inline, unused))
@@ -38,7 +40,7 @@ extern _Thread_local struct device_place device_place;
 void *device_shared(size_t bytes);
 void device_meet(void);
 void device_warp_xor(uint32_t *value, unsigned distance);
-void device_mma_s8(int32_t c[4], const uint32_t a[4], const uint32_t b[2]);
+void device_tensor(void (*instruction)(const struct tensor_lane *), void *c, const void *a, const void *b);
 void device_copy_async(void *to, const void *from, size_t bytes);
 void device_copy_commit(void);
 void device_copy_wait(unsigned groups);
@@ -89,15 +91,24 @@ static inline void atomic_max(uint32_t *word, uint32_t value)
     *word = value > *word ? value : *word;
 }
 
-#define meet                    device_meet
-#define mma_s8                  device_mma_s8
-#define copy_async_16(to, from) device_copy_async(to, from, 16)
-#define copy_async_4(to, from)  device_copy_async(to, from, 4)
-#define copy_commit             device_copy_commit
-#define copy_wait               device_copy_wait
-#define half_value              half_to_float
-#define half_of                 half_from_float
-#define bits_float              half_bits_float
-#define float_bits              half_float_bits
+static inline uint32_t halves_of(bool bf16, float low, float high)
+{
+    return bf16 ? bf16_from_float(low) | (uint32_t)bf16_from_float(high) << 16
+                : half_from_float(low) | (uint32_t)half_from_float(high) << 16;
+}
+
+#define meet                      device_meet
+#define mma_s8(c, a, b)           device_tensor(tensor_mma_s8, c, a, b)
+#define mma_halves(bf16, c, a, b) device_tensor((bf16) ? tensor_mma_bf16 : tensor_mma_f16, c, a, b)
+#define load_transposed(to, row)  device_tensor(tensor_load_transposed, to, row, NULL)
+#define two_to                    exp2f
+#define copy_async_16(to, from)   device_copy_async(to, from, 16)
+#define copy_async_4(to, from)    device_copy_async(to, from, 4)
+#define copy_commit               device_copy_commit
+#define copy_wait                 device_copy_wait
+#define half_value                half_to_float
+#define half_of                   half_from_float
+#define bits_float                half_bits_float
+#define float_bits                half_float_bits
 
 #endif

@@ -116,6 +116,7 @@ static void add_work(void *to, void (*run)(void *data), const void *data, size_t
     list_push_back(&stream->queue, &work->node);
     stream->thread = pthread_self();
     stream->queued++;
+    fake_cuda.calls++;
     CHECK(pthread_mutex_unlock(&stream->lock) == 0);
 }
 
@@ -215,6 +216,7 @@ cudaError_t cudaEventRecord(cudaEvent_t event, cudaStream_t stream)
     if (event == NULL || stream == NULL)
         return cudaErrorInvalidValue;
     *event = (struct CUevent_st){stream, stream->queued};
+    fake_cuda.calls++;
     return cudaSuccess;
 }
 

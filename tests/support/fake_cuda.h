@@ -21,6 +21,9 @@ struct fake_cuda {
         blocks_unpinned; /* copies of KV blocks: to a device; to or from ordinary memory */
     int lost;            /* 1: a rank is gone; nothing that is queued ends, and NCCL knows it */
     int held_up;         /* copies into ordinary memory while a rank was lost: a thread would be in them for ever */
+    int gathers_garble;  /* 1: the last byte of each gather is wrong */
+    _Atomic unsigned long calls,
+        gathered_bytes; /* of all devices: launches, copies, events and exchanges; their results */
     unsigned long to_pinned_bytes, to_pageable_bytes; /* that cudaMemcpyAsync has brought to the host */
 };
 extern struct fake_cuda fake_cuda;

@@ -1,6 +1,6 @@
 /* Stands in for NCCL, as far as the CUDA module calls it, where devices' memory is the host's (fake_cuda.c). Ranks are
  * threads or processes: a group is a file in /dev/shm that its name leads to, with a box for each pair of ranks,
- * through which data goes piece by piece. Sends and receives of a group wait for each other, as NCCL's do; whose peer
+ * through which data goes piece by piece. The ranks of a collective wait for each other, as NCCL's do; whose peer
  * is gone waits for ever. */
 #include <fcntl.h>
 #include <nccl.h>
@@ -17,10 +17,11 @@
 #include "base/check.h"
 #include "tests/support/fake_cuda.h"
 
-enum { RANKS_MAX = 16, CALLS_MAX = 64, BOX_BYTES = 64 << 10 };
+enum { RANKS_MAX = 16, CALLS_MAX = 2 * RANKS_MAX, BOX_BYTES = 64 << 10 };
 
 struct box {
     bool is_full;
+    size_t total_bytes; /* of the call, on which both ranks must agree */
     char data[BOX_BYTES];
 };
 
@@ -43,10 +44,6 @@ struct call {
     int peer;
     ncclComm_t comm;
 };
-
-static _Thread_local struct call calls[CALLS_MAX];
-static _Thread_local size_t calls_count;
-static _Thread_local cudaStream_t calls_stream; /* NULL: they are part of work that a stream runs already */
 
 /* NULL: nobody has made it yet. */
 static struct room *open_room(const char *path, int flags)
@@ -137,34 +134,6 @@ const char *ncclGetErrorString(ncclResult_t status)
     return "an error of the stand-in";
 }
 
-ncclResult_t ncclGroupStart(void)
-{
-    calls_count = 0;
-    calls_stream = NULL;
-    return ncclSuccess;
-}
-
-static ncclResult_t add(bool send, void *data, size_t floats, ncclDataType_t type, int peer, ncclComm_t comm)
-{
-    CHECK(type == ncclFloat && calls_count < CALLS_MAX && peer != comm->rank && peer < comm->count);
-    calls[calls_count++] =
-        (struct call){.send = send, .data = data, .bytes = floats * sizeof(float), .peer = peer, .comm = comm};
-    return ncclSuccess;
-}
-
-ncclResult_t ncclSend(const void *data, size_t count, ncclDataType_t type, int peer, ncclComm_t comm,
-                      cudaStream_t stream)
-{
-    calls_stream = stream;
-    return add(true, (void *)data, count, type, peer, comm);
-}
-
-ncclResult_t ncclRecv(void *data, size_t count, ncclDataType_t type, int peer, ncclComm_t comm, cudaStream_t stream)
-{
-    calls_stream = stream;
-    return add(false, data, count, type, peer, comm);
-}
-
 /* The next piece of a call, if its box allows it. */
 static bool move(struct call *call)
 {
@@ -177,6 +146,8 @@ static bool move(struct call *call)
         memcpy(box->data, call->data + call->done, bytes);
     else
         memcpy(call->data + call->done, box->data, bytes);
+    CHECK(call->send || box->total_bytes == call->bytes);
+    box->total_bytes = call->bytes;
     box->is_full = call->send;
     call->done += bytes;
     return true;
@@ -185,6 +156,7 @@ static bool move(struct call *call)
 struct group {
     struct call calls[CALLS_MAX];
     size_t count;
+    char *garbled;
 };
 
 static void run_group(void *data)
@@ -208,21 +180,49 @@ static void run_group(void *data)
             (void)pthread_cond_wait(&room->changed, &room->lock);
     }
     CHECK(pthread_mutex_unlock(&room->lock) == 0);
+    if (group->garbled != NULL)
+        *group->garbled ^= 1;
 }
 
-ncclResult_t ncclGroupEnd(void)
+static void add(struct group *group, bool send, const void *data, size_t bytes, int peer, ncclComm_t comm)
 {
-    struct group group = {.count = calls_count};
-    memcpy(group.calls, calls, sizeof(calls));
-    fake_stream_add(calls_stream, run_group, &group, sizeof(group));
+    group->calls[group->count++] =
+        (struct call){.send = send, .data = (char *)data, .bytes = bytes, .peer = peer, .comm = comm};
+}
+
+ncclResult_t ncclAllGather(const void *from, void *to, size_t count, ncclDataType_t type, ncclComm_t comm,
+                           cudaStream_t stream)
+{
+    const size_t bytes = (size_t)comm->count * count;
+    struct group group = {.garbled = fake_cuda.gathers_garble ? (char *)to + bytes - 1 : NULL};
+    CHECK(type == ncclUint8);
+    for (int peer = 0; peer < comm->count; peer++) {
+        add(&group, true, from, count, peer, comm);
+        add(&group, false, (char *)to + (size_t)peer * count, count, peer, comm);
+    }
+    fake_cuda.gathered_bytes += bytes;
+    fake_stream_add(stream, run_group, &group, sizeof(group));
     return ncclSuccess;
 }
 
-static ncclResult_t exchange(bool send, void *data, size_t count, int peer, ncclComm_t comm)
+ncclResult_t ncclBroadcast(const void *from, void *to, size_t count, ncclDataType_t type, int root, ncclComm_t comm,
+                           cudaStream_t stream)
 {
-    (void)ncclGroupStart();
-    (void)add(send, data, count, ncclFloat, peer, comm);
-    return ncclGroupEnd();
+    struct group group = {0};
+    CHECK(type == ncclUint8);
+    for (int peer = 0; peer < comm->count && comm->rank == root; peer++)
+        add(&group, true, from, count, peer, comm);
+    add(&group, false, to, count, root, comm);
+    fake_stream_add(stream, run_group, &group, sizeof(group));
+    return ncclSuccess;
+}
+
+static ncclResult_t exchange(bool send, void *data, size_t floats, int peer, ncclComm_t comm)
+{
+    struct group group = {0};
+    add(&group, send, data, floats * sizeof(float), peer, comm);
+    run_group(&group);
+    return ncclSuccess;
 }
 
 /* Rank 0 adds up what the others send, in their order, and sends them the sum. */

@@ -23,21 +23,13 @@ file(GLOB worker_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${worker_tests})
     get_filename_component(name ${path} NAME_WE)
     string(REPLACE "test_" "" name ${name})
-    if(name STREQUAL "cuda_ranks") # on a stand-in for the libraries: only their headers are needed
-        if(SHOAL_CUDA_INCLUDE AND SHOAL_NCCL_INCLUDE)
-            set(cuda ${CMAKE_SOURCE_DIR}/worker/engine/compute/cuda)
-            shoal_unit_test(worker ${name} LIBS shoal_base Threads::Threads
-                SOURCES ${cuda}/exam_nccl.c ${cuda}/ranks_nccl.c ${CMAKE_SOURCE_DIR}/tests/support/fake_cuda.c
-                ${CMAKE_SOURCE_DIR}/tests/support/fake_nccl.c)
-            set_source_files_properties(${CMAKE_SOURCE_DIR}/tests/support/fake_nccl.c PROPERTIES
-                COMPILE_OPTIONS "-Wno-missing-prototypes") # nccl.h declares functions without any
-            target_include_directories(test_worker_${name} SYSTEM PRIVATE ${SHOAL_CUDA_INCLUDE} ${SHOAL_NCCL_INCLUDE})
-        endif()
-        continue()
-    endif()
     if(name MATCHES "^cuda_") # the kernels, on the host
         if(TARGET shoal_cuda_host)
             shoal_unit_test(worker ${name} LIBS shoal_cuda_host)
+            if(name STREQUAL "cuda_ranks")
+                set(cuda ${CMAKE_SOURCE_DIR}/worker/engine/compute/cuda)
+                target_sources(test_worker_${name} PRIVATE ${cuda}/exam_nccl.c ${cuda}/ranks_nccl.c)
+            endif()
         endif()
         continue()
     endif()

@@ -15,6 +15,10 @@ enum {
     RANDOM_VOCAB = 101
 };
 
+struct random_sizes {
+    size_t hidden, ffn, q_heads, kv_heads, head_dim;
+};
+
 struct random_model {
     struct model_desc desc;
     struct model_layer layers[RANDOM_LAYERS];
@@ -52,26 +56,26 @@ static inline size_t random_model_width(const enum model_type types[8], size_t w
 }
 
 /* types: of q, k, v, o, gate, up, down, output, in turn; embedding has the output's type. */
-static inline struct random_model *random_model_new(uint64_t seed, const enum model_type types[8], bool tied,
-                                                    bool biases)
+static inline struct random_model *random_model_sized(uint64_t seed, const enum model_type types[8], bool tied,
+                                                      bool biases, struct random_sizes sizes)
 {
     struct random_model *model = mem_new(struct random_model);
     struct rng rng;
     rng_init(&rng, seed);
-    const size_t hidden = random_model_width(types, RANDOM_HIDDEN), ffn = random_model_width(types, RANDOM_FFN);
-    const size_t q = RANDOM_Q_HEADS * RANDOM_HEAD_DIM, kv = RANDOM_KV_HEADS * RANDOM_HEAD_DIM;
+    const size_t hidden = random_model_width(types, sizes.hidden), ffn = random_model_width(types, sizes.ffn);
+    const size_t q = sizes.q_heads * sizes.head_dim, kv = sizes.kv_heads * sizes.head_dim;
     model->desc = (struct model_desc){.architecture = "llama",
                                       .layers = RANDOM_LAYERS,
                                       .hidden = hidden,
                                       .ffn = ffn,
-                                      .q_heads = RANDOM_Q_HEADS,
-                                      .kv_heads = RANDOM_KV_HEADS,
-                                      .head_dim = RANDOM_HEAD_DIM,
+                                      .q_heads = sizes.q_heads,
+                                      .kv_heads = sizes.kv_heads,
+                                      .head_dim = sizes.head_dim,
                                       .vocab_size = RANDOM_VOCAB,
                                       .context_tokens = 1024,
                                       .rms_epsilon = 1e-5f,
                                       .rope = {{.base = 10000.0}},
-                                      .rope_dim = RANDOM_HEAD_DIM,
+                                      .rope_dim = sizes.head_dim,
                                       .rope_layout = MODEL_ROPE_HALVES,
                                       .layer = model->layers,
                                       .tied = tied};
@@ -97,6 +101,13 @@ static inline struct random_model *random_model_new(uint64_t seed, const enum mo
         tied ? model->desc.embedding : random_model_tensor(model, &rng, types[7], RANDOM_VOCAB, hidden);
     model->desc.output_norm = random_model_vector(model, &rng, hidden, 1.0f);
     return model;
+}
+
+static inline struct random_model *random_model_new(uint64_t seed, const enum model_type types[8], bool tied,
+                                                    bool biases)
+{
+    const struct random_sizes sizes = {RANDOM_HIDDEN, RANDOM_FFN, RANDOM_Q_HEADS, RANDOM_KV_HEADS, RANDOM_HEAD_DIM};
+    return random_model_sized(seed, types, tied, biases, sizes);
 }
 
 /* Layers with a window (0: without) rotate otherwise. */

@@ -16,6 +16,7 @@ enum { RUNNER_SLOTS_MAX = 64 };
 
 struct runner_options {
     const char *cpu_path, *device;
+    const struct device_products *device_probed;
     enum decoder_kv_type kv_type;
     enum decoder_attention attention;
     unsigned threads, ranks, stages;
@@ -51,6 +52,7 @@ static inline struct runner runner_open(const struct model_desc *desc, const str
     const struct decoder_config config = {.desc = desc,
                                           .cpu_path = options->cpu_path,
                                           .device = options->device,
+                                          .device_probed = options->device_probed,
                                           .threads = options->threads,
                                           .kv_type = options->kv_type,
                                           .attention = options->attention,

@@ -1,6 +1,6 @@
 /* A GPU's attention gives the CPU's bits, and fills the pool with the same bytes: over shuffled blocks, one token or
- * several at once, spans merged in one thread block or apart, whatever a rank has of the heads. Like
- * test_cuda_kernels.c on the host's stand-in for a GPU. */
+ * several at once, spans merged in one thread block or apart, whatever a rank has of the heads. On tensor cores it is
+ * near them, and has the same bits however it is divided. Like test_cuda_kernels.c on the host's stand-in for a GPU. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,12 +8,13 @@
 
 #include <cmocka.h>
 
+#include "tests/support/device_tensor.h"
 #include "tests/unit/worker/kernel_data.h"
-#include "worker/engine/compute/cuda/kernels.h"
+#include "worker/engine/compute/cuda/attention_plan.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/threads/float_mode.h"
 
-enum { SLOTS = 2, SLOT_BLOCKS = 46, BLOCKS = SLOTS * SLOT_BLOCKS, TILES_MAX = 4, GAP = 5 };
+enum { SLOTS = 2, SLOT_BLOCKS = 46, BLOCKS = SLOTS * SLOT_BLOCKS, TILES_MAX = 4, TOKENS_MAX = 80, GAP = 5 };
 
 static const struct backend *cpu;
 static const enum decoder_kv_type TYPES[] = {DECODER_KV_F32, DECODER_KV_F16, DECODER_KV_BF16, DECODER_KV_INT8};
@@ -25,8 +26,9 @@ struct scene {
     struct stretch {
         uint32_t slot, position, count;
     } stretch[TILES_MAX];
-    size_t scratch_floats;
-    bool bias, norms;
+    uint32_t scratch_rows;
+    uint32_t chunk; /* the most tokens of a row; 0: a stretch is a row */
+    bool bias, norms, on_tensor_cores;
     uint32_t window;
 };
 
@@ -36,8 +38,8 @@ struct stage {
     float *q, *k, *v, *out;
     float *q_bias, *k_bias, *v_bias, *q_norm, *k_norm, *cosines, *sines;
     uint32_t tables[SLOTS][SLOT_BLOCKS];
-    uint32_t positions[TILES_MAX * KERNELS_TILE_TOKENS], slots[TILES_MAX * KERNELS_TILE_TOKENS];
-    struct kernels_tile tiles[TILES_MAX];
+    uint32_t positions[TOKENS_MAX], slots[TOKENS_MAX];
+    struct device_row tiles[TILES_MAX];
     size_t tokens, tiles_count;
 };
 
@@ -74,7 +76,7 @@ static void stage_tiles(struct stage *stage)
     for (size_t t = 0; t < TILES_MAX && stage->scene->stretch[t].count > 0; t++) {
         const struct stretch *stretch = &stage->scene->stretch[t];
         stage->tiles[stage->tiles_count++] =
-            (struct kernels_tile){.slot = stretch->slot, .token = (uint32_t)stage->tokens, .count = stretch->count};
+            (struct device_row){.slot = stretch->slot, .token = (uint32_t)stage->tokens, .count = stretch->count};
         for (uint32_t i = 0; i < stretch->count; i++, stage->tokens++) {
             stage->positions[stage->tokens] = stretch->position + i;
             stage->slots[stage->tokens] = stretch->slot;
@@ -193,32 +195,43 @@ static void cpu_attend(struct stage *stage)
 
 /* ── and on the other ────────────────────────────────────────────────────────────────────────────────────────── */
 
-/* The tiles of one token, or the others. */
-static struct kernels_tiles tiles_of(const struct stage *stage, bool single, struct kernels_tile list[TILES_MAX])
+static struct kernels_work works[TOKENS_MAX + ATTENTION_PLAN_SPLITS_MAX];
+static struct kernels_merge merges[TOKENS_MAX];
+
+static struct attention_plan plan_of(const struct stage *stage)
 {
-    struct kernels_tiles tiles = {.tile = list};
-    for (const struct kernels_tile *tile = stage->tiles; tile < stage->tiles + stage->tiles_count; tile++) {
-        if ((tile->count == 1) != single)
-            continue;
-        list[tiles.count++] = *tile;
-        tiles.position_max = MAX_OF(tiles.position_max, stage->positions[tile->token + tile->count - 1]);
+    const struct scene *scene = stage->scene;
+    const uint32_t chunk = scene->chunk > 0 ? scene->chunk : TOKENS_MAX;
+    struct device_row rows[TOKENS_MAX];
+    struct device_step step = {.rows = rows, .positions = stage->positions};
+    struct attention_plan plan = {.window = scene->window,
+                                  .tile_tokens = kernels_tile_tokens(scene->on_tensor_cores, scene->per_kv),
+                                  .kv_heads = (uint32_t)scene->kv_heads,
+                                  .scratch_rows = scene->scratch_rows};
+    for (const struct device_row *tile = stage->tiles; tile < stage->tiles + stage->tiles_count; tile++) {
+        for (uint32_t t = 0; t < tile->count; t += chunk)
+            rows[step.rows_count++] = (struct device_row){tile->slot, tile->token + t, MIN_OF(chunk, tile->count - t)};
     }
-    return tiles;
+    (void)attention_plan_make(&plan, &step, works, merges);
+    return plan;
 }
 
-static void check_scene(const struct scene *scene)
+/* `stored`: what the queries and the pool must be before attention; may be NULL. Returns the rounds that had merges. */
+static size_t gpu_attend(struct stage *got, const struct stage *stored)
 {
-    struct stage *want = stage_new(scene), *got = stage_new(scene);
-    const size_t q = scene->q_heads * scene->head_dim;
-    float *scratch = mem_new_array(float, scene->scratch_floats + 1);
-    struct kernels_tile decode[TILES_MAX], prompt[TILES_MAX];
+    const struct scene *scene = got->scene;
+    const size_t q = scene->q_heads * scene->head_dim, kv = scene->kv_heads * scene->head_dim;
+    const struct attention_plan plan = plan_of(got);
+    float *scratch =
+        mem_new_array(float, scene->scratch_rows * scene->q_heads * KERNELS_PARTIAL_FLOATS(scene->head_dim) + 1);
     const struct kernels_attention attention = {.tokens = got->tokens,
                                                 .positions = got->positions,
                                                 .slots = got->slots,
                                                 .tables = got->tables[0],
                                                 .table_stride = SLOT_BLOCKS,
-                                                .decode = tiles_of(got, true, decode),
-                                                .prompt = tiles_of(got, false, prompt),
+                                                .works = works,
+                                                .merges = merges,
+                                                .on_tensor_cores = scene->on_tensor_cores,
                                                 .q_heads = scene->q_heads,
                                                 .kv_heads = scene->kv_heads,
                                                 .head_dim = scene->head_dim,
@@ -232,35 +245,53 @@ static void check_scene(const struct scene *scene)
                                                 .sines = got->sines,
                                                 .half = scene->half,
                                                 .query_scale = QUERY_SCALE,
-                                                .q = got->q,
-                                                .k = got->k,
-                                                .v = got->v,
+                                                .q = {got->q, q},
+                                                .k = {got->k, kv},
+                                                .v = {got->v, kv},
                                                 .q_bias = got->q_bias,
                                                 .k_bias = got->k_bias,
                                                 .v_bias = got->v_bias,
                                                 .kv = view_of(got, 0),
                                                 .unit_bytes = got->pool.unit_bytes,
-                                                .out = got->out,
-                                                .out_stride = q + GAP,
-                                                .scratch = scratch,
-                                                .scratch_floats = scene->scratch_floats};
-    cpu_store(want);
+                                                .out = {got->out, q + GAP, MODEL_F32},
+                                                .scratch = scratch};
+    size_t merged = 0;
     kernels_store(NULL, &attention);
-    assert_memory_equal(want->q, got->q, got->tokens * q * sizeof(float));
-    assert_memory_equal(want->pool.memory, got->pool.memory, got->pool.stride_bytes * BLOCKS);
-    cpu_attend(want);
-    kernels_attend(NULL, &attention);
+    if (stored != NULL) {
+        assert_memory_equal(stored->q, got->q, got->tokens * q * sizeof(float));
+        assert_memory_equal(stored->pool.memory, got->pool.memory, got->pool.stride_bytes * BLOCKS);
+    }
+    for (size_t i = 0; i < plan.rounds_count; i++) {
+        kernels_attend(NULL, &attention, &plan.rounds[i]);
+        merged += plan.rounds[i].merges > 0;
+    }
+    mem_free(scratch);
+    return merged;
+}
+
+static void assert_same_results(const struct stage *want, const struct stage *got)
+{
+    const struct scene *scene = got->scene;
+    const size_t q = scene->q_heads * scene->head_dim;
     for (size_t i = 0; i < got->tokens * (q + GAP); i++) {
         if (memcmp(&want->out[i], &got->out[i], sizeof(float)) != 0)
             fail_msg("type %d, head_dim %zu, token %zu, float %zu: %a, not %a", scene->type, scene->head_dim,
                      i / (q + GAP), i % (q + GAP), (double)got->out[i], (double)want->out[i]);
     }
-    mem_free(scratch);
+}
+
+static void check_scene(const struct scene *scene)
+{
+    struct stage *want = stage_new(scene), *got = stage_new(scene);
+    cpu_store(want);
+    cpu_attend(want);
+    (void)gpu_attend(got, want);
+    assert_same_results(want, got);
     stage_free(want);
     stage_free(got);
 }
 
-enum { PLENTY = 1 << 20 };
+enum { PLENTY = 256 };
 
 static void one_token_of_each_stream(void **state)
 {
@@ -276,7 +307,7 @@ static void one_token_of_each_stream(void **state)
                               .stretch = {{1, positions[i / COUNT_OF(TYPES)], 1}, {0, 270, 1}},
                               .bias = i % 2 == 0};
         check_scene(&scene);
-        scene.scratch_floats = PLENTY; /* spans apart */
+        scene.scratch_rows = PLENTY; /* spans apart */
         check_scene(&scene);
         scene.q_heads = scene.kv_heads = 2;
         scene.per_kv = 1;
@@ -294,14 +325,14 @@ static void eight_tokens_of_a_stream(void **state)
                               .q_heads = 4,
                               .kv_heads = 1,
                               .per_kv = 4,
-                              .stretch = {{1, 252, 8}, {1, 260, 3}, {0, 0, 8}, {0, 8, 1}}};
+                              .stretch = {{1, 508, 8}, {1, 516, 3}, {0, 0, 8}, {0, 8, 1}}};
         check_scene(&scene);
-        scene.scratch_floats = PLENTY;
+        scene.scratch_rows = PLENTY;
         check_scene(&scene);
     }
 }
 
-/* Scratch memory has room for the decoding rows alone, or for either kind. */
+/* Scratch memory has room for all, or it takes several rounds. */
 static void decoding_rows_between_prompt_rows(void **state)
 {
     (void)state;
@@ -311,10 +342,10 @@ static void decoding_rows_between_prompt_rows(void **state)
                           .q_heads = 4,
                           .kv_heads = 2,
                           .per_kv = 2,
-                          .stretch = {{0, 250, 3}, {1, 600, 1}, {0, 253, 8}, {0, 261, 1}},
-                          .scratch_floats = (size_t)2 * 4 * 3 * (32 + 2)};
+                          .stretch = {{0, 506, 3}, {1, 600, 1}, {0, 509, 8}, {0, 517, 1}},
+                          .scratch_rows = 7};
     check_scene(&scene);
-    scene.scratch_floats = PLENTY;
+    scene.scratch_rows = PLENTY;
     check_scene(&scene);
 }
 
@@ -335,7 +366,7 @@ static void windows_and_normed_heads(void **state)
                               .norms = true,
                               .bias = i % 2 == 0};
         check_scene(&scene);
-        scene.scratch_floats = PLENTY;
+        scene.scratch_rows = PLENTY;
         check_scene(&scene);
     }
 }
@@ -369,11 +400,76 @@ static void heads_of_all_sizes(void **state)
                               .kv_heads = 1,
                               .per_kv = 2,
                               .stretch = {{1, 258, 1}},
-                              .scratch_floats = i % 2 == 0 ? PLENTY : 0};
+                              .scratch_rows = i % 2 == 0 ? PLENTY : 0};
         check_scene(&scene);
         scene.stretch[0].count = 3;
         check_scene(&scene);
     }
+}
+
+/* ── tensor cores ────────────────────────────────────────────────────────────────────────────────────────────── */
+
+/* Of the head that is farthest from the CPU's, as a share of its length. */
+static void assert_near(const struct stage *want, const struct stage *got, double share)
+{
+    const size_t d = got->scene->head_dim, heads = got->scene->q_heads;
+    for (size_t head = 0; head < got->tokens * heads; head++) {
+        const size_t first = head * d + head / heads * GAP;
+        double apart = 0, length = 0;
+        for (size_t i = first; i < first + d; i++) {
+            apart += pow(got->out[i] - want->out[i], 2);
+            length += pow(want->out[i], 2);
+        }
+        if (!(sqrt(apart / length) < share))
+            fail_msg("token %zu, head %zu is %g from the CPU's", head / heads, head % heads, sqrt(apart / length));
+    }
+}
+
+/* A prompt in one piece; in chunks, split over several rounds where it is long; and token by token, split. */
+static void tensor_cores_give_the_same_bits_in_any_division(void **state)
+{
+    (void)state;
+    static const struct scene scenes[] = {
+        {DECODER_KV_F16, 128, .q_heads = 7, .kv_heads = 1, .per_kv = 7, .stretch = {{0, 507, 10}, {1, 0, 2}}},
+        {DECODER_KV_BF16, 64, .q_heads = 5, .kv_heads = 2, .per_kv = 4, .q_before = 1, .stretch = {{1, 510, 6}}},
+        {DECODER_KV_BF16, 128, .q_heads = 2, .kv_heads = 1, .per_kv = 2, .stretch = {{0, 552, 6}}, .window = 300},
+        {DECODER_KV_F16, 64, .q_heads = 1, .kv_heads = 1, .per_kv = 1, .stretch = {{0, 0, 66}, {1, 255, 6}},
+         .window = 9}};
+    static const struct tensor_rounding roundings[] = {TENSOR_A100, TENSOR_H100};
+    for (size_t i = 0; i < COUNT_OF(scenes); i++) {
+        struct scene scene = scenes[i];
+        scene.on_tensor_cores = true;
+        tensor_rounding = roundings[i % 2];
+        struct stage *want = stage_new(&scene), *whole = stage_new(&scene);
+        cpu_store(want);
+        cpu_attend(want);
+        assert_int_equal(gpu_attend(whole, want), 0);
+        assert_near(want, whole, scene.type == DECODER_KV_F16 ? 1e-3 : 8e-3);
+        scene.scratch_rows = 9;
+        for (scene.chunk = 1; scene.chunk <= 4; scene.chunk += 3) {
+            struct stage *divided = stage_new(&scene);
+            assert_true(gpu_attend(divided, NULL) > 1 || (scene.chunk > 1 && scene.window > 0));
+            assert_same_results(whole, divided);
+            stage_free(divided);
+        }
+        stage_free(want);
+        stage_free(whole);
+    }
+}
+
+static void numbers_too_large_for_f16_spoil_no_token(void **state)
+{
+    (void)state;
+    const struct scene scene = {
+        DECODER_KV_F16, 64, .q_heads = 1, .kv_heads = 1, .per_kv = 1, .stretch = {{0, 3, 2}}, .on_tensor_cores = true};
+    struct stage *plain = stage_new(&scene), *large = stage_new(&scene);
+    large->q[64] = large->k[64] = large->v[64] = 1e7f; /* of the second token */
+    (void)gpu_attend(plain, NULL);
+    (void)gpu_attend(large, NULL);
+    assert_memory_equal(plain->out, large->out, 64 * sizeof(float));
+    assert_true(isfinite(large->out[64 + GAP]));
+    stage_free(plain);
+    stage_free(large);
 }
 
 static int setup(void **state)
@@ -389,9 +485,14 @@ static int setup(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_token_of_each_stream), cmocka_unit_test(eight_tokens_of_a_stream),
-        cmocka_unit_test(windows_and_normed_heads), cmocka_unit_test(a_rank_may_begin_within_a_group_of_heads),
-        cmocka_unit_test(heads_of_all_sizes),       cmocka_unit_test(decoding_rows_between_prompt_rows),
+        cmocka_unit_test(one_token_of_each_stream),
+        cmocka_unit_test(eight_tokens_of_a_stream),
+        cmocka_unit_test(windows_and_normed_heads),
+        cmocka_unit_test(a_rank_may_begin_within_a_group_of_heads),
+        cmocka_unit_test(heads_of_all_sizes),
+        cmocka_unit_test(decoding_rows_between_prompt_rows),
+        cmocka_unit_test(tensor_cores_give_the_same_bits_in_any_division),
+        cmocka_unit_test(numbers_too_large_for_f16_spoil_no_token),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -164,6 +164,38 @@ static void an_mma_is_a_product_of_matrices(void **state)
     }
 }
 
+/* The bits of a chain of 100 random dot products, added up. */
+static uint32_t chain_of_dots(bool bf16)
+{
+    uint32_t random = 1, total = 0, a[TENSOR_LANES][4] = {{0}}, b[TENSOR_LANES][2] = {{0}};
+    float c[TENSOR_LANES][4] = {{0}};
+    struct tensor_lane lanes[TENSOR_LANES];
+    for (unsigned lane = 0; lane < TENSOR_LANES; lane++)
+        lanes[lane] = (struct tensor_lane){c[lane], a[lane], b[lane]};
+    for (unsigned dot = 0; dot < 100; dot++) {
+        for (unsigned i = 0; i < 32; i++) { /* a's first row, then b's first column */
+            uint32_t *word = i < 16 ? &a[i / 2 % 4][i / 8 * 2] : &b[i / 2 % 4][i / 8 % 2];
+            random = random * 1664525 + 1013904223;
+            *word = *word >> 16 | (random & 0xbfff0000) | (bf16 ? 0x3c000000 : 0);
+        }
+        (bf16 ? tensor_mma_bf16 : tensor_mma_f16)(lanes);
+        total += float_bits(c[0][0]);
+    }
+    return total;
+}
+
+/* The numbers were computed with mmasim 2.1.1, a simulator of tensor cores, for Ampere and Hopper. */
+static void an_mma_rounds_as_tensor_cores_do(void **state)
+{
+    (void)state;
+    tensor_rounding = (struct tensor_rounding)TENSOR_A100;
+    assert_int_equal(chain_of_dots(false), 0x64585117);
+    assert_int_equal(chain_of_dots(true), 0xb3f3fd3a);
+    tensor_rounding = (struct tensor_rounding)TENSOR_H100;
+    assert_int_equal(chain_of_dots(false), 0x645850e7);
+    assert_int_equal(chain_of_dots(true), 0xb3f3fd36);
+}
+
 static void *launch_often(void *right)
 {
     for (unsigned i = 0; i < 200; i++)
@@ -201,6 +233,7 @@ int main(void)
         cmocka_unit_test(a_missing_barrier_shows),
         cmocka_unit_test(a_thread_that_misses_a_barrier_is_named),
         cmocka_unit_test(copies_come_when_they_are_waited_for),
+        cmocka_unit_test(an_mma_rounds_as_tensor_cores_do),
         cmocka_unit_test(an_mma_is_a_product_of_matrices),
         cmocka_unit_test(host_threads_launch_side_by_side),
         cmocka_unit_test(a_grid_of_nothing_is_an_error),

@@ -274,7 +274,8 @@ static void check_gate(enum model_act act, void (*on_cpu)(float *gate, const flo
     float *got = mem_dup(gate, TOKENS_COUNT * GATE * sizeof(float));
     for (size_t t = 0; t < TOKENS_COUNT; t++)
         on_cpu(gate + t * GATE, up + t * UP, COLUMNS);
-    kernels_activate(NULL, act, got, GATE, up, UP, COLUMNS, TOKENS_COUNT);
+    kernels_activate(NULL, act, (struct kernels_floats){got, GATE}, (struct kernels_floats){up, UP},
+                     (struct kernels_out){got, GATE, MODEL_F32}, COLUMNS, TOKENS_COUNT);
     assert_same(gate, got, TOKENS_COUNT * GATE, "a gate");
     mem_free(gate);
     mem_free(up);
@@ -301,7 +302,7 @@ static void the_largest_value_is_the_cpus(void **state)
     const struct kernels_draw greedy[ROWS] = {0};
     struct kernels_adjust none;
     const struct kernels_sampling sampling = {
-        .logits = values, .rows = ROWS, .vocab = COLUMNS, .draws = greedy, .adjusts = &none, .ids = got};
+        .logits = {values, COLUMNS}, .rows = ROWS, .vocab = COLUMNS, .draws = greedy, .adjusts = &none, .ids = got};
     for (int round = 0; round < 40; round++) {
         for (int i = 0; i < 20; i++)
             values[rng_below(&rng, ROWS * COLUMNS)] = ends[rng_below(&rng, (uint64_t)(1 + round % 4))];

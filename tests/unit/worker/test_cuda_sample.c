@@ -81,10 +81,13 @@ static uint32_t device_draw(float *logits, size_t vocab, float cap, const struct
                                       .adjusts_count = row->adjusts_count};
     float *copy = mem_dup(logits, vocab * sizeof(float));
     uint32_t id = 0;
-    kernels_sample(
-        NULL,
-        &(struct kernels_sampling){
-            .logits = copy, .rows = 1, .vocab = vocab, .cap = cap, .draws = &draw, .adjusts = adjusts, .ids = &id});
+    kernels_sample(NULL, &(struct kernels_sampling){.logits = {copy, vocab},
+                                                    .rows = 1,
+                                                    .vocab = vocab,
+                                                    .cap = cap,
+                                                    .draws = &draw,
+                                                    .adjusts = adjusts,
+                                                    .ids = &id});
     if (cap != 0)
         cpu->softcap(logits, vocab, cap);
     assert_int_equal(memcmp((void *)logits, (void *)copy, vocab * sizeof(float)), 0);

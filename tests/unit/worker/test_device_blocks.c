@@ -210,7 +210,8 @@ static void a_pool_beyond_512_gib_is_pinned(void **state)
     const struct kvpool_shape shape = {.layers = 1, .kv_heads = 1, .unit_bytes = (5 << 20) + 64};
     struct kvpool pool;
     struct device_warning warning = {""};
-    const struct weights weights = {.slab = (uint8_t[1]){0}, .slab_bytes = 1};
+    const struct weights weights = {
+        .slab = (uint8_t[1]){0}, .slab_bytes = 1, .layer = &(struct weights_layer){.window = 0}};
     const struct device_config large = {.ranks = 1,
                                         .layers = 1,
                                         .hidden = 32,
@@ -218,6 +219,7 @@ static void a_pool_beyond_512_gib_is_pinned(void **state)
                                         .kv_heads = 1,
                                         .head_dim = 32,
                                         .weights = &weights,
+                                        .slices = {{.q_heads = {0, 1}, .kv_heads = {0, 1}}},
                                         .pool = &pool,
                                         .places = {0, 1},
                                         .saved = {0, 1},

@@ -11,6 +11,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "tests/support/device_tensor.h"
 #include "tests/support/fake_cuda.h"
 #include "tests/unit/worker/random_model.h"
 #include "tests/unit/worker/runner.h"
@@ -23,6 +24,7 @@ enum { CPU_CLASS = 1 };
 static const enum model_type halves[8] = {MODEL_BF16, MODEL_F16, MODEL_Q8_0, MODEL_BF16,
                                           MODEL_F16,  MODEL_F16, MODEL_Q8_0, MODEL_BF16};
 static struct fake_cuda *stand_in;
+static struct tensor_rounding *rounding;
 static struct random_model *model;
 static struct device_products products;
 
@@ -31,8 +33,10 @@ static int open_all(void **state)
     (void)state;
     void *module = dlopen(SHOAL_TEST_MODULES "/shoal-cuda.so", RTLD_NOW);
     stand_in = module != NULL ? dlsym(module, "fake_cuda") : NULL;
+    rounding = module != NULL ? dlsym(module, "tensor_rounding") : NULL;
     model = random_model_new(3, halves, true, true);
     model->desc.layers = 2;
+    model->layers[0].window = model->layers[1].window = 32; /* keeps long prompts cheap */
     return stand_in == NULL || setenv("SHOAL_MODULES", SHOAL_TEST_MODULES, 1) != 0;
 }
 
@@ -47,7 +51,8 @@ static int behave(void **state)
 {
     (void)state;
     stand_in->wrong_factor = 0;
-    stand_in->wrong_device = stand_in->processors = 0;
+    stand_in->wrong_device = stand_in->processors = stand_in->gathers_garble = 0;
+    *rounding = (struct tensor_rounding)TENSOR_H100;
     return unsetenv("FAKE_CUBLASLT") != 0 || stand_in->allocated != 0;
 }
 
@@ -124,6 +129,49 @@ static void every_rank_probes_its_own_device(void **state)
     assert_says(error.text, "device 1 computes wrongly");
 }
 
+static void ranks_whose_gathers_are_wrong_are_refused(void **state)
+{
+    (void)state;
+    products = (struct device_products){0};
+    const struct decoder_config config = {.desc = &model->desc,
+                                          .device = "cuda",
+                                          .device_probed = &products,
+                                          .threads = 1,
+                                          .blocks = 1,
+                                          .slots = 1,
+                                          .tokens_max = 2,
+                                          .blocks_per_slot_max = 1};
+    struct error error = {0};
+    struct ranks *ranks;
+    stand_in->gathers_garble = 1;
+    assert_int_equal(ranks_open(&config, 2, 1, &ranks, &error), STATUS_IO);
+    assert_says(error.text, "wrong data from rank 1");
+}
+
+static struct random_model *model_of(enum model_type type, struct random_sizes sizes)
+{
+    const enum model_type types[8] = {type, type, type, type, type, type, type, type};
+    return random_model_sized(4, types, true, true, sizes);
+}
+
+/* With quantised weights, attention is all that cuda-fast changes. */
+static void attention_on_broken_tensor_cores_falls_back(void **state)
+{
+    (void)state;
+    struct random_model *small = model_of(MODEL_Q8_0, (struct random_sizes){32, 32, 1, 1, 64});
+    const struct decoder_config config = {
+        .desc = &small->desc, .device = "cuda-fast", .kv_type = DECODER_KV_F16, .threads = 1};
+    uint64_t sound = CPU_CLASS, broken = CPU_CLASS;
+    assert_int_equal(probe_device(&config, &products, &sound, NULL), STATUS_OK);
+    assert_string_equal(products.warning.text, "");
+    assert_true(products.tensor_attention && sound != CPU_CLASS);
+    rounding->bits = 0;
+    assert_int_equal(probe_device(&config, &products, &broken, NULL), STATUS_OK);
+    assert_says(products.warning.text, "exact attention: on tensor cores, its logits differ");
+    assert_true(!products.tensor_attention && broken == CPU_CLASS);
+    random_model_free(small);
+}
+
 /* ---- the rungs ---- */
 
 static void each_mood_ends_on_its_rung(void **state)
@@ -192,7 +240,7 @@ static void only_like_devices_share_a_class(void **state)
 
 /* ---- serving ---- */
 
-enum { PROMPT = 20, OTHERS = 530 /* with the prompt, more than the largest size */ };
+enum { PROMPT = 20, OTHERS = DEVICE_SIZE_MAX - 8 /* with the prompt, more than the largest size */ };
 
 /* Logits after a prompt that comes in chunks of `chunk` tokens, the first of them after `others` of another stream. */
 static void run_prompt(struct runner *runner, uint32_t slot, uint32_t chunk, uint32_t others, float *logits)
@@ -228,6 +276,7 @@ static void logits_dont_depend_on_batch_rung_or_layout(void **state)
         set_mood(cases[i].mood);
         options.ranks = cases[i].ranks;
         options.stages = cases[i].stages;
+        options.tokens_max = cases[i].others + PROMPT;
         runner = runner_open(&model->desc, &options);
         run_prompt(&runner, 0, PROMPT / 4, 0, i == 0 ? first : alone);
         run_prompt(&runner, 1, PROMPT, cases[i].others, crowded);
@@ -241,6 +290,68 @@ static void logits_dont_depend_on_batch_rung_or_layout(void **state)
         length += pow(cpu[i], 2);
     }
     assert_true(apart > 0 && sqrt(apart / length) < 0.1);
+}
+
+struct step_cost {
+    unsigned long calls, gathered_bytes; /* of a rank */
+    float logits[2][RANDOM_VOCAB];
+};
+
+/* Of a step with a prompt and a decoding row whose spans are split. That row's context is the pool's zeros. */
+static struct step_cost cost_of(struct model_desc desc, size_t layers, unsigned ranks)
+{
+    static const uint32_t ids[] = {5, 6, 7};
+    const struct runner_options options = {.device = "cuda-fast",
+                                           .device_probed = &products,
+                                           .kv_type = DECODER_KV_F16,
+                                           .threads = 1,
+                                           .ranks = ranks,
+                                           .stages = 1,
+                                           .slots = 2,
+                                           .context = 272,
+                                           .tokens_max = 4};
+    struct step_cost cost;
+    struct runner_row rows[] = {{.slot = 0, .ids = ids, .count = 3, .logits = cost.logits[0]},
+                                {.slot = 1, .ids = ids, .count = 1, .logits = cost.logits[1]}};
+    desc.layers = layers;
+    struct runner runner = runner_open(&desc, &options);
+    runner_step(&runner, &rows[1], 1);
+    runner.position[1] = BACKEND_SPAN;
+    stand_in->calls = stand_in->gathered_bytes = 0;
+    runner_step(&runner, rows, 2);
+    runner_close(&runner);
+    cost.calls = stand_in->calls / ranks;
+    cost.gathered_bytes = stand_in->gathered_bytes / ranks;
+    return cost;
+}
+
+/* The model has Llama 3's proportions. The probe would take long, so the shapes of both layouts are listed here. */
+static void a_layer_takes_few_calls_and_gathers_few_bytes(void **state)
+{
+    (void)state;
+    enum { HIDDEN = 512, FFN = 1792 };
+    static const size_t shapes[][2] = {{640, HIDDEN}, {HIDDEN, HIDDEN}, {3584, HIDDEN}, {HIDDEN, FFN}, {112, HIDDEN},
+                                       {192, HIDDEN}, {64, HIDDEN},     {448, HIDDEN},  {64, FFN},     {16, HIDDEN}};
+    struct random_model *llama = model_of(MODEL_BF16, (struct random_sizes){HIDDEN, FFN, 8, 1, 64});
+    const struct device_ops *ops;
+    unsigned index;
+    products = (struct device_products){.shapes_count = 1, .shapes = {{MODEL_BF16, 16, 16, .tokens_max = 4}}};
+    assert_int_equal(device_find("cuda-fast", 0, &ops, &index, NULL), STATUS_OK);
+    assert_int_equal(ops->choose(index, &products, NULL), STATUS_OK);
+    for (size_t i = 0; i < COUNT_OF(shapes); i++) { /* the stand-in's algorithms take any shape */
+        struct device_shape *shape = &products.shapes[products.shapes_count++];
+        *shape = products.shapes[0];
+        shape->rows = shapes[i][0];
+        shape->columns = shapes[i][1];
+    }
+    products.tensor_attention = true;
+    const struct step_cost one[] = {cost_of(llama->desc, 1, 1), cost_of(llama->desc, 2, 1)};
+    const struct step_cost eight[] = {cost_of(llama->desc, 1, 8), cost_of(llama->desc, 2, 8)};
+    assert_int_equal(one[1].calls - one[0].calls, 11);
+    assert_int_equal(eight[1].calls - eight[0].calls, 19);
+    assert_int_equal(eight[1].gathered_bytes - eight[0].gathered_bytes, 17 * 4 * HIDDEN);
+    assert_memory_equal(one[1].logits, eight[1].logits, sizeof(one[1].logits));
+    random_model_free(llama);
 }
 
 static struct engine_sizes sizes_of(struct engine_config config)
@@ -271,6 +382,9 @@ int main(void)
         cmocka_unit_test_teardown(a_wrong_device_is_refused, behave),
         cmocka_unit_test_teardown(a_device_that_rounds_otherwise_has_its_own_class, behave),
         cmocka_unit_test_teardown(every_rank_probes_its_own_device, behave),
+        cmocka_unit_test_teardown(ranks_whose_gathers_are_wrong_are_refused, behave),
+        cmocka_unit_test_teardown(attention_on_broken_tensor_cores_falls_back, behave),
+        cmocka_unit_test_teardown(a_layer_takes_few_calls_and_gathers_few_bytes, behave),
         cmocka_unit_test_teardown(each_mood_ends_on_its_rung, behave),
         cmocka_unit_test_teardown(a_library_that_fails_only_in_a_model_is_refused, behave),
         cmocka_unit_test_teardown(only_like_devices_share_a_class, behave),

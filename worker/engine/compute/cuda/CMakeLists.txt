@@ -20,7 +20,7 @@ endif()
 set_source_files_properties(nccl_load.c PROPERTIES
     COMPILE_OPTIONS "-Wno-missing-prototypes") # nccl.h declares functions without any
 add_library(shoal_cuda_objects OBJECT blocks_cuda.c device_cuda.c step_cuda.c exam_nccl.c nccl_load.c peaks.c ranks_nccl.c ranges.c products.c
-    cublaslt.c fast.c fast_choose.c)
+    cublaslt.c fast.c fast_choose.c attention_plan.c)
 set_target_properties(shoal_cuda_objects PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(shoal_cuda_objects SYSTEM PRIVATE ${SHOAL_CUDA_INCLUDE} ${SHOAL_CUBLAS_INCLUDE} ${SHOAL_NCCL_INCLUDE})
 target_link_libraries(shoal_cuda_objects PUBLIC shoal_base ${SHOAL_CUDART_LIBRARY} Threads::Threads rt ${CMAKE_DL_LIBS})
@@ -33,7 +33,7 @@ function(cuda_module target folder)
     set(own ${CMAKE_CURRENT_BINARY_DIR}/${target})
     file(MAKE_DIRECTORY ${own})
     set(kernels "")
-    foreach(name attention fast float integer peaks rows sample tiled wide)
+    foreach(name attention fast float integer peaks rows sample tensor tiled wide)
         set(object ${own}/kernels_${name}.o)
         add_custom_command(OUTPUT ${object} ${own}/kernels_${name}.txt
             COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/keep_report ${own}/kernels_${name}.txt

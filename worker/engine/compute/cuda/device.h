@@ -7,9 +7,9 @@
  *
  *   KERNEL(name, parameters, threads, per_sm) { … p->x … }   `per_sm` thread blocks should fit on a multiprocessor;
  *                                                            LAUNCH starts it with the parameters, which are copied
- *   SHARED(type, name)                           a struct in the thread block's memory, once in a kernel
+ *   SHARED(type, name)                           a struct in the thread block's memory, of one type in a kernel
  *   meet()                                       all threads of the block; what each wrote before is seen by all
- *   warp_…(), mma_s8()                           all 32 threads of a warp together
+ *   warp_…(), mma_…(), load_transposed()         all 32 threads of a warp together
  *   atomic_add(), atomic_max()                   on a word of the block's memory; the first returns the old value
  *   copy_async…(), copy_commit(), copy_wait(n)   from the device's memory into the block's, in groups; waits until at
  *                                                most n groups of this thread are under way */
@@ -93,6 +93,48 @@ DEVICE void mma_s8(int32_t c[4], const uint32_t a[4], const uint32_t b[2])
                  "{%0, %1, %2, %3}, {%4, %5, %6, %7}, {%8, %9}, {%0, %1, %2, %3};"
                  : "+r"(c[0]), "+r"(c[1]), "+r"(c[2]), "+r"(c[3])
                  : "r"(a[0]), "r"(a[1]), "r"(a[2]), "r"(a[3]), "r"(b[0]), "r"(b[1]));
+}
+
+#define MMA_HALVES(types)                                                                                              \
+    asm volatile("mma.sync.aligned.m16n8k16.row.col.f32." types ".f32 "                                                \
+                 "{%0, %1, %2, %3}, {%4, %5, %6, %7}, {%8, %9}, {%0, %1, %2, %3};"                                     \
+                 : "+f"(c[0]), "+f"(c[1]), "+f"(c[2]), "+f"(c[3])                                                      \
+                 : "r"(a[0]), "r"(a[1]), "r"(a[2]), "r"(a[3]), "r"(b[0]), "r"(b[1]))
+
+/* c[16][8] += a[16][16] · b[16][8], F16 or BF16 into F32; the fragments are PTX's of m16n8k16. */
+DEVICE void mma_halves(const bool bf16, float c[4], const uint32_t a[4], const uint32_t b[2])
+{
+    if (bf16)
+        MMA_HALVES("bf16.bf16");
+    else
+        MMA_HALVES("f16.f16");
+}
+
+/* Four matrices of 8 × 8 halves from the block's memory, transposed; lane 8m + r names row r of matrix m. */
+DEVICE void load_transposed(uint32_t to[4], const void *row)
+{
+    asm volatile("ldmatrix.sync.aligned.m8n8.x4.trans.shared.b16 {%0, %1, %2, %3}, [%4];"
+                 : "=r"(to[0]), "=r"(to[1]), "=r"(to[2]), "=r"(to[3])
+                 : "r"((unsigned)__cvta_generic_to_shared(row))
+                 : "memory");
+}
+
+DEVICE uint32_t halves_of(const bool bf16, float low, float high)
+{
+    uint32_t both;
+    if (bf16)
+        asm("cvt.rn.bf16x2.f32 %0, %1, %2;" : "=r"(both) : "f"(high), "f"(low));
+    else
+        asm("cvt.rn.f16x2.f32 %0, %1, %2;" : "=r"(both) : "f"(high), "f"(low));
+    return both;
+}
+
+/* Approximate, but exact for 0 and −infinity. */
+DEVICE float two_to(float x)
+{
+    float y;
+    asm("ex2.approx.ftz.f32 %0, %1;" : "=f"(y) : "f"(x));
+    return y;
 }
 
 DEVICE void copy_async_16(void *to, const void *from)

@@ -42,26 +42,44 @@ static size_t widest(const struct device_config *config)
     return (columns + BACKEND_BLOCK - 1) / BACKEND_BLOCK * BACKEND_BLOCK;
 }
 
+/* Floats of the largest slice that a rank computes in a layer; rank 0 has the most columns of each kind. */
+static size_t layer_floats(const struct device_config *config)
+{
+    const struct weights_slices *most = &config->slices[0];
+    const size_t columns = MAX_OF(MAX_OF(most->hidden.count, most->ffn.count), most->q_heads.count * config->head_dim);
+    return fast_padded(config->products, config->tokens_max) * (columns + BACKEND_PACK);
+}
+
+/* Likewise, with the logits. */
+static size_t slice_floats(const struct device_config *config)
+{
+    return MAX_OF(layer_floats(config),
+                  fast_padded(config->products, config->slots) * (config->slices[0].vocab.count + BACKEND_PACK));
+}
+
+static size_t gathered_bytes(const struct device_config *config)
+{
+    return config->ranks > 1 ? config->ranks * slice_floats(config) * sizeof(float) : 0;
+}
+
 static void take_activations(struct device *device)
 {
     const struct device_config *config = &device->config;
     const struct weights_slices *own = &config->slices[config->rank];
     const size_t tokens = config->tokens_max, rows = MAX_OF(tokens, config->slots), columns = widest(config);
     const size_t blocks = columns / BACKEND_BLOCK;
+    const size_t halves = config->products->rung != DEVICE_RUNG_EXACT ? fast_padded(config->products, rows) : 0;
+    const size_t fused = MAX_OF((own->q_heads.count + 2 * own->kv_heads.count) * config->head_dim, 2 * own->ffn.count) +
+                         (size_t)KERNELS_PRODUCTS_MAX * BACKEND_PACK;
     device->x = take(device, tokens * config->hidden, sizeof(float));
-    if (config->post_norms)
-        device->block = take(device, tokens * config->hidden, sizeof(float));
     device->normed = take(device, rows * config->hidden, sizeof(float));
-    device->attended = take(device, tokens * config->q_heads * config->head_dim, sizeof(float));
-    device->gate = take(device, tokens * config->ffn, sizeof(float));
-    device->up = take(device, tokens * own->ffn.count, sizeof(float));
-    device->q = take(device, tokens * own->q_heads.count * config->head_dim, sizeof(float));
-    device->k = take(device, tokens * own->kv_heads.count * config->head_dim, sizeof(float));
-    device->v = take(device, tokens * own->kv_heads.count * config->head_dim, sizeof(float));
-    if (own->vocab.count > 0) {
-        device->logits = take(device, config->slots * config->vocab, sizeof(float));
-        device->drawn = take(device, config->slots, sizeof(uint32_t));
-    }
+    device->f16 = take(device, halves * config->hidden, sizeof(uint16_t));
+    device->bf16 = take(device, halves * config->hidden, sizeof(uint16_t));
+    device->y =
+        take(device, MAX_OF(fast_padded(config->products, tokens) * fused, slice_floats(config)), sizeof(float));
+    device->middle = take(device, layer_floats(config), sizeof(float));
+    device->whole = take(device, gathered_bytes(config), 1);
+    device->drawn = take(device, config->slots, sizeof(uint32_t));
     if (own->vocab.count > 0 && config->rank == 0) {
         device->host_logits = take_pinned(device, config->slots * config->vocab, sizeof(float));
         device->host_drawn = take_pinned(device, config->slots, sizeof(uint32_t));
@@ -71,19 +89,38 @@ static void take_activations(struct device *device)
     device->act.dsum = take(device, rows * blocks, sizeof(*device->act.dsum));
     device->act.sum = take(device, rows * blocks, sizeof(*device->act.sum));
     device->scratch = take(device, SCRATCH_BYTES, 1);
-    device->scratch_floats = SCRATCH_BYTES / sizeof(float);
 }
 
-/* Of a token: id, position, slot, its tile, its angles; of a slot: its draw. Each list begins at a line. */
+static void list_windows(struct device *device)
+{
+    const struct device_config *config = &device->config;
+    const struct weights_slices *own = &config->slices[config->rank];
+    const size_t row_bytes = own->q_heads.count * KERNELS_PARTIAL_FLOATS(config->head_dim) * sizeof(float);
+    const size_t heads = MIN_OF(config->q_heads / config->kv_heads, own->q_heads.count);
+    device->windows = mem_new_array(struct window_work, config->layers);
+    for (size_t layer = 0; layer < config->layers; layer++) {
+        const size_t window = config->weights->layer[layer].window;
+        if (device_window(device, window) == NULL)
+            device->windows[device->windows_count++].plan =
+                (struct attention_plan){.window = (uint32_t)window,
+                                        .tile_tokens = kernels_tile_tokens(config->products->tensor_attention, heads),
+                                        .kv_heads = (uint32_t)own->kv_heads.count,
+                                        .scratch_rows = (uint32_t)(SCRATCH_BYTES / row_bytes)};
+    }
+}
+
+/* Of a token: id, position, slot, its angles; of a slot: its draw; of a window: its work. Each list begins at a line. */
 static void take_inputs(struct device *device)
 {
     const struct device_config *config = &device->config;
-    const size_t per_token =
-        3 * sizeof(uint32_t) + sizeof(struct kernels_tile) + config->ropes * config->rope_dim * sizeof(float);
+    const size_t per_token = 3 * sizeof(uint32_t) + config->ropes * config->rope_dim * sizeof(float);
     const size_t per_slot =
         sizeof(uint32_t) + sizeof(struct kernels_draw) + ADJUSTS_PER_SLOT * sizeof(struct kernels_adjust);
+    const size_t per_window = (config->tokens_max + ATTENTION_PLAN_SPLITS_MAX) * sizeof(struct kernels_work) +
+                              config->tokens_max * sizeof(struct kernels_merge) + (size_t)2 * ALIGN;
     struct inputs *inputs = &device->inputs;
-    inputs->bytes = config->tokens_max * per_token + config->slots * per_slot + (size_t)13 * ALIGN;
+    inputs->bytes = config->tokens_max * per_token + config->slots * per_slot + device->windows_count * per_window +
+                    (size_t)13 * ALIGN;
     inputs->device = take(device, inputs->bytes, 1);
     inputs->host = take_pinned(device, inputs->bytes, 1);
 }
@@ -143,6 +180,7 @@ static void cuda_close(struct device *device)
     fast_close(&device->fast);
     cuda_ranks_close(&device->ranks);
     mem_free(device->layer_done);
+    mem_free(device->windows);
     mem_free(device);
 }
 
@@ -151,11 +189,11 @@ static enum status cuda_open(const struct device_config *config, struct device *
 {
     struct device *device = mem_new(struct device);
     const struct kvpool *pool = config->pool;
-    const size_t area = MAX_OF(config->tokens_max * widest(config), config->slots * config->vocab);
     device->config = *config;
     device->block_bytes = pool->unit_bytes * config->places.count * config->layers;
     set_columns(device);
-    if (cuda_ranks_prepare(&device->ranks, (int)config->index, config->ranks > 1 ? area : 0)) {
+    list_windows(device);
+    if (cuda_ranks_prepare(&device->ranks, (int)config->index, gathered_bytes(config))) {
         *weights = take(device, config->weights->slab_bytes, 1);
         device->tables = take(device, config->slots * config->blocks_per_slot_max, sizeof(uint32_t));
         take_activations(device);
@@ -248,6 +286,37 @@ static enum status cuda_name(struct device *device, uint8_t id[DEVICE_ID_BYTES],
     return STATUS_OK;
 }
 
+/* Each rank fills its slice with its number, and looks for everyone's in the last of the gathered rows. */
+static bool try_exchanges(struct device *device, size_t rows)
+{
+    struct cuda_ranks *ranks = &device->ranks;
+    const size_t *first = device->hidden_first, row_bytes = device->config.hidden * sizeof(float);
+    const struct cuda_area area = {device->y, device->whole, rows, sizeof(float), BACKEND_PACK, first};
+    const char *what = "testing a gather";
+    uint32_t *row = mem_alloc(row_bytes);
+    bool good = cuda_ranks_cuda(ranks,
+                                cudaMemsetAsync(device->y, (int)ranks->rank + 1,
+                                                layer_floats(&device->config) * sizeof(float), ranks->stream),
+                                what) &&
+                cuda_ranks_broadcast(ranks, device->x, rows * row_bytes) && cuda_ranks_gather(ranks, &area) &&
+                cuda_ranks_wait(ranks, CONNECT_S) &&
+                cuda_ranks_cuda(ranks,
+                                cudaMemcpy(row, (uint8_t *)device->whole + (rows - 1) * row_bytes, row_bytes,
+                                           cudaMemcpyDeviceToHost),
+                                what);
+    for (unsigned rank = 0; rank < ranks->ranks && good; rank++) {
+        for (size_t i = first[rank]; i < first[rank + 1]; i++)
+            good = good && row[i] == 0x01010101u * (rank + 1);
+        if (!good)
+            (void)format_into(
+                ranks->error, sizeof(ranks->error),
+                "device %d: NCCL delivers wrong data from rank %u; check the links between the GPUs, or use tp=1",
+                ranks->device, rank);
+    }
+    mem_free(row);
+    return good;
+}
+
 /* NCCL connects ranks at their first exchange of a kind, which must not fall into a step that is watched for hangs. */
 static enum status cuda_join(struct device *device, const uint8_t id[DEVICE_ID_BYTES], struct error *error)
 {
@@ -255,11 +324,8 @@ static enum status cuda_join(struct device *device, const uint8_t id[DEVICE_ID_B
     memcpy(&given, id, sizeof(given));
     bool good = cuda_ranks_join(&device->ranks, given, device->config.rank, device->config.ranks);
     const size_t rows[] = {1, device->config.tokens_max};
-    for (size_t i = 0; i < COUNT_OF(rows) && good; i++) {
-        const struct cuda_area area = {
-            .data = device->x, .rows = rows[i], .columns = device->config.hidden, .first = device->hidden_first};
-        good = cuda_ranks_gather(&device->ranks, &area) && cuda_ranks_wait(&device->ranks, CONNECT_S);
-    }
+    for (size_t i = 0; i < COUNT_OF(rows) && good; i++)
+        good = try_exchanges(device, rows[i]);
     return good ? STATUS_OK : device_failed(device, error);
 }
 

@@ -3,6 +3,7 @@
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CUDA_DEVICE_PARTS_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_CUDA_DEVICE_PARTS_H
 
+#include "worker/engine/compute/cuda/attention_plan.h"
 #include "worker/engine/compute/cuda/fast.h"
 #include "worker/engine/compute/cuda/kernels.h"
 #include "worker/engine/compute/cuda/ranks_nccl.h"
@@ -16,6 +17,13 @@ struct inputs {
 
 /* Room in `inputs` for adjusted logits, on average. The host draws the rows whose adjustments don't fit. */
 enum { ADJUSTS_PER_SLOT = 2048 };
+
+/* The step's attention in the layers that have one window. The lists are in the device's `inputs`. */
+struct window_work {
+    struct attention_plan plan;
+    const struct kernels_work *works;
+    const struct kernels_merge *merges;
+};
 
 struct device {
     struct device_config config; /* `weights` only until it is open */
@@ -37,24 +45,34 @@ struct device {
     size_t attended_first[DEVICE_RANKS_MAX + 1], hidden_first[DEVICE_RANKS_MAX + 1], ffn_first[DEVICE_RANKS_MAX + 1],
         vocab_first[DEVICE_RANKS_MAX + 1];
 
-    /* Activations of a step; of `normed`, as many rows as tokens or slots. */
-    float *x;               /* [tokens_max][hidden] */
-    float *block;           /* [tokens_max][hidden]; of models that norm what a block gives */
-    float *normed;          /* [][hidden] */
-    float *attended;        /* [tokens_max][q_heads · head_dim] */
-    float *gate;            /* [tokens_max][ffn] */
-    float *up;              /* [tokens_max][rows of the slice] */
-    float *q, *k, *v;       /* likewise */
-    float *logits;          /* [slots][vocab]; last stage */
+    struct window_work *windows;
+    size_t windows_count;
+
+    /* Activations of a step, with a row for each token or slot. */
+    float *x;               /* [][hidden]: the residual stream */
+    float *normed;          /* likewise */
+    uint16_t *f16, *bf16;   /* the same, rounded for tensor cores */
+    float *y;               /* the results of the latest products */
+    void *middle;           /* the rank's columns of what attention or the gate gives */
+    void *whole;            /* the result of the latest gather */
     uint32_t *drawn;        /* [slots] */
     struct backend_act act; /* [][the widest] */
     float *scratch;
-    size_t scratch_floats;
 
-    /* Pinned copies of `logits` and `drawn`, on rank 0. */
+    /* Pinned copies of the logits and of `drawn`, on rank 0. */
     float *host_logits;
     uint32_t *host_drawn;
 };
+
+/* NULL: the window is not listed. */
+static inline const struct window_work *device_window(const struct device *device, size_t window)
+{
+    for (size_t i = 0; i < device->windows_count; i++) {
+        if (device->windows[i].plan.window == (uint32_t)window)
+            return &device->windows[i];
+    }
+    return NULL;
+}
 
 /* Puts a module's error into words for people. */
 enum status device_failed(struct device *device, struct error *error);

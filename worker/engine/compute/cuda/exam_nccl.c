@@ -17,8 +17,8 @@ struct exam;
 struct member {
     struct exam *exam;
     struct cuda_ranks ranks;
-    float *data;       /* [TOKENS][COLUMNS], on the device */
-    float *host;       /* the same, to fill and to compare */
+    float *data;       /* [2][TOKENS][COLUMNS], on the device: whole rows, then the rank's slice */
+    float *host;       /* [TOKENS][COLUMNS], to fill and to compare */
     bool worked;       /* every gather and sum was right */
     double times_s[3]; /* gather of many tokens, sum of as much, gather of one token */
 };
@@ -37,7 +37,12 @@ static struct cuda_area area_of(const struct member *member, size_t rows, size_t
     const size_t packs = columns / PACK, count = member->exam->count;
     for (size_t i = 0; i <= count; i++)
         first[i] = PACK * (packs / count * i + (i < packs % count ? i : packs % count));
-    return (struct cuda_area){.data = member->data, .rows = rows, .columns = columns, .first = first};
+    return (struct cuda_area){.own = member->data + (size_t)TOKENS * COLUMNS,
+                              .whole = member->data,
+                              .rows = rows,
+                              .element_bytes = sizeof(float),
+                              .multiple = PACK,
+                              .first = first};
 }
 
 /* What should stand there in the end; every float of an area differs from its neighbours. */
@@ -46,35 +51,33 @@ static float content(size_t row, size_t column)
     return (float)((row * 31 + column) % 4093);
 }
 
-/* Own columns as they should be, the others' wrong. */
+/* The rank's slice as it should be, and the whole rows wrong. */
 static bool fill(struct member *member, const struct cuda_area *area)
 {
-    const unsigned rank = member->ranks.rank;
-    for (size_t row = 0; row < area->rows; row++) {
-        for (size_t column = 0; column < area->columns; column++) {
-            const bool own = column >= area->first[rank] && column < area->first[rank + 1];
-            member->host[row * area->columns + column] = own ? content(row, column) : -1;
-        }
-    }
-    return cuda_ranks_cuda(
-        &member->ranks,
-        cudaMemcpy(area->data, member->host, area->rows * area->columns * sizeof(float), cudaMemcpyHostToDevice),
-        "a copy to it");
+    struct cuda_ranks *ranks = &member->ranks;
+    const size_t first = area->first[ranks->rank], width = area->first[ranks->rank + 1] - first;
+    for (size_t at = 0; at < area->rows * width; at++)
+        member->host[at] = content(at / width, first + at % width);
+    return cuda_ranks_cuda(ranks, cudaMemset(area->whole, 0, sizeof(float) * TOKENS * COLUMNS), "clearing memory") &&
+           cuda_ranks_cuda(
+               ranks,
+               cudaMemcpy((void *)area->own, member->host, area->rows * width * sizeof(float), cudaMemcpyHostToDevice),
+               "a copy to it");
 }
 
 static bool compare(struct member *member, const struct cuda_area *area, float times)
 {
     struct cuda_ranks *ranks = &member->ranks;
+    const size_t columns = area->first[ranks->ranks];
     if (!cuda_ranks_cuda(
-            ranks,
-            cudaMemcpy(member->host, area->data, area->rows * area->columns * sizeof(float), cudaMemcpyDeviceToHost),
+            ranks, cudaMemcpy(member->host, area->whole, area->rows * columns * sizeof(float), cudaMemcpyDeviceToHost),
             "a copy from it"))
         return false;
-    for (size_t at = 0; at < area->rows * area->columns; at++) {
-        const float got = member->host[at], want = times * content(at / area->columns, at % area->columns);
+    for (size_t at = 0; at < area->rows * columns; at++) {
+        const float got = member->host[at], want = times * content(at / columns, at % columns);
         if (got < want || got > want) {
             (void)snprintf(ranks->error, sizeof(ranks->error), "device %d: row %zu, column %zu is %g, not %g",
-                           ranks->device, at / area->columns, at % area->columns, (double)got, (double)want);
+                           ranks->device, at / columns, at % columns, (double)got, (double)want);
             return false;
         }
     }
@@ -84,8 +87,8 @@ static bool compare(struct member *member, const struct cuda_area *area, float t
 static bool sum(struct cuda_ranks *ranks, const struct cuda_area *area)
 {
     return cuda_ranks_nccl(ranks,
-                           ncclAllReduce(area->data, area->data, area->rows * area->columns, ncclFloat, ncclSum,
-                                         ranks->comm, ranks->stream),
+                           ncclAllReduce(area->whole, area->whole, area->rows * area->first[ranks->ranks], ncclFloat,
+                                         ncclSum, ranks->comm, ranks->stream),
                            "an all-reduce");
 }
 
@@ -139,8 +142,9 @@ static bool prepare(struct member *member, int device)
 {
     const size_t floats = (size_t)TOKENS * COLUMNS;
     member->host = malloc(floats * sizeof(float));
-    return cuda_ranks_prepare(&member->ranks, device, floats) &&
-           cuda_ranks_cuda(&member->ranks, cudaMalloc((void **)&member->data, floats * sizeof(float)),
+    return cuda_ranks_prepare(&member->ranks, device,
+                              sizeof(float) * TOKENS * (COLUMNS + PACK * member->exam->count)) &&
+           cuda_ranks_cuda(&member->ranks, cudaMalloc((void **)&member->data, 2 * floats * sizeof(float)),
                            "allocating memory") &&
            cuda_ranks_cuda(&member->ranks, member->host != NULL ? cudaSuccess : cudaErrorMemoryAllocation,
                            "out of host memory");

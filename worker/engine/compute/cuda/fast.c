@@ -6,22 +6,29 @@
 #include "base/check.h"
 #include "worker/engine/compute/cuda/kernels_fast.h"
 
+enum model_type fast_input_type(const struct fast *fast, const struct backend_matrix *matrix)
+{
+    return fast->library != NULL && device_type_is_half(matrix->type) ? matrix->type : MODEL_F32;
+}
+
 static bool is_fast(const struct fast *fast, const struct backend_matrix *matrix)
 {
-    return fast->library != NULL && matrix->rows > 0 && device_type_is_half(matrix->type);
+    return matrix->rows > 0 && fast_input_type(fast, matrix) != MODEL_F32;
 }
 
 /* The index of the size for the next call, where so many tokens are left. */
 static size_t size_for(const struct device_products *products, size_t tokens)
 {
-    if (products->rung == DEVICE_RUNG_FIXED) {
-        return DEVICE_SIZE_FIXED;
+    return products->rung == DEVICE_RUNG_FIXED ? DEVICE_SIZE_FIXED : device_size_for(tokens);
+}
+
+size_t fast_padded(const struct device_products *products, size_t tokens)
+{
+    size_t padded = products->rung == DEVICE_RUNG_EXACT ? tokens : 0;
+    while (padded < tokens) {
+        padded += device_size(size_for(products, tokens - padded));
     }
-    size_t size = 0;
-    while (size + 1 < DEVICE_SIZES && device_size(size) < tokens) {
-        size++;
-    }
-    return size;
+    return padded;
 }
 
 static void fail(const struct fast *fast, const char *what, const char *why)
@@ -54,28 +61,13 @@ static void unpack(const struct fast *fast, const struct backend_matrix *matrix,
     }
 }
 
-static bool take_memory(struct fast *fast, const struct device_config *config)
-{
-    const struct weights_slices *own = &config->slices[config->rank];
-    const size_t tokens = device_size(size_for(fast->products, MAX_OF(config->tokens_max, config->slots)));
-    const size_t wanted = device_size(size_for(fast->products, config->slots));
-    const size_t columns = MAX_OF(MAX_OF(config->hidden, config->ffn), config->q_heads * config->head_dim);
-    const size_t heads = (own->q_heads.count + 2 * own->kv_heads.count) * config->head_dim;
-    const size_t rows = MAX_OF(MAX_OF(heads, 2 * own->ffn.count), own->hidden.count);
-    const size_t padding = (size_t)KERNELS_PRODUCTS_MAX * BACKEND_PACK;
-    const size_t floats = MAX_OF(tokens * (rows + padding), wanted * (own->vocab.count + padding));
-    const char *what = "allocating memory";
-    return cuda_ranks_cuda(fast->ranks, cudaMalloc(&fast->workspace, CUBLASLT_WORKSPACE_BYTES), what) &&
-           cuda_ranks_cuda(fast->ranks, cudaMalloc((void **)&fast->x, tokens * columns * sizeof(*fast->x)), what) &&
-           cuda_ranks_cuda(fast->ranks, cudaMalloc((void **)&fast->y, floats * sizeof(*fast->y)), what);
-}
-
 void fast_open(struct fast *fast, struct cuda_ranks *ranks, const struct device_config *config, uint8_t *slab)
 {
     const struct weights *weights = config->weights;
     struct error error;
     *fast = (struct fast){.ranks = ranks, .products = config->products};
-    if (fast->products->rung == DEVICE_RUNG_EXACT || !take_memory(fast, config)) {
+    if (fast->products->rung == DEVICE_RUNG_EXACT ||
+        !cuda_ranks_cuda(ranks, cudaMalloc(&fast->workspace, CUBLASLT_WORKSPACE_BYTES), "allocating memory")) {
         return;
     }
     if (cublaslt_open(ranks->stream, fast->workspace, &fast->library, &error) != STATUS_OK) {
@@ -97,8 +89,6 @@ void fast_close(struct fast *fast)
 {
     cublaslt_close(fast->library);
     (void)cudaFree(fast->workspace);
-    (void)cudaFree(fast->x);
-    (void)cudaFree(fast->y);
 }
 
 /* ---- a step ---- */
@@ -110,68 +100,59 @@ void fast_embed(const struct fast *fast, const struct backend_matrix *matrix, co
                                                                         x);
 }
 
-/* Queues one product of what is in fast->x; returns the floats that it writes to `y`. */
-static size_t multiply(const struct fast *fast, const struct backend_matrix *matrix, size_t size, float *y)
+/* Multiplies by y.stride rows of weights, from the matrix's first one on. */
+static void multiply(const struct fast *fast, const struct fast_input *input, const struct backend_matrix *matrix,
+                     struct kernels_floats y)
 {
-    const struct cublaslt_product product = {.type = matrix->type,
-                                             .rows = matrix->packs * BACKEND_PACK,
-                                             .columns = matrix->columns,
-                                             .tokens = device_size(size),
-                                             .weights = matrix->data,
-                                             .x = fast->x,
-                                             .y = y};
-    const struct device_shape *shape = device_shape_of(fast->products, product.type, product.rows, product.columns);
-    CHECK(shape != NULL);
-    const char *why = cublaslt_multiply(fast->library, &product, &shape->algorithm[size]);
-    if (why != NULL) {
-        fail(fast, "a product of cuBLASLt", why);
-    }
-    return product.tokens * product.rows;
-}
-
-/* Tokens from `first` on, as many as one size holds, of calls that share input and tokens. Returns how many. */
-static size_t multiply_some(const struct fast *fast, const struct backend_matmul *calls, size_t calls_count,
-                            size_t first)
-{
-    const size_t size = size_for(fast->products, calls->token_last - first);
-    struct kernels_scatter scatter = {.count = calls_count,
-                                      .tokens = MIN_OF(calls->token_last - first, device_size(size))};
-    float *y = fast->y;
-    for (size_t i = 0; i < calls_count; i++) {
-        const struct backend_matrix *matrix = calls[i].matrix;
-        if (i == 0 || matrix->type != calls[i - 1].matrix->type) {
-            kernels_round(fast->ranks->stream, &(struct kernels_round){.type = matrix->type,
-                                                                       .x = calls->x + first * calls->x_stride,
-                                                                       .x_stride = calls->x_stride,
-                                                                       .columns = matrix->columns,
-                                                                       .tokens = scatter.tokens,
-                                                                       .padded = device_size(size),
-                                                                       .out = fast->x});
+    const struct device_shape *shape = device_shape_of(fast->products, matrix->type, y.stride, matrix->columns);
+    const uint16_t *x = matrix->type == MODEL_BF16 ? input->bf16 : input->f16;
+    CHECK(shape != NULL && input->tokens <= shape->tokens_max);
+    for (size_t token = 0; token < input->tokens;) {
+        const size_t size = size_for(fast->products, input->tokens - token);
+        const struct cublaslt_product product = {.type = shape->type,
+                                                 .rows = shape->rows,
+                                                 .columns = shape->columns,
+                                                 .tokens = device_size(size),
+                                                 .weights = matrix->data,
+                                                 .x = x + token * shape->columns,
+                                                 .y = y.data + token * y.stride};
+        const char *why = cublaslt_multiply(fast->library, &product, &shape->algorithm[size]);
+        if (why != NULL) {
+            fail(fast, "a product of cuBLASLt", why);
         }
-        scatter.result[i] = (struct kernels_result){.from = y,
-                                                    .to = calls[i].y + first * calls[i].y_stride,
-                                                    .from_stride = matrix->packs * BACKEND_PACK,
-                                                    .to_stride = calls[i].y_stride,
-                                                    .rows = matrix->rows,
-                                                    .add = calls[i].add};
-        y += multiply(fast, matrix, size, y);
+        token += product.tokens;
     }
-    kernels_scatter(fast->ranks->stream, &scatter);
-    return scatter.tokens;
 }
 
-void fast_multiply(const struct fast *fast, const struct backend_matmul *calls, size_t calls_count)
+void fast_multiply(const struct fast *fast, const struct fast_input *input, const struct backend_matrix *matrices,
+                   size_t count, float *y, struct kernels_floats *results)
 {
-    struct backend_matmul exact[KERNELS_PRODUCTS_MAX], ours[KERNELS_PRODUCTS_MAX];
-    size_t exact_count = 0, ours_count = 0;
-    CHECK(calls_count <= KERNELS_PRODUCTS_MAX);
-    for (size_t i = 0; i < calls_count; i++) {
-        *(is_fast(fast, calls[i].matrix) ? &ours[ours_count++] : &exact[exact_count++]) = calls[i];
+    struct backend_matmul exact[KERNELS_PRODUCTS_MAX];
+    size_t exact_count = 0;
+    CHECK(count <= KERNELS_PRODUCTS_MAX);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        const struct backend_matrix *matrix = &matrices[first];
+        size_t rows = 0;
+        do {
+            CHECK(matrices[end].data == matrix->data + rows / BACKEND_PACK * matrix->pack_bytes);
+            results[end].data = y + rows;
+            rows += matrices[end++].packs * BACKEND_PACK;
+        } while (end < count && is_fast(fast, matrix) && matrices[end].type == matrix->type);
+        for (size_t i = first; i < end; i++) {
+            results[i].stride = rows;
+        }
+        if (is_fast(fast, matrix)) {
+            multiply(fast, input, matrix, results[first]);
+        } else if (rows > 0) {
+            exact[exact_count++] = (struct backend_matmul){.matrix = matrix,
+                                                           .act = input->act,
+                                                           .x = input->f32,
+                                                           .x_stride = matrix->columns,
+                                                           .token_last = input->tokens,
+                                                           .y = y,
+                                                           .y_stride = rows};
+        }
+        y += fast_padded(fast->products, input->tokens) * rows;
     }
-    if (exact_count > 0) {
-        kernels_multiply(fast->ranks->stream, exact, exact_count);
-    }
-    for (size_t token = calls->token_first; ours_count > 0 && token < calls->token_last;) {
-        token += multiply_some(fast, ours, ours_count, token);
-    }
+    kernels_multiply(fast->ranks->stream, exact, exact_count);
 }

@@ -33,13 +33,14 @@ struct exam {
     uint64_t hash;
     /* Of one shape. */
     struct device_shape *shape;
+    size_t size_last;         /* the index of the largest size to test */
     float *exact, *reference; /* the host's: [DISTINCT][rows] */
     void *buffers[BUFFERS_MAX];
     size_t buffers_count;
     uint8_t *weights;
-    uint16_t *x;     /* [PLACES][columns] */
+    uint16_t *x;     /* [the largest size + SHIFT][columns] */
     uint32_t *which; /* [PLACES]: the distinct row at each place; the first ones are all of them, in order */
-    float *y;        /* [DEVICE_SIZE_MAX][rows] */
+    float *y;        /* [the largest size][rows] */
     float *want;     /* [DISTINCT][rows]: the reference's results */
     uint32_t *differs;
 };
@@ -94,14 +95,12 @@ static bool make_inputs(struct exam *exam, float *distinct)
                       copy(exam, exam->which, which, sizeof(which), cudaMemcpyHostToDevice);
     mem_free(values);
     if (good) {
-        kernels_round(exam->ranks.stream, &(struct kernels_round){.type = shape->type,
-                                                                  .x = distinct,
-                                                                  .rows = exam->which,
-                                                                  .x_stride = shape->columns,
-                                                                  .columns = shape->columns,
-                                                                  .tokens = PLACES,
-                                                                  .padded = PLACES,
-                                                                  .out = exam->x});
+        kernels_prepare(exam->ranks.stream, &(struct kernels_rows){.x = distinct,
+                                                                   .rows = exam->which,
+                                                                   .count = device_size(exam->size_last) + SHIFT,
+                                                                   .columns = shape->columns,
+                                                                   .f16 = shape->type == MODEL_F16 ? exam->x : NULL,
+                                                                   .bf16 = shape->type == MODEL_BF16 ? exam->x : NULL});
     }
     return good;
 }
@@ -118,12 +117,13 @@ static bool open_shape(struct exam *exam, struct device_shape *shape)
                                     .data = take(exam, weights * sizeof(uint16_t))};
     float *distinct = take(exam, DISTINCT * columns * sizeof(float));
     exam->shape = shape;
+    exam->size_last = MAX_OF(device_size_for(shape->tokens_max), (size_t)DEVICE_SIZE_FIXED);
     exam->exact = mem_new_array(float, (rows * DISTINCT));
     exam->reference = mem_new_array(float, (rows * DISTINCT));
     exam->weights = take(exam, CUBLASLT_WEIGHTS_ALIGN + weights * sizeof(uint16_t));
-    exam->x = take(exam, PLACES * columns * sizeof(*exam->x));
+    exam->x = take(exam, (device_size(exam->size_last) + SHIFT) * columns * sizeof(*exam->x));
     exam->which = take(exam, PLACES * sizeof(*exam->which));
-    exam->y = take(exam, DEVICE_SIZE_MAX * rows * sizeof(float));
+    exam->y = take(exam, device_size(exam->size_last) * rows * sizeof(float));
     exam->want = take(exam, DISTINCT * rows * sizeof(float));
     exam->differs = take(exam, sizeof(*exam->differs));
     if (!is_well(exam) || !make_inputs(exam, distinct)) {
@@ -303,7 +303,7 @@ static void examine(struct exam *exam, struct device_products *products, struct 
     } else if (!find_fastest(exam, &reference, DEVICE_SIZE_FIXED)) {
         step_down(products, DEVICE_RUNG_EXACT, shape, "a repeated product gives other bits");
     }
-    for (size_t size = 0; size < DEVICE_SIZES && products->rung == DEVICE_RUNG_TUNED; size++) {
+    for (size_t size = 0; size <= exam->size_last && products->rung == DEVICE_RUNG_TUNED; size++) {
         if (size != DEVICE_SIZE_FIXED && !find_fastest(exam, &reference, size)) {
             step_down(products, DEVICE_RUNG_FIXED, shape, "no algorithm gives the same bits at every batch size");
         }

@@ -8,13 +8,12 @@
  * For scores, each thread has one position and all queries: a chain over dimensions. Then 16 threads per query sum its
  * weights. For values, a thread has some dimensions and some queries: a chain over positions.
  *
- * A span's result is merged into the earlier ones' in ascending order. Where that leaves most of a GPU idle (few
- * streams, long contexts), every span has a thread block of its own, which puts its result into scratch memory, and a
- * second kernel merges them: the same operations on the same numbers.
+ * A span's result is merged into the earlier ones' in ascending order. Where attention_plan splits a row, every
+ * span has a thread block of its own, which puts its result into scratch memory, and a second kernel merges them: the
+ * same operations on the same numbers.
  *
  * Decoding rows and prompt rows are launched apart, each with the kernel for its number of queries. */
-#include "worker/engine/compute/cuda/kernels.h"
-#include "worker/engine/compute/cuda/numbers.h"
+#include "worker/engine/compute/cuda/attention_device.h"
 
 enum {
     THREADS = BACKEND_SPAN, /* one position each */
@@ -23,37 +22,21 @@ enum {
     OWN_MAX = QUERIES_MAX / 4, /* queries of a thread when it comes to values */
     DIMENSIONS = 4,            /* of a thread: pairs 2i and 128 + 2i */
     IDS = 4,                   /* spans whose block ids are at hand */
-    BUSY = 1024,               /* thread blocks that need no splitting, although some may take long */
     QUERY_BYTES = 4 * (BACKEND_DEVICE_HEAD_DIM_MAX + BACKEND_SPAN)
-};
-
-struct attend {
-    const uint32_t *positions, *tables;
-    size_t table_stride;
-    const struct kernels_tile *tiles;
-    unsigned tile_tokens; /* at most */
-    unsigned q_heads, kv_heads, head_dim, per_kv, q_before, window;
-    const float *q;
-    struct backend_kv kv;
-    size_t unit_bytes;
-    float *out;
-    size_t out_stride;
-    float *scratch; /* [tiles][tile_tokens][q_heads][spans]{acc[head_dim], sum, max}; NULL: spans are merged here */
-    unsigned spans;
 };
 
 struct attend_shared {
     float largest[QUERIES_MAX], sum[QUERIES_MAX];
-    uint32_t position[QUERIES_MAX], place[QUERIES_MAX]; /* place: token · q_heads + head, in `scratch` or else `out` */
+    uint32_t position[QUERIES_MAX], head[QUERIES_MAX];
+    uint32_t row[QUERIES_MAX]; /* of scratch memory if the work is split, and else the token */
     uint32_t ids[IDS][BACKEND_SPAN_BLOCKS];
     ALIGNED(16) uint8_t bytes[]; /* q[queries][256] | weights[queries][256] | stages of pieces */
 };
 
 /* What a thread block works on: some queries of a tile, which are numbered token by token, head by head. */
 struct work {
-    unsigned first, count;             /* queries */
-    unsigned token, heads, first_head; /* of the tile */
-    unsigned kv_head, last;            /* last: span */
+    unsigned first, count;  /* queries */
+    unsigned kv_head, last; /* last: span */
     const uint32_t *table;
 };
 
@@ -62,10 +45,9 @@ struct partial {
     float max, sum, acc[DIMENSIONS];
 };
 
-/* The first position that one sees: a window has the token itself and those before it. */
 DEVICE unsigned first_seen(const struct attend *p, unsigned position)
 {
-    return p->window == 0 || position < p->window ? 0 : position + 1 - p->window;
+    return KERNELS_FIRST_SEEN(position, p->window);
 }
 
 /* How many of the span's positions lie before query i's window. */
@@ -98,35 +80,31 @@ DEVICE const uint8_t *pool_block(const struct attend *p, const struct attend_sha
     return p->kv.blocks + (size_t)shared->ids[span % IDS][block] * p->kv.block_bytes + work->kv_head * p->unit_bytes;
 }
 
-DEVICE struct work work_of(const struct attend *p, const unsigned queries)
+DEVICE struct work work_of(const struct attend *p, const struct kernels_work *tile, const unsigned queries)
 {
     struct work work;
-    const struct kernels_tile tile = p->tiles[block_x() / p->kv_heads];
+    const unsigned all = tile->count * heads_of(p).count;
     work.kv_head = block_x() % p->kv_heads;
-    const unsigned begin = work.kv_head * p->per_kv, end = begin + p->per_kv;
-    work.token = tile.token;
-    work.first_head = begin > p->q_before ? begin - p->q_before : 0;
-    work.heads = least(end - p->q_before, p->q_heads) - work.first_head;
     work.first = block_y() * queries;
-    work.count = tile.count * work.heads > work.first ? least(tile.count * work.heads - work.first, queries) : 0;
-    work.table = p->tables + tile.slot * p->table_stride;
+    work.count = all > work.first ? least(all - work.first, queries) : 0;
+    work.table = p->tables + tile->slot * p->table_stride;
     work.last = 0;
     return work;
 }
 
 /* Queries, their positions and places. What is missing to `queries` is zeros that nobody looks at. */
-DEVICE void load_queries(const struct attend *p, const struct work *work, const unsigned queries,
-                         struct attend_shared *shared)
+DEVICE void load_queries(const struct attend *p, const struct kernels_work *tile, const struct work *work,
+                         const unsigned queries, struct attend_shared *shared)
 {
+    const struct heads heads = heads_of(p);
     for (unsigned i = thread_index() / 64; i < queries; i += THREADS / 64) {
-        const unsigned at = work->first + i, token = work->token + at / work->heads;
-        const unsigned place = token * p->q_heads + work->first_head + at % work->heads;
+        const unsigned t = (work->first + i) / heads.count, head = heads.first + (work->first + i) % heads.count;
         for (unsigned d = thread_index() % 64; d < p->head_dim; d += 64)
-            query_at(shared, i)[d] = i < work->count ? p->q[(size_t)place * p->head_dim + d] : 0.0f;
+            query_at(shared, i)[d] = i < work->count ? q_at(p, tile->token + t, head)[d] : 0.0f;
         if (i < work->count && thread_index() % 64 == 0) {
-            shared->position[i] = p->positions[token];
-            const unsigned moved = block_x() / p->kv_heads * p->tile_tokens - work->token;
-            shared->place[i] = p->scratch != NULL ? place + moved * p->q_heads : place;
+            shared->position[i] = tile->position + t;
+            shared->head[i] = head;
+            shared->row[i] = (tile->partial != KERNELS_WHOLE ? tile->partial : tile->token) + t;
         }
     }
 }
@@ -437,10 +415,8 @@ DEVICE unsigned dimension(unsigned j)
     return thread_index() % 64 * 2 + j % 2 + j / 2 * 128;
 }
 
-/* Scratch memory has of a query and a span: acc[head_dim], sum, max. */
-DEVICE void keep_partial(const struct attend *p, unsigned place, unsigned span, const struct partial *partial)
+DEVICE void keep_partial(const struct attend *p, float *to, const struct partial *partial)
 {
-    float *to = p->scratch + ((size_t)place * p->spans + span) * (p->head_dim + 2);
     UNROLL
     for (unsigned j = 0; j < DIMENSIONS; j++) {
         if (dimension(j) < p->head_dim)
@@ -452,21 +428,15 @@ DEVICE void keep_partial(const struct attend *p, unsigned place, unsigned span, 
     }
 }
 
-/* One query's spans so far. Their `acc` waits in the output: it is used once a span, and registers are short. */
+/* One query's spans so far. Their `acc` waits in the query's place: it is used once a span, and registers are short. */
 struct total {
     float max, sum;
 };
 
-DEVICE float *out_at(const struct attend *p, unsigned place)
-{
-    return p->out + place / p->q_heads * p->out_stride + place % p->q_heads * p->head_dim;
-}
-
-DEVICE void merge(const struct attend *p, unsigned place, bool is_first, struct total *into, const struct partial *next)
+DEVICE void merge(const struct attend *p, float *acc, bool is_first, struct total *into, const struct partial *next)
 {
     const float max = is_first ? next->max : larger(into->max, next->max);
     const float keep = exp_of(into->max - max), take = exp_of(next->max - max);
-    float *acc = out_at(p, place);
     into->max = max;
     into->sum = is_first ? next->sum : fmaf(into->sum, keep, next->sum * take);
     UNROLL
@@ -476,33 +446,35 @@ DEVICE void merge(const struct attend *p, unsigned place, bool is_first, struct 
     }
 }
 
-DEVICE void finish(const struct attend *p, unsigned place, const struct total *total)
+DEVICE void finish(const struct attend *p, unsigned token, unsigned head, const struct total *total)
 {
-    float *acc = out_at(p, place);
+    const float *acc = q_at(p, token, head);
     UNROLL
     for (unsigned j = 0; j < DIMENSIONS; j++) {
         if (dimension(j) < p->head_dim)
-            acc[dimension(j)] = acc[dimension(j)] / total->sum;
+            put(&p->out, token, head * p->head_dim + dimension(j), acc[dimension(j)] / total->sum);
     }
 }
 
 DEVICE void attend(const enum element_type type, const unsigned queries, const struct attend *p)
 {
     SHARED(attend_shared, shared);
-    struct work work = work_of(p, queries);
+    const struct kernels_work tile = p->works[block_x() / p->kv_heads];
+    const bool is_split = tile.partial != KERNELS_WHOLE;
+    struct work work = work_of(p, &tile, queries);
     const unsigned own = queries < 4 ? 1 : queries / 4, first = thread_index() / 64 * own;
     struct total total[OWN_MAX];
     memset(total, 0, sizeof total);
     if (work.count == 0)
         return;
-    load_queries(p, &work, queries, shared);
+    load_queries(p, &tile, &work, queries, shared);
     meet();
     const unsigned position = shared->position[work.count - 1], last = position / BACKEND_SPAN;
     const unsigned first_span = first_seen(p, shared->position[0]) / BACKEND_SPAN;
-    const unsigned begin = p->scratch != NULL ? block_z() : first_span;
+    const unsigned begin = is_split ? tile.span_first : first_span;
     if (begin > last || begin < first_span)
         return;
-    work.last = p->scratch != NULL ? begin : last;
+    work.last = is_split ? begin : last;
     for (unsigned i = 0; i + 2 < IDS; i++)
         load_ids(&work, shared, begin + i, position);
     meet();
@@ -522,17 +494,17 @@ DEVICE void attend(const enum element_type type, const unsigned queries, const s
         for (unsigned i = 0; i < own; i++) {
             if (first + i >= work.count || seen(shared, first + i, span) <= skipped(p, shared, first + i, span))
                 continue;
-            if (p->scratch != NULL)
-                keep_partial(p, shared->place[first + i], span, &now[i]);
+            if (is_split)
+                keep_partial(p, partial_at(p, shared->row[first + i], shared->head[first + i]), &now[i]);
             else
-                merge(p, shared->place[first + i], span == first_seen(p, shared->position[first + i]) / BACKEND_SPAN,
-                      &total[i], &now[i]);
+                merge(p, q_at(p, shared->row[first + i], shared->head[first + i]),
+                      span == first_seen(p, shared->position[first + i]) / BACKEND_SPAN, &total[i], &now[i]);
         }
     }
     UNROLL
     for (unsigned i = 0; i < own; i++) {
-        if (p->scratch == NULL && first + i < work.count)
-            finish(p, shared->place[first + i], &total[i]);
+        if (!is_split && first + i < work.count)
+            finish(p, shared->row[first + i], shared->head[first + i], &total[i]);
     }
 }
 
@@ -547,7 +519,7 @@ struct merge_shared {
 
 /* The factors of `count` spans whose maxima stand in shared memory; `before` is the largest of earlier spans. A thread
  * has a span, so the exps are done at once and only the products below are a chain. */
-DEVICE float merge_factors(struct merge_shared *shared, unsigned count, float before)
+DEVICE float merge_factors(const struct attend *p, struct merge_shared *shared, unsigned count, float before)
 {
     const unsigned thread = thread_index();
     float largest = before, own = before;
@@ -557,8 +529,9 @@ DEVICE float merge_factors(struct merge_shared *shared, unsigned count, float be
     }
     if (thread < count) {
         const float max = larger(own, shared->max[thread]);
-        shared->keep[thread] = exp_of(own - max);
-        shared->take[thread] = exp_of(shared->max[thread] - max);
+        shared->keep[thread] = p->on_tensor_cores ? two_to(own - max) : exp_of(own - max);
+        shared->take[thread] =
+            p->on_tensor_cores ? two_to(shared->max[thread] - max) : exp_of(shared->max[thread] - max);
     }
     return largest;
 }
@@ -567,34 +540,31 @@ DEVICE float merge_factors(struct merge_shared *shared, unsigned count, float be
 KERNEL(merge_spans, attend, MERGE_THREADS, 4)
 {
     SHARED(merge_shared, shared);
-    const unsigned thread = thread_index(), place = block_x(), row = p->head_dim + 2;
-    const struct kernels_tile tile = p->tiles[place / p->q_heads / p->tile_tokens];
-    const unsigned token = tile.token + place / p->q_heads % p->tile_tokens;
-    if (token >= tile.token + tile.count)
-        return;
-    const unsigned position = p->positions[token], spans = position / BACKEND_SPAN + 1;
-    const unsigned begin = first_seen(p, position) / BACKEND_SPAN;
-    const float *from = p->scratch + (size_t)place * p->spans * row;
+    const struct kernels_merge merge = p->merges[block_x()];
+    const unsigned thread = thread_index(), spans = merge.spans;
+    const unsigned row = merge.stride * p->q_heads * KERNELS_PARTIAL_FLOATS(p->head_dim);
+    const float *from = partial_at(p, merge.partial, block_y());
     const bool has = thread <= p->head_dim;
-    float acc = 0.0f, largest = from[(size_t)begin * row + p->head_dim + 1];
-    for (unsigned first = begin; first < spans; first += MERGE_SPANS) {
+    float acc = 0.0f, largest = from[p->head_dim + 1];
+    for (unsigned first = 0; first < spans; first += MERGE_SPANS) {
         const unsigned count = least(spans - first, MERGE_SPANS);
         meet();
         if (thread < count)
             shared->max[thread] = from[(size_t)(first + thread) * row + p->head_dim + 1];
         meet();
-        largest = merge_factors(shared, count, largest);
+        largest = merge_factors(p, shared, count, largest);
         meet();
         for (unsigned i = 0; has && i < count; i++) {
             const float next = from[(size_t)(first + i) * row + thread];
-            acc = first + i == begin ? next : fmaf(acc, shared->keep[i], next * shared->take[i]);
+            acc = first + i == 0 ? next : fmaf(acc, shared->keep[i], next * shared->take[i]);
         }
     }
     if (thread == p->head_dim)
         shared->sum = acc;
     meet();
     if (thread < p->head_dim)
-        p->out[token * p->out_stride + place % p->q_heads * p->head_dim + thread] = acc / shared->sum;
+        put(&p->out, merge.token, block_y() * p->head_dim + thread,
+            p->on_tensor_cores ? tensor_result(acc, 1.0f / shared->sum) : acc / shared->sum);
 }
 
 /* ── launches ────────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -604,7 +574,7 @@ KERNEL(merge_spans, attend, MERGE_THREADS, 4)
     {                                                                                                                  \
         attend(type, 1, p);                                                                                            \
     }                                                                                                                  \
-    KERNEL(attend_4_##suffix, attend, THREADS, 3)                                                                      \
+    KERNEL(attend_4_##suffix, attend, THREADS, (type) == ELEMENT_F32 ? 2 : 3)                                          \
     {                                                                                                                  \
         attend(type, 4, p);                                                                                            \
     }                                                                                                                  \
@@ -634,7 +604,7 @@ static struct attend attend_of(const struct kernels_attention *attention)
 {
     struct attend p;
     memset(&p, 0, sizeof p);
-    p.positions = attention->positions;
+    p.on_tensor_cores = attention->on_tensor_cores;
     p.tables = attention->tables;
     p.table_stride = attention->table_stride;
     p.q_heads = (unsigned)attention->q_heads;
@@ -647,33 +617,31 @@ static struct attend attend_of(const struct kernels_attention *attention)
     p.kv = attention->kv;
     p.unit_bytes = attention->unit_bytes;
     p.out = attention->out;
-    p.out_stride = attention->out_stride;
+    p.scratch = attention->scratch;
     return p;
 }
 
-static void attend_tiles(cudaStream_t stream, const struct kernels_attention *attention,
-                         const struct kernels_tiles *tiles, unsigned tile_tokens)
+static void attend_exactly(cudaStream_t stream, struct attend *p, size_t works, unsigned tile_tokens)
 {
-    if (tiles->count == 0)
-        return;
-    struct attend p = attend_of(attention);
-    p.tiles = tiles->tile;
-    p.tile_tokens = tile_tokens;
-    p.spans = tiles->position_max / BACKEND_SPAN + 1;
-    const unsigned queries = tile_tokens * least(p.per_kv, p.q_heads);
+    const unsigned queries = tile_tokens * least(p->per_kv, p->q_heads);
     const unsigned at_once = queries <= 1 ? 1 : queries <= 4 ? 4 : QUERIES_MAX;
-    const unsigned groups = (queries + at_once - 1) / at_once;
-    const size_t shared = shared_bytes((enum element_type)p.kv.type, at_once);
-    const size_t blocks = tiles->count * p.kv_heads, places = tiles->count * tile_tokens * p.q_heads;
-    if (p.spans > 1 && blocks * groups < BUSY && places * p.spans * (p.head_dim + 2) <= attention->scratch_floats)
-        p.scratch = attention->scratch;
-    LAUNCH(kernel_of(p.kv.type, at_once), blocks, groups, p.scratch != NULL ? p.spans : 1, THREADS, shared, &p, stream);
-    if (p.scratch != NULL)
-        LAUNCH(merge_spans, places, 1, 1, MERGE_THREADS, sizeof(struct merge_shared), &p, stream);
+    if (works > 0)
+        LAUNCH(kernel_of(p->kv.type, at_once), works * p->kv_heads, (queries + at_once - 1) / at_once, 1, THREADS,
+               shared_bytes((enum element_type)p->kv.type, at_once), p, stream);
 }
 
-void kernels_attend(cudaStream_t stream, const struct kernels_attention *attention)
+void kernels_attend(cudaStream_t stream, const struct kernels_attention *attention, const struct kernels_round *round)
 {
-    attend_tiles(stream, attention, &attention->decode, 1);
-    attend_tiles(stream, attention, &attention->prompt, KERNELS_TILE_TOKENS);
+    struct attend p = attend_of(attention);
+    p.works = attention->works + round->works_first;
+    p.merges = attention->merges + round->merges_first;
+    if (p.on_tensor_cores) {
+        attend_on_tensor_cores(stream, &p, round->prompts + round->decodes);
+    } else {
+        attend_exactly(stream, &p, round->prompts, KERNELS_TILE_TOKENS);
+        p.works += round->prompts;
+        attend_exactly(stream, &p, round->decodes, 1);
+    }
+    if (round->merges > 0)
+        LAUNCH(merge_spans, round->merges, p.q_heads, 1, MERGE_THREADS, sizeof(struct merge_shared), &p, stream);
 }

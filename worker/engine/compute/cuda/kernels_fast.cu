@@ -4,8 +4,6 @@
 
 enum { THREADS = 128, PIECE = 8 * THREADS /* elements of a row that one thread block has */ };
 
-#define HALF_MAX 65504.0f
-
 static size_t pieces_of(size_t elements)
 {
     return (elements + PIECE - 1) / PIECE;
@@ -15,14 +13,6 @@ static size_t pieces_of(size_t elements)
 #define EACH_ELEMENT(i, count)                                                                                         \
     for (size_t i = (size_t)block_x() * PIECE + thread_index(); i < least((count), ((size_t)block_x() + 1) * PIECE);   \
          i += THREADS)
-
-DEVICE uint16_t rounded(const enum model_type type, float value)
-{
-    if (type == MODEL_BF16) {
-        return bf16_of(value);
-    }
-    return half_of(value > HALF_MAX ? HALF_MAX : value < -HALF_MAX ? -HALF_MAX : value);
-}
 
 /* ---- weights ---- */
 
@@ -70,45 +60,6 @@ void kernels_embed_unpacked(cudaStream_t stream, const struct backend_matrix *ma
     const enum element_type type = matrix->type == MODEL_BF16 ? ELEMENT_BF16 : ELEMENT_F16;
     struct embed_unpacked p = {matrix->data, matrix->columns, type, ids, scale, x};
     LAUNCH(embed_unpacked_kernel, tokens, 1, 1, THREADS, 0, &p, stream);
-}
-
-/* ---- before and after a product ---- */
-
-KERNEL(round_kernel, kernels_round, THREADS, 8)
-{
-    const size_t token = block_y();
-    const bool padding = token >= p->tokens;
-    const size_t row = padding ? 0 : p->rows != NULL ? p->rows[token] : token;
-    EACH_ELEMENT(k, p->columns)
-    {
-        p->out[token * p->columns + k] = rounded(p->type, padding ? 0.0f : p->x[row * p->x_stride + k]);
-    }
-}
-
-void kernels_round(cudaStream_t stream, const struct kernels_round *call)
-{
-    struct kernels_round p = *call;
-    LAUNCH(round_kernel, pieces_of(p.columns), p.padded, 1, THREADS, 0, &p, stream);
-}
-
-KERNEL(scatter_kernel, kernels_scatter, THREADS, 8)
-{
-    const float *from = p->result[block_z()].from + block_y() * p->result[block_z()].from_stride;
-    float *to = p->result[block_z()].to + block_y() * p->result[block_z()].to_stride;
-    EACH_ELEMENT(row, p->result[block_z()].rows)
-    {
-        to[row] = p->result[block_z()].add ? to[row] + from[row] : from[row];
-    }
-}
-
-void kernels_scatter(cudaStream_t stream, const struct kernels_scatter *call)
-{
-    struct kernels_scatter p = *call;
-    size_t rows = 0;
-    for (size_t i = 0; i < p.count; i++) {
-        rows = p.result[i].rows > rows ? p.result[i].rows : rows;
-    }
-    LAUNCH(scatter_kernel, pieces_of(rows), p.tokens, p.count, THREADS, 0, &p, stream);
 }
 
 /* ---- testing a product ---- */

@@ -1,4 +1,4 @@
-/* cuda/kernels_fast: what surrounds a product of cuBLASLt, and what tests one. `type` is BF16 or F16. Pointers are the
+/* cuda/kernels_fast: what lays out weights for cuBLASLt, and what tests it. `type` is BF16 or F16. Pointers are the
  * device's; nothing waits, as in kernels.h. Private to the CUDA module. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CUDA_KERNELS_FAST_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_CUDA_KERNELS_FAST_H
@@ -15,28 +15,6 @@ void kernels_unpack(cudaStream_t stream, const void *packed, size_t packs, size_
 /* As kernels_embed, of an unpacked matrix. */
 void kernels_embed_unpacked(cudaStream_t stream, const struct backend_matrix *matrix, const uint32_t *ids,
                             size_t tokens, float scale, float *x);
-
-/* Rows of x, rounded to the type, and zeros after them. What is too large for F16 becomes its largest number. */
-struct kernels_round {
-    enum model_type type;
-    const float *x;
-    const uint32_t *rows; /* [tokens]; NULL: the first ones */
-    size_t x_stride, columns, tokens, padded;
-    uint16_t *out; /* [padded][columns] */
-};
-void kernels_round(cudaStream_t stream, const struct kernels_round *call);
-
-/* Results go from cuBLASLt's dense matrices to their places. */
-struct kernels_scatter {
-    struct kernels_result {
-        const float *from;
-        float *to;
-        size_t from_stride, to_stride, rows;
-        bool add;
-    } result[KERNELS_PRODUCTS_MAX];
-    size_t count, tokens;
-};
-void kernels_scatter(cudaStream_t stream, const struct kernels_scatter *call);
 
 /* Pseudo-random numbers between -1 and 1, the same each time. */
 void kernels_random(cudaStream_t stream, enum model_type type, size_t count, void *out);

@@ -1,5 +1,5 @@
-/* cuda/kernels_rows: what is done to whole rows of activations: embedding, norm and quantisation, SwiGLU, and the way
- * of keys and values into the pool.
+/* cuda/kernels_rows: what is done to whole rows of activations: embedding, norm and quantisation, SwiGLU, joining the
+ * ranks' slices, and the way of keys and values into the pool.
  *
  * The norm's sum of squares is 16 chains, whatever the machine; a row therefore goes through shared memory, where 16
  * threads find it quickly, while everything around that sum is done by all. */
@@ -63,13 +63,14 @@ void kernels_embed(cudaStream_t stream, const struct backend_matrix *matrix, con
 
 struct prepare {
     float *x;
-    float *block;
+    struct kernels_floats block;
     const float *block_norm, *bias;
     const uint32_t *rows;
     unsigned columns;
     const float *norm;
     float epsilon;
     float *out;
+    uint16_t *f16, *bf16;
     int8_t *q; /* NULL: no quantisation */
     float *d, *dsum;
     int32_t *sum;
@@ -148,14 +149,32 @@ DEVICE void quantise(const struct prepare *p, size_t block, unsigned part, const
     }
 }
 
+/* A thread reads several elements before it writes one, or each read would wait for the write before it. */
+DEVICE void add_row(float *to, const float *from, unsigned columns)
+{
+    for (unsigned first = thread_index(); first < columns; first += 8 * THREADS) {
+        float sum[8];
+        UNROLL
+        for (unsigned j = 0; j < 8; j++)
+            sum[j] = first + j * THREADS < columns ? to[first + j * THREADS] + from[first + j * THREADS] : 0.0f;
+        UNROLL
+        for (unsigned j = 0; j < 8; j++) {
+            if (first + j * THREADS < columns)
+                to[first + j * THREADS] = sum[j];
+        }
+    }
+}
+
 /* What is still to be added to row `at` of x. Nobody else has this row, so the sum is made in place. */
 DEVICE void add_rest(const struct prepare *p, size_t at, float *x)
 {
-    float *to = p->block != NULL ? p->block + at * p->columns : x;
-    for (unsigned i = thread_index(); i < p->columns && p->bias != NULL; i += THREADS)
-        to[i] = to[i] + p->bias[i];
+    float *block = p->block.data + at * p->block.stride, *to = p->block_norm != NULL ? block : x;
+    if (p->block_norm == NULL)
+        add_row(x, block, p->columns);
+    if (p->bias != NULL)
+        add_row(to, p->bias, p->columns);
     meet();
-    if (p->block == NULL)
+    if (p->block_norm == NULL)
         return;
     const float scale = norm_scale(p, to);
     for (unsigned i = thread_index(); i < p->columns; i += THREADS)
@@ -167,7 +186,7 @@ KERNEL(prepare_kernel, prepare, THREADS, 4)
 {
     const size_t row = block_x(), at_x = p->rows != NULL ? p->rows[row] : row;
     float *x = p->x + at_x * p->columns;
-    if (p->block != NULL || p->bias != NULL)
+    if (p->block.data != NULL)
         add_rest(p, at_x, x);
     const float scale = p->norm != NULL ? norm_scale(p, x) : 1.0f;
     for (unsigned first = 0; first < p->columns; first += 4 * THREADS) {
@@ -178,8 +197,15 @@ KERNEL(prepare_kernel, prepare, THREADS, 4)
             value[i] = at + i < p->columns ? x[at + i] : 0.0f;
             if (p->norm != NULL && at + i < p->columns)
                 value[i] = value[i] * scale * p->norm[at + i];
+        }
+        UNROLL
+        for (unsigned i = 0; i < 4; i++) {
             if (p->out != NULL && at + i < p->columns)
                 p->out[row * p->columns + at + i] = value[i];
+            if (p->f16 != NULL && at + i < p->columns)
+                p->f16[row * p->columns + at + i] = rounded(MODEL_F16, value[i]);
+            if (p->bf16 != NULL && at + i < p->columns)
+                p->bf16[row * p->columns + at + i] = rounded(MODEL_BF16, value[i]);
         }
         if (p->q != NULL)
             quantise(p, row * (p->columns / BACKEND_BLOCK) + at / BACKEND_BLOCK, at % BACKEND_BLOCK / 4, value,
@@ -200,6 +226,8 @@ void kernels_prepare(cudaStream_t stream, const struct kernels_rows *rows)
     p.norm = rows->norm;
     p.epsilon = rows->epsilon;
     p.out = rows->out;
+    p.f16 = rows->f16;
+    p.bf16 = rows->bf16;
     if (rows->act != NULL) {
         p.q = rows->act->q;
         p.d = rows->act->d;
@@ -213,9 +241,8 @@ void kernels_prepare(cudaStream_t stream, const struct kernels_rows *rows)
 
 struct activate {
     enum model_act act;
-    float *gate;
-    const float *up;
-    size_t gate_stride, up_stride;
+    struct kernels_floats gate, up;
+    struct kernels_out out;
     unsigned columns;
 };
 
@@ -224,23 +251,53 @@ KERNEL(activate_kernel, activate, THREADS, 4)
     const unsigned column = block_y() * THREADS + thread_index();
     if (column >= p->columns)
         return;
-    float *gate = p->gate + block_x() * p->gate_stride + column;
-    const float g = *gate;
+    const float g = p->gate.data[block_x() * p->gate.stride + column],
+                up = p->up.data[block_x() * p->up.stride + column];
     const float z = p->act == MODEL_ACT_GELU ? fmaf(g * g * g, 0.044715f, g) * -1.5957691216f : 0.0f - g;
-    *gate = g / (1.0f + exp_of(z < 88.0f ? z : 88.0f)) * p->up[block_x() * p->up_stride + column];
+    put(&p->out, block_x(), column, g / (1.0f + exp_of(z < 88.0f ? z : 88.0f)) * up);
 }
 
-void kernels_activate(cudaStream_t stream, enum model_act act, float *gate, size_t gate_stride, const float *up,
-                      size_t up_stride, size_t columns, size_t tokens)
+void kernels_activate(cudaStream_t stream, enum model_act act, struct kernels_floats gate, struct kernels_floats up,
+                      struct kernels_out out, size_t columns, size_t tokens)
 {
-    struct activate p;
-    p.act = act;
-    p.gate = gate;
-    p.up = up;
-    p.gate_stride = gate_stride;
-    p.up_stride = up_stride;
-    p.columns = (unsigned)columns;
-    LAUNCH(activate_kernel, tokens, (columns + THREADS - 1) / THREADS, 1, THREADS, 0, &p, stream);
+    struct activate p = {act, gate, up, out, (unsigned)columns};
+    if (columns > 0)
+        LAUNCH(activate_kernel, tokens, (columns + THREADS - 1) / THREADS, 1, THREADS, 0, &p, stream);
+}
+
+/* ── slices ──────────────────────────────────────────────────────────────────────────────────────────────────── */
+
+/* A thread block copies up to JOIN_BYTES of one row of one slice. */
+enum { JOIN_THREADS = 32, JOIN_READS = 8, JOIN_BYTES = 16 * JOIN_READS * JOIN_THREADS };
+
+KERNEL(join_kernel, kernels_join, JOIN_THREADS, 16)
+{
+    const unsigned slice = block_z(), begin = block_y() * JOIN_BYTES;
+    const unsigned end = least(begin + JOIN_BYTES, p->first[slice + 1] - p->first[slice]);
+    const size_t from = slice * p->slice_bytes + (size_t)block_x() * p->stride[slice];
+    const size_t to = (size_t)block_x() * p->first[p->count] + p->first[slice];
+    if (begin < end && (from | to | end) % 16 == 0) {
+        const unsigned at = begin + thread_index() * 16, step = JOIN_THREADS * 16;
+        struct words4 read[JOIN_READS];
+        UNROLL
+        for (unsigned i = 0; i < JOIN_READS; i++)
+            read[i] = read4(p->slices + from + least(at + i * step, end - 16));
+        UNROLL
+        for (unsigned i = 0; i < JOIN_READS; i++) {
+            if (at + i * step < end)
+                *(struct words4 *)(void *)(p->whole + to + at + i * step) = read[i];
+        }
+        return;
+    }
+    for (unsigned at = begin + thread_index() * 2; at < end; at += JOIN_THREADS * 2)
+        *(uint16_t *)(void *)(p->whole + to + at) = *(const uint16_t *)(const void *)(p->slices + from + at);
+}
+
+void kernels_join(cudaStream_t stream, const struct kernels_join *join)
+{
+    struct kernels_join p = *join;
+    LAUNCH(join_kernel, p.rows, (p.slice_bytes / p.rows + JOIN_BYTES - 1) / JOIN_BYTES, p.count, JOIN_THREADS, 0, &p,
+           stream);
 }
 
 /* ── queries, keys, values ───────────────────────────────────────────────────────────────────────────────────── */
@@ -253,8 +310,9 @@ struct store {
     unsigned q_heads, kv_heads, head_dim, half;
     const float *cosines, *sines;
     float query_scale, epsilon;
-    float *q;
-    const float *k, *v, *q_bias, *k_bias, *v_bias, *q_norm, *k_norm;
+    unsigned clamps; /* tensor cores multiply values that a query does not see by zero, so those must be finite */
+    struct kernels_floats q, k, v;
+    const float *q_bias, *k_bias, *v_bias, *q_norm, *k_norm;
     struct backend_kv kv;
     size_t unit_bytes;
 };
@@ -325,12 +383,13 @@ DEVICE void store_head(const struct store *p, const float value[OWN], uint8_t *t
         const unsigned i = thread_index() + j * WARP;
         if (i >= p->head_dim)
             break;
+        const float kept = p->clamps ? clamped(p->kv.type == DECODER_KV_BF16, value[j]) : value[j];
         if (p->kv.type == DECODER_KV_F32)
             ((float *)(void *)to)[i * stride] = value[j];
         else if (p->kv.type == DECODER_KV_INT8)
             to[i * stride] = (uint8_t)rounded_bits(value[j], inverse);
         else
-            ((uint16_t *)(void *)to)[i * stride] = p->kv.type == DECODER_KV_F16 ? half_of(value[j]) : bf16_of(value[j]);
+            ((uint16_t *)(void *)to)[i * stride] = p->kv.type == DECODER_KV_F16 ? half_of(kept) : bf16_of(kept);
     }
 }
 
@@ -339,13 +398,14 @@ KERNEL(store_kernel, store, WARP, 16)
 {
     const unsigned lane = thread_index(), token = block_y(), position = p->positions[token];
     const bool query = block_x() < p->q_heads;
-    const unsigned head = query ? block_x() : block_x() - p->q_heads, heads = query ? p->q_heads : p->kv_heads;
-    const size_t at = ((size_t)token * heads + head) * p->head_dim, bias = (size_t)head * p->head_dim;
+    const unsigned head = query ? block_x() : block_x() - p->q_heads;
+    const size_t at = (size_t)head * p->head_dim;
+    float *x = (query ? p->q.data + token * p->q.stride : p->k.data + token * p->k.stride) + at;
     const float *x_bias = query ? p->q_bias : p->k_bias;
     struct head own;
     float value[OWN];
-    own.x = (query ? p->q : p->k) + at;
-    own.bias = x_bias != NULL ? x_bias + bias : NULL;
+    own.x = x;
+    own.bias = x_bias != NULL ? x_bias + at : NULL;
     own.norm = query ? p->q_norm : p->k_norm;
     own.scale = own.norm != NULL ? head_scale(p, &own) : 1.0f;
     UNROLL
@@ -354,7 +414,7 @@ KERNEL(store_kernel, store, WARP, 16)
     if (query) {
         meet(); /* all have read before any writes */
         for (unsigned j = 0; j < OWN && lane + j * WARP < p->head_dim; j++)
-            p->q[at + lane + j * WARP] = value[j] * p->query_scale;
+            x[lane + j * WARP] = value[j] * p->query_scale;
         return;
     }
     const uint32_t block = p->tables[p->slots[token] * p->table_stride + position / DECODER_BLOCK_TOKENS];
@@ -365,9 +425,9 @@ KERNEL(store_kernel, store, WARP, 16)
                (float *)(void *)(base + p->kv.key_scales) + offset);
     UNROLL
     for (unsigned j = 0; j < OWN; j++)
-        value[j] = lane + j * WARP < p->head_dim
-                       ? biased(p->v + at, p->v_bias != NULL ? p->v_bias + bias : NULL, lane + j * WARP)
-                       : 0.0f;
+        value[j] = lane + j * WARP < p->head_dim ? biased(p->v.data + token * p->v.stride + at,
+                                                          p->v_bias != NULL ? p->v_bias + at : NULL, lane + j * WARP)
+                                                 : 0.0f;
     store_head(p, value, base + p->kv.values + offset * p->kv.head_dim_padded * bytes, 1,
                (float *)(void *)(base + p->kv.value_scales) + offset);
 }
@@ -386,6 +446,7 @@ void kernels_store(cudaStream_t stream, const struct kernels_attention *attentio
     p.cosines = attention->cosines;
     p.sines = attention->sines;
     p.query_scale = attention->query_scale;
+    p.clamps = attention->on_tensor_cores;
     p.q = attention->q;
     p.k = attention->k;
     p.v = attention->v;

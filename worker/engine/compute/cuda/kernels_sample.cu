@@ -330,7 +330,7 @@ KERNEL(sample_kernel, kernels_sampling, THREADS, 2)
     const struct kernels_draw *draw = &p->draws[block_x()];
     struct row row;
     memset(&row, 0, sizeof row);
-    row.logits = p->logits + block_x() * p->vocab;
+    row.logits = p->logits.data + (size_t)block_x() * (unsigned)p->logits.stride; /* 64 bits would spill */
     row.vocab = (unsigned)p->vocab;
     row.end = NO_KEY;
     uint32_t id = KERNELS_UNDRAWN;

@@ -37,14 +37,14 @@ FORWARD(ncclCommInitRank, (ncclComm_t * comm, int nranks, ncclUniqueId commId, i
 FORWARD(ncclCommDestroy, (ncclComm_t comm), (comm))
 FORWARD(ncclCommAbort, (ncclComm_t comm), (comm))
 FORWARD(ncclCommGetAsyncError, (ncclComm_t comm, ncclResult_t *asyncError), (comm, asyncError))
-FORWARD(ncclGroupStart, (void), ())
-FORWARD(ncclGroupEnd, (void), ())
-FORWARD(ncclSend,
-        (const void *sendbuff, size_t count, ncclDataType_t datatype, int peer, ncclComm_t comm, cudaStream_t stream),
-        (sendbuff, count, datatype, peer, comm, stream))
-FORWARD(ncclRecv,
-        (void *recvbuff, size_t count, ncclDataType_t datatype, int peer, ncclComm_t comm, cudaStream_t stream),
-        (recvbuff, count, datatype, peer, comm, stream))
+FORWARD(ncclAllGather,
+        (const void *sendbuff, void *recvbuff, size_t sendcount, ncclDataType_t datatype, ncclComm_t comm,
+         cudaStream_t stream),
+        (sendbuff, recvbuff, sendcount, datatype, comm, stream))
+FORWARD(ncclBroadcast,
+        (const void *sendbuff, void *recvbuff, size_t count, ncclDataType_t datatype, int root, ncclComm_t comm,
+         cudaStream_t stream),
+        (sendbuff, recvbuff, count, datatype, root, comm, stream))
 FORWARD(ncclAllReduce,
         (const void *sendbuff, void *recvbuff, size_t count, ncclDataType_t datatype, ncclRedOp_t op, ncclComm_t comm,
          cudaStream_t stream),

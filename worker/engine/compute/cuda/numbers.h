@@ -4,6 +4,7 @@
 #define SHOAL_WORKER_ENGINE_COMPUTE_CUDA_NUMBERS_H
 
 #include "worker/engine/compute/cuda/device.h"
+#include "worker/engine/compute/cuda/kernels.h"
 
 #define MAGIC 12582912.0f /* 1.5 · 2^23: adding it rounds to the nearest integer, ties to even */
 
@@ -45,6 +46,27 @@ DEVICE void element_pair(const enum element_type type, const uint8_t *base, size
         value[0] = type == ELEMENT_F16 ? half_value((uint16_t)two) : bf16_value((uint16_t)two);
         value[1] = type == ELEMENT_F16 ? half_value((uint16_t)(two >> 16)) : bf16_value((uint16_t)(two >> 16));
     }
+}
+
+/* Within the finite numbers of BF16 or F16. A NaN stays one. */
+DEVICE float clamped(const bool bf16, float value)
+{
+    const float largest = bf16 ? 0x1.fep127f : 65504.0f;
+    return value > largest ? largest : value < -largest ? -largest : value;
+}
+
+/* An input of tensor cores; `type` is BF16 or F16. */
+DEVICE uint16_t rounded(const enum model_type type, float value)
+{
+    return type == MODEL_BF16 ? (uint16_t)halves_of(true, value, 0.0f) : half_of(clamped(false, value));
+}
+
+DEVICE void put(const struct kernels_out *out, size_t row, size_t column, float value)
+{
+    if (out->type == MODEL_F32)
+        ((float *)out->data)[row * out->stride + column] = value;
+    else
+        ((uint16_t *)out->data)[row * out->stride + column] = rounded(out->type, value);
 }
 
 /* exp(x) for x ≤ 88; 0 for x < −87. */

@@ -6,6 +6,9 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/check.h"
+#include "worker/engine/compute/cuda/kernels.h"
+
 bool cuda_ranks_cuda(struct cuda_ranks *ranks, cudaError_t status, const char *what)
 {
     if (status != cudaSuccess && ranks->error[0] == '\0')
@@ -22,13 +25,12 @@ bool cuda_ranks_nccl(struct cuda_ranks *ranks, ncclResult_t status, const char *
     return status == ncclSuccess;
 }
 
-bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t area_max)
+bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t packed_bytes)
 {
-    *ranks = (struct cuda_ranks){.device = device, .area_max = area_max};
+    *ranks = (struct cuda_ranks){.device = device, .packed_bytes = packed_bytes};
     return cuda_ranks_cuda(ranks, cudaSetDevice(device), "can't be used") &&
            cuda_ranks_cuda(ranks, cudaStreamCreate(&ranks->stream), "can't create a stream") &&
-           (area_max == 0 ||
-            cuda_ranks_cuda(ranks, cudaMalloc((void **)&ranks->packed, area_max * sizeof(float)), "allocating memory"));
+           (packed_bytes == 0 || cuda_ranks_cuda(ranks, cudaMalloc(&ranks->packed, packed_bytes), "allocating memory"));
 }
 
 bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, unsigned count)
@@ -40,55 +42,35 @@ bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, u
                            "NCCL failed to initialise");
 }
 
-/* Between the area and the packed slices: rank i's begin behind rows × first[i] floats. */
-static bool copy_slice(struct cuda_ranks *ranks, const struct cuda_area *area, unsigned rank, bool pack)
-{
-    const size_t first = area->first[rank], width = (area->first[rank + 1] - first) * sizeof(float);
-    const size_t pitch = area->columns * sizeof(float);
-    float *packed = ranks->packed + area->rows * first, *in_area = area->data + first;
-    if (width == 0)
-        return true;
-    return cuda_ranks_cuda(ranks,
-                           cudaMemcpy2DAsync(pack ? packed : in_area, pack ? width : pitch, pack ? in_area : packed,
-                                             pack ? pitch : width, width, area->rows, cudaMemcpyDeviceToDevice,
-                                             ranks->stream),
-                           "a copy");
-}
-
-/* To and from each other rank, all at once. */
-static bool exchange(struct cuda_ranks *ranks, const struct cuda_area *area, float *slices)
-{
-    const size_t *first = area->first, rows = area->rows;
-    const size_t own = first[ranks->rank + 1] - first[ranks->rank];
-    bool good = cuda_ranks_nccl(ranks, ncclGroupStart(), "a gather");
-    for (unsigned peer = 0; good && peer < ranks->ranks; peer++) {
-        const size_t theirs = first[peer + 1] - first[peer];
-        if (peer == ranks->rank)
-            continue;
-        if (own > 0)
-            good = cuda_ranks_nccl(ranks,
-                                   ncclSend(slices + rows * first[ranks->rank], rows * own, ncclFloat, (int)peer,
-                                            ranks->comm, ranks->stream),
-                                   "a gather");
-        if (good && theirs > 0)
-            good = cuda_ranks_nccl(
-                ranks,
-                ncclRecv(slices + rows * first[peer], rows * theirs, ncclFloat, (int)peer, ranks->comm, ranks->stream),
-                "a gather");
-    }
-    return cuda_ranks_nccl(ranks, ncclGroupEnd(), "a gather") && good;
-}
-
 bool cuda_ranks_gather(struct cuda_ranks *ranks, const struct cuda_area *area)
 {
-    if (area->rows * area->columns > ranks->area_max)
+    struct kernels_join join = {
+        .slices = ranks->packed, .whole = area->whole, .count = ranks->ranks, .rows = (uint32_t)area->rows};
+    CHECK(ranks->ranks <= KERNELS_SLICES_MAX);
+    for (unsigned i = 0; i < ranks->ranks; i++) {
+        const size_t padded =
+            (area->first[i + 1] - area->first[i] + area->multiple - 1) / area->multiple * area->multiple;
+        join.first[i + 1] = (uint32_t)(area->first[i + 1] * area->element_bytes);
+        join.stride[i] = (uint32_t)(padded * area->element_bytes);
+        join.slice_bytes = MAX_OF(join.slice_bytes, area->rows * join.stride[i]);
+    }
+    if (join.count * join.slice_bytes > ranks->packed_bytes)
         return cuda_ranks_cuda(ranks, cudaErrorInvalidValue, "an area larger than declared");
-    if (area->rows == 1)
-        return exchange(ranks, area, area->data);
-    bool good = copy_slice(ranks, area, ranks->rank, true) && exchange(ranks, area, ranks->packed);
-    for (unsigned peer = 0; good && peer < ranks->ranks; peer++)
-        good = peer == ranks->rank || copy_slice(ranks, area, peer, false);
-    return good;
+    const bool arrives_whole = join.count * join.slice_bytes == join.first[join.count]; /* one row, without padding */
+    if (!cuda_ranks_nccl(ranks,
+                         ncclAllGather(area->own, arrives_whole ? area->whole : ranks->packed, join.slice_bytes,
+                                       ncclUint8, ranks->comm, ranks->stream),
+                         "a gather"))
+        return false;
+    if (!arrives_whole)
+        kernels_join(ranks->stream, &join);
+    return true;
+}
+
+bool cuda_ranks_broadcast(struct cuda_ranks *ranks, void *data, size_t bytes)
+{
+    return cuda_ranks_nccl(ranks, ncclBroadcast(data, data, bytes, ncclUint8, 0, ranks->comm, ranks->stream),
+                           "a broadcast");
 }
 
 /* After any failure others may wait for us, or we for them: then the group is aborted, since an orderly end would wait,

@@ -1,11 +1,10 @@
 /* cuda/ranks_nccl: the ranks of a stage whose activations lie on GPUs.
  *
  * Ranks on CPUs write into memory that all of them see, so a gather is a meeting and moves nothing (group.h). On GPUs
- * each rank has an area of its own, as large as the whole, and writes its columns of every row there; the gather brings
- * it the others'. NCCL only moves bytes, nothing is summed between ranks: the bits are those of a single one.
+ * each rank computes its columns of every row into a slice of its own, and the gather brings it whole rows. NCCL only
+ * moves bytes, nothing is summed between ranks: the bits are those of a single one.
  *
- *   rank 0: [ own │ · ]  ── gather ──▶  [ own │ 1's ]      one row (a token): in place
- *   rank 1: [ ·  │ own ] ── gather ──▶  [ 0's │ own ]      more: packed, moved, unpacked
+ *   own slice ── ncclAllGather ──▶ all slices, each padded to the largest ── kernels_join ──▶ whole rows
  *
  * A rank is a device and the thread or process that drives it; calls of one rank come from one thread. Gathers are
  * queued on the rank's stream, behind the kernels that wrote and before those that will read; who needs the result on
@@ -24,23 +23,27 @@ struct cuda_ranks {
     int device;
     cudaStream_t stream;
     ncclComm_t comm;
-    float *packed; /* [area_max], on the device: slices one behind the other */
-    size_t area_max;
+    void *packed; /* [packed_bytes], on the device: slices one behind the other */
+    size_t packed_bytes;
     char error[160]; /* "": none */
 };
 
-/* Something of [rows][columns] floats, on the device. Rank i's columns are first[i] … first[i + 1] − 1. */
+/* Rows on the device, of which rank i has columns first[i] … first[i + 1] − 1. */
 struct cuda_area {
-    float *data;
-    size_t rows, columns;
+    const void *own; /* [rows][the rank's columns, padded]; its buffer has room for the widest rank's */
+    void *whole;     /* [rows][first[ranks]] */
+    size_t rows, element_bytes;
+    size_t multiple;     /* that each rank's columns are padded to */
     const size_t *first; /* [ranks + 1] */
 };
 
-/* The device's part, which waits for nobody: a stream, and memory for areas of up to `area_max` floats. */
-bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t area_max);
+/* The device's part, which waits for nobody: a stream, and memory for ranks × the largest slice of any gather. */
+bool cuda_ranks_prepare(struct cuda_ranks *ranks, int device, size_t packed_bytes);
 /* Meets the other ranks; returns when all `count` have come with the same id (ncclGetUniqueId, made by one of them). */
 bool cuda_ranks_join(struct cuda_ranks *ranks, ncclUniqueId id, unsigned rank, unsigned count);
 bool cuda_ranks_gather(struct cuda_ranks *ranks, const struct cuda_area *area);
+/* Gives all ranks the bytes of rank 0. */
+bool cuda_ranks_broadcast(struct cuda_ranks *ranks, void *data, size_t bytes);
 /* Until the stream is through; false: something on it failed, or `patience_s` were over and the group is given up. */
 bool cuda_ranks_wait(struct cuda_ranks *ranks, double patience_s);
 /* Until the event (NULL: all that was queued) has come, at most to `end_s` by cuda_ranks_now_s. */

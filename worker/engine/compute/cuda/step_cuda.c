@@ -22,10 +22,9 @@ struct step {
     /* In the device's memory. */
     const uint32_t *ids, *positions, *slots, *wanted;
     const float *cosines[MODEL_ROPES], *sines[MODEL_ROPES];
-    struct kernels_tiles decode, prompt;
     struct kernels_sampling sampling;
-    const float *post_norm, *bias; /* what is still to be added to x: device->block, normed by it, or a bias */
-    struct backend_matmul input;   /* of the layer's next products */
+    struct kernels_rows stream; /* device->x, with what is still to be added to it and the next norm */
+    struct kernels_out middle;  /* what attention or the gate gave, in the type that the next product reads */
 };
 
 /* ── what goes over ──────────────────────────────────────────────────────────────────────────────────────────── */
@@ -53,27 +52,14 @@ static const void *put(struct inputs *inputs, const void *from, size_t bytes)
     return there;
 }
 
-/* Tokens of one stream attend together, so many at a time. Lists the tiles of one token, or the others. */
-static struct kernels_tiles place_tiles(struct step *step, bool single)
+static void place_work(struct step *step, struct window_work *window)
 {
-    const struct device_step *given = step->given;
     struct inputs *inputs = &step->device->inputs;
-    struct kernels_tiles tiles = {0};
-    void *host;
-    (void)room(inputs, 0, &host); /* how much is known only at the end */
-    for (size_t i = 0; i < given->rows_count; i++) {
-        const struct device_row *row = &given->rows[i];
-        for (uint32_t t = 0; t < row->count; t += KERNELS_TILE_TOKENS) {
-            const struct kernels_tile tile = {row->slot, row->token + t,
-                                              MIN_OF(row->count - t, (uint32_t)KERNELS_TILE_TOKENS)};
-            if ((tile.count == 1) != single)
-                continue;
-            ((struct kernels_tile *)host)[tiles.count++] = tile;
-            tiles.position_max = MAX_OF(tiles.position_max, given->positions[tile.token + tile.count - 1]);
-        }
-    }
-    tiles.tile = room(inputs, tiles.count * sizeof(*tiles.tile), &host);
-    return tiles;
+    void *merges, *works;
+    window->merges = room(inputs, step->tokens * sizeof(*window->merges), &merges);
+    (void)room(inputs, 0, &works); /* how much is known only at the end */
+    const size_t count = attention_plan_make(&window->plan, step->given, works, merges);
+    window->works = room(inputs, count * sizeof(*window->works), &works);
 }
 
 static void place_rows(struct step *step)
@@ -86,8 +72,8 @@ static void place_rows(struct step *step)
         for (uint32_t t = 0; t < row->count; t++)
             slots[row->token + t] = row->slot;
     }
-    step->decode = place_tiles(step, true);
-    step->prompt = place_tiles(step, false);
+    for (size_t i = 0; i < step->device->windows_count; i++)
+        place_work(step, &step->device->windows[i]);
 }
 
 static void place_draws(struct step *step)
@@ -96,8 +82,7 @@ static void place_draws(struct step *step)
     const size_t rows = device->config.rank == 0 ? step->given->wanted_count : 0;
     void *draws_host, *adjusts_host;
     step->sampling =
-        (struct kernels_sampling){.logits = device->logits,
-                                  .rows = rows,
+        (struct kernels_sampling){.rows = rows,
                                   .vocab = device->config.vocab,
                                   .cap = device->config.logit_cap,
                                   .draws = room(&device->inputs, rows * sizeof(struct kernels_draw), &draws_host),
@@ -158,64 +143,42 @@ static bool copy_inputs(struct step *step)
 
 /* ── layers ──────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-static bool gather_rows(struct step *step, float *data, size_t rows, const size_t *first)
+/* The rank's columns of a product's results become whole rows. */
+static bool gather_results(struct device *device, struct kernels_floats *results, size_t rows, const size_t *first)
 {
-    struct cuda_ranks *ranks = &step->device->ranks;
-    const struct cuda_area area = {
-        .data = data, .rows = rows, .columns = first[step->device->config.ranks], .first = first};
-    return step->device->config.ranks == 1 || cuda_ranks_gather(ranks, &area);
+    const struct cuda_area area = {results->data, device->whole, rows, sizeof(float), BACKEND_PACK, first};
+    if (device->config.ranks == 1)
+        return true;
+    *results = (struct kernels_floats){device->whole, first[device->config.ranks]};
+    return cuda_ranks_gather(&device->ranks, &area);
 }
 
-static bool gather(struct step *step, float *data, const size_t *first)
-{
-    return gather_rows(step, data, step->tokens, first);
-}
-
-static bool is_integer(const struct backend_matrix *matrix)
-{
-    return backend_type_is_integer(matrix->type);
-}
-
-/* Rows of x as the input of products: normed by `norm` if there is one, quantised for integer weights. The residual
- * stream is brought up to date first. */
-static struct backend_matmul prepare(struct step *step, float *x, const uint32_t *rows, size_t count, size_t columns,
-                                     const float *norm, bool integer)
+/* Brings the residual stream up to date, norms it into each form that the matrices read, and multiplies. */
+static void multiply_stream(struct step *step, const struct backend_matrix *matrices, size_t count,
+                            struct kernels_floats *results)
 {
     struct device *device = step->device;
-    const bool copied = norm != NULL || rows != NULL;
-    device->act.columns = columns;
-    struct kernels_rows call = {.x = x,
-                                .rows = rows,
-                                .count = count,
-                                .columns = columns,
-                                .norm = norm,
-                                .epsilon = device->config.epsilon,
-                                .out = copied ? device->normed : NULL,
-                                .act = integer ? &device->act : NULL};
-    if (x == device->x) {
-        call.block = step->post_norm != NULL ? device->block : NULL;
-        call.block_norm = step->post_norm;
-        call.bias = step->bias;
-        step->post_norm = step->bias = NULL;
+    struct kernels_rows call = step->stream;
+    device->act.columns = call.columns;
+    for (const struct backend_matrix *matrix = matrices; matrix < matrices + count; matrix++) {
+        const enum model_type type = fast_input_type(&device->fast, matrix);
+        if (backend_type_is_integer(matrix->type))
+            call.act = &device->act;
+        else if (type == MODEL_F16)
+            call.f16 = device->f16;
+        else if (type == MODEL_BF16)
+            call.bf16 = device->bf16;
+        else
+            call.out = device->normed;
     }
-    if (copied || integer || call.block != NULL || call.bias != NULL)
-        kernels_prepare(device->ranks.stream, &call);
-    return (struct backend_matmul){
-        .act = &device->act, .x = copied ? device->normed : x, .x_stride = columns, .token_last = count};
+    const struct fast_input input = {call.count, call.out, call.f16, call.bf16, call.act};
+    kernels_prepare(device->ranks.stream, &call);
+    step->stream.block.data = NULL;
+    fast_multiply(&device->fast, &input, matrices, count, device->y, results);
 }
 
-static struct backend_matmul product(const struct backend_matmul *input, const struct backend_matrix *matrix, float *y,
-                                     size_t y_stride, bool add)
-{
-    struct backend_matmul call = *input;
-    call.matrix = matrix;
-    call.y = y;
-    call.y_stride = y_stride;
-    call.add = add;
-    return call;
-}
-
-static struct kernels_attention attention_of(const struct step *step, size_t layer)
+static struct kernels_attention attention_of(const struct step *step, size_t layer, const struct window_work *window,
+                                             const struct kernels_floats qkv[3])
 {
     struct device *device = step->device;
     const struct device_config *config = &device->config;
@@ -235,8 +198,9 @@ static struct kernels_attention attention_of(const struct step *step, size_t lay
                                       .slots = step->slots,
                                       .tables = device->tables,
                                       .table_stride = config->blocks_per_slot_max,
-                                      .decode = step->decode,
-                                      .prompt = step->prompt,
+                                      .works = window->works,
+                                      .merges = window->merges,
+                                      .on_tensor_cores = config->products->tensor_attention,
                                       .q_heads = own->q_heads.count,
                                       .kv_heads = own->kv_heads.count,
                                       .head_dim = config->head_dim,
@@ -247,9 +211,9 @@ static struct kernels_attention attention_of(const struct step *step, size_t lay
                                       .sines = step->sines[weights->rope],
                                       .half = config->rope_dim / 2,
                                       .query_scale = config->query_scale,
-                                      .q = device->q,
-                                      .k = device->k,
-                                      .v = device->v,
+                                      .q = qkv[0],
+                                      .k = qkv[1],
+                                      .v = qkv[2],
                                       .q_bias = weights->vector[ROLE_Q_BIAS],
                                       .k_bias = weights->vector[ROLE_K_BIAS],
                                       .v_bias = weights->vector[ROLE_V_BIAS],
@@ -258,10 +222,8 @@ static struct kernels_attention attention_of(const struct step *step, size_t lay
                                       .epsilon = config->epsilon,
                                       .kv = kv,
                                       .unit_bytes = config->pool->unit_bytes,
-                                      .out = device->attended + own->q_heads.first * config->head_dim,
-                                      .out_stride = config->q_heads * config->head_dim,
-                                      .scratch = device->scratch,
-                                      .scratch_floats = device->scratch_floats};
+                                      .out = step->middle,
+                                      .scratch = device->scratch};
 }
 
 /* The host doesn't know yet what the device is at: this is for a profiler alone. queue_layer ends the last one. */
@@ -278,18 +240,19 @@ static void part_note(void *context, size_t layer, enum group_operation next)
     ranges_begin(names[next], layer);
 }
 
+/* The residual stream is prepared only when the matrices that read it are known. */
 static void part_input(void *context, enum layer_rows rows, const float *norm, bool integer)
 {
     struct step *step = context;
-    const struct device *device = step->device;
-    const struct device_config *config = &device->config;
-    if (rows == LAYER_STREAM)
-        step->input = prepare(step, device->x, NULL, step->tokens, config->hidden, norm, integer);
-    else if (rows == LAYER_ATTENDED)
-        step->input =
-            prepare(step, device->attended, NULL, step->tokens, config->q_heads * config->head_dim, norm, integer);
-    else
-        step->input = prepare(step, device->gate, NULL, step->tokens, config->ffn, norm, integer);
+    struct device *device = step->device;
+    step->stream.norm = norm;
+    if (rows == LAYER_STREAM || !integer)
+        return;
+    device->act.columns = step->middle.stride;
+    kernels_prepare(device->ranks.stream, &(struct kernels_rows){.x = step->middle.data,
+                                                                 .count = step->tokens,
+                                                                 .columns = step->middle.stride,
+                                                                 .act = &device->act});
 }
 
 static void part_mix(void *context, size_t layer)
@@ -297,14 +260,16 @@ static void part_mix(void *context, size_t layer)
     struct step *step = context;
     const struct device *device = step->device;
     const struct backend_matrix *matrix = step->weights->layer[layer].matrix;
-    const struct backend_matmul qkv[] = {product(&step->input, &matrix[ROLE_Q], device->q, matrix[ROLE_Q].rows, false),
-                                         product(&step->input, &matrix[ROLE_K], device->k, matrix[ROLE_K].rows, false),
-                                         product(&step->input, &matrix[ROLE_V], device->v, matrix[ROLE_V].rows, false)};
-    const struct kernels_attention attention = attention_of(step, layer);
-    fast_multiply(&device->fast, qkv, COUNT_OF(qkv));
+    const struct window_work *window = device_window(device, step->weights->layer[layer].window);
+    struct kernels_floats qkv[3];
+    multiply_stream(step, &matrix[ROLE_Q], COUNT_OF(qkv), qkv);
+    step->middle =
+        (struct kernels_out){device->middle, matrix[ROLE_Q].rows, fast_input_type(&device->fast, &matrix[ROLE_O])};
+    const struct kernels_attention attention = attention_of(step, layer, window, qkv);
     kernels_store(device->ranks.stream, &attention);
     part_note(context, layer, GROUP_ATTEND);
-    kernels_attend(step->device->ranks.stream, &attention);
+    for (size_t i = 0; i < window->plan.rounds_count; i++)
+        kernels_attend(device->ranks.stream, &attention, &window->plan.rounds[i]);
 }
 
 static void part_gate(void *context, size_t layer)
@@ -312,36 +277,37 @@ static void part_gate(void *context, size_t layer)
     struct step *step = context;
     const struct device *device = step->device;
     const struct backend_matrix *matrix = step->weights->layer[layer].matrix;
-    const struct group_slice slice = step->weights->slices.ffn;
-    const size_t ffn = device->config.ffn;
-    const struct backend_matmul both[] = {
-        product(&step->input, &matrix[ROLE_GATE], device->gate + slice.first, ffn, false),
-        product(&step->input, &matrix[ROLE_UP], device->up, slice.count, false)};
-    fast_multiply(&device->fast, both, COUNT_OF(both));
-    kernels_activate(device->ranks.stream, device->config.act, device->gate + slice.first, ffn, device->up, slice.count,
-                     slice.count, step->tokens);
+    const size_t columns = step->weights->slices.ffn.count;
+    struct kernels_floats both[2];
+    multiply_stream(step, &matrix[ROLE_GATE], COUNT_OF(both), both);
+    step->middle = (struct kernels_out){device->middle, columns, fast_input_type(&device->fast, &matrix[ROLE_DOWN])};
+    kernels_activate(device->ranks.stream, device->config.act, both[0], both[1], step->middle, columns, step->tokens);
 }
 
 static bool part_gather(void *context, enum layer_rows rows)
 {
     struct step *step = context;
     struct device *device = step->device;
-    return rows == LAYER_ATTENDED ? gather(step, device->attended, device->attended_first)
-                                  : gather(step, device->gate, device->ffn_first);
+    const size_t *first = rows == LAYER_ATTENDED ? device->attended_first : device->ffn_first;
+    const size_t element_bytes = step->middle.type == MODEL_F32 ? sizeof(float) : sizeof(uint16_t);
+    const struct cuda_area area = {device->middle, device->whole, step->tokens, element_bytes, 1, first};
+    if (device->config.ranks == 1)
+        return true;
+    step->middle = (struct kernels_out){device->whole, first[device->config.ranks], step->middle.type};
+    return cuda_ranks_gather(&device->ranks, &area);
 }
 
-/* What else is to be done to whole rows is left for the next input. */
+/* The addition itself is left to the next reader of the residual stream. */
 static bool part_add(void *context, const struct backend_matrix *matrix, const float *bias, const float *norm)
 {
     struct step *step = context;
     struct device *device = step->device;
-    float *to = norm != NULL ? device->block : device->x;
-    const struct backend_matmul last =
-        product(&step->input, matrix, to + step->weights->slices.hidden.first, device->config.hidden, norm == NULL);
-    fast_multiply(&device->fast, &last, 1);
-    step->post_norm = norm;
-    step->bias = bias;
-    return gather(step, to, device->hidden_first);
+    const void *middle = step->middle.data;
+    const struct fast_input input = {step->tokens, middle, middle, middle, &device->act};
+    fast_multiply(&device->fast, &input, matrix, 1, device->y, &step->stream.block);
+    step->stream.block_norm = norm;
+    step->stream.bias = bias;
+    return gather_results(device, &step->stream.block, step->tokens, device->hidden_first);
 }
 
 static const struct layer_parts parts = {
@@ -354,7 +320,8 @@ static bool enter(struct step *step)
 {
     struct device *device = step->device;
     const size_t hidden = device->config.hidden;
-    size_t from_first[DEVICE_RANKS_MAX + 1] = {0};
+    step->stream = (struct kernels_rows){
+        .x = device->x, .count = step->tokens, .columns = hidden, .epsilon = device->config.epsilon};
     if (step->given->x_in != NULL)
         return check(device,
                      cudaMemcpyAsync(device->x, step->given->x_in, step->tokens * hidden * sizeof(float),
@@ -363,9 +330,8 @@ static bool enter(struct step *step)
     if (device->config.rank == 0)
         fast_embed(&device->fast, &step->weights->embedding, step->ids, step->tokens, device->config.embedding_scale,
                    device->x);
-    for (unsigned rank = 1; rank <= device->config.ranks; rank++)
-        from_first[rank] = hidden;
-    return gather(step, device->x, from_first);
+    return device->config.ranks == 1 ||
+           cuda_ranks_broadcast(&device->ranks, device->x, step->tokens * hidden * sizeof(float));
 }
 
 /* When the tokens have come: the logits of the rows that need them. */
@@ -373,6 +339,7 @@ static bool copy_logits(struct step *step)
 {
     struct device *device = step->device;
     const size_t vocab = device->config.vocab;
+    const struct kernels_floats logits = step->sampling.logits;
     bool good = true;
     for (size_t i = 0; i < step->sampling.rows && good; i++) {
         struct device_draw *draw = &step->given->draws[i];
@@ -380,7 +347,7 @@ static bool copy_logits(struct step *step)
         draw->logits = draw->wants_logits || draw->id == DEVICE_UNDRAWN ? device->host_logits + i * vocab : NULL;
         good = draw->logits == NULL ||
                check(device,
-                     cudaMemcpyAsync(draw->logits, device->logits + i * vocab, vocab * sizeof(float),
+                     cudaMemcpyAsync(draw->logits, logits.data + i * logits.stride, vocab * sizeof(float),
                                      cudaMemcpyDeviceToHost, device->ranks.stream),
                      "logits from it");
     }
@@ -392,15 +359,14 @@ static bool compute_logits(struct step *step)
 {
     struct device *device = step->device;
     const struct weights *weights = step->weights;
-    const size_t wanted = step->given->wanted_count, vocab = device->config.vocab;
+    const size_t wanted = step->given->wanted_count;
     if (wanted == 0)
         return true;
-    const struct backend_matmul input = prepare(step, device->x, step->wanted, wanted, device->config.hidden,
-                                                weights->output_norm, is_integer(&weights->output));
-    const struct backend_matmul output =
-        product(&input, &weights->output, device->logits + weights->slices.vocab.first, vocab, false);
-    fast_multiply(&device->fast, &output, 1);
-    if (!gather_rows(step, device->logits, wanted, device->vocab_first))
+    step->stream.rows = step->wanted;
+    step->stream.count = wanted;
+    step->stream.norm = weights->output_norm;
+    multiply_stream(step, &weights->output, 1, &step->sampling.logits);
+    if (!gather_results(device, &step->sampling.logits, wanted, device->vocab_first))
         return false;
     if (device->config.rank > 0)
         return true;
@@ -440,8 +406,8 @@ static bool queue(struct step *step)
     bool good = check(device, cudaSetDevice(device->ranks.device), "can't be used") && copy_inputs(step) && enter(step);
     for (size_t layer = 0; layer < device->config.layers && good; layer++)
         good = queue_layer(step, layer);
-    if (step->given->x_out != NULL && (step->post_norm != NULL || step->bias != NULL))
-        (void)prepare(step, device->x, NULL, step->tokens, device->config.hidden, NULL, false);
+    if (good && step->given->x_out != NULL)
+        kernels_prepare(device->ranks.stream, &step->stream); /* adds the last layer's result */
     return good && compute_logits(step) && check(device, cudaGetLastError(), "a kernel") &&
            device->ranks.error[0] == '\0';
 }

@@ -20,13 +20,14 @@ enum {
     STEPS = 3,
     LONG_TOKENS = 262,
     SHORT_TOKENS = 20,
+    TOKENS_MAX = LONG_TOKENS + 2 * SHORT_TOKENS,
     BLOCKS_EACH = LONG_TOKENS / DECODER_BLOCK_TOKENS + 1
 };
 
 /* All streams have the same ids; the short ones end at the same token. */
 enum stream {
-    LONG,    /* crosses the end of a span of attention */
-    WHOLE,   /* a prompt in one piece */
+    LONG,  /* crosses the end of a span of attention, and decodes its prompt's last token again, with the spans apart */
+    WHOLE, /* a prompt in one piece */
     CHUNKED, /* the same in other pieces */
     STREAMS
 };
@@ -59,6 +60,7 @@ struct probe {
     struct model_layer layers[LAYERS_MAX];
     struct results cpu, device;
     double distance; /* between the two */
+    char fault[80];  /* of the latest run on the device; "": none in its results */
 };
 
 /* ---- the model ---- */
@@ -93,24 +95,45 @@ static void shorten_model(struct probe *probe)
     }
 }
 
-/* False: the list is full. */
-static bool list_shape(struct device_products *products, const struct model_tensor *tensor, size_t rows)
+/* rows: whole packs. False: the list is full. */
+static bool list_shape(struct device_products *products, const struct model_tensor *tensor, size_t rows, size_t tokens)
 {
-    rows = backend_packs(rows) * BACKEND_PACK;
-    if (rows == 0 || !device_type_is_half(tensor->type) ||
-        device_shape_of(products, tensor->type, rows, tensor->columns) != NULL) {
+    if (rows == 0 || !device_type_is_half(tensor->type)) {
         return true;
     }
-    if (products->shapes_count == DEVICE_SHAPES_MAX) {
+    const struct device_shape *listed = device_shape_of(products, tensor->type, rows, tensor->columns);
+    const size_t i = listed != NULL ? (size_t)(listed - products->shapes) : products->shapes_count;
+    if (i == DEVICE_SHAPES_MAX) {
         return false;
     }
-    products->shapes[products->shapes_count++] =
-        (struct device_shape){.type = tensor->type, .rows = rows, .columns = tensor->columns};
+    products->shapes_count += listed == NULL;
+    products->shapes[i] = (struct device_shape){.type = tensor->type,
+                                                .rows = rows,
+                                                .columns = tensor->columns,
+                                                .tokens_max = MAX_OF(tokens, products->shapes[i].tokens_max)};
     return true;
 }
 
+/* Neighbours that have their input and type in common are multiplied as one matrix. */
+static bool list_layer(struct device_products *products, const struct model_tensor *tensors, const size_t *rows,
+                       size_t tokens)
+{
+    bool fits = true;
+    size_t packs = 0;
+    for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
+        const bool shares_input = role == ROLE_Q || role == ROLE_K || role == ROLE_GATE;
+        packs += backend_packs(rows[role]);
+        if (!shares_input || tensors[role].type != tensors[role + 1].type) {
+            fits = fits && list_shape(products, &tensors[role], packs * BACKEND_PACK, tokens);
+            packs = 0;
+        }
+    }
+    return fits;
+}
+
 /* Of every rank, in all stages. */
-static bool list_shapes(struct device_products *products, const struct model_desc *desc, unsigned ranks)
+static bool list_shapes(struct device_products *products, const struct model_desc *desc, unsigned ranks, size_t tokens,
+                        size_t slots)
 {
     bool fits = true;
     for (struct group member = {.ranks = ranks, .stages = 1}; member.rank < ranks; member.rank++) {
@@ -125,11 +148,9 @@ static bool list_shapes(struct device_products *products, const struct model_des
                                                [ROLE_UP] = own.ffn.count,
                                                [ROLE_DOWN] = own.hidden.count};
         for (size_t layer = 0; layer < desc->layers; layer++) {
-            for (enum model_role role = 0; role < ROLE_PLAIN_COUNT; role++) {
-                fits = fits && list_shape(products, &desc->layer[layer].tensor[role], rows[role]);
-            }
+            fits = fits && list_layer(products, desc->layer[layer].tensor, rows, tokens);
         }
-        fits = fits && list_shape(products, &desc->output, own.vocab.count);
+        fits = fits && list_shape(products, &desc->output, backend_packs(own.vocab.count) * BACKEND_PACK, slots);
     }
     return fits;
 }
@@ -161,7 +182,7 @@ static enum status run_step(struct probe *probe, struct decoder *decoder, const 
                                                     .new_blocks_count = step == 0 ? BLOCKS_EACH : 0,
                                                     .sampling = samplings[stream],
                                                     .want_token = true};
-        positions[stream] += count;
+        positions[stream] += count - (stream == LONG && step == 0);
         plan.tokens += count;
     }
     const enum status status =
@@ -187,7 +208,7 @@ static enum status compute(struct probe *probe, const struct device_products *pr
                                           .kv_type = probe->config->kv_type,
                                           .blocks = STREAMS * BLOCKS_EACH,
                                           .slots = STREAMS,
-                                          .tokens_max = LONG_TOKENS + (STREAMS - 1) * SHORT_TOKENS,
+                                          .tokens_max = TOKENS_MAX,
                                           .blocks_per_slot_max = BLOCKS_EACH};
     uint32_t ids[LONG_TOKENS], positions[STREAMS] = {0};
     struct decoder *decoder = NULL;
@@ -229,9 +250,14 @@ static uint64_t hash_of(const void *logits, size_t bytes)
     return hash_xx64(logits, bytes, 0);
 }
 
+static bool uses_tensor_cores(const struct device_products *products)
+{
+    return products->rung != DEVICE_RUNG_EXACT || products->tensor_attention;
+}
+
 static enum status judge(struct probe *probe, const struct device_products *products, struct error *error)
 {
-    const bool is_exact = products->rung == DEVICE_RUNG_EXACT;
+    const bool is_exact = !uses_tensor_cores(products);
     const struct results *got = &probe->device;
     const enum status status = compute(probe, products, &probe->device, error);
     if (status != STATUS_OK) {
@@ -239,21 +265,22 @@ static enum status judge(struct probe *probe, const struct device_products *prod
     }
     const double distance = probe->distance = distance_of(got, &probe->cpu);
     const size_t row_bytes = sizeof(got->logits[0][0]);
-    char fault[80];
     if (isnan(distance)) {
-        (void)snprintf(fault, sizeof(fault), "its logits are not finite");
+        (void)snprintf(probe->fault, sizeof(probe->fault), "its logits are not finite");
     } else if (distance > (is_exact ? exact_distance_max : fast_distance_max)) {
-        (void)snprintf(fault, sizeof(fault), "its logits differ from the CPU's by %.3g%%", distance * 100);
+        (void)snprintf(probe->fault, sizeof(probe->fault), "its logits differ from the CPU's by %.3g%%",
+                       distance * 100);
     } else if (hash_of(got->logits[STEPS - 1][WHOLE], row_bytes) !=
-               hash_of(got->logits[STEPS - 1][CHUNKED], row_bytes)) {
-        (void)snprintf(fault, sizeof(fault), "its logits depend on the batch");
+                   hash_of(got->logits[STEPS - 1][CHUNKED], row_bytes) ||
+               hash_of(got->logits[0][LONG], row_bytes) != hash_of(got->logits[1][LONG], row_bytes)) {
+        (void)snprintf(probe->fault, sizeof(probe->fault), "its logits depend on the batch");
     } else if (got->misdrawn > 0) {
-        (void)snprintf(fault, sizeof(fault), "it draws other tokens than the host");
+        (void)snprintf(probe->fault, sizeof(probe->fault), "it draws other tokens than the host");
     } else {
         return STATUS_OK;
     }
     return error_set(error, STATUS_CONFLICT, "CUDA device %u computes wrongly%s: %s. %s", probe->index,
-                     is_exact ? "" : " on tensor cores", fault,
+                     is_exact ? "" : " on tensor cores", probe->fault,
                      is_exact ? "Check the GPU and its driver, or use another one." : "Use --device cuda.");
 }
 
@@ -277,23 +304,44 @@ static enum status probe_exact(struct probe *probe, const struct device_products
     return status;
 }
 
+/* A device whose products fell back to the exact kernels stays in the CPU's class, so it attends exactly, too. */
+static enum status judge_fast(struct probe *probe, struct device_products *products, struct error *error)
+{
+    struct error failure = {0};
+    products->tensor_attention = device_attention_fits(&probe->desc, probe->config->kv_type) &&
+                                 (products->rung != DEVICE_RUNG_EXACT || products->shapes_count == 0);
+    if (products->tensor_attention) {
+        if (judge(probe, products, &failure) == STATUS_OK) {
+            return STATUS_OK;
+        }
+        products->tensor_attention = false;
+        device_warn(&products->warning, "cuda-fast fell back to the slower exact attention: on tensor cores, %s",
+                    probe->fault[0] != '\0' ? probe->fault : failure.text);
+    }
+    return uses_tensor_cores(products) ? judge(probe, products, error) : STATUS_OK;
+}
+
 static enum status probe_fast(struct probe *probe, struct device_products *products, uint64_t *class_id,
                               struct error *error)
 {
     const struct decoder_config *config = probe->config;
     struct device_facts facts;
     enum status status = probe->ops->facts(probe->index, &facts, error);
-    if (!list_shapes(products, config->desc, config->group != NULL ? config->group->ranks : 1) ||
-        !list_shapes(products, &probe->desc, 1)) {
+    if (!list_shapes(products, config->desc, config->group != NULL ? config->group->ranks : 1, config->tokens_max,
+                     config->slots) ||
+        !list_shapes(products, &probe->desc, 1, TOKENS_MAX, STREAMS)) {
         (void)snprintf(products->why, sizeof(products->why), "the model has too many shapes of matrices");
     } else if (products->shapes_count == 0) {
         (void)snprintf(products->why, sizeof(products->why), "the model has no BF16 or F16 matrices");
     } else if (status == STATUS_OK) {
         status = probe->ops->choose(probe->index, products, error);
     }
-    if (status == STATUS_OK && products->rung != DEVICE_RUNG_EXACT) {
-        const uint64_t like[] = {products->hash, products->version, facts.architecture, facts.processors};
-        status = judge(probe, products, error);
+    if (status == STATUS_OK) {
+        status = judge_fast(probe, products, error);
+    }
+    if (status == STATUS_OK && uses_tensor_cores(products)) {
+        const uint64_t like[] = {products->hash, products->version, facts.architecture, facts.processors,
+                                 products->tensor_attention};
         *class_id = hash_xx64(&probe->device, sizeof(probe->device), hash_xx64(like, sizeof(like), *class_id));
     }
     if (products->rung != DEVICE_RUNG_TUNED && products->shapes_count > 0) {
@@ -302,8 +350,9 @@ static enum status probe_fast(struct probe *probe, struct device_products *produ
     }
     if (status == STATUS_OK) {
         log_event(products->rung == DEVICE_RUNG_TUNED || products->shapes_count == 0 ? LOG_INFO : LOG_WARN, "engine",
-                  "device_products", "device=%u rung=%s shapes=%zu from_cpu=%.4f detail=%s", probe->index,
-                  device_rung_name(products->rung), products->shapes_count, probe->distance, log_quoted(products->why));
+                  "device_products", "device=%u rung=%s attention=%s shapes=%zu from_cpu=%.4f detail=%s", probe->index,
+                  device_rung_name(products->rung), products->tensor_attention ? "tensor" : "exact",
+                  products->shapes_count, probe->distance, log_quoted(products->why));
     }
     return status;
 }

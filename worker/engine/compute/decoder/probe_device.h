@@ -2,7 +2,8 @@
  *
  * A few of the model's own layers run on the CPU and on the device: several streams, as prompts, in chunks and token by
  * token. With the exact kernels, equal bits put the device in the CPU's class, and nearly equal logits in a class of its own.
- * "cuda-fast" then chooses algorithms for tensor cores, runs the same again, and has a class that only like devices share.
+ * "cuda-fast" then chooses algorithms for tensor cores, runs the same again, and has a class that only like devices share. If
+ * that run fails with attention on tensor cores, it is repeated with the exact attention.
  *
  * CONFLICT: the device's logits are not finite, are far from the CPU's or depend on the batch, or it draws other tokens than
  * the host. All members of a group probe the same, whatever their slices, so like devices agree on the class. */
