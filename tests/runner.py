@@ -296,6 +296,13 @@ def script(results: Results, name: str, *command: str) -> None:
         results.fail(name, f"{shlex.join(command)} failed; see above")
 
 
+def gpu_kernels(results: Results) -> None:
+    if shutil.which("nvcc") or Path(os.environ.get("CUDA_HOME", "/usr/local/cuda"), "bin/nvcc").exists():
+        script(results, "gpu-kernels", "tests/gpu/outside.py")
+    else:
+        results.skipped["gpu-kernels"] = "the CUDA compiler is not installed"
+
+
 def new_seeds(results: Results, shard: Shard) -> None:
     first = shard.seed * NEW_SEEDS if shard.seed else random.randrange(1000, 10**9)
     script(results, "new-seeds", "chaos/simulate", "--no-shrink", "--seed", str(first), "--seeds", str(NEW_SEEDS // shard.count))
@@ -353,6 +360,7 @@ PARTS = {
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
     "differential": Part([RELEASE, "transformers"],
                          lambda results, shard: differential(results, shard, *files_of("tests/differential"))),
+    "gpu-kernels": Part([], lambda results, _: gpu_kernels(results)),
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "arm64": Part([RELEASE, "arm64 build"], arm64),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),

@@ -188,7 +188,8 @@ class Choosing(unittest.TestCase):
         for name, taken in shards.items():
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
         self.assertEqual(set(runner.PARTS) - set(shards),
-                         {"new-seeds", "planted", "fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64"})  # too long
+                         {"new-seeds", "planted", "fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64",
+                          "gpu-kernels"})  # too long
 
     def test_the_default_run_has_each_guides_feature(self):
         tests = runner.smoke_tests()
