@@ -307,6 +307,7 @@ static enum status probe_exact(struct probe *probe, const struct device_products
 /* A device whose products fell back to the exact kernels stays in the CPU's class, so it attends exactly, too. */
 static enum status judge_fast(struct probe *probe, struct device_products *products, struct error *error)
 {
+    const double exact_distance = probe->distance;
     struct error failure = {0};
     products->tensor_attention = device_attention_fits(&probe->desc, probe->config->kv_type) &&
                                  (products->rung != DEVICE_RUNG_EXACT || products->shapes_count == 0);
@@ -315,6 +316,7 @@ static enum status judge_fast(struct probe *probe, struct device_products *produ
             return STATUS_OK;
         }
         products->tensor_attention = false;
+        probe->distance = exact_distance;
         device_warn(&products->warning, "cuda-fast fell back to the slower exact attention: on tensor cores, %s",
                     probe->fault[0] != '\0' ? probe->fault : failure.text);
     }
