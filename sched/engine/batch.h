@@ -107,7 +107,7 @@ struct batch_request {
 
 enum { BATCH_STOP_IDS_MAX = 64, BATCH_DRAFTS_MAX = KV_BLOCK_TOKENS - 1 };
 
-enum { BATCH_MARK_BLOCKS = 8192 / KV_BLOCK_TOKENS, BATCH_PULL_BLOCKS_MAX = 4096 };
+enum { BATCH_MARK_BLOCKS = 8192 / KV_BLOCK_TOKENS, BATCH_PULL_BLOCKS_MAX = 1 << 16 };
 
 /* The blocks that a stream of so many tokens holds at most, with chunks of its prompt that long under way. With 0, what it
  * can't do without. */
@@ -228,6 +228,8 @@ struct batch_pull {
     const uint8_t (*hashes)[PREFIX_HASH_BYTES]; /* [first + count], from the chain's begin */
     const uint32_t *blocks;                     /* [count]: where the run belongs */
 };
+/* How many of a chain's first `there` blocks one pull can bring, if it may name `most`; 0 means BATCH_PULL_BLOCKS_MAX. */
+uint32_t batch_pull_reach(const struct prefix_kinds *kinds, uint32_t there, uint32_t most);
 /* How many blocks of the waiting stream's chain are not here but among the first `there`; 0 also when another stream
  * computes or pulls the next one, when memory is short, or when the stream does not wait. */
 uint32_t batch_pull_missing(struct batch *batch, uint64_t handle, uint32_t there);

@@ -12,6 +12,14 @@ static uint32_t reserve(const struct batch *batch)
     return batch->running_count + 1;
 }
 
+uint32_t batch_pull_reach(const struct prefix_kinds *kinds, uint32_t there, uint32_t most)
+{
+    most = most > 0 ? most : BATCH_PULL_BLOCKS_MAX;
+    const uint32_t further = prefix_resume_count(kinds, MIN_OF(there, most));
+    const uint32_t room = most - MIN_OF(further, most);
+    return there <= room ? there : room / BATCH_MARK_BLOCKS * BATCH_MARK_BLOCKS;
+}
+
 /* How many blocks a pull can add to the hit in a chain of `there`. With kinds, a part of a run would be of no use. */
 static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t there,
                      struct batch_hit hit)
@@ -24,9 +32,6 @@ static uint32_t gain(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BY
                    : MIN_OF(there - hit.blocks, available - kept_back);
     }
     const uint32_t further = prefix_resume_count(&batch->config.kinds, there);
-    if (there + further > BATCH_PULL_BLOCKS_MAX)
-        there = (BATCH_PULL_BLOCKS_MAX - MIN_OF(further, (uint32_t)BATCH_PULL_BLOCKS_MAX)) / BATCH_MARK_BLOCKS *
-                BATCH_MARK_BLOCKS;
     const struct kv_match match = kv_match(&batch->kv, hashes, there);
     const bool fits = available >= match.spare + there - match.hits + further + reserve(batch);
     return hit.computing || hit.blocks >= there || !fits ? 0 : there - hit.blocks;

@@ -157,7 +157,8 @@ uint32_t engine_chain(struct engine *engine, uint64_t handle, const uint8_t (**h
 uint32_t engine_resumable(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count,
                           const struct batch_elsewhere *elsewhere);
 /* Fetching that many of them is faster than computing them. */
-bool engine_pull_is_worth(const struct engine *engine, const struct pull_link *link, uint32_t there, uint32_t count);
+bool engine_pull_is_worth(struct engine *engine, uint64_t handle, const struct pull_link *link, uint32_t there,
+                          uint32_t count);
 void engine_pull_begin(struct engine *engine, uint64_t handle, uint32_t count, struct batch_pull *out);
 /* The same for a chain that no stream waits for yet; `handle` is a name like a stream's. False: all of it is here or on
  * its way, or there is no room. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/engine_state.h"
@@ -76,14 +77,21 @@ uint32_t engine_pull_missing(struct engine *engine, uint64_t handle, uint32_t th
     return engine_pool(engine) == NULL ? 0 : batch_pull_missing(engine->batch, handle, there);
 }
 
-bool engine_pull_is_worth(const struct engine *engine, const struct pull_link *link, uint32_t there, uint32_t count)
+bool engine_pull_is_worth(struct engine *engine, uint64_t handle, const struct pull_link *link, uint32_t there,
+                          uint32_t count)
 {
     struct batch_load load;
+    const uint8_t(*hashes)[16];
+    uint32_t hits = 0;
+    const uint32_t chain = batch_chain(engine->batch, handle, &hashes, &hits);
     batch_load(engine->batch, &load);
-    const uint64_t blocks = (uint64_t)count + prefix_resume_count(&engine->info.kinds, there);
-    return pull_is_worth(link, &engine->cost, (uint64_t)(there - count) * KV_BLOCK_TOKENS,
-                         (uint64_t)count * KV_BLOCK_TOKENS, blocks * engine_pool(engine)->block_bytes,
-                         load.running > 0);
+    const uint64_t own = (uint64_t)(MAX_OF(chain, hits) + 1 - hits) * KV_BLOCK_TOKENS;
+    const uint64_t position = (uint64_t)(there - count) * KV_BLOCK_TOKENS, tokens = (uint64_t)count * KV_BLOCK_TOKENS;
+    const uint64_t bytes =
+        ((uint64_t)count + prefix_resume_count(&engine->info.kinds, there)) * engine_pool(engine)->block_bytes;
+    return pull_is_worth(link, &engine->cost, position, tokens, bytes, load.running > 0) ||
+           pull_frees_engine(link, &engine->cost, position, tokens, bytes,
+                             load.queued_tokens - MIN_OF(own, load.queued_tokens));
 }
 
 uint32_t engine_chain(struct engine *engine, uint64_t handle, const uint8_t (**hashes)[16], uint32_t *hits)

@@ -65,7 +65,7 @@ struct fetch {
     unsigned from, to; /* `from` NOWHERE: it is gone, and so is what was not copied yet */
     uint64_t handle;
     struct batch_pull pull;
-    uint32_t pinned[BATCH_PULL_BLOCKS_MAX], pinned_count;
+    uint32_t pinned[4096], pinned_count;
     uint32_t good; /* copied */
     uint32_t ends; /* when so many are */
 };

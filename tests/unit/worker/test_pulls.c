@@ -21,9 +21,10 @@
 #include "base/rng.h"
 #include "worker/engine/links/pulls.h"
 
-enum { BLOCKS = 40, CHAIN = 20, DEADLINE_MS = 10000 };
+enum { BLOCKS = 40, CHAIN = 20, LONG_CHAIN = 131072 / 16, DEADLINE_MS = 10000 };
 
-static const struct kvpool_shape shape = {.layers = 4, .kv_heads = 2, .head_dim = 64, .type = DECODER_KV_F16};
+static uint32_t pool_blocks = BLOCKS;
+static struct kvpool_shape shape = {.layers = 4, .kv_heads = 2, .head_dim = 64, .type = DECODER_KV_F16};
 
 struct side {
     struct kvpool pool;
@@ -34,7 +35,7 @@ struct side {
 };
 
 static struct side owner, puller;
-static uint8_t hashes[CHAIN][16];
+static uint8_t hashes[LONG_CHAIN][16];
 
 static void on_notify(void *context)
 {
@@ -48,7 +49,7 @@ static void open_side(struct side *side, const char *name, uint8_t token, uint8_
     struct error error = {0};
     *side = (struct side){0};
     assert_int_equal(sem_init(&side->ready, 0, 0), 0);
-    assert_int_equal(kvpool_open(&side->pool, &shape, BLOCKS, 0, NULL, &error), STATUS_OK);
+    assert_int_equal(kvpool_open(&side->pool, &shape, pool_blocks, 0, NULL, &error), STATUS_OK);
     const struct pulls_config config = {.host = "127.0.0.1",
                                         .token = {token},
                                         .epoch = 5,
@@ -84,12 +85,12 @@ static void fill_owner(uint32_t there)
     struct rng rng;
     static const uint8_t no_parent[16];
     rng_init(&rng, 8);
-    for (uint32_t i = 0; i < CHAIN; i++) {
-        hashes[i][0] = (uint8_t)(i + 1);
+    for (uint32_t i = 0; i < MAX_OF(there, (uint32_t)CHAIN); i++) {
+        store_u32le(hashes[i], i + 1);
         uint8_t *bytes = owner.pool.memory + (size_t)(2 * i) * owner.pool.block_bytes;
         kvpool_unseal(&owner.pool, 2 * i);
-        for (size_t at = 0; at < owner.pool.block_bytes; at++)
-            bytes[at] = (uint8_t)rng_u64(&rng);
+        for (size_t at = 0; at < owner.pool.block_bytes; at += 8)
+            store_u64le(bytes + at, rng_u64(&rng));
         if (i < there)
             kvpool_seal(&owner.pool, 2 * i, hashes[i], i == 0 ? no_parent : hashes[i - 1]);
     }
@@ -98,7 +99,7 @@ static void fill_owner(uint32_t there)
 /* The owner's engine: pins what is sealed. */
 static void serve(struct pulls_result *result)
 {
-    uint32_t blocks[CHAIN], count = 0;
+    uint32_t blocks[LONG_CHAIN], count = 0;
     if (result->kind == PULLS_UNPIN) {
         owner.pinned -= result->count;
     } else {
@@ -383,6 +384,61 @@ static void link_threads_give_way(void **state)
     assert_int_equal(puller.nice, below);
 }
 
+/* The seal has the checksums that were compared: it does not vouch for a byte that has changed since. */
+static void a_fetched_block_is_not_hashed_again(void **state)
+{
+    (void)state;
+    assert_int_equal(pull(0, 2), 2);
+    kvpool_block(&puller.pool, TARGETS[1])[0] ^= 1;
+    for (size_t i = 0; i < 2; i++) {
+        kvpool_seal(&puller.pool, TARGETS[i], hashes[i], hashes[i]);
+        assert_int_equal(kvpool_verify(&puller.pool, TARGETS[i]), i == 0);
+    }
+}
+
+/* A second pull, of the blocks before it, overtakes the first. */
+static void a_block_is_lent_when_its_device_has_saved_it(void **state)
+{
+    (void)state;
+    pulls_note_step(puller.pulls, DEADLINE_MS * 1000);
+    pulls_begin(puller.pulls, 1, "m/1", (const uint8_t(*)[16])hashes, 1, 1, TARGETS + 1);
+    struct pulls_result *asked = wait_for(&owner);
+    kvpool_expect(&owner.pool, 2);
+    pulls_pinned(owner.pulls, asked->id, (const uint32_t[]){0, 2}, 2);
+    pulls_result_free(asked);
+    pulls_begin(puller.pulls, 2, "m/1", (const uint8_t(*)[16])hashes, 0, 1, TARGETS);
+    serve(wait_for(&owner));
+    assert_int_equal(receive_pulled(2), 1);
+    kvpool_deliver(&owner.pool, 2);
+    assert_int_equal(receive_pulled(1), 1);
+}
+
+/* The layers and heads of a 70B model, whose offers hold 816 blocks, with tiny units. */
+static int set_up_long(void **state)
+{
+    shape = (struct kvpool_shape){.layers = 80, .kv_heads = 8, .unit_bytes = 16};
+    pool_blocks = 2 * LONG_CHAIN;
+    return set_up(state);
+}
+
+static void a_prefix_of_128k_tokens_comes_in_rounds(void **state)
+{
+    (void)state;
+    static uint32_t targets[LONG_CHAIN];
+    for (uint32_t i = 0; i < LONG_CHAIN; i++)
+        targets[i] = i;
+    fill_owner(LONG_CHAIN);
+    pulls_note_step(puller.pulls, DEADLINE_MS * 1000);
+    pulls_begin(puller.pulls, 1, "m/1", (const uint8_t(*)[16])hashes, 0, LONG_CHAIN, targets);
+    assert_int_equal(serve_until_pulled(), LONG_CHAIN);
+    for (uint32_t i = 0; i < LONG_CHAIN; i++)
+        assert_true(memcmp(kvpool_block(&puller.pool, i), kvpool_block(&owner.pool, 2 * i), owner.pool.block_bytes) ==
+                    0);
+    kvpool_block(&owner.pool, 2 * 5900)[0] ^= 1; /* in the second round */
+    pulls_begin(puller.pulls, 2, "m/1", (const uint8_t(*)[16])hashes, 5000, 3000, targets);
+    assert_int_equal(serve_until_pulled(), 900);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -396,6 +452,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_dial_that_leads_nowhere_ends_no_pull, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_lost_puller_frees_what_it_was_lent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(link_threads_give_way, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_fetched_block_is_not_hashed_again, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_block_is_lent_when_its_device_has_saved_it, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_prefix_of_128k_tokens_comes_in_rounds, set_up_long,
+                                        tear_down), /* last: it changes the shape */
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

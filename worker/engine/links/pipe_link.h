@@ -28,7 +28,7 @@
 #include "net/link/link.h"
 #include "worker/engine/group/pipe.h"
 
-enum { PIPE_LINK_STAGES_MAX = 32, PIPE_LINK_REPORT_MAX = 128 << 10 };
+enum { PIPE_LINK_STAGES_MAX = 32, PIPE_LINK_REPORT_MAX = 2 << 20 };
 
 struct pipe_link_stage {
     const char *host; /* a numeric address */

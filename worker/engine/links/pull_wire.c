@@ -42,6 +42,11 @@ size_t pull_offer_bytes(uint32_t count, uint32_t units)
     return 8 + count * entry_bytes(units);
 }
 
+uint32_t pull_offer_most(uint32_t units)
+{
+    return (uint32_t)MIN_OF((PULL_MESSAGE_MAX - 8) / entry_bytes(units), (size_t)PULL_ROUND_BLOCKS);
+}
+
 void pull_offer_begin(struct buf *out, uint32_t count, uint32_t units)
 {
     uint8_t head[8];

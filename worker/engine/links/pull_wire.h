@@ -3,7 +3,10 @@
  *   ask     what the puller wants: its cache salt, a run of the model's layers, a chain's hashes from its begin, and
  *           from which block on it needs the bytes
  *   offer   of these the leading ones that are there: for each a key to get its bytes by, their place in the pool
- *           for a read over the fabric, and the checksum of each unit
+ *           for a read over the fabric, and the checksum of each unit. If they are as many as an offer holds, the
+ *           puller asks again for the rest
+ *   reach   an empty offer with tag 0, whose `units` says how long a chain may be. Releases before 0.5.0 ignore it and send
+ *           none; they disconnect whoever names more than PULL_ROUND_BLOCKS
  *   done    the puller needs them no more
  *   card    how to read the owner's pool over the fabric (tag 1), or why that is not possible (tag 0)
  *
@@ -29,7 +32,8 @@ enum {
     PULL_DONE = 66,
     PULL_CARD = 67
 }; /* link message kinds; the tag is the puller's number */
-enum { PULL_BLOCKS_MAX = 4096, PULL_UNITS_MAX = 1 << 16 };
+enum { PULL_BLOCKS_MAX = 1 << 16, PULL_UNITS_MAX = 1 << 16 };
+enum { PULL_ROUND_BLOCKS = 4096, PULL_MESSAGE_MAX = 4 << 20, PULL_REACH_TAG = 0 };
 
 /* salt [32] │ first u32 │ count u32 │ first layer u32 │ layers u32 │ hashes [count][16] */
 struct pull_ask {
@@ -49,6 +53,7 @@ struct pull_offer {
     const uint8_t *entries;
 };
 size_t pull_offer_bytes(uint32_t count, uint32_t units);
+uint32_t pull_offer_most(uint32_t units); /* blocks in one offer */
 void pull_offer_begin(struct buf *out, uint32_t count, uint32_t units);
 void pull_offer_add(struct buf *out, uint64_t key, uint64_t place, const uint64_t *checksums, uint32_t units);
 bool pull_offer_read(struct bytes data, struct pull_offer *out);

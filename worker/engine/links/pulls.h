@@ -1,5 +1,6 @@
 /* worker/engine/links/pulls: the link thread: KV blocks that this engine fetches from its siblings, and lends to them.
  *
+ *                 ┌──a full offer has come──┐
  *   fetching:  ASKING ──offer──▶ FETCHING ──last get has ended──▶ (PULLED, gone)
  *                 └──refused, late, cancelled, peer lost──────────────▲
  *   lending:   PINNING ──▶ SAVING ──all on the host──▶ OFFERED ──done, late, peer lost──▶ RELEASING ──nobody reads──▶ (UNPIN, gone)

@@ -13,7 +13,7 @@
 #include "worker/engine/links/pulls_internal.h"
 #include "worker/engine/links/tier.h"
 
-enum { STAGE_SHIFT = 56, NOTE_BYTES_MAX = 128 << 10 };
+enum { STAGE_SHIFT = 56, NOTE_BYTES_MAX = 2 << 20 };
 
 static unsigned stages_of(const struct pulls *pulls)
 {

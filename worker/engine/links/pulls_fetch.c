@@ -11,8 +11,8 @@
 #include "worker/engine/links/tier.h"
 
 static const uint64_t ASK_US = 300000; /* at least, for the owner's answer: its engine may be in the middle of a step */
-static const uint64_t FLOW_US =
-    300000; /* or a step, which computing would take; and four times what the link's figures say */
+static const uint64_t BLOCK_US = 250;  /* more for each block, in both waits: a long prefix is worth a longer wait */
+static const uint64_t FLOW_US = 300000; /* or a step, which computing would take; and pull_patience_s */
 
 static uint32_t part_units(const struct part *part)
 {
@@ -53,7 +53,6 @@ static void free_fetch(struct fetch *fetch)
     fetch->sibling->fetches--;
     for (unsigned i = 0; i < fetch->parts_count; i++) {
         mem_free(fetch->parts[i].good);
-        mem_free(fetch->parts[i].checksums);
         mem_free(fetch->parts[i].blocks);
     }
     mem_free(fetch->parts);
@@ -71,16 +70,20 @@ static void drop_part(struct fetch *fetch)
     free_fetch(fetch);
 }
 
+static void say_done(const struct part *part, uint64_t number)
+{
+    const struct link_send done = {.kind = PULL_DONE, .tag = number, .copy = true};
+    if (link_send(part->source->peer, &done) != STATUS_OK)
+        LOG_D("pulls", "done_unsaid", "replica=%s", part->fetch->sibling->is.replica); /* its deadline will do */
+}
+
 static void end(struct part *part)
 {
     struct fetch *fetch = part->fetch;
     CHECK(part->under_way == 0 && part->state != PART_OVER);
     const uint32_t good = good_blocks(part);
-    if (part->asked && part->source->joined) {
-        const struct link_send done = {.kind = PULL_DONE, .tag = part->number, .copy = true};
-        if (link_send(part->source->peer, &done) != STATUS_OK)
-            LOG_D("pulls", "done_unsaid", "replica=%s", fetch->sibling->is.replica); /* its deadline will do */
-    }
+    if (part->asked && part->source->joined)
+        say_done(part, part->number);
     if (good < fetch->count)
         LOG_D("pulls", "part_short", "from=%s layer=%zu blocks=%" PRIu32 " of=%" PRIu32 " why=%s",
               fetch->sibling->is.replica, part->source->layers.first, good, fetch->count,
@@ -138,16 +141,24 @@ static void give_up_parts(struct fetch *fetch, const struct source *source, uint
 
 /* ── the way through ─────────────────────────────────────────────────────────────────────────────────────────── */
 
+static uint64_t patience_us(const struct fetch *fetch)
+{
+    return MAX_OF(ASK_US, 3 * atomic_load(&fetch->pulls->step_us)) + fetch->count * BLOCK_US;
+}
+
 static void ask(struct part *part)
 {
     struct buf data;
     const struct fetch *fetch = part->fetch;
     const struct pull_ask question = {.salt = fetch->pulls->memory.salt,
-                                      .first = fetch->first,
-                                      .count = fetch->first + fetch->count,
+                                      .first = fetch->first + part->next,
+                                      .count = MIN_OF(fetch->first + fetch->count, fetch->sibling->seen.blocks_max),
                                       .first_layer = (uint32_t)part->source->layers.first,
                                       .layers = (uint32_t)part->source->layers.count,
                                       .hashes = (const uint8_t(*)[16])fetch->hashes};
+    part->asked = false;
+    if (question.first >= question.count) /* beyond the owner's reach, as far as it has told */
+        return;
     buf_init(&data, MESSAGE_MAX);
     pull_ask_write(&data, &question);
     const struct link_send send = {.kind = PULL_ASK, .tag = part->number, .data = buf_bytes(&data), .copy = true};
@@ -155,10 +166,27 @@ static void ask(struct part *part)
     buf_free(&data);
 }
 
+/* After a round: the next one, or the end. The owner hears the new question first, so it holds the rest throughout. */
+static void go_on(struct part *part)
+{
+    struct fetch *fetch = part->fetch;
+    const uint64_t number = part->number;
+    if (part->why != NULL || part->limit < part->round_end || part->limit >= fetch->good || !part->source->joined) {
+        end(part);
+        return;
+    }
+    part->state = PART_ASKING;
+    part->number = ++fetch->pulls->numbers;
+    part->deadline_us = clock_mono_us() + patience_us(fetch);
+    ask(part);
+    say_done(part, number);
+    if (!part->asked)
+        end(part);
+}
+
 static void open_parts(struct fetch *fetch)
 {
     struct sibling *sibling = fetch->sibling;
-    const uint64_t patience_us = MAX_OF(ASK_US, 3 * atomic_load(&fetch->pulls->step_us));
     fetch->parts = mem_new_array(struct part, sibling->sources_count);
     for (unsigned i = 0; i < sibling->sources_count; i++) {
         struct part *part = &fetch->parts[fetch->parts_count++];
@@ -167,7 +195,7 @@ static void open_parts(struct fetch *fetch)
                               .number = ++fetch->pulls->numbers,
                               .good = mem_new_array(bool, fetch->count),
                               .blocks = mem_new_array(struct part_block, fetch->count),
-                              .deadline_us = fetch->begin_us + patience_us};
+                              .deadline_us = fetch->begin_us + patience_us(fetch)};
         for (uint32_t block = 0; block < fetch->count; block++)
             part->blocks[block] = (struct part_block){.part = part, .at = block};
         if (part->source->joined)
@@ -221,11 +249,17 @@ static uint8_t *own_memory(const struct part_block *block)
     return kvpool_block(pool, part->fetch->blocks[block->at]) + (size_t)first_unit(part) * pool->unit_bytes;
 }
 
+/* The owner's are kept where the block's seal will need them. */
+static uint64_t *checksums_of(const struct part_block *block)
+{
+    const struct fetch *fetch = block->part->fetch;
+    return kvpool_checksums(fetch->pulls->memory.pool, fetch->blocks[block->at]) + first_unit(block->part);
+}
+
 static void compare_unit(struct part_block *block, uint64_t unit, const uint8_t *data)
 {
     const struct part *part = block->part;
-    if (kvpool_checksum_of(part->fetch->pulls->memory.pool, first_unit(part) + unit, data) !=
-        part->checksums[(size_t)block->at * part_units(part) + unit])
+    if (kvpool_checksum_of(part->fetch->pulls->memory.pool, first_unit(part) + unit, data) != checksums_of(block)[unit])
         block->damaged = true;
 }
 
@@ -296,7 +330,7 @@ static void on_got(void *context, enum status status)
     }
     get_more(part);
     if (is_through(part))
-        end(part);
+        go_on(part);
 }
 
 static bool get_by_link(struct part_block *block)
@@ -338,29 +372,32 @@ static void get_more(struct part *part)
 
 static void take_offer(struct part *part, const struct pull_offer *offer)
 {
-    const uint32_t units = offer->units;
     struct fetch *fetch = part->fetch;
+    const struct kvpool *pool = fetch->pulls->memory.pool;
+    const uint64_t now_us = clock_mono_us();
     struct pull_link seen;
     pthread_mutex_lock(&fetch->pulls->mutex);
     seen = fetch->sibling->seen;
     pthread_mutex_unlock(&fetch->pulls->mutex);
     part->state = PART_FETCHING;
-    part->limit = offer->count;
-    fetch->flow_us = clock_mono_us();
-    part->flow_us =
-        MAX_OF(FLOW_US, atomic_load(&fetch->pulls->step_us)) +
-        (uint64_t)(4e6 * pull_seconds(&seen, (uint64_t)offer->count * fetch->pulls->memory.pool->block_bytes));
-    part->deadline_us = fetch->flow_us + part->flow_us;
-    part->checksums = mem_alloc_array((size_t)offer->count * units, sizeof(uint64_t));
+    part->limit = part->next + offer->count;
+    part->round_end = part->next + pull_offer_most(part_units(part));
+    fetch->flow_us = part->next == 0 ? now_us : fetch->flow_us;
+    part->flow_us = MAX_OF(FLOW_US, atomic_load(&fetch->pulls->step_us)) + offer->count * BLOCK_US +
+                    (uint64_t)(1e6 * pull_patience_s(&seen, (uint64_t)offer->count * pool->block_bytes));
+    part->deadline_us = now_us + part->flow_us;
     for (uint32_t i = 0; i < offer->count; i++) {
-        part->blocks[i].key = pull_offer_key(offer, i);
-        part->blocks[i].place = pull_offer_place(offer, i);
-        for (uint32_t unit = 0; unit < units; unit++)
-            part->checksums[(size_t)i * units + unit] = pull_offer_checksum(offer, i, unit);
+        struct part_block *block = &part->blocks[part->next + i];
+        uint64_t *checksums = checksums_of(block);
+        block->key = pull_offer_key(offer, i);
+        block->place = pull_offer_place(offer, i);
+        for (uint32_t unit = 0; unit < offer->units; unit++)
+            checksums[unit] = pull_offer_checksum(offer, i, unit);
+        kvpool_vouch(pool, fetch->blocks[block->at]);
     }
     get_more(part);
     if (is_through(part))
-        end(part);
+        go_on(part);
 }
 
 /* ── what happens ────────────────────────────────────────────────────────────────────────────────────────────── */
@@ -394,10 +431,18 @@ bool fetch_offered(struct pulls *pulls, struct source *source, const struct link
     struct pull_offer offer;
     if (!pull_offer_read(message->data, &offer))
         return false;
+    if (message->tag == PULL_REACH_TAG) {
+        pthread_mutex_lock(&pulls->mutex);
+        source->sibling->seen.blocks_max =
+            MIN_OF(MAX_OF(offer.units, (uint32_t)PULL_ROUND_BLOCKS), (uint32_t)PULL_BLOCKS_MAX);
+        pthread_mutex_unlock(&pulls->mutex);
+        fetch_joined(pulls, source);
+        return true;
+    }
     struct part *part = find_part(pulls, source, message->tag);
     if (part == NULL || part->state == PART_OVER)
         return true; /* of a fetch that has ended */
-    if (part->state != PART_ASKING || !part->asked || offer.count > part->fetch->count ||
+    if (part->state != PART_ASKING || !part->asked || offer.count > part->fetch->count - part->next ||
         (offer.count > 0 && offer.units != part_units(part)))
         return false;
     if (part->deadline_us != UINT64_MAX)

@@ -17,7 +17,7 @@
 enum {
     FETCH_WINDOW_BYTES = 8 << 20, /* of blocks that are under way at once, from each stage of the owner */
     LENDS_MAX = 64,
-    MESSAGE_MAX = 4 << 20,
+    MESSAGE_MAX = PULL_MESSAGE_MAX,
     PEERS_MAX = 1024,
     SILENCE_US = 600000,
     BEAT_US = 100000
@@ -88,7 +88,7 @@ struct part_block {
     uint64_t came;            /* bytes from the begin on, whose whole units have been compared */
 };
 
-/* What one source has of a fetch. */
+/* What one source has of a fetch. It comes in rounds of one offer each. */
 struct part {
     struct fetch *fetch;
     struct source *source;
@@ -99,7 +99,7 @@ struct part {
     bool *good;     /* [count] */
     uint32_t limit; /* blocks that are worth getting: all offered before the first bad one */
     uint32_t next, under_way;
-    uint64_t *checksums;       /* [limit][units], the owner's */
+    uint32_t round_end;        /* where a full offer would end */
     struct part_block *blocks; /* [count] */
     uint64_t flow_us;          /* how long the offered blocks may take */
     uint64_t deadline_us;
@@ -204,6 +204,7 @@ void fetch_tick(struct pulls *pulls, uint64_t now_us);
 void fetch_forget(struct pulls *pulls); /* the link is closed: those that waited for a way to their sibling */
 
 /* pulls_lend.c */
+void lend_visited(struct pulls *pulls, struct link_peer *peer);
 bool lend_asked(struct pulls *pulls, struct link_peer *peer, const struct link_message *message);
 void lend_pinned(struct pulls *pulls, const struct task *task);
 void lend_done(struct pulls *pulls, struct link_peer *peer, uint64_t tag);

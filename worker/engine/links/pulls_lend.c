@@ -59,8 +59,7 @@ static void offer(struct lend *lend)
     const struct kvpool *pool = pulls->memory.pool;
     const uint32_t units = (uint32_t)(lend->layers.count * pool->kv_heads);
     const size_t first_unit = lend->layers.first * pool->kv_heads, bytes_each = units * pool->unit_bytes;
-    const uint32_t most = (uint32_t)((MESSAGE_MAX - 8) / (pull_offer_bytes(1, units) - 8));
-    const uint32_t count = lend->count > lend->first ? MIN_OF(lend->count - lend->first, most) : 0;
+    const uint32_t count = lend->count > lend->first ? MIN_OF(lend->count - lend->first, pull_offer_most(units)) : 0;
     lend->keys = mem_new_array(uint64_t, count);
     for (; lend->shared < count; lend->shared++) {
         const struct bytes memory =
@@ -86,15 +85,20 @@ static void offer(struct lend *lend)
     buf_free(&data);
 }
 
-static void offer_nothing(struct pulls *pulls, struct link_peer *peer, uint64_t tag)
+static void offer_nothing(struct pulls *pulls, struct link_peer *peer, uint64_t tag, uint32_t units)
 {
     struct buf data;
     buf_init(&data, 64);
-    pull_offer_begin(&data, 0, 0);
+    pull_offer_begin(&data, 0, units);
     const struct link_send send = {.kind = PULL_OFFER, .tag = tag, .data = buf_bytes(&data), .copy = true};
     if (link_send(peer, &send) != STATUS_OK)
         pulls->counters.refused++; /* the peer is being lost */
     buf_free(&data);
+}
+
+void lend_visited(struct pulls *pulls, struct link_peer *peer)
+{
+    offer_nothing(pulls, peer, PULL_REACH_TAG, PULL_BLOCKS_MAX);
 }
 
 /* Of what we have those that are asked for; none: they are not all here. */
@@ -116,7 +120,7 @@ bool lend_asked(struct pulls *pulls, struct link_peer *peer, const struct link_m
     if (memcmp(ask.salt, pulls->memory.salt, sizeof(pulls->memory.salt)) != 0 || layers.count == 0 ||
         pulls->lends_count == LENDS_MAX) {
         pulls->counters.refused++;
-        offer_nothing(pulls, peer, message->tag);
+        offer_nothing(pulls, peer, message->tag, 0);
         return true;
     }
     struct lend *lend = mem_new(struct lend);

@@ -76,6 +76,7 @@ static void add_sibling(struct pulls *pulls, const struct pulls_sibling *is)
     struct sibling *sibling = mem_new(struct sibling);
     sibling->is = *is;
     sibling->seen = pull_link_unknown();
+    sibling->seen.blocks_max = PULL_ROUND_BLOCKS;
     sibling->sources = mem_new_array(struct source, is->stages_count);
     for (unsigned i = 0; i < is->stages_count; i++) {
         const struct group_slice layers = common_layers(pulls, is->stages_count, i);
@@ -276,6 +277,7 @@ static void on_joined(void *context, struct link_peer *peer)
     struct source *source = link_peer_context(peer);
     if (source == NULL) {
         note_visitor(context, peer, false);
+        lend_visited(context, peer);
         pulls_fabric_visited(context, peer, false);
         dial_again(context);
         return;

@@ -87,6 +87,9 @@ static void get(const struct tier *tier, struct job *job)
         memcpy(kvpool_unit(pool, job->blocks[i], 0, 0), slot_bytes(tier, job->slots[i]), pool->block_bytes);
         if (!is_whole(tier, job->blocks[i], tier->slots[job->slots[i]].checksums))
             break;
+        memcpy(kvpool_checksums(pool, job->blocks[i]), tier->slots[job->slots[i]].checksums,
+               tier->units * sizeof(uint64_t));
+        kvpool_vouch(pool, job->blocks[i]);
         job->result.good++;
     }
     job->flow_s = (double)(clock_mono_us() - begin_us) / 1e6;

@@ -52,8 +52,9 @@ static bool fetch_from(struct runner *runner, uint64_t handle, const char *sourc
 {
     struct engine *engine = runner->replica.engine;
     struct batch_pull pull;
+    there = batch_pull_reach(&engine_info(engine)->kinds, there, link->blocks_max);
     const uint32_t missing = engine_pull_missing(engine, handle, there);
-    const bool is_worth = missing > 0 && engine_pull_is_worth(engine, link, there, missing);
+    const bool is_worth = missing > 0 && engine_pull_is_worth(engine, handle, link, there, missing);
     LOG_D("engine", "holder", "replica=%s blocks=%u missing=%u latency_ms=%.1f mb_per_s=%.0f fetched=%s", source, there,
           missing, link->latency_s * 1e3, link->bytes_per_s / 1e6,
           is_worth       ? "yes"
@@ -83,8 +84,7 @@ static void fetch_prefix(struct runner *runner, const struct command *command)
         return;
     for (uint32_t i = 0; i < command->holders_count; i++)
         elsewhere = MAX_OF(elsewhere, command->holders[i].blocks);
-    const uint32_t here =
-        MIN_OF(tier_reach(runner->tier, runner->replica.engine, command->handle), (uint32_t)PULL_BLOCKS_MAX);
+    const uint32_t here = tier_reach(runner->tier, runner->replica.engine, command->handle);
     if (here > elsewhere) {
         link = tier_link(runner->tier);
         if (fetch_from(runner, command->handle, PULLS_TIER, &link, here))
@@ -95,8 +95,7 @@ static void fetch_prefix(struct runner *runner, const struct command *command)
         if (!pulls_knows(pulls, holder->replica, &link))
             continue;
         runner->pull_token_s = pulled_token_s(engine_pool(runner->replica.engine), &link);
-        if (fetch_from(runner, command->handle, holder->replica, &link,
-                       MIN_OF(holder->blocks, (uint32_t)PULL_BLOCKS_MAX)))
+        if (fetch_from(runner, command->handle, holder->replica, &link, holder->blocks))
             return;
     }
 }
@@ -127,9 +126,11 @@ static void fetch_ahead(struct runner *runner, const struct command *command)
     const uint64_t handle = AHEAD | (runner->ahead_last + 1);
     struct pull_link link;
     struct batch_pull pull;
-    if (runner->pulls == NULL || runner->ahead == AHEAD_MAX || !pulls_knows(runner->pulls, holder->replica, &link) ||
-        !engine_pull_ahead(runner->replica.engine, handle, (const uint8_t(*)[16])command->hashes, holder->blocks,
-                           &pull))
+    if (runner->pulls == NULL || runner->ahead == AHEAD_MAX || !pulls_knows(runner->pulls, holder->replica, &link))
+        return;
+    const uint32_t there =
+        batch_pull_reach(&engine_info(runner->replica.engine)->kinds, holder->blocks, link.blocks_max);
+    if (!engine_pull_ahead(runner->replica.engine, handle, (const uint8_t(*)[16])command->hashes, there, &pull))
         return;
     pulls_begin(runner->pulls, handle, holder->replica, pull.hashes, pull.first, pull.count, pull.blocks);
     runner->ahead_last++;

@@ -42,12 +42,32 @@ static void test_the_faster_way_is_taken(void **state)
     assert_false(pull_is_worth(&link, &cost, 0, 1024, 1024 * per_token * 60, false)); /* 1.2 s against 1.04 s */
 }
 
+/* An engine that makes 6 GB of keys and values a second. */
+static void test_a_fast_engine_tries_a_link_and_pulls_for_those_who_wait(void **state)
+{
+    (void)state;
+    const uint64_t tokens = 4096, bytes = tokens << 17;
+    struct pull_link fast = pull_link_unknown(), slow = fast;
+    struct cost cost;
+    cost_init(&cost, (struct cost_model){.base_s = 0.005, .token_s = 2e-5});
+    assert_true(pull_is_worth(&fast, &cost, 0, tokens, bytes, false));
+    pull_link_observe(&fast, bytes, 0.02, (double)bytes / 20e9);
+    pull_link_observe(&slow, bytes, 0.02, (double)bytes / 2.6e9);
+    assert_true(pull_is_worth(&fast, &cost, 0, tokens, bytes, false));
+    assert_false(pull_is_worth(&slow, &cost, 0, tokens, bytes, false));
+    assert_true(pull_patience_s(&fast, bytes) > 10);
+    assert_false(pull_frees_engine(&slow, &cost, 0, tokens, bytes, tokens));
+    assert_true(pull_frees_engine(&slow, &cost, 0, tokens, bytes, 2 * tokens));
+    assert_false(pull_frees_engine(&slow, &cost, 0, tokens, 2 * bytes, 100 * tokens));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_estimates_follow_what_is_seen),
         cmocka_unit_test(test_one_bad_moment_is_not_the_end),
         cmocka_unit_test(test_the_faster_way_is_taken),
+        cmocka_unit_test(test_a_fast_engine_tries_a_link_and_pulls_for_those_who_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
