@@ -70,7 +70,10 @@ static enum status open_draft(const char *name, struct run_model *model, struct 
 static enum status open_adapter(const struct run_options *options, struct run_model *model, struct error *error)
 {
     if (options->device != NULL)
-        return error_set(error, STATUS_UNSUPPORTED, "LoRA adapters run on the CPU, not on %s", options->device);
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "LoRA adapters run on the CPU, not on %s; on GPUs, serve their base with `shoal model add "
+                         "BASE --engine vllm --engine-arg=--enable-lora`",
+                         options->device);
     struct adapter *adapter = NULL;
     enum status status = adapter_open(options->adapter, NULL, &adapter, error);
     if (status == STATUS_OK)

@@ -241,9 +241,10 @@ static struct control_reach reach_on(const struct control *control, const struct
         judge_fit(control, fsm, adapter, base->spec, &reach);
     }
     if (hosts->any_on_devices && reach.nodes == 0) {
-        (void)format_into(
-            reach.reason, sizeof(reach.reason),
-            "its base %s runs on GPUs, where the engine shoal applies no LoRA adapters; vllm and sglang do", host);
+        (void)format_into(reach.reason, sizeof(reach.reason),
+                          "its base %s runs on GPUs, where the engine shoal applies no LoRA adapters; vllm and sglang "
+                          "do: `shoal model set %s --engine vllm --engine-arg=--enable-lora`",
+                          host, host);
     }
     return reach;
 }

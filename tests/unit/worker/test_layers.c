@@ -144,6 +144,7 @@ static void test_parts_that_are_lacking_are_refused_by_name(void **state)
     (void)state;
     const struct decoder_config device = {.device = "cuda", .blocks_per_slot_max = 64};
     assert_checked("mixtral", device, "has experts, which --device cuda can't compute; use --engine vllm");
+    assert_checked("mixtral", device, "`shoal model add REPOSITORY --engine vllm`");
     assert_checked("qwen35", device, "has recurrent layers");
     assert_checked("gemma4", device, "--engine vllm");
     assert_checked("granite", device, NULL);

@@ -48,7 +48,7 @@ enum status device_check_types(const char *name, const struct model_desc *desc, 
         if ((types >> type & 1) != 0 && !types_run_on_devices(type))
             return error_set(
                 error, STATUS_UNSUPPORTED,
-                "Weights of type %s run on the CPU, not on %s; use another quantization, or --engine vllm.",
+                "Weights of type %s run on the CPU, not on %s; use another quantization, or " DEVICE_OTHER_SERVER ".",
                 model_type_name(types_packed_as(type)), name);
     }
     return STATUS_OK;

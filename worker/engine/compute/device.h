@@ -131,6 +131,10 @@ bool device_is_fast(const char *name);
 /* A function or table of a module that lies beside this program, or where the loader looks. The module stays. */
 MUST_CHECK enum status device_symbol(const char *module, const char *symbol, void **out, struct error *error);
 
+/* For the refusal of a model that only other servers run on GPUs. */
+#define DEVICE_OTHER_SERVER                                                                                            \
+    "`shoal model add REPOSITORY --engine vllm` (or sglang), with the model's Hugging Face repository or folder"
+
 #define DEVICE_CUDA_SYMBOL "cuda_device"
 
 #endif

@@ -84,8 +84,9 @@ static enum status check_device(const struct decoder_config *config, struct erro
         feature = "heads of more than 256";
     if (feature != NULL)
         return error_set(error, STATUS_UNSUPPORTED,
-                         "The model has %s, which --device %s can't compute; use --engine vllm, or the CPU.", feature,
-                         config->device);
+                         "The model has %s, which --device %s can't compute; use --engine vllm, or the CPU. On GPUs, "
+                         "run " DEVICE_OTHER_SERVER ".",
+                         feature, config->device);
     if (desc->query_growth != 0 && context_of(config) > desc->query_growth_tokens)
         return error_set(error, STATUS_UNSUPPORTED,
                          "Beyond %zu tokens the model has queries scaled by position, which --device %s can't compute; "
