@@ -164,8 +164,12 @@ static const char *transfer_fault(const struct proto_view_model *model)
     return !settings_are_foreign(model)
                ? "is for other servers: engine shoal always shares prefixes between its replicas"
            : setting_word_position(SETTING_TRANSFERRING_ENGINES, model->engine) < 0 ? "needs --engine vllm"
-           : model->stages > 1 || model->data_ranks > 1 ? "does not go with --layout pp or dp; use tp"
-                                                        : NULL;
+           : model->stages > 1 ? "does not go with --layout pp: vLLM lends only blocks that are on one node, and "
+                                 "refuses to start; use tp or dp"
+           : model->data_ranks > 1 && model->prefill_replicas + model->decode_replicas > 0
+               ? "with --layout dp does not go with --roles: a decode replica can't learn which rank computed a "
+                 "prompt; use tp"
+               : NULL;
 }
 
 /* Errors quote no value, which may be private. */

@@ -154,7 +154,9 @@ def test_roles_need_no_restart(pair):
 
 @pytest.mark.parametrize(("options", "said"), [
     ([], "always shares prefixes"), (["--engine", "sglang"], "needs --engine vllm"),
-    (["--engine", "vllm", "--layout", "pp=2"], "use tp"), (["--engine", "vllm", "--kv-host-memory", "9000GiB"], "9000")])
+    (["--engine", "vllm", "--layout", "pp=2"], "on one node, and refuses to start; use tp"),
+    (["--engine", "vllm", "--layout", "dp=2", "--replicas", "2", "--roles", "prefill=1,decode=1"], "which rank"),
+    (["--engine", "vllm", "--kv-host-memory", "9000GiB"], "9000")])
 def test_what_cannot_work_is_said(started, options, said):
     done = started.shoal("model add", started.model, "--name", "second", "--kv-transfer", "on", *options, check=False)
     started.shoal("model rm", "second", "--yes", check=False)

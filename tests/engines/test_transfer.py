@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import random
+import re
 import signal
 import subprocess
 import time
@@ -16,8 +17,9 @@ import numpy as np
 import pytest
 
 from tests.e2e.cluster import wait_for
-from tests.engines.servers import ANSWER_S, NODES, Servers
+from tests.engines.servers import ANSWER_S, NODES, Servers, get_locally
 from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import Shape, TinyModel
 
 ADDRESSES = {"n1": "198.18.49.1", "n2": "198.18.49.2"}  # of the range for tests of networks
 SEEDS = itertools.count()
@@ -93,6 +95,28 @@ def away_from(servers, holder, prompt, **fields):
         answer = ask(servers, prompt, **fields)
         busy.result()
     return answer
+
+
+def test_each_data_parallel_rank_pulls_from_its_counterpart(tmp_path):
+    """First in this file, so that its four ranks don't run beside the other servers."""
+    TinyModel(3, Shape(dim=128, layers=2, heads=2, head_dim=64)).write(tmp_path / "model", "F32")
+    numa = "VLLM_CPU_SIM_MULTI_NUMA"  # unless it is set, each rank on a CPU needs a NUMA node of its own
+    with Servers(tmp_path / "cluster", "vllm", "--coordinators", 1, "--layout", "dp=2", "--kv-transfer", "on", "--kv-host-memory", "100MiB",
+                 "--engine-allow", f"vllm={numa}", f"--engine-env={numa}=0",
+                 "--engine-arg=--enable-lora", "--engine-arg=--max-num-seqs=1", model=tmp_path / "model") as servers, ThreadPoolExecutor(4) as pool:
+        servers.serving()
+        wait_for("the warm-up and the greetings", lambda: all(servers.of_server("vllm:request_success_total", node) >= 3 for node in NODES))
+
+        def both_ranks_pulled():
+            prompt = [10 + token % 300 for token in ids(500)]
+            first = ask(servers, prompt, 24)
+            assert {answer.text for answer in pool.map(lambda _: ask(servers, prompt, 24), range(4))} == {first.text}
+            metrics = "".join(get_locally(path, "/metrics") for path in servers.folder.glob("n*/jobs/*/*.sock"))
+            counts = re.findall(r'cached_by_source_total{engine="(.)".*source="p2p"} ([1-9].*)', metrics)
+            print(counts)
+            return {rank for rank, _ in counts} == {"0", "1"}
+
+        wait_for("pulls of both ranks", both_ranks_pulled)
 
 
 def test_a_long_prefix_is_pulled_by_its_tenant_only(servers):

@@ -28,6 +28,7 @@ struct lab {
     uint64_t now_us;
     uint64_t call; /* the newest */
     const char *path;
+    int data_rank;
     struct json *body; /* of the newest call; NULL: it has none */
     bool is_open[LAB_CALLS_MAX];
 };
@@ -52,7 +53,7 @@ static inline struct model_desc *lab_desc(void)
     return &desc;
 }
 
-static inline void lab_opened(void *context, uint64_t call, const char *path, struct bytes body)
+static inline void lab_opened(void *context, uint64_t call, const char *path, struct bytes body, int data_rank)
 {
     struct lab *lab = context;
     CHECK(call < LAB_CALLS_MAX);
@@ -61,6 +62,7 @@ static inline void lab_opened(void *context, uint64_t call, const char *path, st
     CHECK(body.length == 0 || json_parse(body, &lab->body, NULL) == STATUS_OK);
     lab->call = call;
     lab->path = path;
+    lab->data_rank = data_rank;
     lab->is_open[call] = true;
 }
 
@@ -118,6 +120,8 @@ static inline void lab_open_with(struct lab *lab, const char *kind, bool is_atta
                                    .pieces = pieces}};
     lab->proxy = proxy_new(&(struct proxy_config){.target = &lab->target,
                                                   .peers = peers,
+                                                  .data_ranks = peers != NULL ? (uint32_t)peers->last_rank + 1 : 0,
+                                                  .lacks_events = peers != NULL && peers->last_rank > 0,
                                                   .stall_us = LAB_STALL_US,
                                                   .is_attached = is_attached,
                                                   .context = lab,

@@ -212,6 +212,7 @@ struct kind {
     enum status (*read_load)(struct bytes answer, struct kind_facts *facts, struct error *error);
     /* POST; it answers with server-sent events. */
     const char *generate_path;
+    const char *rank_header; /* with KIND_PULLS: it names a request's data-parallel rank */
     void (*write_request)(const struct kind_request *request, struct buf *body);
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
     /* POST, with what kind_write_adapter writes; NULL: it takes no LoRA adapters. */

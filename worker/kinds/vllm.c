@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/hash.h"
 #include "proto/image.h"
 #include "worker/kinds/parts.h"
@@ -83,7 +84,7 @@ static void add_transfer(const struct kind_launch *launch, struct kind_words *ar
     json_add_text(&json, "kv_load_failure_policy", "recompute");
     json_begin_object(&json, "kv_connector_extra_config");
     json_add_text(&json, "spec_name", "TieringOffloadingSpec");
-    json_add_count(&json, "cpu_bytes_to_use", transfer->host_bytes);
+    json_add_count(&json, "cpu_bytes_to_use", transfer->host_bytes / MAX_OF(launch->data_ranks, 1U));
     json_add_bool(&json, "offload_prompt_only", false);
     json_add_bool(&json, "self_describing_kv_events", true);
     buf_append_text(json_add_raw(&json, "secondary_tiers"), "[{\"type\":\"p2p\"}]");
@@ -284,6 +285,7 @@ const struct kind kind_vllm = {
     .read_tokenize = read_tokenize,
     .load_path = "/metrics",
     .read_load = read_load,
+    .rank_header = "X-data-parallel-rank",
     .generate_path = "/inference/v1/generate",
     .write_request = write_request,
     .read_event = parts_read_completion,

@@ -255,6 +255,7 @@ static void write_request(const struct http1_call_config *config, struct buf *ou
     if (config->bearer != NULL && config->bearer[0] != '\0') {
         buf_printf(out, "Authorization: Bearer %s\r\n", config->bearer);
     }
+    buf_append_text(out, config->headers != NULL ? config->headers : "");
     if (config->body.length > 0) {
         buf_printf(out, "Content-Type: application/json\r\nContent-Length: %zu\r\n", config->body.length);
     }

@@ -22,6 +22,7 @@ struct http1_call_config {
     const char *host;           /* the name that the address was found by; NULL: none */
     const struct tls_side *tls; /* NULL: plain HTTP */
     const char *bearer;         /* an API key of printable ASCII; NULL or "": none */
+    const char *headers;        /* further lines, each with its CRLF; NULL: none */
     const char *path;
     struct bytes body; /* JSON to POST, which is copied; empty: GET */
     bool keeps_alive;  /* for http1_call_again */

@@ -30,7 +30,7 @@ void http1_pool_init(struct http1_pool *pool, struct loop *loop);
 /* Closes what has waited too long: with UINT64_MAX, all but the busy ones. Call it several times a second. */
 void http1_pool_tick(struct http1_pool *pool, uint64_t now_us);
 
-/* As http1_call_open. Without keeps_alive, the call has a connection of its own. Address, host and bearer must outlive it. */
+/* As http1_call_open. Without keeps_alive, the call has a connection of its own. Address, host, bearer and headers must outlive it. */
 struct http1_pooled *http1_pool_open(struct http1_pool *pool, const struct http1_call_config *config);
 /* Each ends a call, and no callback follows. Closing stops a server that still works on it; release one that it has finished. */
 void http1_pool_close(struct http1_pooled *pooled);

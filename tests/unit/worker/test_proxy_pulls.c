@@ -272,10 +272,57 @@ static void arguments_can_turn_images_off(void **state)
     assert_false(vllm->is_text_only("--limit-mm-per-prompt={\"image\":20,\"video\":0}"));
 }
 
+static void assert_source_is_rank(int rank)
+{
+    assert_has(asked("kv_transfer_params"), rank == 0 ? "\"remote_port\":7601" : "\"remote_port\":7602");
+}
+
+static void data_parallel_ranks_pull_from_a_prompts_home_rank(void **state)
+{
+    (void)state;
+    static uint32_t ids[300];
+    struct engine_request request = lab_request(1, 1);
+    int homes = 0;
+    peers = (struct peers){.pull = 1, .last_rank = 1};
+    lab_open_with(&lab, "vllm", false, &peers);
+    lab_start(&lab, 4);
+    meet(1, peers.class_id);
+    for (int rank = 0; rank < 2; rank++) {
+        assert_false(peers_can_pull(&peers, "m/2"));
+        lab_pass(&lab, 100000);
+        assert_int_equal(lab.data_rank, rank);
+        assert_source_is_rank(rank);
+        say("a");
+    }
+    request.stream.ids = ids;
+    request.stream.ids_count = request.stream.prompt_tokens = request.held_tokens = COUNT_OF(ids);
+    request.holder = "m/2";
+    while (ids[0]++ < 8) {
+        submit(request);
+        assert_source_is_rank(lab.data_rank);
+        homes |= 1 << lab.data_rank;
+        say("a");
+        assert_string_equal(results(), "1097 length/1");
+    }
+    assert_int_equal(homes, 3);
+    submit(request);
+    const int home = lab.data_rank;
+    for (request.stream.handle = 2; request.stream.handle <= 3; request.stream.handle++) {
+        ids[COUNT_OF(ids) - 1]++;
+        submit(request);
+        assert_int_equal(lab.data_rank, request.stream.handle == 2 ? home : 1 - home);
+        assert_source_is_rank(home);
+    }
+    peers_lose(&peers, BYTES_LITERAL("10.0.0.2:7602"), BYTES_LITERAL("gone"), lab.now_us);
+    assert_false(peers_can_pull(&peers, "m/2"));
+    lab_close(&lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_known_sibling_is_pulled_from_and_its_tokens_count_as_cached),
+        cmocka_unit_test(data_parallel_ranks_pull_from_a_prompts_home_rank),
         cmocka_unit_test(a_lost_sibling_is_named_and_tried_again),
         cmocka_unit_test(pulls_that_bring_nothing_show_and_slow_ones_become_rare),
         cmocka_unit_test(blocks_count_while_the_device_or_the_host_has_them),

@@ -30,7 +30,8 @@ static const struct peer *find(const struct peers *peers, const char *replica)
 
 static bool is_usable(const struct peers *peers, const struct peer *peer)
 {
-    return peer != NULL && peer->class_id == peers->class_id && peer->is_greeted && peer->why[0] == '\0';
+    return peer != NULL && peer->class_id == peers->class_id && peer->greetings > peers->last_rank &&
+           peer->why[0] == '\0';
 }
 
 static struct kind_source source_of(struct peers *peers, const struct peer *peer)
@@ -57,12 +58,21 @@ void peers_set(struct peers *peers, const struct peer *list, size_t count)
     mem_free(old);
 }
 
+static bool listens_at(const struct peers *peers, const struct peer *peer, struct bytes address)
+{
+    bool listens = false;
+    for (int rank = 0; rank <= peers->last_rank && !listens; rank++) {
+        char its[sizeof(peer->source.host) + 16];
+        snprintf(its, sizeof(its), "%s:%d", peer->source.host, peer->source.port + rank);
+        listens = bytes_is(address, its);
+    }
+    return listens;
+}
+
 void peers_lose(struct peers *peers, struct bytes address, struct bytes why, uint64_t now_us)
 {
     for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
-        char its[sizeof(peer->source.host) + 8];
-        snprintf(its, sizeof(its), "%s:%u", peer->source.host, peer->source.port);
-        if (!bytes_is(address, its)) {
+        if (!listens_at(peers, peer, address)) {
             continue;
         }
         bytes_to_text(peer->why, sizeof(peer->why), why);
@@ -70,20 +80,22 @@ void peers_lose(struct peers *peers, struct bytes address, struct bytes why, uin
             *at = (char)(*at >= ' ' && *at <= '~' ? *at : '?');
         }
         peer->lost_us = now_us;
-        peer->is_greeted = false;
+        peer->greetings = 0;
     }
 }
 
-struct kind_source peers_greet(struct peers *peers, uint64_t now_us)
+struct kind_source peers_greet(struct peers *peers, uint64_t now_us, int *rank)
 {
     for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
         if (now_us - peer->lost_us >= TROUBLE_US) {
             peer->why[0] = '\0';
         }
-        if (!peer->is_greeted && peer->class_id == peers->class_id &&
+        if (peer->greetings <= peers->last_rank && peer->class_id == peers->class_id &&
             (peer->why[0] == '\0' || now_us - peer->lost_us >= GREET_AGAIN_US)) {
-            peer->is_greeted = true;
-            return source_of(peers, peer);
+            struct kind_source source = source_of(peers, peer);
+            *rank = peer->greetings++;
+            source.port = (uint16_t)(source.port + *rank);
+            return source;
         }
     }
     return (struct kind_source){0};

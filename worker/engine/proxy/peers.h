@@ -16,7 +16,7 @@ struct peer {
     struct kind_source source;
     uint64_t incarnation, class_id;
     /* Ours: */
-    bool is_greeted;
+    int greetings; /* one for each data-parallel rank */
     uint64_t lost_us;
     char why[100]; /* it was lost; "": it is not in trouble */
 };
@@ -25,6 +25,7 @@ struct peers {
     struct peer list[PEERS_MAX];
     size_t count;
     uint64_t class_id; /* of our own server */
+    int last_rank;     /* of its data-parallel ones, which listen at consecutive ports */
     uint64_t pull;     /* the number of the last one; random at first */
     double share;      /* of the time to compute tokens that pulling them takes; 0: not measured */
     uint64_t pulled_tokens;
@@ -34,8 +35,8 @@ struct peers {
 /* Replaces the list. What is known of a process that stays in it is kept. */
 void peers_set(struct peers *peers, const struct peer *list, size_t count);
 void peers_lose(struct peers *peers, struct bytes address, struct bytes why, uint64_t now_us);
-/* Whom to greet now, if anybody. Call it regularly. */
-struct kind_source peers_greet(struct peers *peers, uint64_t now_us);
+/* Whom to greet now, if anybody, and from which of our ranks. Call it regularly. */
+struct kind_source peers_greet(struct peers *peers, uint64_t now_us, int *rank);
 
 bool peers_can_pull(const struct peers *peers, const char *replica);
 /* Where to pull so many tokens, if that pays. A stream that has moved always pulls: its prefill would delay other streams. */

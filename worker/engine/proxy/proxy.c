@@ -55,10 +55,10 @@ static void note_progress(struct proxy *proxy)
     proxy->stalled_us = 0;
 }
 
-uint64_t proxy_open_call(struct proxy *proxy, const char *path)
+uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank)
 {
     CHECK(!proxy->body.overflow); /* a context's ids, its images and a grammar are less */
-    proxy->config.open(proxy->config.context, ++proxy->calls, path, buf_bytes(&proxy->body));
+    proxy->config.open(proxy->config.context, ++proxy->calls, path, buf_bytes(&proxy->body), data_rank);
     buf_clear(&proxy->body);
     return proxy->calls;
 }
@@ -118,10 +118,13 @@ static void greet_peer(struct proxy *proxy)
     if (proxy->config.peers == NULL || map_get_u64(&proxy->by_handle, CANARY) != NULL) {
         return;
     }
-    const struct kind_source source = peers_greet(proxy->config.peers, proxy->now_us);
+    int rank = 0;
+    const struct kind_source source = peers_greet(proxy->config.peers, proxy->now_us, &rank);
     if (source.port != 0) {
         send_canary(proxy);
-        ((struct entry *)map_get_u64(&proxy->by_handle, CANARY))->stream.source = source;
+        struct entry *entry = map_get_u64(&proxy->by_handle, CANARY);
+        entry->stream.source = source;
+        entry->data_rank = rank;
     }
 }
 
@@ -169,7 +172,8 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
         proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
         const struct target *target = proxy->target;
-        entry->call = proxy_open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path);
+        entry->call = proxy_open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path,
+                                      proxy_chooses_ranks(proxy) ? entry->data_rank : PROXY_ANY_RANK);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
     }
 }
@@ -356,6 +360,7 @@ static void begin_warming(struct proxy *proxy)
     proxy->info.class_id = load_u64le(proxy->info.cache_salt) | 1; /* 0 means any */
     if (proxy->config.peers != NULL) {
         proxy->config.peers->class_id = proxy->info.class_id;
+        proxy->config.peers->last_rank = (int)MAX_OF(proxy->config.data_ranks, 1U) - 1;
     }
     snprintf(proxy->info.cpu_path, sizeof(proxy->info.cpu_path), "%s", kind->name);
     const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy->info.pool_tokens / KV_BLOCK_TOKENS;
@@ -369,7 +374,7 @@ static void ask(struct proxy *proxy)
     proxy->pulls_asked = proxy->config.peers != NULL ? proxy->config.peers->pulls_uncounted : 0;
     buf_clear(&proxy->reply);
     target_write(proxy->target, proxy->question, &proxy->body);
-    proxy->question_call = proxy_open_call(proxy, target_path(proxy->target, proxy->question));
+    proxy->question_call = proxy_open_call(proxy, target_path(proxy->target, proxy->question), PROXY_ANY_RANK);
 }
 
 static void ask_next(struct proxy *proxy)

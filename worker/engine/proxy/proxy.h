@@ -22,6 +22,7 @@
 #include "worker/engine/proxy/proxy_stream.h"
 
 enum { PROXY_CONTEXT_MAX = 1 << 20 }; /* the ids of one submit */
+enum { PROXY_ANY_RANK = -1 };         /* the server chooses the data-parallel rank for a call */
 
 enum proxy_phase { PROXY_ASKING, PROXY_WARMING, PROXY_SERVING, PROXY_BROKEN };
 
@@ -39,7 +40,7 @@ struct proxy_config {
     /* An HTTP request, by a number that is never used again; without a body it is a GET. Each is closed once, also
      * after proxy_ended. Neither function may call the proxy. */
     void *context;
-    void (*open)(void *context, uint64_t call, const char *path, struct bytes body);
+    void (*open)(void *context, uint64_t call, const char *path, struct bytes body, int data_rank);
     void (*close)(void *context, uint64_t call, bool is_finished); /* true: the server need not be stopped */
 };
 

@@ -79,7 +79,8 @@ static void call_for_adapter(struct proxy *proxy, const uint8_t digest[32], cons
     kind_write_adapter(name, path, &proxy->body);
     buf_clear(&proxy->adapter_reply);
     proxy->is_loading = path != NULL;
-    proxy->adapter_call = proxy_open_call(proxy, path != NULL ? kind->adapter_load_path : kind->adapter_unload_path);
+    proxy->adapter_call =
+        proxy_open_call(proxy, path != NULL ? kind->adapter_load_path : kind->adapter_unload_path, PROXY_ANY_RANK);
 }
 
 void proxy_load_adapter(struct proxy *proxy)

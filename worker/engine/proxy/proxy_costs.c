@@ -1,12 +1,51 @@
 /* worker/engine/proxy/proxy_costs.c: what the server has cached, what its work takes, and its load. See proxy_state.h. */
 #include "base/check.h"
+#include "base/hash.h"
 #include "worker/engine/proxy/proxy_state.h"
+
+enum { HOME_TOKENS = 256, HOME_SURPLUS = 2 };
+
+static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
+{
+    unsigned count = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        count += entry_of(node) != entry && entry_of(node)->data_rank == rank;
+    }
+    return count;
+}
+
+/* Prompts that begin alike have the same home rank in every replica, and their blocks are asked for there. A stream runs at
+ * home unless that has clearly more streams than the idlest rank. No events confirm any of this, so nothing counts as cached. */
+static void choose_rank(struct proxy *proxy, struct entry *entry)
+{
+    struct proxy_stream *stream = &entry->stream;
+    const struct batch_request *known = &stream->request.stream;
+    const size_t bytes = MIN_OF(known->prompt_tokens, (uint32_t)HOME_TOKENS) * sizeof(*known->ids);
+    const int home = (int)(hash_xx64(known->ids, bytes, load_u64le(known->cache_key)) % proxy->config.data_ranks);
+    const unsigned at_home = others_on_rank(proxy, entry, home);
+    unsigned fewest = at_home;
+    entry->data_rank = home;
+    for (int rank = 0; rank < (int)proxy->config.data_ranks; rank++) {
+        const unsigned there = others_on_rank(proxy, entry, rank);
+        if (there < fewest && at_home >= there + there / 4 + HOME_SURPLUS) {
+            entry->data_rank = rank;
+            fewest = there;
+        }
+    }
+    if (stream->request.holder != NULL && stream->request.held_tokens >= HOME_TOKENS) {
+        stream->source = peers_choose(proxy->config.peers, stream->request.holder, stream->request.held_tokens, false);
+        stream->source.port = (uint16_t)(stream->source.port != 0 ? stream->source.port + home : 0);
+    }
+}
 
 /* The server tells what it has pulled too late for billing, so what the holder is known to have counts as cached. */
 void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
 {
     struct proxy_stream *stream = &entry->stream;
     const struct batch_request *known = &stream->request.stream;
+    if (proxy_chooses_ranks(proxy) && known->handle != CANARY) {
+        choose_rank(proxy, entry);
+    }
     if (!proxy_has_kv_events(proxy)) {
         return;
     }

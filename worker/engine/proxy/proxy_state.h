@@ -15,6 +15,7 @@ struct entry {
     struct proxy_stream stream;
     uint64_t call; /* 0: none is open */
     struct answer answer;
+    int data_rank;          /* where proxy_chooses_ranks */
     bool had_no_queue;      /* no other prompt was being computed when it was sent */
     uint32_t pulled_tokens; /* of its cached ones, those that it is to pull */
     uint32_t first_end;     /* the number of its ids after the first event that had some; 0: there was none */
@@ -59,8 +60,14 @@ static inline struct entry *entry_of(struct list *node)
     return LIST_ENTRY(node, struct entry, node);
 }
 
+/* Each data-parallel rank has blocks of its own, and lends them at its own port. So a pull needs to know the rank. */
+static inline bool proxy_chooses_ranks(const struct proxy *proxy)
+{
+    return proxy->config.peers != NULL && proxy->config.data_ranks > 1;
+}
+
 /* proxy.c */
-uint64_t proxy_open_call(struct proxy *proxy, const char *path); /* with proxy->body */
+uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank); /* with proxy->body */
 void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
 
 /* proxy_costs.c */

@@ -75,6 +75,7 @@ struct call {
     struct foreign *foreign;
     uint64_t number;
     struct http1_pooled *http;
+    char headers[64];
 };
 
 static uint64_t now_us(const struct foreign *foreign)
@@ -164,25 +165,29 @@ static void on_ended(void *context, unsigned status, const struct error *error)
     proxy_ended(call->foreign->proxy, call->number, status, error, now_us(call->foreign));
 }
 
-static void open_call(void *context, uint64_t number, const char *path, struct bytes body)
+static void open_call(void *context, uint64_t number, const char *path, struct bytes body, int data_rank)
 {
     struct foreign *foreign = context;
     struct call *call = mem_new(struct call);
+    *call = (struct call){.foreign = foreign, .number = number};
+    if (data_rank != PROXY_ANY_RANK) {
+        snprintf(call->headers, sizeof(call->headers), "%s: %d\r\n", foreign->target.kind->rank_header, data_rank);
+    }
     /* What judges the server, or changes it, gets a connection of its own. */
     const bool is_stream = strcmp(path, foreign->target.kind->generate_path) == 0 || strcmp(path, KIND_EMBED_PATH) == 0;
     const struct http1_call_config config = {.address =
                                                  foreign->launch.port != 0 ? "127.0.0.1" : foreign->launch.socket_path,
                                              .port = foreign->launch.port,
                                              .bearer = foreign->launch.key,
+                                             .headers = call->headers,
                                              .path = path,
                                              .body = body,
                                              .keeps_alive = is_stream,
                                              .context = call,
                                              .received = on_received,
                                              .ended = on_ended};
-    *call = (struct call){foreign, number,
-                          is_attached(foreign) ? foreign_remote_call(&foreign->remote, &foreign->pool, &config)
-                                               : http1_pool_open(&foreign->pool, &config)};
+    call->http = is_attached(foreign) ? foreign_remote_call(&foreign->remote, &foreign->pool, &config)
+                                      : http1_pool_open(&foreign->pool, &config);
     CHECK(map_put_u64(&foreign->calls, number, call) == STATUS_OK); /* it holds more than there are streams */
 }
 

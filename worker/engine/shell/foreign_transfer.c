@@ -16,10 +16,18 @@
 #include "net/interface.h"
 #include "net/port.h"
 
-/* A claim is a name of an abstract socket, which ends with its process. The search starts anywhere, since siblings may still
- * have a session with an earlier server's port. */
-static enum status claim_port(struct foreign_transfer *transfer, const struct shell_options *options,
-                              struct error *error)
+/* A claim is a name of an abstract socket, which ends with its process. */
+static bool claim(struct foreign_transfer *transfer, const char *host, uint16_t port)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    const int fd = transfer->claims[transfer->claims_count++] = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "shoal-kv-port-%u", port);
+    return port_look_at(host, port) == PORT_FREE && bind(fd, (const struct sockaddr *)&name, sizeof(name)) == 0;
+}
+
+/* The search starts anywhere, since siblings may still have a session with an earlier server's port. */
+static enum status claim_ports(struct foreign_transfer *transfer, const struct shell_options *options,
+                               struct error *error)
 {
     struct port_range range;
     const enum status status = port_range_read(options->kv_ports, &range, error);
@@ -31,16 +39,18 @@ static enum status claim_port(struct foreign_transfer *transfer, const struct sh
     crypto_random(&start, sizeof(start));
     transfer->wanted.data_port_first = (uint16_t)(range.first + count);
     transfer->wanted.data_port_last = range.last;
-    transfer->claim_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    for (uint32_t i = 0; i < count; i++) {
-        const uint16_t port = (uint16_t)(range.first + (start + i) % count);
-        struct sockaddr_un name = {.sun_family = AF_UNIX};
-        snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "shoal-kv-port-%u", port);
-        if (port_look_at(options->link_host, port) == PORT_FREE &&
-            bind(transfer->claim_fd, (const struct sockaddr *)&name, sizeof(name)) == 0) {
-            transfer->wanted.port = port;
+    const uint32_t ranks = (uint32_t)options->data_ranks, runs = count / ranks;
+    for (uint32_t i = 0; i < runs; i++) {
+        const uint32_t first = range.first + (start + i) % runs * ranks;
+        uint32_t claimed = 0;
+        while (claimed < ranks && claim(transfer, options->link_host, (uint16_t)(first + claimed))) {
+            claimed++;
+        }
+        if (claimed == ranks) {
+            transfer->wanted.port = (uint16_t)first;
             return STATUS_OK;
         }
+        foreign_transfer_close(transfer);
     }
     return error_set(error, STATUS_LIMIT, "too few ports are free in the agent's --kv-ports %s: widen the range",
                      options->kv_ports);
@@ -80,12 +90,12 @@ enum status foreign_transfer_open(struct foreign_transfer *transfer, const struc
         status =
             status == STATUS_OK ? link_into(options->job, FOREIGN_ADAPTERS_LINK, options->adapters, error) : status;
     }
-    return status == STATUS_OK ? claim_port(transfer, options, error) : status;
+    return status == STATUS_OK ? claim_ports(transfer, options, error) : status;
 }
 
 void foreign_transfer_close(struct foreign_transfer *transfer)
 {
-    if (transfer->claim_fd > 0) {
-        close(transfer->claim_fd);
+    while (transfer->claims_count > 0) {
+        close(transfer->claims[--transfer->claims_count]);
     }
 }

@@ -1,6 +1,7 @@
 /* worker/engine/shell/foreign_transfer: what a foreign server needs of its node for KV transfer.
  *
- * It listens for its siblings in the first quarter of --kv-ports, and UCX takes any free ports of the rest.
+ * It listens for its siblings in the first quarter of --kv-ports, its data-parallel ranks at consecutive ports. UCX takes
+ * any free ports of the rest.
  *
  * Servers share blocks only if they spell the model's path alike, and an adapter's. So the server runs in the job's folder,
  * where links stand for both. The model's is named after its files and settings: servers that differ in those refuse each
@@ -14,7 +15,8 @@
 
 struct foreign_transfer {
     struct kind_transfer wanted;
-    int claim_fd; /* keeps other engines off the port while the server loads; 0: none */
+    int claims[CREW_RANKS_MAX]; /* keep other engines off the ports while the server loads */
+    unsigned claims_count;
     char model_link[32];
     char devices[512];
 };
