@@ -1,6 +1,7 @@
 """Parts of tools/gpu-check, with the scripted server for vLLM and the stand-in for a GPU."""
 
 import runpy
+import shutil
 
 import pytest
 
@@ -35,5 +36,40 @@ def test_tensor_cores_are_reported_and_timed_beside_vllm(tmp_path):
     report = "\n".join([*tool["measure_tensor_cores"](machine), *tool["fail_over"](machine, tmp_path / "model", "cuda-fast"),
                         *tool["compare_engines"](machine)])
     print(report)
-    for words in ("mode: tuned", "| 256x256 | 512 |", "70%: missed", "50%: missed", "resumed with the same text", "| 2 |"):
+    for words in ("mode: tuned", "| 256x256 | 512 |", "70%: missed", "50%: missed", "resumed with the same text", "| 2 |",
+                  "a prompt of 128"):
         assert words in report
+
+
+@pytest.fixture
+def checked(tmp_path):
+    """The tool, and a machine with the stand-in."""
+    if not (BIN.parent / "modules/shoal-cuda.so").exists():
+        pytest.skip("no CUDA headers here, so the module's stand-in was not built")
+    tool = runpy.run_path(str(ROOT / "tools/gpu-check"))
+    (tmp_path / "bin").symlink_to(BIN)
+    shutil.copytree(BIN.parent / "modules", tmp_path / "stand-in")
+    machine = tool["Machine"](tmp_path, tmp_path, stand_in=True)
+    TinyModel(3).write(machine.model, "Q8_0")
+    TinyModel(3).write(machine.half_model, "BF16")
+    return tool, machine
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.unsanitized
+def test_a_stream_on_four_gpus_outlives_a_killed_rank(checked, monkeypatch):
+    """The last rank of the last stage can't pin memory, which `status` tells."""
+    tool, machine = checked
+    monkeypatch.setenv("FAKE_CUDA_DEVICES", "4")
+    monkeypatch.setenv("FAKE_CUDA_UNPINNING", str(1 << 3))
+    _, warning, resumed = tool["fail_over"](machine, machine.half_model, "cuda-fast", "tp=2,pp=2")
+    assert "can't be pinned" in warning and resumed.endswith("resumed with the same text")
+
+
+@pytest.mark.long
+@pytest.mark.unsanitized
+def test_a_prefix_is_pulled_with_one_gpu(checked, monkeypatch):
+    tool, machine = checked
+    monkeypatch.setenv("FAKE_CUDA_DEVICES", "1")
+    assert list(tool["pull"](machine))[-1].endswith("gave the same text")
