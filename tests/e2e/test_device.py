@@ -3,13 +3,14 @@ two. The devices are stand-ins that run the module's own kernels on this machine
 
 import json
 import shutil
+import signal
 
 import openai
 import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.offline import run_lines, shoal_run
-from tests.support.tiny_model import TinyModel
+from tests.support.tiny_model import Shape, TinyModel
 
 PROMPT = "The small fish swim together in the cold clear water of the bay. " * 3
 
@@ -92,6 +93,24 @@ def test_ranks_and_stages_on_tensor_cores_agree_on_their_class(tmp_path):
     try:
         assert "cpu=cuda-fast" in cluster.logs(1000) and cluster.logs(1000).count("rung=tuned") == 4
         assert ask(cluster, PROMPT)[0] == text
+    finally:
+        cluster.down()
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_loading_kept_blocks_for_seconds_is_no_hang(tmp_path, monkeypatch):
+    TinyModel(3, Shape(dim=32, layers=1, heads=2, kv_heads=1, ffn=32)).write(tmp_path / "model", "F32")
+    monkeypatch.setenv("FAKE_CUDA_COPY_US", "30000")
+    prompt = [10 + i % 251 for i in range(1300)]
+    cluster = Cluster(tmp_path / "state", tmp_path / "model", "--nodes", 1, "--coordinators", 1, "--device", "cuda").up()
+    try:
+        text = ask(cluster, prompt)[0]
+        old = cluster.engine("n1")
+        cluster.kill(old, signal.SIGTERM)  # it saves what is left
+        wait_for("another engine", lambda: cluster.engine("n1") not in (None, old))
+        cluster.ready(1)
+        assert ask(cluster, prompt) == (text, 1296) and "hung" not in cluster.logs(1000)
     finally:
         cluster.down()
 

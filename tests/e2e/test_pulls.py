@@ -4,12 +4,14 @@ import hashlib
 import itertools
 import re
 import signal
+import subprocess
 
 import openai
 import pytest
 
+from tests.e2e import long_prefix
 from tests.e2e.capture import Capture
-from tests.e2e.cluster import wait_for
+from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.fleet import Fleet, in_parallel
 from tests.e2e.lab import LabCluster
 
@@ -85,6 +87,40 @@ def test_a_prefix_is_fetched_from_who_holds_it(expected, fleet):
         return False
 
     wait_for("a pull of the common prefix", came_whole)
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_a_prefix_of_128k_tokens_is_pulled_whole(tmp_path):
+    fleet = Fleet(tmp_path, long_prefix.write_model(tmp_path), links=True, engine_options=long_prefix.ENGINE_OPTIONS)
+    try:
+        assert long_prefix.pulled_tokens(fleet) == long_prefix.TOKENS
+        assert fetched(fleet) == [(8192, 8192)]
+    finally:
+        fleet.stop()
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.parametrize("old", [0, 1])
+def test_the_last_release_pulls_and_lends_as_much_as_it_did(tmp_path, old):
+    built = subprocess.run([ROOT / "tests/older", "0.4.0"], capture_output=True, text=True, check=False)
+    if built.returncode == 77:
+        pytest.skip("this clone lacks that release")
+
+    class Mixed(Fleet):
+        def engine_words(self, number):
+            program, *words = super().engine_words(number)
+            return [ROOT / built.stdout.strip() / "bin/shoal-engine" if number == old else program, *words]
+
+    fleet = Mixed(tmp_path, long_prefix.write_model(tmp_path), links=True, engine_options=long_prefix.ENGINE_OPTIONS)
+    try:
+        fleet.kill("e1", signal.SIGSTOP)  # so that the first one computes
+        fleet.wait_serving(1)
+        assert long_prefix.pulled_tokens(fleet, lambda: (fleet.kill("e1", signal.SIGCONT), fleet.wait_serving(2))) == 65536
+        assert "message_refused" not in fleet.logs(1000000)
+    finally:
+        fleet.stop()
 
 
 class WithPoolFiles(Fleet):

@@ -12,6 +12,7 @@ import time
 
 import pytest
 
+from tests.e2e import long_prefix
 from tests.e2e.cluster import is_alive, wait_for
 from tests.e2e.fleet import KEYS, Fleet, in_parallel
 from tests.rdma.client import DEVICE, complete, post
@@ -20,17 +21,17 @@ WORDS = "the small fish swim together in the cold clear water of the bay".split(
 TOKENS = 8
 STREAM_TOKENS = 32  # enough to occupy an engine; emulated, each takes a tenth of a second
 FAULTS = 50
+ENGINE_OPTIONS = ("--log-level", "debug", "--streams", 1, "--pool-tokens", 4096, "--context", 1024)
 STORIES = itertools.count(1)
 
 
 class Pair(Fleet):
     """Each engine takes one stream at a time."""
 
-    def __init__(self, folder, model, devices=(DEVICE, DEVICE), ranks=1):
+    def __init__(self, folder, model, devices=(DEVICE, DEVICE), ranks=1, options=ENGINE_OPTIONS):
         self.devices = devices
         self.pools = [tempfile.NamedTemporaryFile(dir="/dev/shm") for _ in devices]  # noqa: SIM115
-        super().__init__(folder, model, links=True, ranks=ranks, engine_options=(
-            "--log-level", "debug", "--streams", 1, "--pool-tokens", 4096, "--context", 1024))
+        super().__init__(folder, model, links=True, ranks=ranks, engine_options=options)
 
     def engine_words(self, number):
         fabric = ["--fabric", "ucx", "--fabric-devices", self.devices[number]] if self.devices[number] else []
@@ -118,6 +119,18 @@ def test_a_prefix_is_read_without_its_owners_help(pair):
     print(f"the owner sent {sent} bytes over TCP, heartbeats included, for {pulled} that were pulled")
     assert over_fabric == pulled
     assert 0 < sent < pulled / 10
+
+
+def test_a_prefix_of_128k_tokens_is_read_whole(tmp_path):
+    pair = Pair(tmp_path, long_prefix.write_model(tmp_path), options=long_prefix.ENGINE_OPTIONS)
+    try:
+        pair.wait_for_fabric()
+        assert long_prefix.pulled_tokens(pair) == long_prefix.TOKENS
+        (blocks, _, pulled, over_fabric), = itertools.chain(*pair.pulls())
+        assert (blocks, over_fabric) == (8192, pulled)
+    finally:
+        print(pair.logs(40))
+        pair.stop()
 
 
 def test_a_reader_that_hangs_means_tcp_until_it_is_replaced(pair):

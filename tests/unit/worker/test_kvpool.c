@@ -94,11 +94,14 @@ static void a_file_keeps_what_was_sealed(void **state)
     fill(&pool, 2, 7);
     fill(&pool, 3, 8);
     kvpool_seal(&pool, 2, hash, parent);
+    kvpool_expect(&pool, 1); /* its rank dies before it delivers */
+    kvpool_seal(&pool, 1, hash, parent);
     kvpool_close(&pool);
     pool = open_pool(file, &shape, BLOCKS, name);
     assert_true(pool.kept);
     assert_true(kvpool_sealed(&pool, 2, NULL, NULL) && kvpool_verify(&pool, 2));
     assert_false(kvpool_sealed(&pool, 3, NULL, NULL));
+    assert_false(kvpool_sealed(&pool, 1, NULL, NULL) || kvpool_is_expected(&pool, 1));
     kvpool_close(&pool);
     close(file);
 }
