@@ -45,7 +45,8 @@ enum status link_open(const struct link_config *config, struct link **out, struc
     memcpy(link->expect.token, config->token, LINK_TOKEN_BYTES);
     link->listen_fd = link->poll_fd = link->wake_fd = -1;
     list_init(&link->peers);
-    list_init(&link->shares);
+    map_init(&link->shares, SIZE_MAX); /* the callers bound them */
+    list_init(&link->unshared);
     list_init(&link->finished);
     list_init(&link->gets_over);
     link->now_us = clock_mono_us();
@@ -82,10 +83,10 @@ void link_close(struct link *link)
         link->due_us = 0;
         (void)link_progress(link);
     }
-    for (struct list *node; (node = list_first(&link->shares)) != NULL;) {
-        list_remove(node);
-        mem_free(LIST_ENTRY(node, struct link_share_entry, node));
-    }
+    void *share;
+    for (size_t at = 0; map_next(&link->shares, &at, NULL, &share);)
+        mem_free(share);
+    map_free(&link->shares);
     close_descriptor(link->poll_fd);
     close_descriptor(link->wake_fd);
     mem_free(link->sealed_in);

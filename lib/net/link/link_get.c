@@ -22,12 +22,7 @@
 
 static struct link_share_entry *share_find(struct link *link, uint64_t key)
 {
-    LIST_FOR_EACH (node, &link->shares) {
-        struct link_share_entry *share = LIST_ENTRY(node, struct link_share_entry, node);
-        if (share->key == key)
-            return share;
-    }
-    return NULL;
+    return map_get_u64(&link->shares, key);
 }
 
 enum status link_share(struct link_peer *peer, struct bytes memory, uint64_t *key)
@@ -40,7 +35,7 @@ enum status link_share(struct link_peer *peer, struct bytes memory, uint64_t *ke
     do {
         crypto_random(&share->key, sizeof(share->key));
     } while (share_find(peer->link, share->key) != NULL);
-    list_push_back(&peer->link->shares, &share->node);
+    CHECK(map_put_u64(&peer->link->shares, share->key, share) == STATUS_OK);
     *key = share->key;
     return STATUS_OK;
 }
@@ -50,6 +45,7 @@ void link_unshare(struct link *link, uint64_t key, void (*released)(void *contex
     struct link_share_entry *share = share_find(link, key);
     CHECK(share != NULL && !share->unshared);
     share->unshared = true;
+    list_push_back(&link->unshared, &share->node);
     share->released = released;
     share->context = context;
     link->due_us = 0;
@@ -65,8 +61,9 @@ void link_share_read(struct link *link, struct link_share_entry *share)
 
 void link_shares_forget_peer(struct link_peer *peer)
 {
-    LIST_FOR_EACH (node, &peer->link->shares) {
-        struct link_share_entry *share = LIST_ENTRY(node, struct link_share_entry, node);
+    void *value;
+    for (size_t at = 0; map_next(&peer->link->shares, &at, NULL, &value);) {
+        struct link_share_entry *share = value;
         if (share->peer == peer)
             share->peer = NULL;
     }
@@ -74,12 +71,13 @@ void link_shares_forget_peer(struct link_peer *peer)
 
 static void release_shares(struct link *link)
 {
-    for (struct list *node = link->shares.next, *next; node != &link->shares; node = next) {
+    for (struct list *node = link->unshared.next, *next; node != &link->unshared; node = next) {
         next = node->next;
         struct link_share_entry *share = LIST_ENTRY(node, struct link_share_entry, node);
-        if (!share->unshared || share->reading > 0)
+        if (share->reading > 0)
             continue;
         list_remove(node);
+        (void)map_remove_u64(&link->shares, share->key);
         if (share->released != NULL) {
             share->released(share->context);
             link->calls++;

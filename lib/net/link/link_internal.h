@@ -8,6 +8,7 @@
 
 #include "base/buf.h"
 #include "base/list.h"
+#include "base/map.h"
 #include "net/link/link.h"
 #include "net/link/link_fence.h"
 
@@ -123,7 +124,9 @@ struct link {
     uint16_t port;
     bool deaf;  /* no descriptor was left for whoever dialled: again at the next tick */
     bool woken; /* link_wake was called */
-    struct list peers, shares;
+    struct list peers;
+    struct map shares;               /* by key; a long prefix has thousands */
+    struct list unshared;            /* those of them that wait for their last reader */
     struct list finished, gets_over; /* whose callbacks are due */
     uint32_t peers_count;
     uint64_t now_us, due_us;
