@@ -278,7 +278,7 @@ cublasStatus_t cublasLtMatmulAlgoCheck(cublasLtHandle_t lightHandle, cublasLtMat
 /* op(matrix) as floats, by columns, dense. */
 static float *floats_of(const void *data, const struct layout *layout, int32_t transposed)
 {
-    float *out = malloc(layout->rows * layout->columns * sizeof(float));
+    float *out = calloc(layout->rows * layout->columns, sizeof(float));
     CHECK(out != NULL);
     for (size_t column = 0; column < layout->columns; column++) {
         for (size_t row = 0; row < layout->rows; row++) {
