@@ -100,10 +100,9 @@ def test_a_prefix_of_128k_tokens_is_pulled_whole(tmp_path):
         fleet.stop()
 
 
-@pytest.mark.long
-@pytest.mark.alone
-@pytest.mark.parametrize("old", [0, 1])
-def test_the_last_release_pulls_and_lends_as_much_as_it_did(tmp_path, old):
+@pytest.fixture
+def mixed():
+    """A class of fleets whose first engine is of the last release."""
     built = subprocess.run([ROOT / "tests/older", "0.4.0"], capture_output=True, text=True, check=False)
     if built.returncode == 77:
         pytest.skip("this clone lacks that release")
@@ -111,14 +110,41 @@ def test_the_last_release_pulls_and_lends_as_much_as_it_did(tmp_path, old):
     class Mixed(Fleet):
         def engine_words(self, number):
             program, *words = super().engine_words(number)
-            return [ROOT / built.stdout.strip() / "bin/shoal-engine" if number == old else program, *words]
+            return [ROOT / built.stdout.strip() / "bin/shoal-engine" if number == 0 else program, *words]
 
-    fleet = Mixed(tmp_path, long_prefix.write_model(tmp_path), links=True, engine_options=long_prefix.ENGINE_OPTIONS)
+    return Mixed
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_the_last_release_pulls_and_lends(tmp_path, slow_model, expected, mixed):
+    fleet = mixed(tmp_path, slow_model, links=True, engine_options=("--log-level", "debug"))
+    try:
+        for holder, puller in (("e0", "e1"), ("e1", "e0")):
+            prefix = PREFIX if holder == "e0" else "Another story. " + words(450, 1)
+            fleet.kill(puller, signal.SIGSTOP)
+            fleet.wait_serving(1)
+            alone = texts(ask_all(fleet, prefix=prefix))
+            fleet.kill(puller, signal.SIGCONT)
+            fleet.wait_serving(2)
+            assert texts(ask_all(fleet, prefix=prefix)) == alone
+            log = tmp_path / f"{puller}.log"
+            wait_for("a whole pull", lambda: re.search(r"event=fetched from=\S+ blocks=(\d+) of=\1 ", log.read_text()) or ask_another(fleet))
+        assert texts(ask_all(fleet)) == expected and "message_refused" not in fleet.logs(1000000)
+    finally:
+        fleet.stop()
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_the_last_release_is_asked_for_no_more_than_it_accepts(tmp_path, mixed):
+    """How many blocks arrive depends on the machine: that release takes quadratic time to lend them."""
+    fleet = mixed(tmp_path, long_prefix.write_model(tmp_path), links=True, engine_options=long_prefix.ENGINE_OPTIONS)
     try:
         fleet.kill("e1", signal.SIGSTOP)  # so that the first one computes
         fleet.wait_serving(1)
-        assert long_prefix.pulled_tokens(fleet, lambda: (fleet.kill("e1", signal.SIGCONT), fleet.wait_serving(2))) == 65536
-        assert "message_refused" not in fleet.logs(1000000)
+        tokens = long_prefix.pulled_tokens(fleet, lambda: (fleet.kill("e1", signal.SIGCONT), fleet.wait_serving(2)))
+        assert fetched(fleet) == [(tokens // 16, 4096)] and "message_refused" not in fleet.logs(1000000)
     finally:
         fleet.stop()
 
