@@ -7,7 +7,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT
 from tests.support import scripted_server
-from tests.support.tiny_model import TinyModel
+from tests.support.tiny_model import Shape, TinyModel
 
 
 def test_a_stream_outlives_a_killed_vllm(tmp_path):
@@ -51,7 +51,7 @@ def checked(tmp_path):
     shutil.copytree(BIN.parent / "modules", tmp_path / "stand-in")
     machine = tool["Machine"](tmp_path, tmp_path, stand_in=True)
     TinyModel(3).write(machine.model, "Q8_0")
-    TinyModel(3).write(machine.half_model, "BF16")
+    TinyModel(3, Shape(heads=2, head_dim=64)).write(machine.half_model, "BF16")  # attends on tensor cores
     return tool, machine
 
 
