@@ -187,12 +187,14 @@ static const char *why_distrusted(const struct control *control, const struct co
                                              "preemption is paused, and so are changes that must stop a replica first",
                                          [PAUSE_ALL] = "many nodes are silent, so placement is paused until routers "
                                                        "confirm the loss, or `shoal node remove --dead` does"};
+    static const char unreachable[] =
+        "routers could not reach an engine here, so new replicas prefer other nodes; check its firewall and --host";
     static const char *const faults[] = {
         [PLACE_FAILS_STARTS] =
             "a replica failed to start here but started elsewhere, so new replicas prefer other nodes",
         [PLACE_CRASHES] = "an engine kept crashing here, so new replicas prefer other nodes",
-        [PLACE_UNREACHABLE] = "routers could not reach an engine here, so new replicas prefer other nodes; check its "
-                              "firewall and --host"};
+        [PLACE_WAS_UNREACHABLE] = unreachable,
+        [PLACE_UNREACHABLE] = unreachable};
     return bytes_is(state, "suspect") || bytes_is(state, "down") ? pauses[control_pause(control)]
            : heard != NULL && control->nodes.count > 1           ? faults[heard->fault]
                                                                  : NULL;

@@ -7,7 +7,7 @@
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
 
-enum { BLAME_US = 1800000000, CRASHES = 3, CRASHES_WITHIN_US = 600000000 };
+enum { BLAME_US = 1800000000, WITNESSED_US = 5000000, CRASHES = 3, CRASHES_WITHIN_US = 600000000 };
 
 /* Of an engine that had become ready, in one epoch of its replica. */
 struct crashes {
@@ -86,7 +86,11 @@ static void count_crashes(struct control *control, const struct fsm *fsm, const 
 void control_step_hosts(struct control *control, const struct fsm *fsm)
 {
     for (size_t i = 0; i < control->nodes.count; i++) {
-        const struct control_node *node = FSM_AT(control->nodes, control_node, i);
+        struct control_node *node = FSM_AT(control->nodes, control_node, i);
+        if (node->fault == PLACE_UNREACHABLE && control->stepped_us >= node->fault_us + WITNESSED_US) {
+            node->fault = PLACE_WAS_UNREACHABLE; /* no replica is left there that would show a repair */
+            control->placed_index = 0;
+        }
         if (node->fault != PLACE_SOUND &&
             (control->stepped_us >= node->fault_us + BLAME_US || node->begun_us > node->fault_us)) {
             control_clear_host(control, node->name, node->fault);

@@ -75,6 +75,7 @@ static void judge_ready(struct control *control, const struct fsm *fsm, const st
                (testimony == NO_VIEW && seen->sight != SIGHT_UNREACHABLE && now_us >= seen->since_us + VIEW_US)) {
         control->placed_index = 0;
         control_clear_host(control, fsm_replica_node(replica), PLACE_UNREACHABLE);
+        control_clear_host(control, fsm_replica_node(replica), PLACE_WAS_UNREACHABLE);
         fsm_table_remove(&control->sightings, replica->name);
     }
 }

@@ -568,8 +568,7 @@ static void place_rescue(struct place_run *run, struct place_seen *seen)
     run->flees = replica->fault;
     run->within = place_needed_for(run, seen);
     seen->may_retry = place_find_room(run, model, replica, place_url(replica), spots, reason);
-    if (!seen->may_retry && run->within != 0 && replica->fault == PLACE_UNREACHABLE &&
-        place_count_of(run, model)->serve == 0) {
+    if (!seen->may_retry && run->within != 0 && place_count_of(run, model)->serve <= replica->serves) {
         run->within = 0; /* outside of its region, it serves the other tenants at least */
         seen->may_retry = place_find_room(run, model, replica, place_url(replica), spots, reason);
     }

@@ -105,7 +105,7 @@ uint64_t place_mark_device(struct place_marks *marks, size_t index, uint64_t mem
                            bool is_out, bool is_held);
 
 /* Evidence against a node, the weakest first. */
-enum place_fault { PLACE_SOUND, PLACE_FAILS_STARTS, PLACE_CRASHES, PLACE_UNREACHABLE };
+enum place_fault { PLACE_SOUND, PLACE_FAILS_STARTS, PLACE_WAS_UNREACHABLE, PLACE_CRASHES, PLACE_UNREACHABLE };
 
 struct place_node {
     const char *name;

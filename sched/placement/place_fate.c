@@ -80,7 +80,7 @@ void place_dismiss_replaced(struct place_run *run)
         for (size_t i = 0; i < run->input->replicas_count; i++) {
             struct place_seen *seen = &run->seen[i];
             if (seen->fate == FATE_GOES && place_has_substitute(seen) == (pass == 0) && is_replaced(run, seen) &&
-                !place_awaits_relief(run, seen)) {
+                !place_awaits_relief(run, seen) && !place_is_last_resort(run, seen)) {
                 place_dismiss(run, seen);
             }
         }

@@ -95,6 +95,15 @@ uint64_t place_serves_alone(const struct place_run *run, const struct place_seen
     return seen->inside != 0 && serves(seen) ? seen->inside & ~cover_of(run, seen->model, seen).serving : 0;
 }
 
+bool place_is_last_resort(const struct place_run *run, const struct place_seen *seen)
+{
+    struct place_seen alone = *seen;
+    alone.substitute = NULL;
+    return seen->replica->fault == PLACE_CRASHES && place_fate_of(run, &alone) == FATE_STAYS &&
+           place_count_of(run, seen->model)->wanted > 0 &&
+           (seen->inside & ~cover_of(run, seen->model, seen).staying) != 0;
+}
+
 bool place_awaits_relief(const struct place_run *run, const struct place_seen *seen)
 {
     const uint64_t alone = place_count_of(run, seen->model)->wanted > 0 ? place_serves_alone(run, seen) : 0;

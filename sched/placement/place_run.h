@@ -182,6 +182,8 @@ uint64_t place_serves_alone(const struct place_run *run, const struct place_seen
 uint64_t place_unmet_rules(const struct place_run *run, const struct place_model *model);
 /* Whether it must serve on, until another replica inside its rule does. */
 bool place_awaits_relief(const struct place_run *run, const struct place_seen *seen);
+/* It would go only for its crashes, which a request may have caused, and a rule would lose its last replica. */
+bool place_is_last_resort(const struct place_run *run, const struct place_seen *seen);
 /* As place_find_room, inside an unmet rule `among` these, and `also` inside those. If it finds room, run->claim is the one that got it. */
 bool place_find_inside(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
                        uint64_t among, uint64_t also, struct place_spot *spots, char *reason);
