@@ -1,6 +1,7 @@
 /* http: see http.h. */
 #include "hub/http.h"
 
+#define CURL_DISABLE_DEPRECATION
 #define CURL_DISABLE_TYPECHECK /* its macros know no other names for the calls */
 #include <ctype.h>
 #include <curl/curl.h>
@@ -186,7 +187,8 @@ static void set_options(struct hub_http *http, const char *url, struct exchange 
     CURL *curl = http->curl;
     lib.curl_easy_reset(curl);
     lib.curl_easy_setopt(curl, CURLOPT_URL, url);
-    lib.curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "http,https");
+    /* Its successor, CURLOPT_PROTOCOLS_STR, needs libcurl 7.85. */
+    lib.curl_easy_setopt(curl, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
     lib.curl_easy_setopt(curl, CURLOPT_USERAGENT, "shoal");
     lib.curl_easy_setopt(curl, CURLOPT_HTTPHEADER, lines);
     lib.curl_easy_setopt(curl, CURLOPT_NOBODY, exchange->ask->head ? 1L : 0L);

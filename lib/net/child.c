@@ -5,9 +5,9 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/pidfd.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -126,7 +126,7 @@ static int spawn(struct child *child, int output_fd)
     int failure = child->pid < 0 ? errno : 0;
     close(failures[1]);
     if (failure == 0 && read(failures[0], &failure, sizeof(failure)) <= 0) {
-        child->pid_fd = pidfd_open(child->pid, 0);
+        child->pid_fd = (int)syscall(SYS_pidfd_open, child->pid, 0);
         failure = child->pid_fd < 0 ? errno : 0;
     }
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/pidfd.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -191,16 +191,16 @@ enum status proc_kill(int pid, uint64_t start_ticks, int signal_number)
         return STATUS_NOT_FOUND;
     }
     /* The descriptor pins the process, so that its number can't be taken by another one between look and signal. */
-    int fd = pidfd_open(pid, 0);
+    int fd = (int)syscall(SYS_pidfd_open, pid, 0); /* glibc has wrappers only from 2.36 on */
     if (fd < 0) {
         return errno == ESRCH ? STATUS_NOT_FOUND : STATUS_IO;
     }
     enum status status = STATUS_NOT_FOUND;
     if (proc_start_ticks(pid) == start_ticks) {
-        status = pidfd_send_signal(fd, signal_number, NULL, 0) == 0 ? STATUS_OK
-                 : errno == ESRCH                                   ? STATUS_NOT_FOUND
-                 : errno == EPERM                                   ? STATUS_DENIED
-                                                                    : STATUS_IO;
+        status = syscall(SYS_pidfd_send_signal, fd, signal_number, NULL, 0) == 0 ? STATUS_OK
+                 : errno == ESRCH                                                ? STATUS_NOT_FOUND
+                 : errno == EPERM                                                ? STATUS_DENIED
+                                                                                 : STATUS_IO;
     }
     close(fd);
     return status;
