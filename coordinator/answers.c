@@ -14,6 +14,7 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "proto/servers.h"
 #include "proto/settings.h"
 #include "worker/kinds/kind.h"
 
@@ -207,7 +208,9 @@ static void add_old_server(struct proto_status_row *row, const struct fsm *fsm, 
     for (size_t i = 0; heard != NULL && i < heard->kinds_count; i++) {
         const struct control_kind *kind = &heard->kinds[i];
         for (size_t j = 0; kind->is_too_old && j < fsm->models.count; j++) {
-            const struct bytes engine = FSM_AT(fsm->models, fsm_model, j)->spec->engine;
+            const struct proto_view_model *spec = FSM_AT(fsm->models, fsm_model, j)->spec;
+            char server[SETTING_SERVER_BYTES];
+            const struct bytes engine = bytes_of_text(settings_server(spec->engine, spec->engine_build, server));
             struct error *error = bytes_is(engine, kind->name) ? room_for(arena, 1, sizeof(*error)) : NULL;
             if (error != NULL && kind_is_too_old(engine, bytes_of_text(kind->version), error)) {
                 row->reason = bytes_of_text(error->text);
@@ -626,8 +629,7 @@ static struct proto_inventory inventory_of(const struct fsm_node *node, const st
     }
     inventory.kinds = room_for(arena, heard->kinds_count, sizeof(*inventory.kinds));
     for (size_t i = 0; inventory.kinds != NULL && i < heard->kinds_count; i++) {
-        inventory.kinds[inventory.kinds_count++] = (struct proto_engine_kind){
-            .name = bytes_of_text(heard->kinds[i].name), .version = bytes_of_text(heard->kinds[i].version)};
+        servers_add(&inventory, heard->kinds[i].name, heard->kinds[i].version);
     }
     inventory.checks = has_checks ? room_for(arena, heard->checks_count, sizeof(*inventory.checks)) : NULL;
     for (size_t i = 0; inventory.checks != NULL && i < heard->checks_count; i++) {

@@ -103,6 +103,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .source = model->spec->source,
             .files = model->spec->files,
             .engine = model->spec->engine,
+            .engine_build = model->spec->engine_build,
             .engine_args = model->spec->engine_args,
             .engine_args_count = model->spec->engine_args_count,
             .engine_env = model->spec->engine_env,

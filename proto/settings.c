@@ -254,6 +254,33 @@ uint64_t settings_ranks(const struct proto_view_model *model)
     return MAX_OF(model->ranks, (uint64_t)1) * MAX_OF(model->data_ranks, (uint64_t)1);
 }
 
+struct bytes settings_cut_build(struct bytes *engine)
+{
+    const uint8_t *mark = engine->length > 1 ? memchr(engine->data, '@', engine->length - 1) : NULL;
+    if (mark == NULL) {
+        return (struct bytes){0};
+    }
+    const struct bytes build = bytes_of(mark + 1, engine->length - (size_t)(mark + 1 - engine->data));
+    engine->length -= build.length + 1;
+    return build;
+}
+
+bool settings_is_build(struct bytes name)
+{
+    return name.length > 0 && name.length <= SETTING_BUILD_BYTES_MAX &&
+           bytes_trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._-").length == 0;
+}
+
+const char *settings_server(struct bytes kind, struct bytes build, char out[SETTING_SERVER_BYTES])
+{
+    const size_t length = strlen(bytes_to_text(out, SETTING_SERVER_BYTES - 1, kind));
+    if (build.length > 0) {
+        out[length] = '@';
+        (void)bytes_to_text(out + length + 1, SETTING_SERVER_BYTES - length - 1, build);
+    }
+    return out;
+}
+
 bool settings_need_new_agent(const struct proto_view_model *model)
 {
     return model->data_ranks > 1 || model->engine_env_count > 0 || model->transfers_kv;

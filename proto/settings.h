@@ -40,6 +40,7 @@
 
 enum { SETTINGS_MAX = 128, SETTING_STAGES_MAX = 16, SETTING_ALIASES_MAX = 16, SETTING_URLS_MAX = 64 };
 enum { SETTING_ARGUMENTS_MAX = 64, SETTING_ARGUMENTS_BYTES_MAX = 4096 }; /* together, with a zero after each */
+enum { SETTING_BUILD_BYTES_MAX = 24, SETTING_SERVER_BYTES = 42 /* KIND@BUILD and a zero */ };
 enum { SETTING_RANKS_MAX = 64, SETTING_VARIABLES_MAX = 32, SETTING_VARIABLE_BYTES_MAX = 128 };
 enum {
     SETTING_TTFT_MS = 2000,
@@ -158,6 +159,11 @@ int setting_word_position(const char *words, struct bytes word);
 bool settings_names_have(const struct proto_name *names, size_t count, struct bytes name);
 /* Whether another inference server runs the model, and not shoal's own engine. */
 bool settings_are_foreign(const struct proto_view_model *model);
+/* Cuts "vllm@nightly" down to its kind, and returns the build. Without a name after an @, the text stays whole. */
+struct bytes settings_cut_build(struct bytes *engine);
+bool settings_is_build(struct bytes name);
+/* "vllm@nightly", or "vllm" without a build; returns `out`. */
+const char *settings_server(struct bytes kind, struct bytes build, char out[SETTING_SERVER_BYTES]);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
 /* Whether it is a LoRA adapter, which runs on the replicas of its base and has none of its own. */

@@ -9,12 +9,13 @@
 /* The first setting that only other servers have; NULL: none is set. */
 static const char *needs_foreign(const struct proto_view_model *model)
 {
-    return model->engine_args_count > 0  ? "engine arguments (--engine-arg)"
-           : model->engine_env_count > 0 ? "environment variables (--engine-env)"
-           : model->urls_count > 0       ? "a server's address (--url)"
-           : model->memory_mib > 0       ? "declared memory (--memory-mib)"
-           : model->shares_cache         ? "a shared cache (--shared-cache)"
-                                         : NULL;
+    return model->engine_args_count > 0     ? "engine arguments (--engine-arg)"
+           : model->engine_env_count > 0    ? "environment variables (--engine-env)"
+           : model->engine_build.length > 0 ? "a named build (KIND@BUILD)"
+           : model->urls_count > 0          ? "a server's address (--url)"
+           : model->memory_mib > 0          ? "declared memory (--memory-mib)"
+           : model->shares_cache            ? "a shared cache (--shared-cache)"
+                                            : NULL;
 }
 
 /* The first that only shoal's own engine has. */
@@ -48,6 +49,7 @@ static const char *needs_starting(const struct proto_view_model *model)
                  {model->keeps_room, "--keep-room"},
                  {model->transfers_kv, "--kv-transfer"},
                  {model->gpu_memory_mib > 0, "--gpu-memory"},
+                 {model->engine_build.length > 0, "a named build"},
                  {model->engine_env_count > 0, "--engine-env"}};
     for (size_t i = 0; i < COUNT_OF(flags); i++) {
         if (flags[i].is_set) {
@@ -213,6 +215,12 @@ enum status settings_check_engine(const struct proto_view_model *model, struct e
     }
     if (settings_are_of_adapter(model)) {
         return check_adapter(model, error);
+    }
+    if (model->engine_build.length > 0 && !settings_is_build(model->engine_build)) {
+        return error_set(
+            error, STATUS_INVALID,
+            "a build's name has up to %d lowercase letters, digits, dots, hyphens and underscores, as in vllm@nightly",
+            SETTING_BUILD_BYTES_MAX);
     }
     if (model->replicas_min > model->replicas_max) {
         return error_set(error, STATUS_INVALID, "replicas_min is %" PRIu64 ", so replicas_max must be at least that",

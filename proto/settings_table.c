@@ -37,7 +37,9 @@ const struct setting settings[] = {
      .help = "Where models compete for memory, the one with the higher priority gets it"},
 
     {ROW("engine", engine, WORD, RELAYOUT), .words = SETTING_ENGINES, .flag = "engine", .value = "KIND", .is_in_up = true,
-     .help = "Inference server that runs the model"},
+     .help = "Inference server that runs the model; KIND@BUILD chooses a build that nodes name in --engine-path"},
+    {ROW("engine_build", engine_build, TEXT, RELAYOUT), .most = SETTING_BUILD_BYTES_MAX, .label = "engine build",
+     .help = "Named build of that server, as in --engine vllm@nightly; an engine given without one uses each node's default build"},
     {ROW("engine_args", engine_args, LIST, RESTART), .most = SETTING_ARGUMENTS_MAX, .item_bytes_max = 1024,
      .flag = "engine-arg", .value = "ARG", .is_in_up = true, .label = "engine args",
      .help = "Argument for that server, such as --max-num-seqs=64; nodes refuse flags that they do not allow"},

@@ -9,6 +9,8 @@
 #include "cli/common/json_output.h"
 #include "cli/common/money.h"
 #include "cli/common/table.h"
+#include "proto/servers.h"
+#include "proto/settings.h"
 
 enum { OUTPUT_MAX = 16 << 20, TEXT_BYTES = 129 };
 
@@ -75,10 +77,15 @@ static void write_json(struct json_writer *json, const struct proto_node_report 
         json_add_bytes(json, "gpu_trouble", node->gpu_trouble);
     }
     json_begin_array(json, "engines");
-    for (size_t i = 0; i < node->inventory.kinds_count; i++) {
+    for (size_t i = 0; i < servers_count(&node->inventory); i++) {
         json_begin_object(json, NULL);
-        json_add_optional(json, "kind", node->inventory.kinds[i].name);
-        json_add_optional(json, "version", node->inventory.kinds[i].version);
+        struct bytes kind = servers_at(&node->inventory, i)->name;
+        const struct bytes build = settings_cut_build(&kind);
+        json_add_optional(json, "kind", kind);
+        if (build.length > 0) {
+            json_add_bytes(json, "build", build);
+        }
+        json_add_optional(json, "version", servers_at(&node->inventory, i)->version);
         json_end(json);
     }
     json_end(json);
@@ -89,13 +96,13 @@ static void write_json(struct json_writer *json, const struct proto_node_report 
 /* "vllm 0.35.0, llama.cpp 9222": the servers that it has besides shoal's own engine. */
 static void describe_engines(const struct proto_inventory *inventory, struct buf *out)
 {
-    for (size_t i = 0; i < inventory->kinds_count; i++) {
+    for (size_t i = 0; i < servers_count(inventory); i++) {
         buf_append_text(out, i > 0 ? ", " : "");
-        buf_append_bytes(out, inventory->kinds[i].name);
-        buf_append_text(out, inventory->kinds[i].version.length > 0 ? " " : "");
-        buf_append_bytes(out, inventory->kinds[i].version);
+        buf_append_bytes(out, servers_at(inventory, i)->name);
+        buf_append_text(out, servers_at(inventory, i)->version.length > 0 ? " " : "");
+        buf_append_bytes(out, servers_at(inventory, i)->version);
     }
-    buf_append_text(out, inventory->kinds_count == 0 ? "-" : "");
+    buf_append_text(out, servers_count(inventory) == 0 ? "-" : "");
 }
 
 /* "2 of 4 NVIDIA H100"; of different ones, the first's kind. */
@@ -167,7 +174,7 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         any_power = any_power || nodes->nodes[i].power == PROTO_POWER_AUTO;
         any_labels = any_labels || nodes->nodes[i].labels_count > 0;
         any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
-        any_engines = any_engines || nodes->nodes[i].inventory.kinds_count > 0;
+        any_engines = any_engines || servers_count(&nodes->nodes[i].inventory) > 0;
     }
     struct table *table = table_new(11); /* empty columns take no room */
     table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;

@@ -288,6 +288,24 @@ static const struct yaml *map_of_flag(const struct yaml *text, struct arena *are
     return map;
 }
 
+/* `engine` also says the build, whose row is the next: the one after an @, the one in engine_build, or else none. */
+static enum status read_engine(struct manifest *manifest, struct manifest_item *item, size_t row,
+                               const struct yaml *value, struct error *error)
+{
+    struct yaml kind = *value;
+    const struct bytes build = settings_cut_build(&kind.text);
+    item->said |= (manifest_field_set)1 << (row + 1);
+    if (build.length > 0) {
+        item->record.model.engine_build = build;
+        kind.text.data =
+            (const uint8_t *)arena_strndup(&manifest->arena, (const char *)kind.text.data, kind.text.length);
+        if (kind.text.data == NULL) {
+            return error_set(error, STATUS_LIMIT, "the file is too large");
+        }
+    }
+    return read_value(manifest, item, &manifest_fields(MANIFEST_MODEL)->list[row], &kind, error);
+}
+
 /* The value of a field, or of a whole group: `group` is NULL at first. */
 static enum status read_field(struct manifest *manifest, struct manifest_item *item, const struct yaml *value,
                               const char *group, struct error *error)
@@ -300,7 +318,8 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
             group == NULL ? field->group == NULL : field->group != NULL && strcmp(field->group, group) == 0;
         if (is_in && is_called(value->key, field->name)) {
             item->said |= (manifest_field_set)1 << i;
-            return read_value(manifest, item, field, value, error);
+            return is_called(value->key, "engine") ? read_engine(manifest, item, i, value, error)
+                                                   : read_value(manifest, item, field, value, error);
         }
         if (group == NULL && is_called(value->key, field->group)) {
             opens = opens != NULL ? opens : field;

@@ -39,11 +39,15 @@ static void write_type(const struct setting *field, struct buf *out)
     case SETTING_WORD:
     case SETTING_SWITCH:
     case SETTING_CHOICE:
+        if (strcmp(field->words, SETTING_ENGINES) == 0) {
+            buf_append_text(out, "\"anyOf\": [{\"type\": \"string\", \"pattern\": \"^(" SETTING_ENGINES ")@.\"}, {");
+        }
         buf_append_text(out, "\"enum\": [null");
         for (const char *at = field->words; *at != '\0'; at += strcspn(at, "|"), at += *at == '|') {
             buf_printf(out, ", \"%.*s\"", (int)strcspn(at, "|"), at);
         }
         buf_append_text(out, strcmp(field->words, SETTING_OFF_ON) == 0 ? ", false, true]" : "]");
+        buf_append_text(out, strcmp(field->words, SETTING_ENGINES) == 0 ? "}]" : "");
         break;
     case SETTING_NUMBER:
         buf_printf(out,

@@ -121,6 +121,7 @@ static struct place_model place_model_of(struct world *world, const struct proto
     struct place_model out = place_settings(model, is_former);
     out.name = copy(world->arena, model->name);
     out.kind = copy(world->arena, model->engine);
+    out.build = copy(world->arena, model->engine_build);
     out.spread = copy(world->arena, model->spread);
     out.on = labels_of(world->arena, model->on, model->on_count);
     out.replicas = (uint32_t)settings_replicas_wanted(model);

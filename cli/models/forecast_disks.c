@@ -7,6 +7,8 @@
 #include "base/mem.h"
 #include "cli/models/forecast.h"
 #include "proto/files.h"
+#include "proto/servers.h"
+#include "proto/settings.h"
 #include "worker/kinds/kind.h"
 
 void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes *nodes)
@@ -32,9 +34,10 @@ void forecast_disks_take(struct forecast_disks *disks, const struct proto_nodes 
         buf_init(&disk->missing, node->inventory.models_missing.length);
         buf_append_bytes(&disk->lists, node->inventory.models);
         buf_append_bytes(&disk->missing, node->inventory.models_missing);
-        for (size_t kind = 0, count = 0; kind < MIN_OF(node->inventory.kinds_count, (size_t)PLACE_KINDS_MAX); kind++) {
-            const struct bytes name = node->inventory.kinds[kind].name;
-            if (!kind_is_too_old(name, node->inventory.kinds[kind].version, NULL)) {
+        for (size_t kind = 0, count = 0; kind < MIN_OF(servers_count(&node->inventory), (size_t)PLACE_KINDS_MAX);
+             kind++) {
+            const struct bytes name = servers_at(&node->inventory, kind)->name;
+            if (!kind_is_too_old(name, servers_at(&node->inventory, kind)->version, NULL)) {
                 bytes_to_text(disk->kinds[count++], PLACE_KIND_BYTES, name);
             }
         }
@@ -66,11 +69,13 @@ enum status forecast_check_allowed(const struct forecast_disks *disks, const str
 {
     const char *refuser = NULL;
     struct error refusal = {0};
+    char server[SETTING_SERVER_BYTES];
+    (void)settings_server(model->engine, model->engine_build, server);
     for (size_t i = disks->count; model->on_count == 0 && i-- > 0;) {
         const struct forecast_disk *disk = &disks->list[i];
         bool has_kind = false;
         for (size_t kind = 0; kind < PLACE_KINDS_MAX; kind++) {
-            has_kind = has_kind || bytes_is(model->engine, disk->kinds[kind]);
+            has_kind = has_kind || strcmp(server, disk->kinds[kind]) == 0;
         }
         if (!disk->is_heard || (has_kind && allowed_check_policy(disk->policy, model, &refusal) == STATUS_OK)) {
             return STATUS_OK;

@@ -294,9 +294,9 @@ static enum status take_size(const struct setting *setting, const char *text, ui
     return STATUS_OK;
 }
 
-static enum status take_word(const struct setting *setting, const char *text, void *field, struct error *error)
+static enum status take_word(const struct setting *setting, struct bytes text, void *field, struct error *error)
 {
-    const int position = setting_word_position(setting->words, bytes_of_text(text));
+    const int position = setting_word_position(setting->words, text);
     if (position < 0) {
         struct buf words;
         buf_init(&words, HELP_BYTES);
@@ -309,7 +309,7 @@ static enum status take_word(const struct setting *setting, const char *text, vo
         *(bool *)field = position > 0;
     } else {
         const bool is_empty = (uint64_t)position == setting->otherwise && !setting->flag_is_verbatim;
-        *(struct bytes *)field = is_empty ? (struct bytes){0} : bytes_of_text(text);
+        *(struct bytes *)field = is_empty ? (struct bytes){0} : text;
     }
     return STATUS_OK;
 }
@@ -430,7 +430,11 @@ static enum status take(const struct setting *setting, const struct served_value
         return (setting->effect == SETTING_ROLES ? take_roles : take_layout)(value->text, record, error);
     }
     if (setting->words != NULL) {
-        return take_word(setting, value->text, field, error);
+        struct bytes word = bytes_of_text(value->text);
+        if (field == &record->engine) {
+            record->engine_build = settings_cut_build(&word);
+        }
+        return take_word(setting, word, field, error);
     }
     *(struct bytes *)field = bytes_of_text(value->text);
     return value->text[0] != '\0' ? check_text(setting, value->text, setting->most, error) : STATUS_OK;

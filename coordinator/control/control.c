@@ -13,6 +13,7 @@
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/servers.h"
 #include "worker/kinds/kind.h"
 
 enum { TWIN_AFTER_US = 3000000, TWIN_SILENT_US = 5000000, MANY_REPLICAS = 256, LOOK_AGAIN_US = 5000000 };
@@ -168,18 +169,19 @@ static void take_lists(struct control_lists *to, struct bytes from)
 /* True: the node has other kinds or another policy, or may dial other servers, than before. */
 static bool take_kinds(struct control_node *node, const struct proto_inventory *inventory)
 {
-    const size_t count = MIN_OF(inventory->kinds_count, (size_t)PLACE_KINDS_MAX);
+    const size_t count = MIN_OF(servers_count(inventory), (size_t)PLACE_KINDS_MAX);
     bool differ = node->kinds_count != count || !bytes_equal(bytes_of_text(node->dials), inventory->dials);
     differ = differ || !bytes_is(inventory->policy, node->policy);
     FSM_SET(node->policy, inventory->policy);
     FSM_SET(node->dials, inventory->dials);
     for (size_t i = 0; i < count; i++) {
-        differ = differ || !bytes_equal(bytes_of_text(node->kinds[i].name), inventory->kinds[i].name);
-        const bool is_too_old = kind_is_too_old(inventory->kinds[i].name, inventory->kinds[i].version, NULL);
+        differ = differ || !bytes_equal(bytes_of_text(node->kinds[i].name), servers_at(inventory, i)->name);
+        const bool is_too_old =
+            kind_is_too_old(servers_at(inventory, i)->name, servers_at(inventory, i)->version, NULL);
         differ = differ || is_too_old != node->kinds[i].is_too_old;
         node->kinds[i].is_too_old = is_too_old;
-        FSM_SET(node->kinds[i].name, inventory->kinds[i].name);
-        FSM_SET(node->kinds[i].version, inventory->kinds[i].version);
+        FSM_SET(node->kinds[i].name, servers_at(inventory, i)->name);
+        FSM_SET(node->kinds[i].version, servers_at(inventory, i)->version);
     }
     node->kinds_count = count;
     return differ;

@@ -266,6 +266,7 @@ static struct place_model model_of(const struct fsm_model *model, bool is_former
     struct place_model out = place_settings(spec, is_former);
     out.name = (const char *)spec->name.data;
     out.kind = (const char *)spec->engine.data;
+    out.build = (const char *)spec->engine_build.data;
     out.spread = (const char *)spec->spread.data;
     out.on = &model->on;
     out.on_trial = spec->on_trial && !settings_are_of_adapter(spec); /* no replica decides an adapter's trial */

@@ -75,9 +75,9 @@ enum {
     PLACE_NODE_REPLICAS_MAX = 64,
     PLACE_STAGES_MAX = 16,
     PLACE_DEVICES_MAX = 16,
-    PLACE_KINDS_MAX = 8,
+    PLACE_KINDS_MAX = 16, /* with named builds, as KIND@BUILD */
     PLACE_RULES_MAX = 64,
-    PLACE_KIND_BYTES = 17
+    PLACE_KIND_BYTES = 42
 };
 
 /* "900 MiB" or "11.8 GiB". Round needs up and room down, so that the two never look equal. */
@@ -186,6 +186,7 @@ struct place_model {
     const uint8_t *files;     /* enum place_files for each of the nodes; NULL: they are everywhere, or nobody knows */
     bool keeps_room;          /* for the loss of any one node */
     const char *kind;         /* of engine that its nodes must have; NULL or "": shoal's own, which all have */
+    const char *build;        /* of that kind; NULL or "": the default one */
     const struct bytes *urls; /* of servers that others run: as many as `replicas`, or none */
     uint32_t urls_count;
     uint64_t gpu_bytes; /* that each rank takes of a shared device; 0: it has a whole one */

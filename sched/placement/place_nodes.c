@@ -20,11 +20,18 @@ bool place_has_labels(const struct place_node *node, const struct place_model *m
     return model->on == NULL || labels_have(node->labels != NULL ? node->labels : &none, model->on);
 }
 
+static const char *build_of(const struct place_model *model)
+{
+    return model->build != NULL ? model->build : "";
+}
+
 static bool has_program(const struct place_node *node, const struct place_model *model)
 {
     bool has = node->is_unheard || model->kind == NULL || model->kind[0] == '\0';
     for (size_t i = 0; !has && i < PLACE_KINDS_MAX && node->kinds[i] != NULL; i++) {
-        has = strcmp(node->kinds[i], model->kind) == 0;
+        const char *name = node->kinds[i], *end = name + strcspn(name, "@");
+        has = bytes_is(bytes_of(name, (size_t)(end - name)), model->kind) &&
+              strcmp(end + (*end == '@'), build_of(model)) == 0;
     }
     return has;
 }
@@ -299,6 +306,20 @@ static bool choose_held(struct place_run *run, const struct place_model *model, 
     return found;
 }
 
+static void say_engine(const struct place_model *model, const char *which, char *reason)
+{
+    if (build_of(model)[0] != '\0') {
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "no %snode has the engine %s@%s; give the agent --engine-path %s@%s=PROGRAM", which, model->kind,
+                 model->build, model->kind, model->build);
+    } else {
+        snprintf(reason, PLACE_REASON_MAX + 1,
+                 "no %snode has the engine %s; install or upgrade it on a node's PATH, or give the agent --engine-path "
+                 "%s=PROGRAM",
+                 which, model->kind, model->kind);
+    }
+}
+
 static void say_labels(const struct place_model *model, size_t nodes, char *reason)
 {
     size_t used = (size_t)snprintf(reason, PLACE_REASON_MAX + 1, "none of the %zu usable nodes is labelled", nodes);
@@ -336,13 +357,7 @@ static void say_why(const struct place_run *run, const struct place_model *model
         snprintf(reason, PLACE_REASON_MAX + 1, "%snode %s %s", lacks->usable > 0 ? "no other node has room, and " : "",
                  lacks->refuser->name, model->refusals[lacks->refuser->policy]);
     } else if (lacks->usable == lacks->taken && lacks->unequipped > 0) {
-        snprintf(reason, PLACE_REASON_MAX + 1,
-                 "no %snode has the engine %s; install or upgrade it on a node's PATH, or give the agent --engine-path "
-                 "%s=PROGRAM",
-                 lacks->taken > 0        ? "further "
-                 : lacks->unlabelled > 0 ? "matching "
-                                         : "",
-                 model->kind, model->kind);
+        say_engine(model, lacks->taken > 0 ? "further " : lacks->unlabelled > 0 ? "matching " : "", reason);
     } else if (lacks->usable == 0 && lacks->unlabelled > 0) {
         say_labels(model, lacks->unlabelled, reason);
     } else if (lacks->usable == 0) {

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "proto/quotation.h"
+#include "proto/settings.h"
 #include "worker/kinds/parts.h"
 
 enum { WORD_BYTES_MAX = 1 << 20 };
@@ -99,6 +100,7 @@ enum status kind_check_version(const struct kind *kind, const char *version, str
 bool kind_is_too_old(struct bytes name, struct bytes version, struct error *error)
 {
     char text[KIND_VERSION_MAX];
+    (void)settings_cut_build(&name);
     const struct kind *kind = kind_find(name);
     bytes_to_text(text, sizeof(text), version);
     /* Agents before 0.5.0 report llama.cpp as "1.1.0-build-N", which does not compare with a build number. */

@@ -36,9 +36,16 @@ static enum status check_list(const struct opts_list *list, const char *option, 
 {
     for (size_t i = 0; i < list->count; i++) {
         const char *item = list->items[i];
-        const struct kind *kind = kind_find(bytes_of(item, strcspn(item, "=")));
-        const char *value = kind != NULL ? value_for(item, kind) : NULL;
-        if (value == NULL || !is_valid(value)) {
+        struct bytes name = bytes_of(item, strcspn(item, "="));
+        const char *rest = item + name.length;
+        const struct bytes build = is_valid == is_program ? settings_cut_build(&name) : (struct bytes){0};
+        if (build.length > 0 && !settings_is_build(build)) {
+            return error_set(error, STATUS_INVALID,
+                             "%s: a build's name has up to %d lowercase letters, digits, dots, hyphens and "
+                             "underscores; got '%.200s'",
+                             option, SETTING_BUILD_BYTES_MAX, item);
+        }
+        if (kind_find(name) == NULL || rest[0] != '=' || !is_valid(rest + 1)) {
             char names[NAMES_BYTES] = "";
             for (size_t row = 0; kind_at(row) != NULL; row++) {
                 const size_t used = strlen(names);
@@ -54,6 +61,11 @@ static enum status check_list(const struct opts_list *list, const char *option, 
 enum status policy_check_options(const struct opts_list *paths, const struct opts_list *allows, struct error *error)
 {
     const enum status status = check_list(paths, "--engine-path", is_program, "KIND=/absolute/path", error);
+    if (status == STATUS_OK && policy_build(paths, POLICY_BUILDS_MAX) != NULL) {
+        return error_set(error, STATUS_INVALID,
+                         "--engine-path can name at most %d builds; remove those that no model uses",
+                         POLICY_BUILDS_MAX);
+    }
     return status == STATUS_OK
                ? check_list(allows, "--engine-allow", is_allowance, "KIND=--flag, KIND=VARIABLE or KIND=none", error)
                : status;
@@ -67,6 +79,21 @@ const char *policy_program(const struct opts_list *paths, const struct kind *kin
         program = value != NULL ? value : program;
     }
     return program;
+}
+
+const char *policy_build(const struct opts_list *paths, size_t index)
+{
+    for (size_t i = 0; i < paths->count; i++) {
+        const char *item = paths->items[i];
+        bool counts = item[strcspn(item, "@=")] == '@';
+        for (size_t later = i + 1; counts && later < paths->count; later++) {
+            counts = strncmp(item, paths->items[later], strcspn(item, "=") + 1) != 0;
+        }
+        if (counts && index-- == 0) {
+            return item;
+        }
+    }
+    return NULL;
 }
 
 uint32_t policy_streams(const struct kind *kind, struct bytes arguments)

@@ -101,7 +101,9 @@ static void add_server(struct engine_command *command, const struct shell *shell
     add_number(command, "--streams",
                MIN_OF(streams * MAX_OF(running->data_ranks, (uint64_t)1), (uint64_t)POLICY_STREAMS_MAX));
     if (!agent_job_is_attached(running)) {
-        add_text(command, "--engine-program", shell_program_of(shell, running->kind));
+        char server[SETTING_SERVER_BYTES];
+        (void)settings_server(bytes_of_text(running->kind), bytes_of_text(running->build), server);
+        add_text(command, "--engine-program", shell_program_of(shell, server));
     } else if (policy_key_file(&shell->options.engine_keys, running->url) != NULL) {
         add_text(command, "--key-file", policy_key_file(&shell->options.engine_keys, running->url));
     }

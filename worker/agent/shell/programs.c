@@ -16,6 +16,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "proto/servers.h"
 #include "worker/agent/shell/shell.h"
 
 enum { SEEK_EVERY_US = 2000000, PATIENCE_US = 300000000, OUTPUT_MAX = 1 << 20 };
@@ -89,7 +90,7 @@ static void read_library_version(struct shell_program *program)
 static char *output_path(const struct shell_program *program)
 {
     char name[64];
-    snprintf(name, sizeof(name), "%s-version.log", program->kind->name);
+    snprintf(name, sizeof(name), "%s-version.log", program->name);
     return file_join(program->shell->options.state, name);
 }
 
@@ -101,11 +102,11 @@ static void answered(struct proc *proc, int exit_status, int signal_number)
     buf_init(&output, OUTPUT_MAX);
     if (file_read(path, OUTPUT_MAX, &output, &(struct error){0}) == STATUS_OK &&
         kind_find_version(program->kind, buf_bytes(&output), program->version)) {
-        LOG_I("agent", "engine_version", "kind=%s version=%s", program->kind->name, log_quoted(program->version));
+        LOG_I("agent", "engine_version", "kind=%s version=%s", program->name, log_quoted(program->version));
     } else {
         program->version[0] = '\0';
-        LOG_W("agent", "engine_version_unknown", "kind=%s status=%d signal=%d output=%s", program->kind->name,
-              exit_status, signal_number, log_quoted(path));
+        LOG_W("agent", "engine_version_unknown", "kind=%s status=%d signal=%d output=%s", program->name, exit_status,
+              signal_number, log_quoted(path));
     }
     buf_free(&output);
     mem_free(path);
@@ -123,7 +124,7 @@ static void ask_version(struct shell_program *program, uint64_t now_us)
     program->proc = (struct proc){.context = program, .exited = answered};
     program->asked_us = now_us;
     if (proc_start(&program->shell->loop, &config, &program->proc, &error) != STATUS_OK) {
-        LOG_W("agent", "engine_version_unknown", "kind=%s detail=%s", program->kind->name, log_quoted(error.text));
+        LOG_W("agent", "engine_version_unknown", "kind=%s detail=%s", program->name, log_quoted(error.text));
     }
     mem_free(output);
 }
@@ -134,15 +135,14 @@ static void end_child(const struct shell_program *program)
     (void)kill(-program->proc.pid, SIGKILL);
 }
 
-static void seek(struct shell_program *program, uint64_t now_us)
+static void seek(struct shell_program *program, const char *wanted, uint64_t now_us)
 {
-    const char *wanted = policy_program(&program->shell->options.engine_paths, program->kind);
     const bool is_first = program->shell->programs_sought_us == 0;
     const uint64_t stamp = find(program->kind, wanted, program->path);
     if (stamp == 0 && (program->stamp != 0 || (is_first && wanted[0] == '/'))) {
-        LOG_W("agent", "engine_missing", "kind=%s program=%s", program->kind->name, log_quoted(wanted));
+        LOG_W("agent", "engine_missing", "kind=%s program=%s", program->name, log_quoted(wanted));
     } else if (stamp != program->stamp) {
-        LOG_I("agent", "engine_found", "kind=%s program=%s", program->kind->name, log_quoted(program->path));
+        LOG_I("agent", "engine_found", "kind=%s program=%s", program->name, log_quoted(program->path));
         program->version[0] = '\0';
         if (program->kind->features & KIND_LIBRARY) {
             read_library_version(program);
@@ -151,6 +151,22 @@ static void seek(struct shell_program *program, uint64_t now_us)
         }
     }
     program->stamp = stamp;
+}
+
+static void look_after(struct shell *shell, size_t at, struct bytes name, const char *wanted)
+{
+    CHECK(at < COUNT_OF(shell->programs));
+    const uint64_t now_us = loop_now_us(&shell->loop);
+    struct shell_program *program = &shell->programs[at];
+    program->shell = shell;
+    (void)bytes_to_text(program->name, sizeof(program->name), name);
+    (void)settings_cut_build(&name);
+    program->kind = kind_find(name);
+    if (program->proc.pid == 0) {
+        seek(program, wanted, now_us);
+    } else if (now_us - program->asked_us > PATIENCE_US) {
+        end_child(program);
+    }
 }
 
 void shell_programs_tick(struct shell *shell)
@@ -162,16 +178,14 @@ void shell_programs_tick(struct shell *shell)
     }
     policy_join_dials(&shell->options.engine_dials, shell->dials);
     allowed_write_policy(&shell->options.engine_allows, shell->policy);
-    for (size_t i = 0; kind_at(i) != NULL; i++) {
-        CHECK(i < COUNT_OF(shell->programs));
-        struct shell_program *program = &shell->programs[i];
-        program->shell = shell;
-        program->kind = kind_at(i);
-        if (program->proc.pid == 0) {
-            seek(program, now_us);
-        } else if (now_us - program->asked_us > PATIENCE_US) {
-            end_child(program);
-        }
+    size_t at = 0;
+    for (; kind_at(at) != NULL; at++) {
+        look_after(shell, at, bytes_of_text(kind_at(at)->name),
+                   policy_program(&shell->options.engine_paths, kind_at(at)));
+    }
+    const char *item;
+    for (size_t i = 0; (item = policy_build(&shell->options.engine_paths, i)) != NULL; i++) {
+        look_after(shell, at + i, bytes_of(item, strcspn(item, "=")), strchr(item, '=') + 1);
     }
     shell->programs_sought_us = now_us;
 }
@@ -194,8 +208,7 @@ void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *li
     for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
         const struct shell_program *program = &shell->programs[i];
         if (program->stamp != 0) {
-            list[inventory->kinds_count++] = (struct proto_engine_kind){.name = bytes_of_text(program->kind->name),
-                                                                        .version = bytes_of_text(program->version)};
+            servers_add(inventory, program->name, program->version);
         }
     }
 }
@@ -204,7 +217,7 @@ const char *shell_program_of(const struct shell *shell, const char *kind)
 {
     for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
         const struct shell_program *program = &shell->programs[i];
-        if (program->stamp != 0 && strcmp(program->kind->name, kind) == 0) {
+        if (program->stamp != 0 && strcmp(program->name, kind) == 0) {
             return program->path;
         }
     }

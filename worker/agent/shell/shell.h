@@ -23,6 +23,7 @@
 #include "net/proc.h"
 #include "net/service.h"
 #include "proto/directory.h"
+#include "proto/settings.h"
 #include "worker/agent/agent.h"
 #include "worker/agent/exam.h"
 #include "worker/agent/gpu_table.h"
@@ -41,7 +42,7 @@ enum {
     SHELL_DEVICE_CPU = 0,
     SHELL_DEVICE_CUDA_FAST = 2,
     SHELL_DEVICES_MAX = 16,
-    SHELL_KINDS_MAX = 8,
+    SHELL_KINDS_MAX = 8 + POLICY_BUILDS_MAX,
     SHELL_ADAPTER_FETCHES_MAX = 4,
     SHELL_ADAPTER_FAULTS_MAX = 16,
     SHELL_ADAPTER_MISFITS_MAX = 64
@@ -145,6 +146,7 @@ struct shell_devices {
 struct shell_program {
     struct shell *shell;
     const struct kind *kind;
+    char name[SETTING_SERVER_BYTES]; /* KIND, or KIND@BUILD */
     char path[PATH_MAX];
     uint64_t stamp; /* of the file, since another one may be another version; 0: it is not installed */
     char version[KIND_VERSION_MAX];
@@ -238,7 +240,7 @@ struct shell {
     struct shell_examination examination;
     struct shell_disk disk;
     struct shell_devices devices;
-    struct shell_program programs[SHELL_KINDS_MAX]; /* by the rows of worker/kinds */
+    struct shell_program programs[SHELL_KINDS_MAX]; /* the rows of worker/kinds, then named builds */
     char dials[SERVER_PATTERNS_BYTES_MAX + 1];      /* --engine-dial, as the inventory has it */
     char policy[ALLOWED_POLICY_BYTES];              /* --engine-allow, likewise */
     uint64_t programs_sought_us;
@@ -289,7 +291,7 @@ void shell_programs_tick(struct shell *shell);
 void shell_programs_end(struct shell *shell);
 /* `list`: [SHELL_KINDS_MAX], for the inventory. */
 void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory);
-const char *shell_program_of(const struct shell *shell, const char *kind); /* NULL: it is not installed */
+const char *shell_program_of(const struct shell *shell, const char *kind); /* or KIND@BUILD; NULL: not installed */
 
 /* supply.c: the models' files: checked before an engine starts, and fetched where they are missing. */
 void shell_open_supplies(struct shell *shell);

@@ -119,7 +119,7 @@ static enum status have_files(struct shell_supply *supply, struct error *error)
                                              .context = supply,
                                              .cancelled = is_cancelled,
                                              .from = from};
-    struct hub_settings settings = {0};
+    struct hub_settings hub = {0};
     struct hub_listing listing = {0};
     struct buf text;
     buf_init(&text, HUB_LISTING_BYTES_MAX);
@@ -127,7 +127,7 @@ static enum status have_files(struct shell_supply *supply, struct error *error)
     if (status == STATUS_OK)
         status = hub_listing_read(buf_bytes(&text), false, &listing, error);
     if (status == STATUS_OK)
-        status = hub_settings_read(variable, &settings, error);
+        status = hub_settings_read(variable, &hub, error);
     if (status == STATUS_OK) {
         struct swarm_take *others = swarm_take_new(&taking);
         const struct hub_supply wanted = {.path = supply->path,
@@ -137,13 +137,13 @@ static enum status have_files(struct shell_supply *supply, struct error *error)
                                           .folder = supply->folder,
                                           .sums = supply->sums,
                                           .spare_bytes = (uint64_t)supply->shell->options.models_spare_mib << 20,
-                                          .settings = &settings,
+                                          .settings = &hub,
                                           .copies = supply->is_adapter,
                                           .fetches = fetches};
         status = hub_supply(&wanted, &watch, &supply->opens, error);
         swarm_take_free(others);
     }
-    hub_settings_free(&settings);
+    hub_settings_free(&hub);
     hub_listing_free(&listing);
     buf_free(&text);
     return status;
