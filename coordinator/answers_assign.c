@@ -100,7 +100,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .gpu_memory_mib = model->spec->gpu_memory_mib,
             .kv_host_mib = settings_kv_host_mib(model->spec),
             .session_token = token_of(replica, arena),
-            .source = model->spec->source,
+            .source = settings_source(model->spec),
             .files = model->spec->files,
             .engine = model->spec->engine,
             .engine_build = model->spec->engine_build,
@@ -147,11 +147,12 @@ static void add_adapters_among(struct fsm_table models, size_t *capacity, struct
         const struct proto_view_model *model = FSM_AT(models, fsm_model, i)->spec;
         if (is_among(assign->assignments, assign->assignments_count, model->base)) {
             ARRAY_RESERVE(assign->adapters, *capacity, assign->adapters_count + 1);
-            assign->adapters[assign->adapters_count++] = (struct proto_assigned_adapter){.name = model->name,
-                                                                                         .path = model->path,
-                                                                                         .source = model->source,
-                                                                                         .files = model->files,
-                                                                                         .base = model->base};
+            assign->adapters[assign->adapters_count++] =
+                (struct proto_assigned_adapter){.name = model->name,
+                                                .path = model->path,
+                                                .source = settings_source(model),
+                                                .files = model->files,
+                                                .base = model->base};
         }
     }
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_table.h"
 
@@ -25,12 +26,19 @@ struct giver {
     size_t lists_bytes;
 };
 
+struct fetcher {
+    char name[FSM_NAME_MAX + 1]; /* the list's id */
+    char node[FSM_NAME_MAX + 1];
+    uint64_t heard_us;
+};
+
 void givers_free(struct givers *givers)
 {
     for (size_t i = 0; i < givers->nodes.count; i++) {
         mem_free(FSM_AT(givers->nodes, giver, i)->lists);
     }
     fsm_table_free(&givers->nodes);
+    fsm_table_free(&givers->fetchers);
 }
 
 void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat, uint64_t now_us)
@@ -154,15 +162,48 @@ static void answer_offer(struct givers *givers, const struct proto_giver_ask *as
     }
 }
 
+/* ---- the source -------------------------------------------------------------------------------------------------- */
+
+/* A turn outlasts its download by a moment, in which the node's heartbeat announces the files. */
+static void end_turns(struct givers *givers, uint64_t now_us)
+{
+    for (size_t i = givers->fetchers.count; i-- > 0;) {
+        const struct fetcher *fetcher = FSM_AT(givers->fetchers, fetcher, i);
+        if (now_us - MIN_OF(fetcher->heard_us, now_us) >= TAKEN_US) {
+            fsm_table_remove(&givers->fetchers, fetcher->name);
+        }
+    }
+}
+
+/* A node that can't get the files from a seeder does not wait for another, or a firewall would make all fetch in turn. A
+ * router needs little, and waits only after the source has refused it. */
+static void answer_turn(struct givers *givers, const char *asker, const struct proto_giver_ask *ask, uint64_t now_us,
+                        struct proto_giver *answer)
+{
+    char id[2 * LIST_ID_BYTES + 1];
+    crypto_hex(id, ask->files.data, MIN_OF(ask->files.length, (size_t)LIST_ID_BYTES));
+    end_turns(givers, now_us);
+    struct fetcher *fetcher = fsm_table_find(&givers->fetchers, id);
+    if (asker != NULL && (ask->keeps_turn || (fetcher == NULL && ask->has_source && ask->takes_turns))) {
+        fetcher = fsm_table_put(&givers->fetchers, id, sizeof(*fetcher));
+        FSM_SET(fetcher->node, bytes_of_text(asker));
+        fetcher->heard_us = now_us;
+        answer->has_turn = true;
+    } else if (fetcher != NULL && ask->avoids_count == 0 && ask->has_source == (asker != NULL)) {
+        answer->node = bytes_of_text(fetcher->node);
+        answer->waits = true;
+    }
+}
+
 /* ---- the answer -------------------------------------------------------------------------------------------------- */
 
 struct proto_giver givers_answer(struct givers *givers, const char *asker, const struct proto_giver_ask *ask,
                                  uint64_t now_us)
 {
     struct proto_giver answer = {.files = ask->files};
-    struct giver *found = NULL;
+    struct giver *found = NULL, *busy = NULL;
     const size_t count = givers->nodes.count, begin = givers->turn;
-    for (size_t i = 0; ask->files.length == LIST_ID_BYTES && i < count; i++) {
+    for (size_t i = 0; !ask->keeps_turn && ask->files.length == LIST_ID_BYTES && i < count; i++) {
         const size_t at = (begin + i) % count;
         struct giver *giver = FSM_AT(givers->nodes, giver, at);
         if (!is_live(giver, ask->files, now_us) || (asker != NULL && strcmp(giver->name, asker) == 0) ||
@@ -170,18 +211,25 @@ struct proto_giver givers_answer(struct givers *givers, const char *asker, const
             continue;
         }
         answer.nodes++;
+        busy = giver;
         if (found == NULL && giver->places > 0) {
             found = giver;
             givers->turn = at + 1;
         }
     }
+    found = found == NULL && asker == NULL ? busy : found; /* a router needs no slot */
     if (found != NULL) {
-        found->places--;
+        found->places -= found->places > 0;
         answer.node = bytes_of_text(found->name);
         answer.link = bytes_of_text(found->link);
         answer.token = bytes_of(found->token, sizeof(found->token));
         answer.handshakes = found->handshakes;
     }
-    answer_offer(givers, ask, now_us, &answer);
+    if (!ask->has_source && !ask->keeps_turn) {
+        answer_offer(givers, ask, now_us, &answer);
+    }
+    if (answer.nodes == 0) {
+        answer_turn(givers, asker, ask, now_us, &answer);
+    }
     return answer;
 }

@@ -5,7 +5,9 @@
  * heartbeat, so a thousand nodes that ask at once don't fall on one: most are told to wait, and find more givers each
  * time.
  *
- * Files that no node has may be on an operator's machine. That one gives to a single taker, and only through the coordinators,
+ * While no node has the files, one at a time gets the turn to fetch them from the model's source, and the others wait for it.
+ *
+ * Files that no node has may also be on an operator's machine. That one gives to a single taker, and only through the coordinators,
  * which are all that it is sure to reach. */
 #ifndef SHOAL_COORDINATOR_GIVERS_H
 #define SHOAL_COORDINATOR_GIVERS_H
@@ -28,7 +30,8 @@ struct givers_offer {
 
 struct givers {
     struct fsm_table nodes;
-    size_t turn; /* where the next search begins */
+    struct fsm_table fetchers; /* who has the turn at the source, by file list */
+    size_t turn;               /* where the next search begins */
     struct givers_offer offers[GIVERS_OFFERS_MAX];
     size_t offers_count;
 };

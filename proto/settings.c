@@ -281,6 +281,16 @@ const char *settings_server(struct bytes kind, struct bytes build, char out[SETT
     return out;
 }
 
+struct bytes settings_source(const struct proto_view_model *model)
+{
+    enum { SOURCE_BYTES_MAX = 1024 };
+    const struct bytes path = model->path;
+    const uint8_t *colon = path.length > 0 && path.data[0] != '/' ? memmem(path.data, path.length, "://", 3) : NULL;
+    return model->source.length > 0 || colon == NULL || path.length > SOURCE_BYTES_MAX
+               ? model->source
+               : bytes_of(colon + 1, path.length - (size_t)(colon + 1 - path.data));
+}
+
 bool settings_need_new_agent(const struct proto_view_model *model)
 {
     return model->data_ranks > 1 || model->engine_env_count > 0 || model->transfers_kv;

@@ -164,6 +164,9 @@ struct bytes settings_cut_build(struct bytes *engine);
 bool settings_is_build(struct bytes name);
 /* "vllm@nightly", or "vllm" without a build; returns `out`. */
 const char *settings_server(struct bytes kind, struct bytes build, char out[SETTING_SERVER_BYTES]);
+/* Where nodes and routers fetch its files: `from`, or else a path that is a URL (hub/remote.h), from its "//" on.
+ * To a member of 0.4.0 that is a missing folder, so it asks other nodes; an unknown scheme would crash it. */
+struct bytes settings_source(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
 /* Whether it is a LoRA adapter, which runs on the replicas of its base and has none of its own. */

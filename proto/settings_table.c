@@ -9,7 +9,7 @@
 
 const struct setting settings[] = {
     {ROW("path", path, TEXT, RESTART), .least = 1, .most = 4096, .for_adapters = true,
-     .help = "GGUF file or Hugging Face folder, as the nodes see it"},
+     .help = "GGUF file or Hugging Face folder, as the nodes see it; or a name or s3:// URL, which they fetch"},
     {ROW("from", source, TEXT, FETCH), .most = 1024, .syntax = SETTING_SOURCE, .flag = "from", .value = "SOURCE",
      .for_adapters = true,
      .help = "Folder or HTTP URL from which nodes and routers download missing model files"},

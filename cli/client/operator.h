@@ -46,7 +46,8 @@ enum operator_keys { OPERATOR_WITH_KEYS, OPERATOR_WITHOUT_KEYS /* they may be mi
 /* What operators asked for. UNSUPPORTED: the coordinators are of the release before the one that can tell. */
 MUST_CHECK enum status operator_wanted(struct operator_channel *channel, enum operator_keys keys, uint64_t timeout_ms,
                                        const struct proto_wanted **out, struct error *error);
-/* The same with budgets, nodes and replicas, as the fleet's file needs it; or, instead of replicas, with its history. */
+/* The same with budgets, nodes and replicas, as the fleet's file needs it; or, instead of replicas, with its history.
+ * It lasts until the channel is next asked for the fleet, keys or budgets. */
 MUST_CHECK enum status operator_fleet(struct operator_channel *channel, bool with_history, uint64_t timeout_ms,
                                       const struct proto_fleet **out, struct error *error);
 /* Budgets, and which routers hold how much of them: those of an owner such as "tenant/search"; "": all. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/check.h"
 #include "base/clock.h"
 #include "cli/client/operator_ask.h"
 #include "proto/key_pages.h"
@@ -123,8 +124,11 @@ enum status operator_fleet(struct operator_channel *channel, bool with_history, 
         struct gathering gathering;
         enum status status = OPERATOR_ASK(channel, &question, timeout_ms, &answer, error);
         if (status == STATUS_OK && !answer->has_pages) {
-            *out = answer;
-            return STATUS_OK;
+            struct arena *arena = operator_renew_arena(channel);
+            struct proto_message *kept = arena_alloc(arena, sizeof(*kept));
+            CHECK(kept != NULL);
+            *out = &kept->any.fleet;
+            return keep(arena, operator_frame(channel), kept, error);
         }
         if (status != STATUS_OK ||
             (status = gather(channel, operator_frame(channel), timeout_ms, &gathering, error)) != STATUS_OK) {

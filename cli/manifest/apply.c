@@ -131,7 +131,7 @@ static enum status compare(struct manage *manage, bool fetches, struct differenc
     }
     manifest_take(&out->present, out->state);
     const uint64_t begin_us = clock_mono_us();
-    status = manifest_find_paths(manage->command, &out->present, options->wanted, fetches, error);
+    status = manifest_find_paths(manage, &out->present, options->wanted, fetches, error);
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     if (status == STATUS_OK) {
         status = manifest_compare(&out->present, options->wanted, options->prune, &out->changes, error);
@@ -203,9 +203,8 @@ static enum status list_files(struct manage *manage, struct difference *differen
         struct proto_view_model *model = &change->record.model;
         const struct bytes said = model->source;
         status = is_seeded || is_found_elsewhere(change)
-                     ? model_files_complete(manage->command, manage->dir, model, &difference->files[i], error)
-                     : model_files_renew(manage->command, manage->dir, &change->present->record.model, model,
-                                         &difference->files[i], error);
+                     ? model_files_complete(manage, model, &difference->files[i], error)
+                     : model_files_renew(manage, &change->present->record.model, model, &difference->files[i], error);
         if (status == STATUS_OK) {
             status =
                 model_pipeline_check(change->present != NULL ? &change->present->record.model : NULL, model, error);

@@ -15,11 +15,11 @@ static bool has_price(const struct manifest_record *record)
     return (record->model.price_input | record->model.price_cached | record->model.price_output) != 0;
 }
 
-static bool is_said(const struct manifest_item *wanted, const uint64_t *price)
+static bool is_said(const struct manifest_item *wanted, const void *field)
 {
     const struct manifest_fields *fields = manifest_fields(MANIFEST_MODEL);
     for (size_t i = 0; i < fields->count; i++) {
-        if ((const char *)&wanted->record + fields->list[i].offset == (const char *)price) {
+        if ((const char *)&wanted->record + fields->list[i].offset == (const char *)field) {
             return (wanted->said >> i & 1) != 0;
         }
     }
@@ -90,6 +90,9 @@ static void settle(const struct manifest_item *present, const struct manifest_it
                               !bytes_equal(change->record.model.base, before->base);
         change->has_other_files = !is_moved && before->files.length > 0 && after->files.length > 0 &&
                                   !bytes_equal(before->files, after->files);
+        if (is_moved && settings_source(after).length > 0 && !is_said(wanted, &after->source)) {
+            change->record.model.source = (struct bytes){0}; /* it had the old files; the new path is its own source */
+        }
         if (is_moved || change->has_other_files) {
             change->record.model.files = after->files; /* none, unless it is as it was once */
         }

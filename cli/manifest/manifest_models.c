@@ -15,6 +15,9 @@
 #include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
 #include "cli/models/model_memory.h"
+#include "hub/listing.h"
+#include "hub/remote.h"
+#include "hub/s3.h"
 #include "model/onnx.h"
 #include "proto/files.h"
 #include "proto/policy.h"
@@ -37,7 +40,7 @@ static bool puts_model(const struct manifest_change *change)
 
 static bool is_name(const char *path, struct hub_name *name)
 {
-    return !file_exists(path) && hub_name_parse(path, name, &(struct error){0}) == STATUS_OK;
+    return !file_exists(path) && (hub_name_parse(path, name, &(struct error){0}) == STATUS_OK || hub_is_s3(path));
 }
 
 /* Whether the path is where some machine's Hugging Face cache has what the name says. A pipeline that starts with an empty
@@ -57,7 +60,31 @@ static bool is_copy_of(const char *path, const struct hub_name *name)
     return rest != NULL && strstr(rest, name->path) != NULL && strcasestr(rest, name->tag) != NULL;
 }
 
-static enum status find_path(const char *command, const struct manifest_item *present, struct manifest *wanted,
+static struct bytes keep(struct manifest *wanted, struct bytes text)
+{
+    const char *kept = arena_strndup(&wanted->arena, (const char *)text.data, text.length);
+    CHECK(kept != NULL);
+    return bytes_of(kept, text.length);
+}
+
+/* `like`: the record whose engine decides which files are needed. */
+static enum status fetch_named(const struct manage *manage, const char *said, const struct proto_view_model *like,
+                               struct manifest *wanted, struct proto_view_model *model, struct error *error)
+{
+    char *path = NULL;
+    struct buf list;
+    buf_init(&list, HUB_LISTING_BYTES_MAX);
+    const enum status status = model_files_locate(manage, like, said, &path, &list, error);
+    if (status == STATUS_OK) {
+        model->path = keep(wanted, bytes_of_text(path));
+        model->files = keep(wanted, bytes_of_text(buf_text(&list)));
+    }
+    buf_free(&list);
+    mem_free(path);
+    return status;
+}
+
+static enum status find_path(const struct manage *manage, const struct manifest_item *present, struct manifest *wanted,
                              struct proto_view_model *model, bool fetches, struct error *error)
 {
     char said[PATH_BYTES], had[PATH_BYTES], *found = NULL;
@@ -66,23 +93,22 @@ static enum status find_path(const char *command, const struct manifest_item *pr
     const bool is_onnx = model_files_use(model) == HUB_FOR_ONNX,
                is_named = is_name(bytes_to_text(said, PATH_BYTES, model->path), &name);
     const bool has_graph = !is_named && is_onnx && file_is_dir(said); /* the folder stands for it */
-    if ((!is_named && !has_graph) || (present != NULL && bytes_equal(before->path, model->path))) {
+    if ((!is_named && !has_graph) || model->files.length > 0 ||
+        (present != NULL && bytes_equal(before->path, model->path))) {
         return STATUS_OK;
     }
     enum status status = STATUS_OK;
     const bool was_onnx = onnx_is_graph(bytes_to_text(had, PATH_BYTES, before->path));
-    if (present != NULL && is_named && is_onnx == was_onnx && is_copy_of(had, &name)) {
-        found = mem_strdup(had);
+    const bool may_stay = present != NULL && is_named && is_onnx == was_onnx,
+               is_for_nodes = model_files_are_for_nodes(manage->dir, said);
+    const bool is_here = is_named && pull_present_model(said, &found, &(struct error){0}) == STATUS_OK;
+    if (may_stay && (hub_remote_matches(had, said) || is_copy_of(had, &name) || (is_here && strcmp(found, had) == 0))) {
+        model->path = keep(wanted, before->path);
     } else if (fetches || has_graph) {
-        status = pull_served_model(
-            command, said, model_files_use(settings_are_foreign(model) || was_onnx ? model : before), &found, error);
-    } else if (pull_present_model(said, &found, &(struct error){0}) != STATUS_OK) {
-        return STATUS_OK;
-    }
-    if (status == STATUS_OK) {
-        const char *kept = arena_strndup(&wanted->arena, found, strlen(found));
-        CHECK(kept != NULL);
-        model->path = bytes_of_text(kept);
+        status =
+            fetch_named(manage, said, settings_are_foreign(model) || was_onnx ? model : before, wanted, model, error);
+    } else if (is_here && !is_for_nodes) {
+        model->path = keep(wanted, bytes_of_text(found));
     }
     mem_free(found);
     return status;
@@ -100,15 +126,15 @@ static enum status find_template(struct manifest *wanted, struct bytes *template
     return status;
 }
 
-enum status manifest_find_paths(const char *command, const struct manifest *present, struct manifest *wanted,
+enum status manifest_find_paths(const struct manage *manage, const struct manifest *present, struct manifest *wanted,
                                 bool fetches, struct error *error)
 {
     for (struct manifest_item *item = wanted->items; item < wanted->items + wanted->count; item++) {
         struct error why;
         if (item->kind == MANIFEST_MODEL &&
             (find_template(wanted, &item->record.model.chat_template, &why) != STATUS_OK ||
-             find_path(command, manifest_find(present, MANIFEST_MODEL, item->name), wanted, &item->record.model,
-                       fetches, &why) != STATUS_OK)) {
+             find_path(manage, manifest_find(present, MANIFEST_MODEL, item->name), wanted, &item->record.model, fetches,
+                       &why) != STATUS_OK)) {
             return yaml_fault(&item->at, error, "model %s: %s", (const char *)item->name.data, why.text);
         }
     }
@@ -354,9 +380,9 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
             continue;
         }
         const char *its = (const char *)item_of(change)->name.data;
-        if (is_name(bytes_to_text(path, PATH_BYTES, model->path), &name)) {
-            forecast_warn(forecast, "model %s: %s is not on this machine; `shoal apply` will download it", its, path);
-        } else if (!file_exists(path) && model->source.length == 0 && !is_on_a_node(model, disks)) {
+        if (is_name(bytes_to_text(path, PATH_BYTES, model->path), &name) && model->files.length == 0) {
+            forecast_warn(forecast, "model %s: %s has not been looked up; `shoal apply` will download it", its, path);
+        } else if (!file_exists(path) && settings_source(model).length == 0 && !is_on_a_node(model, disks)) {
             forecast_warn(forecast, "model %s: %s does not exist on this machine, and no node is known to have it", its,
                           path);
         }

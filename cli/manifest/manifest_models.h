@@ -8,9 +8,9 @@
 #include "cli/models/rolling.h"
 
 /* Replaces paths that are names, as `shoal pull` takes them, by the path that the model has from that repository already, or
- * by the one on this machine. A name that is neither is downloaded, or without `fetches` stays as it is. */
-MUST_CHECK enum status manifest_find_paths(const char *command, const struct manifest *present, struct manifest *wanted,
-                                           bool fetches, struct error *error);
+ * by the one on this machine. A name that is neither is fetched, by a node if possible, or without `fetches` stays as it is. */
+MUST_CHECK enum status manifest_find_paths(const struct manage *manage, const struct manifest *present,
+                                           struct manifest *wanted, bool fetches, struct error *error);
 /* Checks the golden sets of the rollouts that the changes would begin, and gives those changes their policies, whose texts are in
  * the arena. `checks_new`: also the sets that they name for later rollouts. */
 MUST_CHECK enum status manifest_check_goldens(const char *dir, struct manifest_changes *changes, bool checks_new,

@@ -26,6 +26,7 @@
 #include "cli/models/rolling.h"
 #include "cli/models/served.h"
 #include "cli/tenants/price.h"
+#include "hub/listing.h"
 #include "model/desc.h"
 #include "proto/levels.h"
 #include "proto/policy.h"
@@ -49,26 +50,42 @@ static enum status wait_for(struct manage *manage, struct giving *giving, const 
     return status;
 }
 
-/* The model's whole path, and the name that it gets by itself. *path: mem_free. */
-static enum status look_at(const struct manage *manage, const char *model, const char *from, enum hub_use use,
-                           char **path, char name[MODEL_NAME_MAX + 1], struct error *error)
+/* Where a model is. */
+struct found {
+    char *path;
+    struct buf list;               /* of its files, if a node has fetched them */
+    char name[MODEL_NAME_MAX + 1]; /* that it gets by itself */
+};
+
+static void found_free(struct found *found)
 {
+    mem_free(found->path);
+    buf_free(&found->list);
+}
+
+/* Gives the record its path and, if that is known, its list, which point into *found. */
+static enum status look_at(const struct manage *manage, const char *model, struct proto_view_model *record,
+                           struct found *found, struct error *error)
+{
+    const enum hub_use use = model_files_use(record);
     const struct model_options how = {.vocab_only = use != HUB_FOR_SHOAL, .takes_onnx = use == HUB_FOR_ONNX};
     struct model_desc *desc = NULL;
-    if (model[0] == '/' && !file_exists(model) && (from != NULL || model_files_are_elsewhere(manage->dir))) {
-        *path = mem_strdup(model);
-        model_id_of_path(model, name, MODEL_NAME_MAX + 1);
-        if (from == NULL) {
-            fprintf(stderr, "%s is not on this machine: the nodes will look for it locally\n", model);
+    enum status status = STATUS_OK;
+    buf_init(&found->list, HUB_LISTING_BYTES_MAX);
+    if (model[0] == '/' && !file_exists(model) &&
+        (record->source.length > 0 || model_files_are_elsewhere(manage->dir))) {
+        found->path = mem_strdup(model);
+    } else {
+        status = model_files_locate(manage, record, model, &found->path, &found->list, error);
+        if (status == STATUS_OK && use != HUB_FOR_ADAPTER && found->list.length == 0) {
+            status = model_open(found->path, &how, &desc, error);
+            model_close(desc);
         }
-        return STATUS_OK;
     }
-    enum status status = pull_served_model(manage->command, model, use, path, error);
-    if (status == STATUS_OK && use == HUB_FOR_ADAPTER) {
-        model_id_of_path(*path, name, MODEL_NAME_MAX + 1);
-    } else if (status == STATUS_OK && (status = model_open(*path, &how, &desc, error)) == STATUS_OK) {
-        snprintf(name, MODEL_NAME_MAX + 1, "%s", desc->id);
-        model_close(desc);
+    if (status == STATUS_OK) {
+        model_id_of_path(found->path, found->name, sizeof(found->name));
+        record->path = bytes_of_text(found->path);
+        record->files = buf_bytes(&found->list);
     }
     return status;
 }
@@ -163,9 +180,9 @@ static enum status check_allowed(struct manage *manage, const struct proto_view_
 static enum status add(struct manage *manage, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
-    const char *from = options->served.values[served_row("from")].text;
     struct proto_cmd_model_put command = {.model.created_s = clock_wall_us() / 1000000, .is_new = true};
-    char name[MODEL_NAME_MAX + 1] = "", *path = NULL;
+    struct found found = {0};
+    const char *name = options->name != NULL ? options->name : found.name;
     struct served_lists lists;
     for (size_t i = 0; i < settings_count; i++) {
         setting_reset(&settings[i], &command.model);
@@ -181,25 +198,20 @@ static enum status add(struct manage *manage, struct error *error)
     struct model_files files = {0};
     struct golden_file golden;
     if (status != STATUS_OK || (status = check_golden(manage, &golden, &command.model, error)) != STATUS_OK ||
-        (status = look_at(manage, manage->words[0], from, use, &path, name, error)) != STATUS_OK) {
-        mem_free(path);
+        (status = look_at(manage, manage->words[0], &command.model, &found, error)) != STATUS_OK) {
+        found_free(&found);
         return status;
     }
-    command.model.path = bytes_of_text(path);
-    command.model.source = bytes_of_text(from != NULL ? from : "");
-    status = model_files_complete("model add", manage->dir, &command.model, &files, error);
+    status = model_files_complete(manage, &command.model, &files, error);
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
-    if (options->name != NULL) {
-        snprintf(name, sizeof(name), "%s", options->name);
-    }
     command.model.name = bytes_of_text(name);
     if (status == STATUS_OK && (use == HUB_FOR_ADAPTER || command.model.tenant.length > 0)) {
         status = check_adapters(manage, NULL, &command.model, error);
     }
     if (status != STATUS_OK) {
         model_files_free(&files);
-        mem_free(path);
+        found_free(&found);
         return status;
     }
     const struct proto_view_model *const given = &command.model;
@@ -213,7 +225,6 @@ static enum status add(struct manage *manage, struct error *error)
                                                             name, name);
     }
     model_files_free(&files);
-    mem_free(path);
     if (status == STATUS_OK && (status = wait_for(manage, giving, name, command.model.replicas, error)) == STATUS_OK) {
         const struct proto_wanted *wanted;
         if (manage_wanted(manage, &wanted, NULL) == STATUS_OK) {
@@ -221,6 +232,7 @@ static enum status add(struct manage *manage, struct error *error)
         }
         printf("%s\n", name);
     }
+    found_free(&found);
     giving_close(giving);
     return status;
 }
@@ -238,14 +250,15 @@ static int model_add(int argc, char **argv)
         .usage = "shoal model add [options] MODEL",
         .summary = "Adds a model to the cluster, and prints its name.",
         .details =
-            "MODEL is a .gguf file, a Hugging Face folder or a name, see `shoal pull`. Nodes that lack it fetch it\n"
-            "from this machine. It may also be a path that exists only on the nodes or, with --from, the path to fetch "
-            "it to.\n"
+            "MODEL is a name (see `shoal pull`) or s3://BUCKET/FOLDER, which the nodes fetch, or the path of a .gguf\n"
+            "file or a Hugging Face folder. The path may exist only on this machine, only on the nodes or, with\n"
+            "--from, nowhere yet.\n"
             "With --url, only MODEL's tokenizer and chat template are used.\n"
             "With --engine onnx, MODEL is a .onnx file, or a folder or a name that has one.\n"
             "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name. It gets its base's prices.\n"
             "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal model add qwen3-0.6b --name small --replicas 2\n"
+                    "  shoal model add s3://models/tuned-v3 --name tuned\n"
                     "  shoal model add ./support-lora --base small --name support\n"
                     "  shoal model add Xenova/all-MiniLM-L6-v2 --engine onnx --name minilm\n"
                     "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
@@ -321,37 +334,29 @@ static int model_show(int argc, char **argv)
 }
 
 /* Whoever had no list of the model's files needs one now. */
-static enum status change_source(const char *from, struct model_files *files, struct proto_view_model *model,
-                                 struct error *error)
+static enum status change_source(const struct manage *manage, const char *from, struct model_files *files,
+                                 struct proto_view_model *model, struct error *error)
 {
     char *path = mem_strndup((const char *)model->path.data, model->path.length);
     const bool is_listed = model->files.length > 0 || from[0] == '\0';
-    const enum status status = is_listed
-                                   ? model_files_source(path, from, files, error)
-                                   : model_files_find("model set", path, from, model_files_use(model), files, error);
+    const enum status status =
+        is_listed ? model_files_source(path, from, files, error) : model_files_find(manage, model, from, files, error);
     model_files_put(files, model);
     mem_free(path);
     return status;
 }
 
-/* The files at the new path, or those that have replaced the old ones under the same name. *path: mem_free. */
-static enum status change_path(struct manage *manage, const char *from, char **path, struct model_files *files,
+/* The files at the new path, or those that have replaced the old ones under the same name. */
+static enum status change_path(struct manage *manage, const char *from, struct found *found, struct model_files *files,
                                struct proto_view_model *model, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
-    char name[MODEL_NAME_MAX + 1];
     const bool is_fetched_again = bytes_equal(model->path, bytes_of_text(options->path)) && !file_exists(options->path);
     if (from == NULL && !is_fetched_again) {
         model->source = (struct bytes){0}; /* of the old files */
     }
-    const char *source = model->source.length > 0 ? (const char *)model->source.data : NULL;
-    const enum status status = look_at(manage, options->path, source, model_files_use(model), path, name, error);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    model->path = bytes_of_text(*path);
-    model->files = (struct bytes){0};
-    return model_files_complete(manage->command, manage->dir, model, files, error);
+    const enum status status = look_at(manage, options->path, model, found, error);
+    return status == STATUS_OK ? model_files_complete(manage, model, files, error) : status;
 }
 
 /* Puts what was said on top of `before`. *after: from settings_clone, and only on success. */
@@ -364,24 +369,23 @@ static enum status change_record(struct manage *manage, const struct proto_view_
     struct proto_view_model model = *before;
     struct served_lists lists;
     struct model_files files = {0}, renewed = {0};
-    char *path = NULL;
+    struct found found = {0};
     settings_copy_state(&model, NULL); /* the coordinators' to say */
     struct golden_file golden;
     enum status status = served_apply(&options->served, &lists, &model, error);
     status = status == STATUS_OK ? check_golden(manage, &golden, &model, error) : status;
     if (status == STATUS_OK && options->path != NULL) {
-        status = change_path(manage, from, &path, &files, &model, error);
+        status = change_path(manage, from, &found, &files, &model, error);
     } else if (status == STATUS_OK) {
-        status = from != NULL ? change_source(from, &files, &model, error) : STATUS_OK;
-        status =
-            status == STATUS_OK ? model_files_renew("model set", manage->dir, before, &model, &renewed, error) : status;
+        status = from != NULL ? change_source(manage, from, &files, &model, error) : STATUS_OK;
+        status = status == STATUS_OK ? model_files_renew(manage, before, &model, &renewed, error) : status;
     }
     status = status == STATUS_OK ? model_pipeline_check(before, &model, error) : status;
     *after = status == STATUS_OK ? settings_clone(&model) : NULL;
     manage->deadline_us += clock_mono_us() - begin_us; /* files take the time that they take */
     model_files_free(&files);
     model_files_free(&renewed);
-    mem_free(path);
+    found_free(&found);
     return status;
 }
 

@@ -1,6 +1,7 @@
 /* cli/models/model_files.c: see model_files.h. */
 #include "cli/models/model_files.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,12 +11,17 @@
 #include "cli/local/pull.h"
 #include "cli/local/pull_watch.h"
 #include "cli/local/reviewing.h"
+#include "cli/models/model_survey.h"
 #include "hub/listing.h"
 #include "hub/origin.h"
+#include "hub/remote.h"
+#include "hub/s3.h"
 #include "hub/supply.h"
 #include "hub/survey.h"
 #include "model/onnx.h"
 #include "proto/settings.h"
+
+#define TRYING_HERE "trying on this machine"
 
 /* Of a model that is a file, within its folder. */
 static const char *name_of(const char *path)
@@ -107,13 +113,105 @@ static enum status survey(const char *command, const char *path, enum hub_use us
     return status;
 }
 
-enum status model_files_find(const char *command, const char *path, const char *from, enum hub_use use,
+/* `place` is a name, a path or a URL, and `file` is in it unless that is "". AGAIN: the nodes can't, as it has said, and `otherwise`
+ * is what happens instead. *path: mem_free. */
+static enum status ask_nodes(struct model_survey *survey, const char *place, const char *file, const char *otherwise,
+                             char **path, struct buf *list, struct error *error)
+{
+    const bool is_joined = file[0] != '\0' && place[0] == '/';
+    char *model = is_joined ? file_join(place, file) : mem_strdup(place);
+    bool may_work_here;
+    survey->ask = (struct proto_survey_ask){.model = bytes_of_text(model),
+                                            .file = bytes_of_text(is_joined ? "" : file),
+                                            .use = model_files_use(survey->record)};
+    enum status status = model_survey(survey, path, list, &may_work_here, error);
+    if (may_work_here && otherwise != NULL && !hub_is_s3(place)) {
+        fprintf(stderr, "Warning: %s; %s\n", error->text, otherwise);
+        status = STATUS_AGAIN;
+    }
+    mem_free(model);
+    return status;
+}
+
+bool model_files_are_for_nodes(const char *dir, const char *said)
+{
+    struct hub_name name;
+    /* A password or a signed query must not become part of the cluster's state. */
+    return hub_is_s3(said) ||
+           (model_files_are_elsewhere(dir) && !file_exists(said) && hub_name_parse(said, &name, NULL) == STATUS_OK &&
+            strpbrk(name.address, "@?#%") == NULL && strlen(said) <= HUB_REMOTE_BYTES_MAX);
+}
+
+static enum status fetch_on_node(struct model_survey *survey, const char *said, const char *otherwise, char **path,
+                                 struct buf *list, struct error *error)
+{
+    struct hub_name name = {0};
+    enum status status =
+        hub_is_s3(said) ? hub_s3_parse(said, &(struct hub_s3_place){0}, error) : hub_name_parse(said, &name, error);
+    char *slash = strrchr(name.address, '/'), *folder = NULL;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (slash == NULL) { /* with its scheme, a node would take a page of the hub for a plain server's folder */
+        const bool is_page = hub_is_remote(said) && strncasecmp(said, "http", 4) == 0;
+        return ask_nodes(survey, is_page ? strstr(said, "://") + 3 : said, "", otherwise, path, list, error);
+    }
+    *slash = '\0';
+    status = ask_nodes(survey, name.address, slash + 1, otherwise, &folder, list, error);
+    *path = status == STATUS_OK ? mem_strdup(said) : NULL;
+    mem_free(folder);
+    return status;
+}
+
+enum status model_files_locate(const struct manage *manage, const struct proto_view_model *record, const char *said,
+                               char **path, struct buf *list, struct error *error)
+{
+    struct model_survey on_node = {.manage = manage, .record = record};
+    const enum status status = model_files_are_for_nodes(manage->dir, said)
+                                   ? fetch_on_node(&on_node, said, TRYING_HERE, path, list, error)
+                                   : STATUS_AGAIN;
+    return status == STATUS_AGAIN ? pull_served_model(manage->command, said, model_files_use(record), path, error)
+                                  : status;
+}
+
+/* AGAIN: it is left to this machine. */
+static enum status list_on_node(struct model_survey *on_node, const char *path, struct model_files *out,
+                                struct error *error)
+{
+    const char *source = out->source;
+    char *found = NULL;
+    enum status status = STATUS_AGAIN;
+    if (hub_is_remote(path)) {
+        status = fetch_on_node(on_node, path, NULL, &found, &out->list, error);
+    } else if (source == NULL) {
+        status = ask_nodes(on_node, path, "",
+                           settings_are_of_adapter(on_node->record) ? TRYING_HERE
+                                                                    : "each node and router will look for it locally",
+                           &found, &out->list, error);
+        status = status == STATUS_AGAIN ? STATUS_OK : status;
+    } else if (model_files_are_elsewhere(on_node->manage->dir)) {
+        status = ask_nodes(on_node, source, is_file(path) ? name_of(path) : "", TRYING_HERE, &found, &out->list, error);
+    }
+    mem_free(found);
+    return status;
+}
+
+enum status model_files_find(const struct manage *manage, const struct proto_view_model *record, const char *from,
                              struct model_files *out, struct error *error)
 {
+    struct model_survey on_node = {.manage = manage, .record = record};
+    char *path = mem_strndup((const char *)record->path.data, record->path.length);
     *out = (struct model_files){0};
     buf_init(&out->list, HUB_LISTING_BYTES_MAX);
-    const enum status status = model_files_source(path, from, out, error);
-    return status == STATUS_OK ? survey(command, path, use, out, &out->list, error) : status;
+    enum status status = model_files_source(path, from, out, error);
+    if (status == STATUS_OK) {
+        status = file_exists(path) ? STATUS_AGAIN : list_on_node(&on_node, path, out, error);
+    }
+    if (status == STATUS_AGAIN) {
+        status = survey(manage->command, path, model_files_use(record), out, &out->list, error);
+    }
+    mem_free(path);
+    return status;
 }
 
 bool model_files_are_elsewhere(const char *dir)
@@ -133,12 +231,12 @@ static char *origin_of(const char *path)
     return origin;
 }
 
-enum status model_files_complete(const char *command, const char *dir, struct proto_view_model *record,
-                                 struct model_files *out, struct error *error)
+enum status model_files_complete(const struct manage *manage, struct proto_view_model *record, struct model_files *out,
+                                 struct error *error)
 {
     *out = (struct model_files){0};
     char *path = mem_strndup((const char *)record->path.data, record->path.length), *from = NULL;
-    const bool elsewhere = model_files_are_elsewhere(dir);
+    const bool elsewhere = model_files_are_elsewhere(manage->dir);
     if (record->source.length > 0) {
         from = mem_strndup((const char *)record->source.data, record->source.length);
     } else if (elsewhere) {
@@ -150,14 +248,20 @@ enum status model_files_complete(const char *command, const char *dir, struct pr
         status = reviewing_check_path(path, NULL, model_files_use(record) != HUB_FOR_SHOAL, error);
     }
     const bool is_unlisted = status == STATUS_OK && record->files.length == 0;
-    if (is_unlisted && is_adapter && from == NULL && !file_exists(path)) {
+    const bool needs_list =
+        file_exists(path) ? is_adapter || elsewhere : hub_is_remote(path) || (elsewhere && path[0] == '/');
+    if (is_unlisted && (from != NULL || needs_list)) {
+        status = model_files_find(manage, record, from, out, error);
+        model_files_put(out, record);
+    } else if (status == STATUS_OK && from != NULL && hub_is_remote(path)) {
+        status = model_files_source(path, from, out, error);
+        model_files_put(out, record);
+    }
+    if (status == STATUS_OK && is_adapter && record->files.length == 0) {
         status = error_set(
             error, STATUS_NOT_FOUND,
             "the adapter %s is not on this machine: run this command where it is, or give its source with --from",
             path);
-    } else if (is_unlisted && (from != NULL || is_adapter || (elsewhere && file_exists(path)))) {
-        status = model_files_find(command, path, from, model_files_use(record), out, error);
-        model_files_put(out, record);
     }
     mem_free(from);
     mem_free(path);
@@ -181,7 +285,7 @@ static enum status top_up(const char *command, const char *path, enum hub_use us
     return status;
 }
 
-enum status model_files_renew(const char *command, const char *dir, const struct proto_view_model *before,
+enum status model_files_renew(const struct manage *manage, const struct proto_view_model *before,
                               struct proto_view_model *record, struct model_files *out, struct error *error)
 {
     const enum hub_use use = model_files_use(record);
@@ -193,8 +297,8 @@ enum status model_files_renew(const char *command, const char *dir, const struct
     if (status == STATUS_OK && use != model_files_use(before) && use != HUB_FOR_TOKENIZER && !is_refused &&
         !is_file(path)) {
         record->files = (struct bytes){0};
-        status = top_up(command, path, use, error);
-        status = status == STATUS_OK ? model_files_complete(command, dir, record, out, error) : status;
+        status = top_up(manage->command, path, use, error);
+        status = status == STATUS_OK ? model_files_complete(manage, record, out, error) : status;
     }
     if (status == STATUS_OK && was_listed && record->files.length == 0) {
         status = error_set(error, STATUS_NOT_FOUND,

@@ -134,7 +134,9 @@ static void on_giver_ask(struct shell *shell, const struct member *from, uint64_
     }
     const struct proto_giver giver =
         givers_answer(&shell->givers, from->role == MEMBER_NODE ? from->name : NULL, ask, loop_now_us(&shell->loop));
-    shell_send(shell, channel, PROTO_GIVER, &giver);
+    if (!ask->keeps_turn) {
+        shell_send(shell, channel, PROTO_GIVER, &giver);
+    }
 }
 
 /* From an operator's machine. Every coordinator keeps it, so that the next leader knows. */

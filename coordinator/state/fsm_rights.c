@@ -13,9 +13,8 @@ static const struct {
 } rights[] = {
 #define COMMAND(name, who, ...) {COMMAND_OPCODE(name), PROTO_ACCESS_##who},
 #include "coordinator/state/commands.def"
-    {PROTO_HAND_ON, PROTO_ACCESS_OPERATE},
-    {PROTO_OFFER, PROTO_ACCESS_OPERATE},
-    {PROTO_FILE_PART, PROTO_ACCESS_OPERATE},
+    {PROTO_HAND_ON, PROTO_ACCESS_OPERATE},    {PROTO_OFFER, PROTO_ACCESS_OPERATE},
+    {PROTO_SURVEY_ASK, PROTO_ACCESS_OPERATE}, {PROTO_FILE_PART, PROTO_ACCESS_OPERATE},
     {PROTO_LOG_ASK, PROTO_ACCESS_OPERATE},  /* another inference server may print prompts */
     {PROTO_BACKUP_ASK, PROTO_ACCESS_ADMIN}, /* it holds the tenants' secrets */
 };

@@ -241,6 +241,13 @@ static void hide_private(struct proto_view *view)
     }
 }
 
+static void fill_sources(struct proto_view_model *models, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        models[i].source = settings_source(&models[i]);
+    }
+}
+
 enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, struct error *error)
 {
     struct arena arena;
@@ -252,6 +259,8 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     leave_out(&view);
     hide_confined(&view);
     hide_private(&view);
+    fill_sources(view.models, view.models_count);
+    fill_sources(view.formers, view.formers_count);
     for (size_t page = 0; page < KEY_PAGES; page++) {
         store_u64le(indexes + 8 * page, fsm->keys.pages[page].index);
     }

@@ -29,6 +29,8 @@ started by `shoal-worker`.
 
 
 def values(schema: dict[str, Any]) -> str:
+    if "anyOf" in schema:
+        return values(schema["anyOf"][-1])
     if "enum" in schema:
         return ", ".join(f"`{word}`" for word in schema["enum"] if isinstance(word, str))
     if "maximum" in schema:

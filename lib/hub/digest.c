@@ -121,3 +121,35 @@ bool hub_digest_final(struct hub_digest *digest, const char *wanted, char found[
     crypto_hex(found, raw, 20);
     return strcmp(found, wanted) == 0;
 }
+
+static void sha256_of(struct bytes first, struct bytes second, uint8_t *out)
+{
+    struct crypto_sha256 sha;
+    crypto_sha256_init(&sha);
+    crypto_sha256_update(&sha, first.data, first.length);
+    crypto_sha256_update(&sha, second.data, second.length);
+    crypto_sha256_final(&sha, out);
+}
+
+void hub_sha256_text(struct bytes data, char out[HUB_DIGEST_TEXT_MAX])
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    sha256_of(data, BYTES_LITERAL(""), hash);
+    crypto_hex(out, hash, sizeof hash);
+}
+
+void hub_hmac(struct bytes key, struct bytes data, uint8_t out[CRYPTO_HASH_BYTES])
+{
+    uint8_t pad[64] = {0};
+    if (key.length > sizeof pad)
+        sha256_of(key, BYTES_LITERAL(""), pad);
+    else
+        memcpy(pad, key.data, key.length);
+    for (size_t i = 0; i < sizeof pad; i++)
+        pad[i] ^= 0x36;
+    sha256_of(bytes_of(pad, sizeof pad), data, out);
+    for (size_t i = 0; i < sizeof pad; i++)
+        pad[i] ^= 0x36 ^ 0x5c;
+    sha256_of(bytes_of(pad, sizeof pad), bytes_of(out, CRYPTO_HASH_BYTES), out);
+    crypto_wipe(pad, sizeof pad);
+}

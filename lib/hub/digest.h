@@ -31,6 +31,10 @@ void hub_sha1_init(struct hub_sha1 *sha);
 void hub_sha1_update(struct hub_sha1 *sha, const void *data, size_t length);
 void hub_sha1_final(struct hub_sha1 *sha, uint8_t out[20]);
 
+void hub_sha256_text(struct bytes data, char out[HUB_DIGEST_TEXT_MAX]);
+/* HMAC-SHA-256 (RFC 2104). `out` may be the key. */
+void hub_hmac(struct bytes key, struct bytes data, uint8_t out[CRYPTO_HASH_BYTES]);
+
 /* By its length: 64 hexadecimal digits are a SHA-256, 40 a SHA-1. */
 enum hub_digest_kind hub_digest_kind_of(const char *hex);
 void hub_digest_init(struct hub_digest *digest, enum hub_digest_kind kind, uint64_t size);

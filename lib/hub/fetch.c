@@ -63,7 +63,9 @@ static void tell(const struct fetch *fetch)
 
 static void begin_digest(struct fetch *fetch)
 {
-    hub_digest_init(&fetch->digest, hub_digest_kind_of(fetch->source->digest), fetch->source->size);
+    const enum hub_digest_kind kind = hub_digest_kind_of(fetch->source->digest);
+    hub_digest_init(&fetch->digest, kind == HUB_DIGEST_NONE && fetch->source->found != NULL ? HUB_DIGEST_SHA256 : kind,
+                    fetch->source->size);
 }
 
 static enum status fail(struct fetch *fetch, const char *what)
@@ -228,9 +230,10 @@ static enum status follow(struct fetch *fetch)
 static enum status finish(struct fetch *fetch, const char *path)
 {
     const struct hub_source *source = fetch->source;
-    char found[HUB_DIGEST_TEXT_MAX];
+    char unwanted[HUB_DIGEST_TEXT_MAX], *found = source->found != NULL ? source->found : unwanted;
     enum status status = STATUS_OK;
-    if (!hub_digest_final(&fetch->digest, source->digest, found))
+    if (!hub_digest_final(&fetch->digest, source->digest, found) &&
+        hub_digest_kind_of(source->digest) != HUB_DIGEST_NONE)
         status = error_set(fetch->error, STATUS_CORRUPT,
                            "%s was damaged in transit and has been removed; try again (its digest is %s, not %s)",
                            source->name, found, source->digest);

@@ -32,6 +32,8 @@ struct hub_stream {
                         struct error *error);
     void (*spoilt)(void *context,
                    const char *name); /* what it gave of that file is not the file: the next read differs */
+    /* May be NULL. While a source is left to try, a read ends with NOT_FOUND when it is our turn to use that. */
+    void (*has_source)(void *context, bool has);
 };
 
 struct hub_source {
@@ -40,10 +42,11 @@ struct hub_source {
     const struct hub_stream *stream; /* it has the file, by `name`, and url is not asked; NULL: there is none */
     const char *etag;                /* of its bytes, where the server goes by that; NULL: unsaid */
     const char *digest;              /* hexadecimal; "": none is known, and its size must do */
-    const char *begin;               /* its first bytes, "GGUF"; NULL: any */
-    uint64_t size;                   /* or HUB_SIZE_UNKNOWN */
-    uint64_t done, total;            /* for `moved`: bytes of other files, and of all */
-    bool impatient;                  /* others may have it: the first connection that brings nothing is the last */
+    char *found;          /* [HUB_DIGEST_TEXT_MAX], gets its digest: a SHA-256 if none is known; may be NULL */
+    const char *begin;    /* its first bytes, "GGUF"; NULL: any */
+    uint64_t size;        /* or HUB_SIZE_UNKNOWN */
+    uint64_t done, total; /* for `moved`: bytes of other files, and of all */
+    bool impatient;       /* others may have it: the first connection that brings nothing is the last */
 };
 
 /* `partial` and `path` lie in one folder, which is there. CANCELLED: what came stays in `partial`. CORRUPT: it had another

@@ -22,14 +22,14 @@ char *hub_found_path(const char *folder, const char *commit, const struct hub_ch
     return path;
 }
 
-enum status hub_found_shards(const char *folder, const char *commit, const struct hub_files *files, bool partial,
+enum status hub_found_shards(const char *snapshot, const struct hub_files *files, bool partial,
                              struct hub_choice *choice, struct error *error)
 {
     char name[HUB_PATH_MAX];
     struct buf text;
     struct json *index = NULL;
     hub_choice_path(choice, "model.safetensors.index.json", name);
-    char *snapshot = hub_cache_snapshot(folder, commit), *path = file_join(snapshot, name);
+    char *path = file_join(snapshot, name);
     buf_init(&text, INDEX_BYTES_MAX);
     enum status status = file_read(path, INDEX_BYTES_MAX, &text, error);
     if (status == STATUS_OK)
@@ -39,7 +39,6 @@ enum status hub_found_shards(const char *folder, const char *commit, const struc
     json_free(index);
     buf_free(&text);
     mem_free(path);
-    mem_free(snapshot);
     return status;
 }
 
@@ -67,9 +66,9 @@ static enum status find(const struct hub_name *name, struct hub_found *out)
     enum status status = hub_choose(&files, name, &out->choice, NULL);
     if (status == STATUS_OK && onnx_is_graph(out->choice.opens))
         status = hub_graphs_add_data(snapshot, &files, &out->choice, NULL);
-    mem_free(snapshot);
     if (status == STATUS_OK && out->choice.sharded)
-        status = hub_found_shards(out->folder, out->commit, &files, false, &out->choice, NULL);
+        status = hub_found_shards(snapshot, &files, false, &out->choice, NULL);
+    mem_free(snapshot);
     hub_files_free(&files);
     return status == STATUS_OK && (name->use == HUB_FOR_ADAPTER || has_tokenizer(&out->choice)) ? STATUS_OK
                                                                                                 : STATUS_NOT_FOUND;

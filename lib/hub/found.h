@@ -22,7 +22,7 @@ void hub_found_free(struct hub_found *found);
 /* What a choice opens in its snapshot: mem_free. */
 char *hub_found_path(const char *folder, const char *commit, const struct hub_choice *choice);
 /* Adds the weights that the snapshot's index names to the choice; `files` and `partial` as for hub_choose_shards. */
-MUST_CHECK enum status hub_found_shards(const char *folder, const char *commit, const struct hub_files *files,
-                                        bool partial, struct hub_choice *choice, struct error *error);
+MUST_CHECK enum status hub_found_shards(const char *snapshot, const struct hub_files *files, bool partial,
+                                        struct hub_choice *choice, struct error *error);
 
 #endif

@@ -13,10 +13,12 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/input/url.h"
 #include "base/mem.h"
+#include "hub/s3.h"
 
-enum { REDIRECTS_MAX = 10, CONNECT_S = 20 };
+enum { REDIRECTS_MAX = 10, CONNECT_S = 20, REFUSAL_BYTES = 1024 };
 
 /* libcurl brings forty libraries, and is loaded when it is needed first: other commands start without it. */
 #define CALLS(X)                                                                                                       \
@@ -41,11 +43,12 @@ struct hub_http {
     CURL *curl;
     struct hub_http_config config;
     char said[CURL_ERROR_SIZE];
+    struct buf refusal; /* the start of the last body that was not wanted */
 };
 
 /* One request on its way. */
 struct exchange {
-    const struct hub_http *http;
+    struct hub_http *http;
     const struct hub_ask *ask;
     struct hub_head *head;
     bool begun, refused;
@@ -102,8 +105,11 @@ static bool begin(struct exchange *exchange)
 static size_t take_data(char *data, size_t size, size_t count, void *context)
 {
     struct exchange *exchange = context;
-    if (!is_wanted(exchange))
-        return size * count; /* a refusal's page: its head says enough */
+    if (!is_wanted(exchange)) {
+        struct buf *refusal = &exchange->http->refusal;
+        buf_append(refusal, data, MIN_OF(size * count, refusal->max - refusal->length));
+        return size * count;
+    }
     if (!begin(exchange) || !exchange->ask->received(exchange->ask->context, bytes_of(data, size * count))) {
         exchange->refused = true;
         return 0;
@@ -152,6 +158,7 @@ enum status hub_http_new(const struct hub_http_config *config, struct hub_http *
     struct hub_http *http = mem_new(struct hub_http);
     http->curl = curl;
     http->config = *config;
+    buf_init(&http->refusal, REFUSAL_BYTES);
     *out = http;
     return STATUS_OK;
 }
@@ -164,6 +171,7 @@ void hub_http_free(struct hub_http *http)
     lib.curl_easy_cleanup(http->curl);
     lib.curl_global_cleanup();
     pthread_mutex_unlock(&library_lock);
+    buf_free(&http->refusal);
     mem_free(http);
 }
 
@@ -280,7 +288,10 @@ static enum status plain_status(const struct hub_head *head, CURLcode code, cons
 static enum status status_of(const struct hub_http *http, const char *url, const struct exchange *exchange,
                              CURLcode code, struct error *error)
 {
-    const char *const said = http->said[0] != '\0' ? http->said : lib.curl_easy_strerror(code);
+    /* libcurl quotes a proxy's URL that it can't use, with its password. */
+    const char *const said = http->said[0] == '\0'             ? lib.curl_easy_strerror(code)
+                             : strchr(http->said, '@') != NULL ? "check the proxy's URL"
+                                                               : http->said;
     const int host = (int)MIN_OF(url_host_length(url), (size_t)200);
     if (code != CURLE_OK && (exchange->refused || code == CURLE_ABORTED_BY_CALLBACK))
         return error_set(error, STATUS_CANCELLED, "interrupted");
@@ -308,6 +319,7 @@ static enum status ask_once(struct hub_http *http, const struct hub_ask *ask, co
     char *location = NULL;
     head->code = 0;
     http->said[0] = '\0';
+    buf_clear(&http->refusal);
     set_options(http, url, &exchange, lines);
     const CURLcode code = lib.curl_easy_perform(http->curl);
     enum status status = status_of(http, url, &exchange, code, error);
@@ -348,8 +360,32 @@ static enum status follow(struct hub_http *http, const struct hub_ask *ask, stru
     return status;
 }
 
+/* Codes after which another try may succeed are left to the caller. */
+static enum status ask_s3(struct hub_http *http, const struct hub_ask *ask, struct hub_head *head, struct error *error)
+{
+    const struct hub_s3_settings *settings = http->config.s3;
+    const char *const certificates = http->config.certificates;
+    struct hub_s3_request request;
+    struct hub_ask sent = *ask;
+    hub_head_init(head);
+    enum status status = hub_s3_sign(settings, ask->url, clock_wall_us() / 1000000, &request, error);
+    sent.url = buf_text(&request.url);
+    sent.headers = request.headers;
+    sent.token = NULL;
+    http->config.certificates = settings->certificates != NULL ? settings->certificates : certificates;
+    if (status == STATUS_OK)
+        status = follow(http, &sent, head, error);
+    http->config.certificates = certificates;
+    if (status == STATUS_OK && head->code >= 300 && head->code <= 404)
+        status = hub_s3_refusal(settings, sent.url, head->code, buf_bytes(&http->refusal), error);
+    hub_s3_request_free(&request);
+    return status;
+}
+
 enum status hub_http_ask(struct hub_http *http, const struct hub_ask *ask, struct hub_head *head, struct error *error)
 {
+    if (http->config.s3 != NULL && hub_is_s3(ask->url))
+        return ask_s3(http, ask, head, error);
     enum status status = follow(http, ask, head, error);
     if (status == STATUS_OK && head->code == 401 && ask->token != NULL && !ask->is_plain) {
         const struct hub_head refusal = *head;

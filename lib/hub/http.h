@@ -15,11 +15,13 @@
 #include "hub/head.h"
 
 struct hub_http;
+struct hub_s3_settings;
 
 struct hub_http_config {
     const char *certificates;           /* a file of those that are trusted; NULL: the system's */
     struct bytes authorities;           /* PEM, in place of that file; the system's folder of them still counts */
     const char *authorities_folder;     /* in place of the system's folder; NULL: none */
+    const struct hub_s3_settings *s3;   /* for GETs of s3:// URLs, whose refusals are errors; NULL: there are none */
     bool trusts_any;                    /* certificates are not checked */
     bool is_direct;                     /* no proxy is used, whatever the environment says */
     unsigned connect_s;                 /* 0: 20 */

@@ -58,10 +58,10 @@ static bool read_piece(struct bytes line, struct hub_piece *out)
     return hub_path_is_safe(out->name);
 }
 
-static bool is_weights(const struct hub_listing *listing, const char *name)
+bool hub_listing_is_weights(const char *first, const char *name)
 {
     const char *ending = strrchr(name, '.');
-    if (onnx_is_graph(listing->count > 0 ? listing->list[0].name : name))
+    if (onnx_is_graph(first))
         return hub_graphs_is_weights(name);
     return ending != NULL && (strcasecmp(ending, ".safetensors") == 0 || strcasecmp(ending, ".gguf") == 0);
 }
@@ -87,7 +87,9 @@ static bool take_line(struct hub_listing *listing, struct bytes line, bool words
     }
     if (*first == UINT64_MAX)
         *first = piece.bytes;
-    if (sound && (words ? is_head || !is_weights(listing, piece.name) : !is_head))
+    if (sound &&
+        (words ? is_head || !hub_listing_is_weights(listing->count > 0 ? listing->list[0].name : piece.name, piece.name)
+               : !is_head))
         keep(listing, &piece);
     else
         mem_free(piece.name);

@@ -39,6 +39,8 @@ struct hub_listing {
 MUST_CHECK enum status hub_listing_read(struct bytes text, bool words, struct hub_listing *out, struct error *error);
 /* The folder that the names are relative to, for a model at that path: mem_free. */
 char *hub_listing_folder(const struct hub_listing *listing, const char *path);
+/* Of a file of the model whose list begins with `first`. */
+bool hub_listing_is_weights(const char *first, const char *name);
 void hub_listing_free(struct hub_listing *listing);
 void hub_listing_add(struct buf *out, const char *kind, const char *digest, uint64_t bytes, const char *name);
 

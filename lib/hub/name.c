@@ -146,6 +146,18 @@ static bool take_place(const char *rest, struct hub_name *out)
            (out->path[0] == '\0' || hub_path_is_safe(out->path));
 }
 
+static bool take_pinned_place(const char *rest, struct hub_name *out)
+{
+    if (!take_place(rest, out))
+        return false;
+    const char *mark = strrchr(out->revision, '=');
+    if (mark != NULL && hub_is_commit(mark + 1)) {
+        memcpy(out->branch, out->revision, (size_t)(mark - out->revision));
+        memmove(out->revision, mark + 1, strlen(mark));
+    }
+    return true;
+}
+
 /* owner/name, then @REVISION, :TAG or /tree/… */
 static bool take_repo(const char *text, struct hub_name *out)
 {
@@ -158,7 +170,7 @@ static bool take_repo(const char *text, struct hub_name *out)
     snprintf(out->repo, sizeof out->repo, "%.*s", (int)length, text);
     const char *rest = text + length;
     if (rest[0] == '/')
-        return take_place(rest + 1, out);
+        return take_pinned_place(rest + 1, out);
     if (rest[0] == '@') {
         const size_t revision = strcspn(++rest, ":");
         if (revision == 0 || revision >= sizeof out->revision)
@@ -185,6 +197,8 @@ static bool ends_with(const char *text, size_t length, const char *end)
 
 static enum status take_address(const char *text, struct hub_name *out, struct error *error)
 {
+    if (strncmp(text, "s3://", 5) == 0)
+        return error_set(error, STATUS_UNSUPPORTED, "only a cluster's nodes fetch from S3: use `shoal model add`");
     if (strncasecmp(text, "https://", 8) != 0)
         return error_set(error, STATUS_UNSUPPORTED, "a URL must begin with https://");
     for (const char *at = text; *at != '\0'; at++) {

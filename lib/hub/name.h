@@ -24,6 +24,7 @@ enum hub_use {
 struct hub_name {
     char repo[HUB_REPO_MAX];         /* owner/name; "": an address */
     char revision[HUB_REVISION_MAX]; /* a branch, a tag or a commit */
+    char branch[HUB_REVISION_MAX];   /* of /resolve/BRANCH=COMMIT: what the commit was found by; else "" */
     char path[HUB_PATH_MAX];         /* a folder, a .gguf or a .onnx file in the repository; "": its root */
     char tag[HUB_TAG_MAX];           /* the type of GGUF, or the graph, that is wanted; "": shoal chooses */
     char address[HUB_ADDRESS_MAX];

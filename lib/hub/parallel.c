@@ -86,6 +86,7 @@ enum status hub_parallel_connect(const struct hub_settings *settings, const stru
                                  struct hub_http **out, struct error *error)
 {
     const struct hub_http_config config = {.certificates = settings->certificates,
+                                           .s3 = &settings->s3,
                                            .silence_s = settings->silence_s,
                                            .head_silence_s = settings->head_silence_s,
                                            .context = watch->context,

@@ -234,14 +234,12 @@ static enum status pull_repo(struct pull *pull, char **path, struct error *error
     if (status == STATUS_OK)
         status = take_files(pull, 0, error);
     const size_t count = pull->choice.files.count;
+    char *snapshot = hub_cache_snapshot(pull->folder, pull->repo.commit);
     if (status == STATUS_OK && pull->choice.sharded)
-        status = hub_found_shards(pull->folder, pull->repo.commit, &pull->repo.files, pull->repo.partial, &pull->choice,
-                                  error);
-    if (status == STATUS_OK && onnx_is_graph(pull->choice.opens)) {
-        char *snapshot = hub_cache_snapshot(pull->folder, pull->repo.commit);
+        status = hub_found_shards(snapshot, &pull->repo.files, pull->repo.partial, &pull->choice, error);
+    if (status == STATUS_OK && onnx_is_graph(pull->choice.opens))
         status = hub_graphs_add_data(snapshot, &pull->repo.files, &pull->choice, error);
-        mem_free(snapshot);
-    }
+    mem_free(snapshot);
     if (status == STATUS_OK && pull->choice.files.count > count)
         status = take_files(pull, count, error);
     if (status == STATUS_OK)

@@ -44,9 +44,8 @@ static char *api_url(const struct hub_repo *repo, const char *what, const char *
     return take_url(&url);
 }
 
-/* Asks again where that may help. Connections that fail are not retried: then there is no network. */
-static enum status ask(struct hub_repo *repo, const struct hub_ask *what, struct buf *body, struct hub_head *head,
-                       struct error *error)
+enum status hub_repo_ask(struct hub_repo *repo, const struct hub_ask *what, struct buf *body, struct hub_head *head,
+                         struct error *error)
 {
     for (unsigned tries = 1;; tries++) {
         uint64_t wait_ms;
@@ -74,7 +73,7 @@ static enum status get_json(struct hub_repo *repo, const char *url, struct json 
     struct buf body;
     buf_init(&body, PAGE_BYTES_MAX);
     *out = NULL;
-    enum status status = ask(repo, &what, &body, head, error);
+    enum status status = hub_repo_ask(repo, &what, &body, head, error);
     if (status == STATUS_OK && head->code / 100 == 2 && json_parse(buf_bytes(&body), out, NULL) != STATUS_OK)
         *out = NULL; /* a page for people: there is no API */
     buf_free(&body);
@@ -151,7 +150,7 @@ static enum status head_of(struct hub_repo *repo, const char *path, bool stay, s
 {
     char *url = hub_repo_url(repo, path);
     const struct hub_ask what = {.url = url, .token = repo->settings->token, .head = true, .stay = stay};
-    const enum status status = ask(repo, &what, NULL, head, error);
+    const enum status status = hub_repo_ask(repo, &what, NULL, head, error);
     mem_free(url);
     return status;
 }

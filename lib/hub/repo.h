@@ -35,6 +35,9 @@ struct hub_facts {
 MUST_CHECK enum status hub_repo_list(struct hub_repo *repo, struct error *error);
 MUST_CHECK enum status hub_repo_facts(struct hub_repo *repo, const struct hub_file *file, struct hub_facts *out,
                                       struct error *error);
+/* Asks again where that may help. Connections that fail are not retried: then there is no network. `body` may be NULL. */
+MUST_CHECK enum status hub_repo_ask(struct hub_repo *repo, const struct hub_ask *what, struct buf *body,
+                                    struct hub_head *head, struct error *error);
 /* Where a file is: mem_free. */
 char *hub_repo_url(const struct hub_repo *repo, const char *path);
 

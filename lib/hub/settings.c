@@ -118,6 +118,17 @@ static unsigned seconds_of(const char *value)
     return seconds > 0 ? (unsigned)MIN_OF(seconds, (long)SILENCE_S_MAX) : SILENCE_S;
 }
 
+static struct hub_s3_settings read_s3(hub_variable *variable)
+{
+    const char *region = FIRST_OF(variable, "AWS_REGION", "AWS_DEFAULT_REGION");
+    return (struct hub_s3_settings){.endpoint = FIRST_OF(variable, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+                                    .key_id = FIRST_OF(variable, "AWS_ACCESS_KEY_ID"),
+                                    .secret = FIRST_OF(variable, "AWS_SECRET_ACCESS_KEY"),
+                                    .session = FIRST_OF(variable, "AWS_SESSION_TOKEN"),
+                                    .certificates = FIRST_OF(variable, "AWS_CA_BUNDLE"),
+                                    .region = region != NULL ? region : "us-east-1"};
+}
+
 enum status hub_settings_read(hub_variable *variable, struct hub_settings *out, struct error *error)
 {
     *out = (struct hub_settings){.silence_s = seconds_of(variable("HF_HUB_DOWNLOAD_TIMEOUT")),
@@ -128,6 +139,7 @@ enum status hub_settings_read(hub_variable *variable, struct hub_settings *out, 
     out->cache = cache != NULL ? expand(variable, cache) : file_join(home, "hub");
     out->models = in_cache(variable, "shoal/models");
     out->certificates = certificates != NULL ? mem_strdup(certificates) : NULL;
+    out->s3 = read_s3(variable);
     out->offline = is_on(variable("HF_HUB_OFFLINE")) || is_on(variable("TRANSFORMERS_OFFLINE"));
     enum status status = read_endpoint(variable, &out->endpoint, error);
     if (status == STATUS_OK)

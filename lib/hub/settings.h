@@ -8,12 +8,19 @@
 
 #include "base/status.h"
 
+/* The AWS_ variables, borrowed from the environment; NULL: unset. hub/s3 checks them when they are needed. */
+struct hub_s3_settings {
+    const char *endpoint, *key_id, *secret, *session, *certificates;
+    const char *region; /* never NULL */
+};
+
 struct hub_settings {
     char *endpoint;     /* https://huggingface.co, without a slash at its end */
     char *token;        /* NULL: none */
     char *cache;        /* the folder with models--OWNER--NAME/ */
     char *models;       /* shoal's own: files from plain addresses, and the demo model */
     char *certificates; /* NULL: the system's */
+    struct hub_s3_settings s3;
     bool offline;
     unsigned silence_s, head_silence_s; /* of a download, and of a question about a file */
 };

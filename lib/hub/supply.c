@@ -19,6 +19,7 @@
 #include "hub/cache.h"
 #include "hub/http.h"
 #include "hub/parallel.h"
+#include "hub/remote.h"
 #include "hub/sums.h"
 #include "model/onnx.h"
 
@@ -31,6 +32,7 @@ struct supply {
     const struct hub_watch *watch;
     struct hub_sums sums;
     struct hub_http *http; /* NULL: the source is a folder */
+    struct buf url;        /* of a source that is not a folder */
     char *base;            /* where the files lie at the model's path */
     bool *has;             /* of each piece: it is right there */
     bool *lacks;           /* it has to be fetched */
@@ -177,10 +179,10 @@ static char *place_of(const struct supply *supply, const struct hub_piece *piece
     struct buf url;
     if (others_of(supply) != NULL)
         return mem_strdup(piece->name);
-    if (!is_address(supply->wanted->source))
+    if (supply->http == NULL)
         return file_join(supply->wanted->source, piece->name);
     buf_init(&url, URL_BYTES_MAX);
-    buf_printf(&url, "%s/", supply->wanted->source);
+    buf_printf(&url, "%s/", buf_text(&supply->url));
     hub_http_append_path(&url, piece->name, false);
     char *text = mem_strdup(buf_text(&url));
     buf_free(&url);
@@ -240,17 +242,12 @@ static enum status fetch_head(struct supply *supply, const struct hub_piece *pie
                               struct error *error)
 {
     struct head head = {.wanted = piece->bytes};
-    struct crypto_sha256 sha;
-    uint8_t hash[CRYPTO_HASH_BYTES];
     char digest[HUB_DIGEST_TEXT_MAX], *partial = partial_of(path);
     buf_init(&head.bytes, HEAD_BYTES_MAX);
     enum status status = piece->bytes <= HEAD_BYTES_MAX
                              ? read_head(supply, place, &head, error)
                              : error_set(error, STATUS_LIMIT, "the header of %s is too large", piece->name);
-    crypto_sha256_init(&sha);
-    crypto_sha256_update(&sha, head.bytes.data, head.bytes.length);
-    crypto_sha256_final(&sha, hash);
-    crypto_hex(digest, hash, sizeof hash);
+    hub_sha256_text(buf_bytes(&head.bytes), digest);
     if (status == STATUS_OK && strcmp(digest, piece->digest) != 0)
         status = error_set(error, STATUS_CORRUPT, "%s: the download is not the model's file: its SHA-256 is %s, not %s",
                            place, digest, piece->digest);
@@ -386,15 +383,52 @@ static enum status fetch_large(struct supply *supply, struct error *error)
     return is_final(status) ? status : STATUS_OK;
 }
 
+/* Spares a source on the network. Whatever fails is left to the source. */
+static enum status fetch_from_nodes(struct supply *supply, struct error *error)
+{
+    const struct hub_stream *others = supply->wanted->others;
+    enum status status = STATUS_OK;
+    supply->asks_others = true;
+    others->has_source(others->context, true);
+    for (size_t i = 0; i < supply->listing->count && status == STATUS_OK; i++) {
+        if (supply->lacks[i] && (status = fetch_from_one(supply, &supply->listing->list[i], error)) == STATUS_OK)
+            note_fetched(supply, i);
+    }
+    others->has_source(others->context, false);
+    return status;
+}
+
+static enum status connect_source(struct supply *supply, const char *folder, struct error *error)
+{
+    const struct hub_supply *wanted = supply->wanted;
+    buf_init(&supply->url, URL_BYTES_MAX);
+    const enum status status = hub_remote_url(wanted->settings, folder, &supply->url, error);
+    return status == STATUS_OK ? hub_parallel_connect(wanted->settings, supply->watch, &supply->http, error) : status;
+}
+
+static void tell_fetching(const struct supply *supply, const char *source)
+{
+    if (supply->wanted->fetches != NULL)
+        supply->wanted->fetches(supply->watch->context, source);
+}
+
 static enum status fetch_all(struct supply *supply, uint64_t missing, struct error *error)
 {
     const struct hub_supply *wanted = supply->wanted;
+    const bool is_own_source = hub_is_remote(wanted->path) && strcmp(wanted->source, strstr(wanted->path, "//")) == 0;
+    const char *source = is_own_source ? supply->base : wanted->source;
+    const bool is_remote = hub_is_remote(source);
     enum status status = hub_address_room(wanted->folder, missing, wanted->spare_bytes, error);
+    if (status != STATUS_OK)
+        return status;
+    if (is_remote && wanted->others != NULL && wanted->others->has_source != NULL) {
+        tell_fetching(supply, "");
+        if (is_final(status = fetch_from_nodes(supply, error)))
+            return status;
+    }
     supply->asks_others = wanted->source[0] == '\0';
-    if (status == STATUS_OK && is_address(wanted->source))
-        status = hub_parallel_connect(wanted->settings, supply->watch, &supply->http, error);
-    if (status == STATUS_OK && wanted->fetches != NULL)
-        wanted->fetches(supply->watch->context);
+    tell_fetching(supply, source);
+    status = is_remote ? connect_source(supply, source, error) : STATUS_OK;
     if (status == STATUS_OK && supply->http != NULL)
         status = fetch_large(supply, error);
     for (size_t i = 0; i < supply->listing->count && status == STATUS_OK; i++) {
@@ -404,6 +438,7 @@ static enum status fetch_all(struct supply *supply, uint64_t missing, struct err
             note_fetched(supply, i);
     }
     hub_http_free(supply->http);
+    buf_free(&supply->url);
     return status;
 }
 

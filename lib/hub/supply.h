@@ -14,17 +14,18 @@
 #include "hub/settings.h"
 
 struct hub_supply {
-    const char *path;   /* of the model, as the cluster has it */
-    const char *source; /* a folder, or an http address, that has the files by their names; "": none */
+    const char *path; /* of the model, as the cluster has it */
+    const char
+        *source; /* a folder or URL that has the files by their names, or a remote `path` from its // on; "": none */
     const struct hub_stream
-        *others; /* members of the cluster; they are asked where the source does not give them. NULL: none */
+        *others; /* members of the cluster; they are asked before a URL, and after a folder. NULL: none */
     const struct hub_listing *listing;
     const char *folder; /* ours, for this list alone; it need not be there */
     const char *sums;   /* the file of hub/sums; NULL: none */
     uint64_t spare_bytes;
     bool copies; /* also files that are right at `path`, so that they stay as they are when those are overwritten */
     const struct hub_settings *settings;
-    void (*fetches)(void *context); /* the watch's: files are missing, and come from now on */
+    void (*fetches)(void *context, const char *source); /* the watch's: files come from there now; "": from others */
 };
 
 /* *opens: what model_open takes (mem_free). NOT_FOUND: the files are neither here nor at the source nor with others. CORRUPT: the source has

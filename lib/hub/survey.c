@@ -7,16 +7,14 @@
 
 #include "base/check.h"
 #include "base/file.h"
-#include "base/json/json.h"
 #include "base/mem.h"
 #include "hub/cache.h"
 #include "hub/choose.h"
+#include "hub/found.h"
 #include "hub/graphs.h"
 #include "hub/listing.h"
 #include "model/desc.h"
 #include "model/onnx.h"
-
-enum { INDEX_BYTES_MAX = 64 << 20 };
 
 static enum status add_file(const char *folder, const char *name, struct hub_files *files, struct error *error)
 {
@@ -50,24 +48,6 @@ static enum status find_gguf(const char *path, char **folder, struct hub_files *
     return status;
 }
 
-static enum status find_shards(const char *folder, const struct hub_files *all, struct hub_choice *choice,
-                               struct error *error)
-{
-    struct buf text;
-    struct json *index = NULL;
-    char *path = file_join(folder, "model.safetensors.index.json");
-    buf_init(&text, INDEX_BYTES_MAX);
-    enum status status = file_read(path, INDEX_BYTES_MAX, &text, error);
-    if (status == STATUS_OK)
-        status = json_parse(buf_bytes(&text), &index, error);
-    if (status == STATUS_OK)
-        status = hub_choose_shards(index, all, false, choice, error);
-    json_free(index);
-    buf_free(&text);
-    mem_free(path);
-    return status;
-}
-
 static enum status find_folder(const char *folder, enum hub_use use, struct hub_choice *choice, struct error *error)
 {
     struct hub_files all = {0};
@@ -76,7 +56,7 @@ static enum status find_folder(const char *folder, enum hub_use use, struct hub_
     hub_cache_list(folder, &all);
     enum status status = hub_choose(&all, &name, choice, error);
     if (status == STATUS_OK && choice->sharded)
-        status = find_shards(folder, &all, choice, error);
+        status = hub_found_shards(folder, &all, false, choice, error);
     hub_files_free(&all);
     return status;
 }

@@ -544,7 +544,15 @@ static size_t part_before(const char *path, size_t end)
  * models--OWNER--NAME/snapshots/COMMIT. */
 static void take_repo_name(const char *path, size_t *start, size_t *end)
 {
-    static const char above[] = "snapshots/", repo[] = "models--";
+    static const char above[] = "snapshots/", repo[] = "models--", pinned[] = "/resolve/";
+    if (strncmp(path, "hf://", 5) == 0 && *start > sizeof pinned &&
+        strncmp(path + *start - (sizeof pinned - 1), pinned, sizeof pinned - 1) == 0) {
+        *end = *start - (sizeof pinned - 1);
+        *start = part_before(path, *end);
+        return;
+    }
+    if (*start == 5 && strncmp(path, "s3://", 5) == 0)
+        *end = *start + strcspn(path + *start, "@/");
     if (*start < sizeof above || strncmp(path + *start - (sizeof above - 1), above, sizeof above - 1) != 0)
         return;
     const size_t repo_end = *start - sizeof above, repo_start = part_before(path, repo_end);

@@ -21,7 +21,8 @@ NOWHERE = "/nowhere/models"  # no machine has such a folder
 class Nodes(Host):
     """n1 to n3, of which the first gets a model from a source that is gone soon after."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, **variables):
+        """Only the workers have the variables."""
         super().__init__(folder)
         self._add("nodes", "n2")
         self._add("nodes", "n3")
@@ -37,7 +38,8 @@ class Nodes(Host):
         for service in (*self.coordinators, self.router, *self.workers.values()):
             home = folder / f"home-{service.name}"
             home.mkdir()
-            service.words = ["env", "-C", home, *service.words]
+            own = [f"{name}={value}" for name, value in variables.items() if service.name in self.workers]
+            service.words = ["env", "-C", home, *own, *service.words]
         for service in (*self.coordinators, self.router, self.workers["n1"]):
             service.start()
 

@@ -49,7 +49,6 @@ def test_a_build_is_part_of_one_models_version(cluster, tmp_path):
     assert pids(cluster, cluster.model_name) == others
 
 
-@pytest.mark.long
 def test_a_build_that_fails_is_withdrawn(cluster):
     before = pids(cluster, cluster.model_name)
     assert "keeps its former version" in cluster.shoal("model set", cluster.model_name, "--engine", "vllm@broken", check=False).stderr

@@ -54,6 +54,8 @@ ELSEWHERE = {
     "ssh h1": "tests/fleet does",
     "# inventory.yml": "tests/fleet has such a file",
     "shoal model add /srv/models/qwen3-8b.gguf": "test_swarm has such nodes, and test_supply such sources",
+    "shoal model add Qwen/Qwen3-32B --replicas 10": "test_storage does, with tiny models",
+    "# /etc/shoal/environment": "test_storage_servers gives agents these variables",
     "shoal model set qwen3-8b --path": "test_changing_models does, with tiny models",
     "shoal capacity llama-8b": "test_capacity does, with a tiny model",
     "shoal model set qwen3-8b --replicas 1..8": "test_scaling does, with a tiny model",

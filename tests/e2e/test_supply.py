@@ -72,9 +72,8 @@ def test_nodes_and_routers_without_the_model_get_it(cluster, source):
     assert added.stdout == "far\n"
     assert answer(cluster, "far") == answer(cluster, "far") != ""
     size = (source.folder / "far.gguf").stat().st_size
-    assert source.whole("far.gguf") == 3, source.sent  # for the list, and for each node
-    heads = [sent for sent in source.sent if sent.until < size]
-    assert heads and all(sent.until < size / 4 for sent in heads), "the router needs no weights"
+    assert source.whole("far.gguf") == 2, source.sent  # for the list, and for one of the nodes
+    assert fetched(cluster, "r1", "far.gguf").stat().st_blocks * 512 < size / 4, "the router needs no weights"
     shown = json.loads(cluster.shoal("model show", "far", "-o", "json").stdout)
     assert shown["from"] == source.url
     assert [(file["name"], file["bytes"]) for file in shown["files"]] == [("far.gguf", size)]
@@ -199,7 +198,7 @@ def fleet(tmp_path):
     host.stop()
 
 
-def test_what_has_a_name_comes_from_its_hub(fleet, source, tmp_path, monkeypatch):
+def test_a_hub_that_only_the_operator_knows_is_the_source(fleet, source, tmp_path, monkeypatch):
     hub = Hub()
     hub.add("team/tiny", source.folder / "folder")
     monkeypatch.setenv("HF_ENDPOINT", hub.url)

@@ -152,7 +152,7 @@ def test_a_dead_source_does_not_matter_where_a_node_has_the_model(nodes, source)
     nodes.operator.shoal("tenant add", "default")
     assert answer(nodes, "far")
     shown = json.loads(nodes.operator.shoal("model show", "far", "-o", "json").stdout)
-    assert shown["from"] == url, "it is asked first next time"
+    assert shown["from"] == url, "it is kept for when no node has the files"
 
 
 def test_a_kill_in_the_middle_costs_only_the_rest(nodes, source):

@@ -16,6 +16,7 @@
 #include "base/metrics/garbage.h"
 
 enum { NICE = 10, PEERS_MAX = 16, WAIT_US = 1000000, PART_US = 60000000 };
+enum { GUEST_BYTES = 64 << 20 }; /* enough for a tokenizer */
 #define TOKEN_US UINT64_C(3600000000)
 
 /* A downloader: the context of its connection. */
@@ -26,6 +27,7 @@ struct taker {
     char name[HUB_PATH_MAX];      /* "": none is */
     int fd;
     uint64_t bytes, given;
+    bool is_guest; /* it came when all slots were taken */
 };
 
 struct ask {
@@ -67,12 +69,13 @@ static void answer(struct link_peer *peer, uint16_t kind)
 static void joined(void *context, struct link_peer *peer)
 {
     struct swarm_giver *giver = context;
-    if (giver->takers >= SWARM_TAKERS_MAX) {
+    if (giver->takers >= 2 * SWARM_TAKERS_MAX) {
         answer(peer, SWARM_FULL); /* the downloader then disconnects */
         return;
     }
     struct taker *taker = mem_new(struct taker);
     taker->fd = -1;
+    taker->is_guest = giver->takers >= SWARM_TAKERS_MAX;
     list_init(&taker->asks);
     link_peer_set_context(peer, taker);
     giver->takers++;
@@ -148,6 +151,10 @@ static void message(void *context, struct link_peer *peer, const struct link_mes
         GARBAGE_DROP(GARBAGE_MESSAGE, "swarm", "taker_refused", "kind=%u length=%zu", message->kind,
                      message->data.length);
         link_disconnect(peer);
+        return;
+    }
+    if (taker->is_guest && taker->given >= GUEST_BYTES) {
+        answer(peer, SWARM_FULL);
         return;
     }
     if (!is_open(taker, message->data))

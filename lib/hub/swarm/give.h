@@ -3,7 +3,7 @@
  * It serves few downloaders (takers) at a time, so that each finishes sooner and becomes a seeder itself: with two, a
  * model reaches a thousand nodes in seven rounds. Its bandwidth is limited and its thread has a low priority, to
  * protect inference. A download needs the token, which the leader gives to members that lack files. It changes every
- * hour. */
+ * hour. A busy seeder still gives a little to further takers, so that a router need not wait for a tokenizer. */
 #ifndef SHOAL_HUB_SWARM_GIVE_H
 #define SHOAL_HUB_SWARM_GIVE_H
 

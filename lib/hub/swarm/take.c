@@ -40,6 +40,7 @@ struct swarm_take {
     bool wants;      /* a giver */
     uint64_t due_us; /* the next question */
     bool is_told;
+    bool has_source, has_turn, waits; /* as in giver_ask and giver */
     struct names avoids;
     uint64_t nodes;
     char giver[NODE_BYTES], address[129];
@@ -50,6 +51,7 @@ struct swarm_take {
     bool relays; /* the relay is in use */
     /* The thread's own: */
     uint64_t begun_us;
+    bool has_waited;
     struct link *link;
     struct link_peer *peer; /* NULL: none */
     bool joined, gave;      /* it has let us in; it has given something */
@@ -99,8 +101,12 @@ static bool write_ask(const struct swarm_take *take, struct buf *frame)
 {
     struct proto_name avoids[AVOIDS_MAX];
     struct error error;
-    const struct proto_giver_ask ask = {
-        .files = bytes_of(take->files, sizeof take->files), .avoids = avoids, .avoids_count = take->avoids.count};
+    const struct proto_giver_ask ask = {.files = bytes_of(take->files, sizeof take->files),
+                                        .avoids = avoids,
+                                        .avoids_count = take->avoids.count,
+                                        .has_source = take->has_source,
+                                        .takes_turns = take->config.takes_turns,
+                                        .keeps_turn = !take->wants};
     for (size_t i = 0; i < take->avoids.count; i++)
         avoids[i].name = bytes_of_text(take->avoids.list[i]);
     buf_clear(frame);
@@ -124,7 +130,7 @@ bool swarm_ask(struct swarm *swarm, uint64_t now_us, struct buf *frame)
     pthread_mutex_lock(&swarm->lock);
     LIST_FOR_EACH (node, &swarm->takes) {
         struct swarm_take *take = LIST_ENTRY(node, struct swarm_take, node);
-        if (!asks && take->wants && now_us >= take->due_us) {
+        if (!asks && (take->wants || take->has_turn) && now_us >= take->due_us) {
             take->due_us = now_us + ASK_EVERY_US;
             asks = write_ask(take, frame);
         }
@@ -144,6 +150,8 @@ void swarm_told(struct swarm *swarm, const struct proto_giver *giver)
             continue;
         take->is_told = true;
         take->nodes = giver->nodes;
+        take->waits = giver->waits;
+        take->has_turn = take->has_turn || giver->has_turn;
         take->is_legacy = !giver->handshakes;
         take->is_passed_on = giver->passed_on;
         snprintf(take->giver, sizeof take->giver, "%.*s", (int)giver->node.length, (const char *)giver->node.data);
@@ -241,6 +249,14 @@ static enum status find_giver(struct swarm_take *take, struct error *error)
     enum status status = ask_leader(take, error);
     if (status != STATUS_OK)
         return status;
+    if (take->waits) {
+        if (!take->has_waited && take->config.from != NULL)
+            take->config.from(take->config.context, take->giver);
+        take->has_waited = true;
+        return STATUS_OK;
+    }
+    if (take->is_passed_on && take->has_source) /* an older leader offers an operator's machine too early */
+        return error_set(error, STATUS_NOT_FOUND, "no other node has the model's files");
     if (take->nodes == 0 && clock_mono_us() - take->begun_us >= take->config.patience_us)
         return error_set(error, STATUS_NOT_FOUND, "no other node has the model's files");
     if (take->is_passed_on) {
@@ -424,6 +440,16 @@ static void spoilt(void *context, const char *name)
     leave(take);
 }
 
+static void has_source(void *context, bool has)
+{
+    struct swarm_take *take = context;
+    leave(take);
+    pthread_mutex_lock(&take->config.swarm->lock);
+    take->has_source = has;
+    take->due_us = 0;
+    pthread_mutex_unlock(&take->config.swarm->lock);
+}
+
 /* ---- life -------------------------------------------------------------------------------------------------------- */
 
 struct swarm_take *swarm_take_new(const struct swarm_take_config *config)
@@ -432,7 +458,7 @@ struct swarm_take *swarm_take_new(const struct swarm_take_config *config)
     struct error error;
     take->config = *config;
     take->begun_us = clock_mono_us();
-    take->stream = (struct hub_stream){.context = take, .read = read_file, .spoilt = spoilt};
+    take->stream = (struct hub_stream){.context = take, .read = read_file, .spoilt = spoilt, .has_source = has_source};
     CHECK(crypto_unhex(take->files, sizeof take->files, config->files) == STATUS_OK);
     struct link_config link = {.epoch = SWARM_EPOCH,
                                .message_max = SWARM_PART_BYTES,

@@ -35,6 +35,7 @@ struct swarm_take_config {
     void *context;
     bool (*cancelled)(void *context);
     void (*from)(void *context, const char *node); /* called with each new seeder; may be NULL */
+    bool takes_turns;                              /* at the source, since this node seeds what it has fetched */
     uint64_t patience_us;                          /* how long to wait for some node to have the files */
 };
 

@@ -147,10 +147,36 @@ static void test_an_operators_machine_gives_what_no_node_has_to_one_at_a_time(vo
     givers_free(&givers);
 }
 
+static void test_one_of_ten_nodes_uses_the_source_until_it_falls_silent(void **state)
+{
+    (void)state;
+    struct givers givers = {0};
+    const struct proto_giver_ask wish = {
+        .files = bytes_of(list, sizeof(list)), .has_source = true, .takes_turns = true};
+    const struct proto_giver_ask renewal = {.files = wish.files, .keeps_turn = true};
+    uint64_t now_us = 1;
+    givers_offered(&givers, "alice", 1, wish.files, now_us); /* the source comes before her machine */
+    assert_true(givers_answer(&givers, "n0", &wish, now_us).has_turn);
+    for (char name[] = "n1"; name[1] <= '9'; name[1]++) {
+        now_us += 1000000;
+        assert_true(givers_answer(&givers, name, &wish, now_us).waits);
+        (void)givers_answer(&givers, "n0", &renewal, now_us);
+    }
+    assert_false(givers_answer(&givers, NULL, &wish, now_us).waits); /* a router */
+    now_us += 3000000;
+    assert_true(givers_answer(&givers, "n1", &wish, now_us).has_turn);
+    hear(&givers, "n1", true, 0, now_us);
+    const struct proto_giver busy = givers_answer(&givers, "n2", &wish, now_us);
+    assert_true(busy.nodes == 1 && busy.link.length == 0 && !busy.has_turn);
+    assert_true(givers_answer(&givers, NULL, &wish, now_us).link.length > 0); /* a router needs no slot */
+    givers_free(&givers);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_thousand_that_ask_at_once_get_there_in_rounds),
+        cmocka_unit_test(test_one_of_ten_nodes_uses_the_source_until_it_falls_silent),
         cmocka_unit_test(test_nobody_is_sent_where_nothing_comes_from),
         cmocka_unit_test(test_an_operators_machine_gives_what_no_node_has_to_one_at_a_time),
     };

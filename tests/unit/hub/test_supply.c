@@ -60,8 +60,9 @@ static void say(void *context, const char *text)
     snprintf(said, sizeof(said), "%s", text);
 }
 
-static void count_fetch(void *context)
+static void count_fetch(void *context, const char *from)
 {
+    (void)from;
     (void)context;
     fetches++;
 }

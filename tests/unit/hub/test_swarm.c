@@ -52,7 +52,8 @@ static struct {
     struct node nodes[GIVERS];
     struct givers givers;
     struct swarm *swarm;
-    unsigned most; /* takers at one node */
+    atomic_bool is_router; /* whoever asks */
+    unsigned most;         /* takers at one node */
 } cluster;
 
 static int open_file(void *context, const uint8_t id[SWARM_ID_BYTES], const char *name, uint64_t *bytes)
@@ -98,7 +99,8 @@ static void tick(struct loop_timer *timer)
         struct proto_message message;
         arena_init(&arena, 1 << 20);
         CHECK(proto_decode(buf_bytes(&frame), &arena, &message, NULL) == STATUS_OK);
-        const struct proto_giver giver = givers_answer(&cluster.givers, NULL, &message.any.giver_ask, now_us);
+        const struct proto_giver giver = givers_answer(&cluster.givers, atomic_load(&cluster.is_router) ? NULL : "n9",
+                                                       &message.any.giver_ask, now_us);
         swarm_told(cluster.swarm, &giver);
         arena_free(&arena);
     }
@@ -290,6 +292,25 @@ static void test_what_nobody_has_is_said_and_waiting_ends(void **state)
     close_cluster();
 }
 
+static void test_a_router_is_served_while_nodes_have_all_slots(void **state)
+{
+    (void)state;
+    struct taken taken[SWARM_TAKERS_MAX + 1] = {0};
+    struct swarm_take *takes[COUNT_OF(taken)];
+    open_cluster(good, NULL, UINT64_C(1) << 30);
+    for (size_t i = 0; i < COUNT_OF(taken); i++) { /* each stays connected */
+        atomic_store(&cluster.is_router, i == SWARM_TAKERS_MAX);
+        takes[i] = new_take(&taken[i]);
+        assert_int_equal(read_all(takes[i], &taken[i], "model.gguf"), STATUS_OK);
+        assert_int_equal(taken[i].givers, 1); /* it was never turned away */
+    }
+    for (size_t i = 0; i < COUNT_OF(taken); i++) {
+        swarm_take_free(takes[i]);
+        mem_free(taken[i].bytes);
+    }
+    close_cluster();
+}
+
 static void *take_one(void *context)
 {
     struct taken *taken = context;
@@ -345,6 +366,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_file_comes_whole_and_goes_on_where_it_was),
+        cmocka_unit_test(test_a_router_is_served_while_nodes_have_all_slots),
         cmocka_unit_test(test_a_giver_that_stops_is_replaced),
         cmocka_unit_test(test_who_gave_other_bytes_is_not_asked_again),
         cmocka_unit_test(test_what_nobody_has_is_said_and_waiting_ends),

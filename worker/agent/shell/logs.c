@@ -75,6 +75,9 @@ static enum status respond(void *context, const struct proto_message *question, 
     const struct proto_log_ask *ask = &question->any.log_ask;
     char job[AGENT_JOB_NAME_MAX];
     uint8_t data[RELAY_LOG_PART_BYTES];
+    if (question->opcode == PROTO_SURVEY_ASK) {
+        return shell_surveys_answer(context, &question->any.survey_ask, answer, error);
+    }
     if (question->opcode != PROTO_LOG_ASK || ask->job.length == 0) {
         return relay_own_log(NULL, question, answer, error);
     }

@@ -101,6 +101,7 @@ static void tick_due(struct loop_timer *timer)
     shell_perform(shell, &actions);
     shell_pools_sweep(shell);
     shell_weights_tick(shell);
+    shell_surveys_tick(shell);
     shell_supply_tick(shell);
     shell_give_tick(shell);
     shell_examine_tick(shell);
@@ -306,6 +307,7 @@ void shell_close(struct shell *shell)
     shell_examine_end(shell);
     shell_devices_end(shell);
     shell_programs_end(shell);
+    shell_surveys_end(shell);
     shell_close_supplies(shell);
     buf_free(&shell->archived);
     loop_timer_close(&shell->heartbeat_timer);

@@ -43,6 +43,7 @@ enum {
     SHELL_DEVICE_CUDA_FAST = 2,
     SHELL_DEVICES_MAX = 16,
     SHELL_KINDS_MAX = 8 + POLICY_BUILDS_MAX,
+    SHELL_SURVEYS_MAX = 8,
     SHELL_ADAPTER_FETCHES_MAX = 4,
     SHELL_ADAPTER_FAULTS_MAX = 16,
     SHELL_ADAPTER_MISFITS_MAX = 64
@@ -220,6 +221,7 @@ struct shell {
     struct shell_weights weights[AGENT_ENGINES_MAX];
     char *models; /* owned */
     struct shell_supply *supplies[AGENT_ENGINES_MAX + SHELL_ADAPTER_FETCHES_MAX];
+    struct shell_survey *surveys[SHELL_SURVEYS_MAX];
     struct shell_adapters adapters;
     struct shell_fits fits;
     struct loop_wake supplied;
@@ -307,6 +309,16 @@ void shell_keep_lists(struct shell *shell, const struct proto_assign *assign);
 /* Copies or fetches an adapter's files; shell_adapter_supplied is told the result. */
 void shell_supply_adapter(struct shell *shell,
                           const struct proto_assigned_adapter *adapter); /* its texts end with a zero */
+/* The node has those files at `opens`, verified, and seeds them from now on. */
+void shell_supply_adopt(struct shell *shell, struct bytes files, const char *opens);
+bool shell_supply_make_room(struct shell *shell); /* false: there are no unused files to remove */
+
+/* surveys.c: models that this node fetches and lists for operators' commands. */
+MUST_CHECK enum status shell_surveys_answer(struct shell *shell, const struct proto_survey_ask *ask, struct buf *answer,
+                                            struct error *error);
+void shell_surveys_tick(struct shell *shell);
+bool shell_surveys_run(const struct shell *shell);
+void shell_surveys_end(struct shell *shell);
 
 /* adapters.c: the LoRA adapters of the models that run here. */
 void shell_open_adapters(struct shell *shell);

@@ -5,6 +5,7 @@
  *   ID/        the files of that list which this agent has fetched
  *   ID.here    the folder in which all its files were, fetched or not: placement prefers such nodes, and others get them there
  *   adapters/  see adapters.c
+ *   import-*   see survey.h
  *   seeded     `shoal model seed` has added a list, and waits for the agent to remove this file
  *   sums       digests of files that have not changed since (hub/sums)
  *
@@ -28,6 +29,7 @@
 #include "base/mem.h"
 #include "hub/supply.h"
 #include "worker/agent/shell/shell.h"
+#include "worker/agent/shell/survey.h"
 
 #define OTHER_FILES_US UINT64_C(600000000) /* so that a source with different files is not downloaded again and again */
 
@@ -96,11 +98,11 @@ static void from(void *context, const char *whom)
     pthread_mutex_unlock(&supply->lock);
 }
 
-static void fetches(void *context)
+static void fetches(void *context, const char *source)
 {
     struct shell_supply *supply = context;
-    if (supply->source[0] != '\0') {
-        from(supply, supply->source);
+    if (source[0] != '\0') {
+        from(supply, source);
     }
     atomic_store(&supply->done, 0);
     atomic_store(&supply->step, PROTO_FILES_FETCH);
@@ -118,7 +120,8 @@ static enum status have_files(struct shell_supply *supply, struct error *error)
                                              .files = supply->files,
                                              .context = supply,
                                              .cancelled = is_cancelled,
-                                             .from = from};
+                                             .from = from,
+                                             .takes_turns = supply->shell->options.models_rate_mib > 0};
     struct hub_settings hub = {0};
     struct hub_listing listing = {0};
     struct buf text;
@@ -256,7 +259,7 @@ static struct agent_engine *find_engine(const struct shell *shell, const char *j
     return NULL;
 }
 
-static void sweep(struct shell *shell, bool lacks_room);
+static bool sweep(struct shell *shell, bool lacks_room);
 
 /* Takes the list away, if it is there. */
 static void drop_list(struct shell_lists *lists, const uint8_t id[ID_LENGTH / 2])
@@ -296,6 +299,22 @@ static void mark_here(struct shell *shell, const char *id, const char *opens)
         LOG_D("agent", "mark_unwritable", "path=%s", log_quoted(path)); /* the next agent will look again */
     }
     mem_free(path);
+}
+
+void shell_supply_adopt(struct shell *shell, struct bytes files, const char *opens)
+{
+    char id[PROTO_FILES_ID_BYTES];
+    proto_files_id(files, id);
+    char *list = place_of(shell, id, ".files");
+    if (shell_write_in_models(shell, list, files)) { /* also if it is there: its age is that of its last use */
+        mark_here(shell, id, opens);
+    }
+    mem_free(list);
+}
+
+bool shell_supply_make_room(struct shell *shell)
+{
+    return sweep(shell, true);
 }
 
 static void unmark_here(struct shell *shell, const char *id)
@@ -441,7 +460,7 @@ static void let_go(struct shell *shell, const char *id)
 {
     static const char *const endings[] = {".files", ".lock", ".here"};
     char name[sizeof(GONE) + PROTO_FILES_ID_BYTES], *from = place_of(shell, id, "");
-    snprintf(name, sizeof(name), "%s%s", GONE, id);
+    snprintf(name, sizeof(name), "%s%.32s", GONE, id);
     char *to = file_join(shell->models, name);
     if (rename(from, to) == 0) {
         LOG_I("agent", "model_removed", "folder=%s", log_quoted(from));
@@ -495,7 +514,19 @@ static void measure_disk(struct shell *shell)
     shell->models_free_bytes = free_bytes > spare ? free_bytes - spare : 0;
 }
 
-static void sweep(struct shell *shell, bool lacks_room)
+static bool is_abandoned_import(const struct shell *shell, const char *name)
+{
+    struct stat info;
+    char *path = file_join(shell->models, name);
+    const bool is = bytes_starts_with(bytes_of_text(name), BYTES_LITERAL(SURVEY_IMPORT)) &&
+                    strlen(name) == strlen(SURVEY_IMPORT) + 16 && !shell_surveys_run(shell) && stat(path, &info) == 0 &&
+                    time(NULL) >= info.st_mtime + MAX_OF(shell->options.models_keep_s, (int64_t)1);
+    mem_free(path);
+    return is;
+}
+
+/* True: some files are being removed. */
+static bool sweep(struct shell *shell, bool lacks_room)
 {
     struct oldest oldest = {0};
     bool any_gone = false;
@@ -508,6 +539,8 @@ static void sweep(struct shell *shell, bool lacks_room)
         }
         if (is_id(id) && strcmp(names.items[i] + ID_LENGTH, ".files") == 0) {
             look_at_list(shell, id, lacks_room ? 0 : (uint64_t)shell->options.models_keep_s, &oldest);
+        } else if (is_abandoned_import(shell, names.items[i])) {
+            let_go(shell, names.items[i]);
         }
     }
     file_names_free(&names);
@@ -526,6 +559,7 @@ static void sweep(struct shell *shell, bool lacks_room)
     if (any_gone && pthread_create(&thread, NULL, remove_gone, mem_strdup(shell->models)) == 0) {
         CHECK(pthread_detach(thread) == 0);
     }
+    return any_gone;
 }
 
 void shell_supply_tick(struct shell *shell)
