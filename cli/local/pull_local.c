@@ -14,9 +14,9 @@
 #include "cli/common/context.h"
 #include "cli/common/table.h"
 #include "cli/local/pull.h"
+#include "hub/local/remove.h"
+#include "hub/local/shelf.h"
 #include "hub/pull.h"
-#include "hub/remove.h"
-#include "hub/shelf.h"
 
 enum { ANSWER_MS = 3000 };
 

@@ -13,7 +13,7 @@
 #include "cli/local/reviewing.h"
 #include "cli/models/model_survey.h"
 #include "hub/listing.h"
-#include "hub/origin.h"
+#include "hub/local/origin.h"
 #include "hub/remote.h"
 #include "hub/s3.h"
 #include "hub/supply.h"

@@ -68,6 +68,7 @@ LAYERS = {
     "base": ". json input os options metrics".split(),
     "net": ". bus tls link http".split(),
     "model": ". vocabulary formats".split(),
+    "hub": ". local".split(),
     "grammar": "automaton syntax schema".split(),
     "proto": ". tool".split(),
     "sched": ". release quota engine routing placement".split(),

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "hub/origin.h"
+#include "hub/local/origin.h"
 
 #define COMMIT "c0ffee0000000000000000000000000000000000"
 

@@ -1,4 +1,4 @@
-/* hub/remove: takes a model off this disk.
+/* hub/local/remove: takes a model off this disk.
  *
  * Of a repository everything goes, or only the GGUF, file or revision that the name says. The cache is shared: a blob goes
  * with the last link to it, and nothing else of other models is touched. */

@@ -1,4 +1,4 @@
-/* hub/shelf: the models that are on this disk, by the names under which they are found again.
+/* hub/local/shelf: the models that are on this disk, by the names under which they are found again.
  *
  * Shows what Hugging Face's cache has of models that shoal can read, whoever fetched them, and shoal's own folder. */
 #ifndef SHOAL_HUB_SHELF_H

@@ -1,4 +1,4 @@
-/* hub/origin: where a model on this disk came from, told by where `shoal pull` and Hugging Face's client put it. Pure. */
+/* hub/local/origin: where a model on this disk came from, told by where `shoal pull` and Hugging Face's client put it. Pure. */
 #ifndef SHOAL_HUB_ORIGIN_H
 #define SHOAL_HUB_ORIGIN_H
 

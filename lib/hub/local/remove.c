@@ -1,5 +1,5 @@
 /* remove: see remove.h. */
-#include "hub/remove.h"
+#include "hub/local/remove.h"
 
 #include <errno.h>
 #include <limits.h>

@@ -1,5 +1,5 @@
 /* origin: see origin.h. */
-#include "hub/origin.h"
+#include "hub/local/origin.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* shelf: see shelf.h. */
-#include "hub/shelf.h"
+#include "hub/local/shelf.h"
 
 #include <fcntl.h>
 #include <stdio.h>
