@@ -1,6 +1,6 @@
 /* hub/local/origin: where a model on this disk came from, told by where `shoal pull` and Hugging Face's client put it. Pure. */
-#ifndef SHOAL_HUB_ORIGIN_H
-#define SHOAL_HUB_ORIGIN_H
+#ifndef SHOAL_HUB_LOCAL_ORIGIN_H
+#define SHOAL_HUB_LOCAL_ORIGIN_H
 
 #include "hub/settings.h"
 

@@ -2,8 +2,8 @@
  *
  * Of a repository everything goes, or only the GGUF, file or revision that the name says. The cache is shared: a blob goes
  * with the last link to it, and nothing else of other models is touched. */
-#ifndef SHOAL_HUB_REMOVE_H
-#define SHOAL_HUB_REMOVE_H
+#ifndef SHOAL_HUB_LOCAL_REMOVE_H
+#define SHOAL_HUB_LOCAL_REMOVE_H
 
 #include <stdint.h>
 

@@ -1,8 +1,8 @@
 /* hub/local/shelf: the models that are on this disk, by the names under which they are found again.
  *
  * Shows what Hugging Face's cache has of models that shoal can read, whoever fetched them, and shoal's own folder. */
-#ifndef SHOAL_HUB_SHELF_H
-#define SHOAL_HUB_SHELF_H
+#ifndef SHOAL_HUB_LOCAL_SHELF_H
+#define SHOAL_HUB_LOCAL_SHELF_H
 
 #include <stddef.h>
 #include <stdint.h>
