@@ -12,6 +12,7 @@ T = TypeVar("T")
 STATUS_LAG_S = 5  # `status` may name a trouble so much earlier or later than a client meets it
 REPLACE_S = 60  # after a fault, until a substitute is placed
 STOPS_ENGINES = ("kill", "reboot", "crash", "cut", "pause", "stall", "wall", "plague", "break")
+UNBILLED_S = 2  # before a router's reboot, by docs/reference/accounting.md
 GROWTH_MIN_S = 120
 DESCRIPTORS_PER_REPLICA = 4  # at a router: the connection, and one for each of its three ZeroMQ sockets
 GROWTH_ALLOWED = {"Memory (MiB)": 4, "Descriptors": 4, "Disk (MiB)": 16}  # from one quarter of a life to the next
@@ -216,6 +217,11 @@ def containment(record: Record) -> Verdict:
     return verdict
 
 
+def may_go_unbilled(record: Record, answer: Answer) -> bool:
+    return any((fault.kind, fault.target) == ("reboot", answer.router) and answer.begin < fault.end and fault.begin < answer.end + UNBILLED_S
+               for fault in record.faults)
+
+
 def charges(record: Record) -> Verdict:
     verdict = Verdict("Charges equal what clients received", "sums")
     if record.cost is None:
@@ -231,7 +237,8 @@ def charges(record: Record) -> Verdict:
         for column, name, slack in (("input_tokens", "prompt_tokens", sum(one.prompt_bytes + 1 for one in cut) + unread * LINE_TOKENS_MAX),
                                     ("output_tokens", "completion_tokens", sum(one.max_tokens for one in cut) + unread * MAX_TOKENS)):
             charged, received = billed.get(tenant, {}).get(column, 0), sum(usage.get(name, 0) for usage in usages)
-            verdict.check(received <= charged <= received + slack, record.end,
+            lost = sum(one.usage.get(name, 0) for one in answers if may_go_unbilled(record, one))
+            verdict.check(received - lost <= charged <= received + slack, record.end,
                           f"{tenant} was charged {charged} {column}, received {received}, and at most {slack} were cut off")
     return verdict
 
@@ -251,7 +258,7 @@ def amounts(record: Record) -> Verdict:
             tokens = {"input": answer.usage["prompt_tokens"] - cached, "cached": cached, "output": answer.usage["completion_tokens"]}
             costs = [sum(count * float(model.get("price", {}).get(name, 0)) for name, count in tokens.items()) / 1e6
                      for export in around(record.exports, known, answer.end) for model in ((export or {}).get("models") or {}).values()]
-            least, most = least + min(costs, default=0), most + max(costs, default=math.inf)
+            least, most = least + (0 if may_go_unbilled(record, answer) else min(costs, default=0)), most + max(costs, default=math.inf)
         verdict.check(least - 1e-6 <= float(row["amount"]) <= most + 1e-6, record.end,
                       f"{row['tenant']} was charged {row['amount']} for answers worth {least:.6f} to {most:.6f}")
     return verdict

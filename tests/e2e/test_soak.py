@@ -43,6 +43,7 @@ def sound_record():
     (promises.isolation, lambda record: vars(record.answers[0]).update(kind="shared", usage={"prompt_tokens_details": {"cached_tokens": 16}})),
     (promises.charges, lambda record: record.cost[0].update(output_tokens=17)),
     (promises.charges, lambda record: record.cost.clear()),
+    (promises.charges, lambda record: (record.faults.append(Fault(5, "reboot", "r1", 6)), record.cost[0].update(output_tokens=8))),
     (promises.amounts, lambda record: (record.batches.clear(), record.exports[0][1].update(models={"m": {"price": {"output": 9}}}))),
     (promises.rate_limits, lambda record: (record.answers.extend(record.answers * 9), record.exports[0][1]["tenants"]["t"].update(limits={"requests": 5}))),
     (promises.regions, lambda record: record.exports[0][1].pop("nodes")),
