@@ -157,7 +157,8 @@ def test_streams_fail_over_with_the_same_tokens(cluster):
         await until("streams under way", lambda: found.append(busy()) or found[-1])
         cluster.kill(cluster.engine(found[-1]))
 
-    requests = mixed(("red", "green", "blue", "base", "red"), 20, 150)
+    # Streams of one length end in the same step, which may come between the look and the kill.
+    requests = [{**one, "max_tokens": 150 + 30 * i} for i, one in enumerate(mixed(("red", "green", "blue", "base", "red"), 20, 150))]
     assert run(cluster, requests).texts == run(cluster, requests, kill).texts
     assert cluster.metric("shoal_streams_resumed_total") > 0
     cluster.ready(2)
