@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 
-static const uint8_t magic[8] = "shoal\nU\x01";
+static const uint8_t magic[8] = {'s', 'h', 'o', 'a', 'l', '\n', 'U', 1};
 
 enum { AT_LENGTH = 8, AT_FIRST_HOUR = 12, AT_LAST_HOUR = 16, AT_HASH = 32 };
 

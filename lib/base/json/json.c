@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "base/json/json_quick.h"
+#include "base/mem.h"
 #include "base/utf8.h"
 
 static json_t *inner(const struct json *value)
@@ -175,8 +176,10 @@ struct json *json_share(const struct json *value)
 
 void json_put(struct json *object, struct bytes key, struct json *value)
 {
-    int result = json_object_setn_new_nocheck(inner(object), (const char *)key.data, key.length, inner(value));
+    char *name = mem_strndup((const char *)key.data, key.length);
+    int result = json_object_set_new_nocheck(inner(object), name, inner(value));
     CHECK(result == 0);
+    mem_free(name);
 }
 
 void json_push(struct json *array, struct json *value)
@@ -236,7 +239,7 @@ bool json_next(const struct json *object, void **iterator, struct bytes *key, co
     if (*iterator == NULL)
         return false;
     if (key != NULL)
-        *key = bytes_of(json_object_iter_key(*iterator), json_object_iter_key_len(*iterator));
+        *key = bytes_of_text(json_object_iter_key(*iterator));
     if (value != NULL)
         *value = outer(json_object_iter_value(*iterator));
     return true;

@@ -47,7 +47,7 @@ bool json_bool(const struct json *value, bool otherwise);
 bool json_is_number(const struct json *value);
 
 /* Building: a new value is freed with what it is put into, or with json_free. Keys and texts must be valid UTF-8, as all
- * that was parsed here is. */
+ * that was parsed here is. A key ends at its first NUL. */
 struct json *json_new_object(void);
 struct json *json_new_array(void);
 struct json *json_new_text(struct bytes text);

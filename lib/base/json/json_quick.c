@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/json/json_jansson.h"
+#include "base/mem.h"
 #include "base/utf8.h"
 
 enum { INTEGER_DIGITS_MAX = 18 /* all of them fit int64_t */, NUMBER_BYTES_MAX = 64, KEY_BYTES_MAX = 256 };
@@ -232,19 +233,22 @@ static json_t *read_array(struct reader *reader, size_t depth)
 static bool read_member(struct reader *reader, size_t depth, json_t *object)
 {
     struct bytes key;
-    char kept[KEY_BYTES_MAX];
+    char room[KEY_BYTES_MAX];
     if (!comes(reader, '"') || !read_text(reader, &key) || !comes(reader, ':'))
         return false;
-    if (key.length == 0) {
-        key.data = (const uint8_t *)"";
-    } else if (key.data == reader->decoded.data) { /* which the value may need */
-        if (key.length > sizeof kept || memchr(key.data, 0, key.length) != NULL)
-            return false;
-        key.data = memcpy(kept, key.data, key.length);
-    }
+    if (key.length > 0 && key.data == reader->decoded.data && memchr(key.data, 0, key.length) != NULL)
+        return false;
+    /* A copy, since the value may need `decoded`, and jansson before 2.14 takes only terminated keys. */
+    char *name = key.length < sizeof room ? room : mem_try_alloc(key.length + 1);
+    if (name == NULL)
+        return false;
+    memcpy(name, key.length > 0 ? (const char *)key.data : "", key.length);
+    name[key.length] = '\0';
     const size_t before = json_object_size(object);
-    return json_object_setn_new_nocheck(object, (const char *)key.data, key.length, read_value(reader, depth)) == 0 &&
-           json_object_size(object) > before;
+    const bool is_set = json_object_set_new_nocheck(object, name, read_value(reader, depth)) == 0;
+    if (name != room)
+        mem_free(name);
+    return is_set && json_object_size(object) > before;
 }
 
 static json_t *read_object(struct reader *reader, size_t depth)

@@ -108,7 +108,7 @@ static enum status load_vocab(const struct vocab_text *lists, const struct json 
  * between segmentations. */
 static double score_as_read(double score)
 {
-    char decimal[40] = "", power[16], digits[24];
+    char decimal[40] = "", power[24], digits[24];
     if (!isfinite(score))
         return score;
     for (int after = 14; after <= 16; after++) {

@@ -107,7 +107,7 @@ static void tick(struct loop_timer *timer)
     buf_free(&frame);
 }
 
-static void stop(struct loop_wake *wake)
+static void on_end(struct loop_wake *wake)
 {
     (void)wake;
     loop_stop(&cluster.loop);
@@ -139,7 +139,7 @@ static void open_cluster(const char *first, const char *second, uint64_t bytes_p
     assert_int_equal(loop_init(&cluster.loop, NULL), STATUS_OK);
     loop_timer_init(&cluster.loop, &cluster.timer, NULL, tick);
     loop_timer_start(&cluster.timer, 0, TICK_MS);
-    loop_wake_init(&cluster.loop, &cluster.end, NULL, stop);
+    loop_wake_init(&cluster.loop, &cluster.end, NULL, on_end);
     assert_int_equal(pthread_create(&cluster.thread, NULL, lead, NULL), 0);
 }
 

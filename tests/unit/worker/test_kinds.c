@@ -202,7 +202,7 @@ static void progress_changes_with_the_step_counter(void **state)
         assert_int_equal(file_read(cases[i].file, TEXT_MAX, &text, NULL), STATUS_OK);
         assert_int_equal(kind_of(cases[i].kind)->read_load(buf_bytes(&text), &before, NULL), STATUS_OK);
         assert_int_equal(before.pool_tokens, cases[i].pool_tokens);
-        *strchr(strstr(buf_text(&text), cases[i].counter), '5') = '6';
+        *(char *)strchr(strstr(buf_text(&text), cases[i].counter), '5') = '6';
         assert_int_equal(kind_of(cases[i].kind)->read_load(buf_bytes(&text), &after, NULL), STATUS_OK);
         assert_int_not_equal(after.progress, before.progress);
         buf_free(&text);

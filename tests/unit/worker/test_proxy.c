@@ -60,7 +60,7 @@ static unsigned read_exchange(const char *name, struct buf *body)
     snprintf(path, sizeof(path), "tests/unit/worker/exchanges/%s.response", name);
     assert_int_equal(file_read(path, TEXT_MAX, &raw, NULL), STATUS_OK);
     const unsigned status = (unsigned)strtoul(buf_text(&raw) + strlen("HTTP/1.1 "), NULL, 10);
-    char *at = strstr(buf_text(&raw), "\r\n\r\n") + 4;
+    char *at = (char *)strstr(buf_text(&raw), "\r\n\r\n") + 4;
     if (strstr(buf_text(&raw), "chunked") == NULL) {
         buf_append_text(body, at);
     } else {
