@@ -21,7 +21,7 @@ HEAD = """# Ansible variables
 
 <!-- Generated from the roles' argument_specs by tools/reference. Do not edit. -->
 
-Inventory variables of the [playbooks](../guides/install/ansible.md). Only `shoal_model` is required.
+Inventory variables of the [playbooks](../guides/install/ansible.md). None is required.
 """
 
 

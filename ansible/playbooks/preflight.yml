@@ -13,6 +13,7 @@
           + ([router_port | default(8000) | string] if 'routers' in group_names else [])
           + ([worker_ports | default('7500-7599')] if 'workers' in group_names else []) }}
         now: "{{ now().timestamp() }}"
+        folder: "{{ (worker_options | default({})).models | default(omit) if 'workers' in group_names else omit }}"
         disk_gib: "{{ preflight_disk_gib | default(10) }}"
         memory_gib: "{{ preflight_memory_gib | default(2) }}"
       ignore_unreachable: true

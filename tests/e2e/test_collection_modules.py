@@ -33,8 +33,11 @@ class Host:
         self.warn = self.warnings.append
         monkeypatch.setenv("PATH", f"{folder}/bin:{os.environ['PATH']}")
         monkeypatch.setitem(sys.modules, "ansible.module_utils.basic", types.SimpleNamespace(AnsibleModule=self.begin))
-        for name in ("programs", "servers"):
-            monkeypatch.setitem(sys.modules, f"ansible_collections.shoal.fleet.plugins.module_utils.{name}", load(f"module_utils/{name}"))
+        utils = types.ModuleType("ansible_collections.shoal.fleet.plugins.module_utils")
+        monkeypatch.setitem(sys.modules, utils.__name__, utils)
+        for name in ("programs", "servers", "images"):
+            setattr(utils, name, load(f"module_utils/{name}"))
+            monkeypatch.setitem(sys.modules, f"{utils.__name__}.{name}", getattr(utils, name))
 
     def begin(self, spec, **_):
         self.params = {name: option.get("default") for name, option in spec.items()} | self.params
@@ -45,8 +48,8 @@ class Host:
 
     fail_json = exit_json
 
-    def run_command(self, words, **_):
-        done = subprocess.run(words, capture_output=True, text=True, check=False)
+    def run_command(self, words, data="", **_):
+        done = subprocess.run(words, input=data, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout, done.stderr
 
     def run(self, module, **params):
@@ -210,19 +213,59 @@ def test_a_drain_has_only_the_operators_deadline(host, deadline):
 @pytest.mark.parametrize(("at", "settles"), [
     (lambda minute: fleet(row("m/0", "fetching 1 %", files_done=minute)), True),
     (lambda minute: fleet(row("m/0", "starting")), True),
-    (lambda minute: fleet(*(row(f"m/{n}", rollout="old" if n >= minute // 5 else None) for n in range(20))), True),
     (lambda minute: fleet(row("m/0", "fetching 1 %", files_done=minute % 3)), False),
-    (lambda minute: fleet(row("m/0", "starting" if minute % 5 else "failed")), False),
+    (lambda minute: fleet(row("m/0", "starting" if minute % 5 else "failed"), row("m/1", node="n2")), False),
     (lambda minute: fleet(row("m/0", "starting"), level=2), False)],
-    ids=["copy", "load", "roll", "copy that starts over", "crash loop", "load without a limit"])
-def test_settling_waits_an_hour_only_for_what_advances(host, at, settles):
-    programs, minutes = load("module_utils/programs"), []
-    programs.time = types.SimpleNamespace(monotonic=lambda: 60 * len(minutes), sleep=minutes.append)
-    programs.status = lambda _: at(len(minutes)) if len(minutes) < 60 else fleet(row("m/0"))
+    ids=["copy", "load", "copy that starts over", "crash loop", "load without a limit"])
+def test_an_undrain_waits_an_hour_only_for_what_advances(host, at, settles):
+    drain, minutes = load("modules/drain"), []
+    drain.time = types.SimpleNamespace(monotonic=lambda: 60 * len(minutes), sleep=minutes.append)
+    drain.status = lambda _: at(len(minutes)) if len(minutes) < 60 else fleet(row("m/0"))
     if settles:
-        programs.settle(host, 600)
+        drain.wait_until_serving(host, {"n1"}, 600)
+        assert len(minutes) == 60
     else:
-        pytest.raises(Ended, programs.settle, host, 600).match("without progress, m/0 is")
+        pytest.raises(Ended, drain.wait_until_serving, host, {"n1"}, 600).match("without progress, m/0 is")
+
+
+def test_an_undrain_does_not_wait_for_other_models_troubles(host):
+    host.cluster({**fleet({"role": "node", "name": "n1", "state": "drained"}, row("m/0"), row("huge/0", "pending", node=""),
+                          row("far/0", "starting", node="n2"), row("broken/0", "failed", reason="no kernel")), "settled": True})
+    assert host.run("drain", nodes=["n1"], state="open", wait=0)["nodes"] == ["n1"]
+    assert host.warnings == ["broken/0 is failed: no kernel"]
+
+
+@pytest.mark.parametrize(("state", "applies"), [("starting", 2), ("pending", 1)])
+def test_a_load_may_take_longer_than_the_wait(host, state, applies):
+    host.cluster({**fleet(row("m/0", state)), "settled": True},
+                 """case $* in plan*) echo '{"changes": [], "index": 7}';; *--timeout*) echo late >&2; exit 6;; esac""")
+    assert host.run("manifest", content="{}", wait=600).get("msg") == (None if applies == 2 else "late")
+    assert sum(line.startswith("apply") for line in host.logged()) == applies
+
+
+@pytest.mark.parametrize(("name", "build", "said"), [
+    ("vllm@new", {"image": "registry.example.com/vllm:latest"}, "named by its digest"),
+    ("vllm@New", {"version": "1.0.0"}, "lowercase"),
+    ("vllm", {"version": "1.0.0"}, "as in vllm@nightly"),
+    ("llama.cpp@new", {"version": "1.0.0"}, "pip can bring vllm, sglang"),
+    ("vllm@new", {"wheels": "wheels/new"}, "wheels/new next to the inventory has no wheels")])
+def test_a_build_that_is_not_exactly_named_is_refused(host, name, build, said):
+    assert said in host.run("engine", name=name, build=build, folder=str(host.folder / "opt"))["msg"]
+
+
+def test_an_images_script_passes_the_driver_and_the_jobs_variables(host):
+    images = load("module_utils/images")
+    images.ADD_DRIVER = images.ADD_DRIVER.replace("/sbin/ldconfig", "ldconfig")
+    host.program("bin/ldconfig", "printf '\\t%s (libc6%s) => /lib/%s\\n' libcuda.so.1 ,x86-64 libcuda.so.1 libcuda.so.1 '' 32/libcuda.so.1 "
+                                 "libcudart.so.13 ,x86-64 libcudart.so.13")
+    host.program("bin/bwrap", 'printf "%s|" "$@"')
+    host.lay("image/root/usr/bin/vllm")
+    host.lay("image/config.json", json.dumps({"config": {"Env": ["MINE=the image's", "BOTH=image", "LD_LIBRARY_PATH=/cuda"]}}))
+    said = subprocess.run(["sh", "-c", images.script(host.folder / "image", "vllm", ["/opt/models"]), "vllm", "serve", "a b"],
+                          env={**os.environ, "BOTH": "job"}, capture_output=True, text=True, check=True).stdout
+    assert said.count("libcuda") == 2 and "|--ro-bind|/lib/libcuda.so.1|/.driver/libcuda.so.1|" in said
+    assert "|LD_LIBRARY_PATH|/.driver:/cuda|" in said and "|MINE|the image's|" in said and "BOTH" not in said
+    assert "|--bind-try|/opt/models|/opt/models|" in said and said.endswith("|--|vllm|serve|a b|")
 
 
 def test_each_host_gets_the_packages_of_its_architecture(tmp_path):

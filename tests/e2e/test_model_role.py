@@ -11,7 +11,7 @@ from tests.e2e.conftest import make_model
 from tests.e2e.hub import Hub
 from tests.e2e.model_changes import Traffic, answer
 from tests.e2e.playbooks import SERVE, Desk
-from tests.e2e.swarm import nodes  # noqa: F401
+from tests.e2e.swarm import Nodes, nodes  # noqa: F401
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import TinyModel
 
@@ -76,19 +76,62 @@ def test_the_parts_of_a_gguf_keep_their_names(tmp_path, tiny_model):
     assert path.name == names[0] and path.with_name(names[1]).exists()
 
 
-def test_one_worker_downloads_a_named_model(tmp_path, tiny_model, nodes):  # noqa: F811
+def test_the_cluster_fetches_a_named_model_once(tmp_path, tiny_model):
     desk, hub = Desk(tmp_path, "[coordinators]\nc1\n[workers]\nn1\nn2\n"), Hub()
-    desk.defaults = {"shoal.fleet.seed": {"user": getpass.getuser()}}
+    hub.repos["team/tiny"] = {"tiny-Q8_0.gguf": tiny_model.read_bytes()}
+    nodes = Nodes(tmp_path, HF_ENDPOINT=hub.url)  # noqa: F811
+    try:
+        (tmp_path / "cluster").symlink_to(nodes.operator.folder)
+        nodes.join("n2")
+        desk.play(WEIGHTS, SERVE, shoal_model="team/tiny", model_spread=True)
+        assert not desk.models.exists()
+        assert [row["state"] for row in nodes.operator.rows("replica").values()] == ["ready"] * 2
+        assert "changed=0" in desk.play(WEIGHTS, SERVE, shoal_model="team/tiny", model_spread=True)
+    finally:
+        nodes.stop()
+        hub.close()
+
+
+def test_the_modules_of_earlier_releases_spread_a_download(tmp_path, tiny_model, nodes):  # noqa: F811
+    desk, hub = Desk(tmp_path), Hub()
     (tmp_path / "cluster").symlink_to(nodes.operator.folder)
     nodes.join("n2")
     hub.repos["team/tiny"] = {"tiny-Q8_0.gguf": tiny_model.read_bytes()}
     try:
-        desk.play(WEIGHTS, SERVE, shoal_model="team/tiny", model_endpoint=hub.url, model_spread=True,
-                  model_folder=f"{desk.models}/{{{{ inventory_hostname }}}}", worker_options={"models": str(tmp_path / "n1/models")})
+        desk.play({"shoal.fleet.weights": {"model": "team/tiny", "folder": str(desk.models), "endpoint": hub.url}, "register": "got"},
+                  {"shoal.fleet.seed": {"path": "{{ got.path }}", "user": getpass.getuser(), "models": str(tmp_path / "n1/models")},
+                   "register": "offer"},
+                  {"shoal.fleet.manifest": {"content": "models: {tiny: {path: {{ got.path }}, replicas: 2}}", "seed": "{{ offer.seed }}",
+                                            "wait": 60}})
     finally:
         hub.close()
-    assert [path.relative_to(desk.models).parts[0] for path in desk.models.rglob("*.gguf")] == ["n1"]
     assert [row["state"] for row in nodes.operator.rows("replica").values()] == ["ready"] * 2
+    assert "changed=0" in desk.play(WEIGHTS, SERVE, shoal_model="team/tiny", model_spread=True, model_replicas=2), "its files stay"
+
+
+def test_the_fleet_file_lies_over_the_variables(tmp_path, tmp_path_factory, tiny_model):
+    def site(text, fails=False, **settings):
+        (tmp_path / "fleet.yaml").write_bytes(text.encode())
+        return desk.play(WEIGHTS, SERVE, fails=fails, **{"shoal_model": "m.gguf", "model_name": "tiny", "model_replicas": 2, **settings})
+
+    desk = Desk(tmp_path)
+    shutil.copy(tiny_model, tmp_path / "m.gguf")
+    desk.play(WEIGHTS, shoal_model="m.gguf")
+    cluster = Cluster(tmp_path / "cluster", desk.models / "m.gguf", "--coordinators", 1, "--replicas", 1).up()
+    try:
+        cluster.shoal("model add", tiny_model, "--name", "elsewhere", "--on", "gpu=none", "--detach")
+        site("\ufefftenants:\r\n  no: {budget: {month: 0.10}}\r\n  007:\r\n")
+        assert sum(name.startswith("tiny/") for name in cluster.rows("replica")) == 2
+        assert {"no", "007"} <= set(cluster.shoal("tenant ls").stdout.split())
+        assert "line 4" in site("# ours\nmodels:\n  tiny:\n    replcias: 1\n", fails=True)
+        cluster.shoal("model remove", "elsewhere", "--yes")
+        cluster.shoal("model set", "tiny", "--path", make_model(tmp_path_factory, "--seed", "4"), "--replicas", "1..2",
+                      "--request-defaults", '{"temperature": 0.5, "stop": ["{{ 1 }}", "1"]}')
+        said = site(cluster.shoal("export").stdout)
+        assert "changed=0" in said and "models.tiny.path" in said
+        assert "changed=1" in site('{"tenants": {"json": null}}', shoal_model="")
+    finally:
+        cluster.down()
 
 
 def test_an_adapter_that_was_trained_again_is_a_new_version(tmp_path, tiny_model):
@@ -104,6 +147,7 @@ def test_an_adapter_that_was_trained_again_is_a_new_version(tmp_path, tiny_model
             TinyAdapter(TinyModel(3), seed).write(tmp_path / "lora")
             site()
             answers.add(answer(cluster))
+            (tmp_path / "fleet.yaml").write_text(cluster.shoal("export").stdout)  # which names this copy
         assert len(answers) == 2 and "changed=0" in site()
     finally:
         cluster.down()

@@ -70,7 +70,7 @@ class Host(Machines):
 
     def job(self, version):
         """The server, its worker, and its child in another session."""
-        return self.pids(f"^/opt/shoal/vllm-{version}/bin/python.* serve ") + self.pids("^sleep 100000")
+        return self.pids(f"^/opt/shoal/vllm.{version}/bin/python.* serve ") + self.pids("^sleep 100000")
 
     def stream(self, after_first=lambda: None):
         request = urllib.request.Request(f"http://{self.hosts['h1']}:8000/v1/chat/completions", headers={
@@ -162,6 +162,23 @@ def test_a_version_that_fails_its_trial_goes_back_and_a_good_one_rolls(host):
     wait_for("the old server's end", lambda: not host.pids("^/opt/shoal/vllm-0.35.1/"))
 
 
+def test_a_model_moves_to_a_named_build_and_the_default_stays(host):
+    wheels = host.desk / "wheels"
+    wheels.mkdir()
+    make_wheel(wheels, "1.5.1", "nixl")
+    builds = {"vllm@ours": {"wheels": "wheels"}, "vllm@older": {"version": "0.35.0"}}
+    for version in ("0.36.1", "0.36.2"):
+        for former in wheels.glob("vllm-*"):
+            former.unlink()
+        make_wheel(wheels, version)
+        host.describe("0.35.3", engine_builds=builds, engine_restart="always", model_settings={"engine": "vllm@ours"})
+        host.play("site")
+        wait_for("one server", lambda: len({line.split()[1] for line in host.on("h1", "pgrep", "-af", " serve ").splitlines()}) == 1)
+        assert host.pids("^/opt/shoal/vllm@ours@") and host.stream() == TEXT
+        wait_for("the agent to see it", lambda version=version: all(one in host.shoal("node", "ls") for one in (version, "0.35.0", "0.35.3")))
+    assert not any(host.play("site").values())
+
+
 def test_metrics_are_private_in_a_new_fleet_and_stay_public_in_an_old_one(host):
     assert host.metrics_status() == 404
     host.on("h1", "sed", "-i", "/^metrics/d", "/etc/shoal/router.conf")  # as 0.2.0 wrote it
@@ -173,5 +190,5 @@ def test_metrics_are_private_in_a_new_fleet_and_stay_public_in_an_old_one(host):
 
 def test_stopping_the_engines_leaves_no_process_and_no_cgroup(host):
     host.on("h1", "systemctl", "stop", "shoal-engines")
-    assert host.job("[0-9.]*") == []
+    assert host.job("[^/]*") == []
     assert host.on("h1", "find", "/sys/fs/cgroup", "-name", "shoal-job-*") == ""

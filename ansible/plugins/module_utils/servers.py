@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 STEP_S = 300
-VERSION_ARGUMENT = {"vllm": "--version", "sglang": "version"}
+PROGRAMS = {"vllm": ("vllm", "--version"), "sglang": ("sglang", "version"), "llama.cpp": ("llama-server", "--version"),
+            "tensorrt-llm": ("trtllm-serve", "--help")}  # by kind, each with the argument that prints its version
 OLDEST_DRIVER = {"12": 525, "13": 580}  # by CUDA's major version
 ALL_REDUCE = """
 import sys, torch, torch.distributed as group
@@ -57,7 +58,7 @@ def ask_driver(query: str) -> list[str]:
     return run("nvidia-smi, which comes with gpu_driver,", "nvidia-smi", f"--query-{query}", "--format=csv,noheader").split()
 
 
-def check(name: str, folder: Path, variables: dict[str, str], user: str, driver: str) -> None:
+def check(kind: str, folder: Path, variables: dict[str, str], user: str, driver: str) -> None:
     """With the launcher's variables, as the agent's user. Without a driver's version, only that the program starts."""
     with tempfile.TemporaryDirectory(prefix="shoal-check-", dir="/tmp") as home:
         shutil.chown(home, user)
@@ -68,7 +69,8 @@ def check(name: str, folder: Path, variables: dict[str, str], user: str, driver:
         if driver:
             check_cuda(python, driver, how)
             check_idle_gpus(python, how)
-        run(f"`{name} {VERSION_ARGUMENT[name]}`", str(folder / "bin" / name), VERSION_ARGUMENT[name], **how)
+        program, argument = PROGRAMS[kind]
+        run(f"`{program} {argument}`", str(folder / "bin" / program), argument, **how)
 
 
 def check_cuda(python: str, driver: str, how: dict[str, Any]) -> None:

@@ -4,10 +4,12 @@
 
 from __future__ import annotations
 
+import time
+from collections import Counter
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER_S, ask, settle, status
+from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER_S, POLL_S, ask, status
 
 DOCUMENTATION = """
 module: drain
@@ -22,7 +24,7 @@ options:
     elements: str
     required: true
   state:
-    description: C(open) waits until the replicas that are placed again are serving.
+    description: C(open) waits until the replicas that are placed on these nodes are serving.
     type: str
     choices: [drained, open]
     default: drained
@@ -48,16 +50,61 @@ nodes:
   elements: str
 """
 DONE_LATE = 6  # the exit code of `shoal node drain` where the deadline came first
+START_LIMIT_LEVEL = 3  # from this format level on, the cluster ends a start that hangs
+STARTS_MAX = 3  # of one replica, that count as progress: the third is on other GPUs
+
+
+def replicas_on(now: Any, nodes: set[str]) -> set[str]:
+    """Those that are there at least in part."""
+    return {row["name"].split(" stage ")[0] for row in now["rows"] if row["role"] in ("replica", "stage") and row.get("node") in nodes}
+
+
+def ready_replicas(now: Any) -> list[Any]:
+    return [row for row in now["rows"] if row["role"] == "replica" and row["state"] == "ready"]
 
 
 def last_replicas(now: Any, nodes: set[str]) -> set[str]:
-    """The models whose ready replicas are all on these nodes, at least in part."""
-    places: dict[str, set[str]] = {}
-    for row in now["rows"]:
-        if row["role"] in ("replica", "stage"):
-            places.setdefault(row["name"].split(" stage ")[0], set()).add(row.get("node", ""))
-    ready = [row for row in now["rows"] if row["role"] == "replica" and row["state"] == "ready"]
-    return {row["model"] for row in ready} - {row["model"] for row in ready if not places[row["name"]] & nodes}
+    """The models whose ready replicas are all on these nodes."""
+    ready, there = ready_replicas(now), replicas_on(now, nodes)
+    return {row["model"] for row in ready} - {row["model"] for row in ready if row["name"] not in there}
+
+
+class Progress:
+    """Tells replicas that advance from those that stand still or go round in circles."""
+
+    def __init__(self) -> None:
+        self.best: dict[Any, int] = {}
+        self.starts: Counter[str] = Counter()
+        self.starting: set[str] = set()
+
+    def has_advanced(self, rows: list[Any], level: int) -> bool:
+        marks = {(row["name"], row.get("node"), row["state"].split()[0]): row.get("files_done", 0) for row in rows}
+        records = {key: mark for key, mark in marks.items() if key not in self.best or mark > self.best[key]}
+        self.best.update(records)
+        starting = {row["name"] for row in rows if row["state"] == "starting"}
+        self.starts.update(starting - self.starting)
+        self.starting = starting | (self.starting & {row["name"] for row in rows if "files_done" in row})
+        return bool(records) or (level >= START_LIMIT_LEVEL and any(self.starts[name] <= STARTS_MAX for name in starting))
+
+
+def wait_until_serving(module: AnsibleModule, nodes: set[str], seconds: int) -> None:
+    """A model that fails here and serves nowhere else says nothing about these nodes, so it only gets a warning."""
+    deadline, progress = time.monotonic() + seconds, Progress()
+    while True:
+        now = status(module)
+        there, served = replicas_on(now, nodes), {row["model"] for row in ready_replicas(now)}
+        unready = [row for row in now["rows"] if row["role"] == "replica" and row["state"] != "ready"
+                   and (row["name"] in there or (row["state"] == "pending" and not now["settled"]))]
+        why = "; ".join(f"{row['name']} is {row['state']}{': ' if row['reason'] else ''}{row['reason']}" for row in unready)
+        if all(row["state"] == "failed" and row["model"] not in served for row in unready):
+            if why:
+                module.warn(why)
+            return
+        if progress.has_advanced([row for row in now["rows"] if row["name"].split(" stage ")[0] in there], now.get("format_level") or 0):
+            deadline = time.monotonic() + seconds
+        if time.monotonic() > deadline:
+            module.fail_json(msg=f"after {seconds} s without progress, {why}")
+        time.sleep(POLL_S)
 
 
 def drain(module: AnsibleModule, now: Any, nodes: list[str]) -> None:
@@ -95,7 +142,7 @@ def main() -> None:
         else:
             for node in nodes:
                 ask(module, "node", "undrain", node, "--timeout", LEADER_S)
-            settle(module, module.params["wait"], awaits_rollouts=False)
+            wait_until_serving(module, set(module.params["nodes"]), module.params["wait"])
     after = "drained" if is_out else "up"
     module.exit_json(changed=bool(nodes), nodes=nodes, diff={"before": "".join(f"{node} {states[node]}\n" for node in nodes),
                                                 "after": "".join(f"{node} {after}\n" for node in nodes)})

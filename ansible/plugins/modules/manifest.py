@@ -5,11 +5,12 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER_S, ask, ask_json, settle
+from ansible_collections.shoal.fleet.plugins.module_utils.programs import LEADER_S, POLL_S, ask, ask_json, status
 
 DOCUMENTATION = """
 module: manifest
@@ -27,7 +28,7 @@ options:
     default: false
   wait:
     description: >-
-      Seconds without progress to wait until all replicas that fit are serving with the new settings; 0 does not wait. The task
+      Seconds without progress to wait until the file's models are serving with its settings; 0 does not wait. The task
       fails if the cluster withdraws a change.
     type: int
     default: 0
@@ -51,6 +52,7 @@ changes:
   elements: dict
 """
 CHANGES = 3  # the exit code of `shoal plan` where there are some
+NOT_SERVING = 6  # and of `shoal apply` where it has stopped waiting
 
 
 def lines_of(changes: list[dict[str, Any]], side: str) -> str:
@@ -63,6 +65,28 @@ def lines_of(changes: list[dict[str, Any]], side: str) -> str:
         elif side == "to" or change["action"] != "create":
             lines += [f"{what}: {field} = {json.dumps(values[side])}" for field, values in change["fields"].items()] or [what]
     return "".join(line + "\n" for line in lines)
+
+
+def wait_for_nodes(module: AnsibleModule) -> None:
+    """New nodes check themselves before they take models."""
+    deadline = time.monotonic() + int(LEADER_S)
+    while not status(module)["settled"] and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+
+
+def apply(module: AnsibleModule, content: str, options: list[str], index: int) -> None:
+    def is_loading() -> bool:
+        is_saved = ask(module, "plan", *options, "-", data=content, accept=(0, 1, CHANGES))[0] == 0
+        return is_saved and any(row["role"] == "replica" and row["state"] == "starting" for row in status(module)["rows"])
+
+    wait = module.params["wait"]
+    detach = ["--detach"] if not wait and "--detach" in ask(module, "apply", "--help")[1] else []  # 0.2.0 never waits
+    code, _, said = module.run_command(["shoal", "apply", *options, *detach, "--yes", "--check-index", str(index),
+                                        "--timeout", str(wait or LEADER_S), "-"], data=content, environ_update={"HOME": "/root"})
+    if code == NOT_SERVING and wait and is_loading():  # a load shows no progress; by default `apply` allows it the start limit
+        ask(module, "apply", *options, "--yes", "-", data=content)
+    elif code != 0:
+        module.fail_json(msg=said.strip(), rc=code)
 
 
 def main() -> None:
@@ -81,18 +105,14 @@ def main() -> None:
         seed = Path(module.tmpdir, "seed")
         seed.write_text(module.params["seed"].rstrip("\n") + "\n", encoding="utf-8")
         options += ["--seed", str(seed)]
+    if module.params["wait"] and not module.check_mode:
+        wait_for_nodes(module)
     plan = ask_json(module, "plan", *options, "--timeout", LEADER_S, "-", data=content, accept=(0, CHANGES))
     changes = plan["changes"]
     for warning in plan.get("warnings", []):
         module.warn(warning)
-    if not module.check_mode:
-        if changes:
-            detach = ["--detach"] if "--detach" in ask(module, "apply", "--help")[1] else []  # 0.2.0 never waits
-            ask(module, "apply", *options, *detach, "--yes", "--check-index", str(plan["index"]), "--timeout", LEADER_S, "-", data=content)
-        if module.params["wait"]:
-            withdrawn = [change for change in settle(module, module.params["wait"]).get("withdrawn", []) if change["index"] > plan["index"]]
-            if withdrawn:
-                module.fail_json(msg="; ".join(f"the change of {one['model']} was withdrawn: {one['reason']}" for one in withdrawn))
+    if not module.check_mode and (changes or module.params["wait"]):
+        apply(module, content, options, plan["index"])
     module.exit_json(changed=bool(changes), changes=changes,
                      diff={"before": lines_of(changes, "from"), "after": lines_of(changes, "to")})
 

@@ -27,8 +27,12 @@ options:
     description: The control machine's time in seconds since 1970.
     type: float
     required: true
+  folder:
+    description: Where models will be. It need not exist yet.
+    type: path
+    default: /var/lib
   disk_gib:
-    description: Required free space in C(/var/lib).
+    description: Required free space in that folder.
     type: float
     default: 10
   memory_gib:
@@ -54,7 +58,8 @@ unfit:
   type: list
   elements: str
 """
-RELEASES = ("debian 12", "debian 13", "ubuntu 24.04")  # what the package is made for
+TESTED = ("debian 12", "debian 13", "ubuntu 22.04", "ubuntu 24.04", "ubuntu 26.04")
+GLIBC_MIN, SYSTEMD_MIN = (2, 34), 249
 CLOCK_S = 30  # more than a busy connection takes
 GIB = 1 << 30
 
@@ -72,11 +77,20 @@ class Host:
         with open("/etc/os-release", encoding="utf-8") as file:
             fields = dict(line.rstrip().replace('"', "").split("=", 1) for line in file if "=" in line)
         release = f"{fields.get('ID')} {fields.get('VERSION_ID')}"
-        self.note("release", release, release in RELEASES, f"runs {release}: the package is for {', '.join(RELEASES)}")
+        self.note("release", release, bool(self.module.get_bin_path("apt-get")), f"runs {release}, which has no apt to install the package")
+        if release not in TESTED:
+            self.module.warn(f"{os.uname().nodename} runs {release}; shoal is tested on {', '.join(TESTED)}")
+        glibc = platform.libc_ver()[1] or "0"
+        self.note("glibc", glibc, tuple(map(int, glibc.split(".")[:2])) >= GLIBC_MIN,
+                  f"has glibc {glibc}: shoal needs {'.'.join(map(str, GLIBC_MIN))} or later")
         machine = platform.machine()
         self.note("cpu", f"{os.cpu_count()} {machine}", machine in ("x86_64", "aarch64"),
                   f"has the architecture {machine}: shoal runs on x86_64 and aarch64")
-        self.note("systemd", "runs", os.path.isdir("/run/systemd/system"), "was not started by systemd, which runs shoal's programs")
+        has_systemd = os.path.isdir("/run/systemd/system")
+        self.note("systemd", "runs", has_systemd, "was not started by systemd, which runs shoal's programs")
+        version = int(self.module.run_command(["systemctl", "--version"], check_rc=True)[1].split()[1]) if has_systemd else SYSTEMD_MIN
+        if version < SYSTEMD_MIN:
+            self.unfit.append(f"has systemd {version}: shoal's units need {SYSTEMD_MIN} or later")
         self.note("root", "yes", os.geteuid() == 0, "does not let its user become root: use --ask-become-pass, or passwordless sudo")
 
     def look_at_clock(self) -> None:
@@ -85,10 +99,13 @@ class Host:
                   f"has a clock that is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the control machine's")
 
     def look_at_room(self) -> None:
-        disk, memory = os.statvfs("/var/lib"), os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / GIB
+        folder = self.module.params["folder"]
+        while not os.path.exists(folder):
+            folder = os.path.dirname(folder) or "/"
+        disk, memory = os.statvfs(folder), os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / GIB
         free, wanted = disk.f_bavail * disk.f_frsize / GIB, self.module.params
         self.note("disk", f"{free:.1f} GiB free", free >= wanted["disk_gib"],
-                  f"has {free:.1f} GiB free under /var/lib: {wanted['disk_gib']:g} are needed (preflight_disk_gib)")
+                  f"has {free:.1f} GiB free under {folder}: {wanted['disk_gib']:g} are needed (preflight_disk_gib)")
         self.note("memory", f"{memory:.1f} GiB", memory >= wanted["memory_gib"],
                   f"has {memory:.1f} GiB of memory: {wanted['memory_gib']:g} are needed (preflight_memory_gib)")
 
@@ -124,6 +141,7 @@ def main() -> None:
     module = AnsibleModule({
         "ports": {"type": "list", "elements": "str", "default": []},
         "now": {"type": "float", "required": True},
+        "folder": {"type": "path", "default": "/var/lib"},
         "disk_gib": {"type": "float", "default": 10},
         "memory_gib": {"type": "float", "default": 2},
     }, supports_check_mode=True)

@@ -15,7 +15,7 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.shoal.fleet.plugins.module_utils.programs import ETC
+from ansible_collections.shoal.fleet.plugins.module_utils.programs import ETC, ask
 
 DOCUMENTATION = """
 module: program
@@ -23,6 +23,7 @@ short_description: Run or stop one of shoal's programs
 description:
   - Starts a program that does not run, and waits until it is ready. One that runs with older settings, or from an older
     package, is started again; a router hands its clients over to its successor.
+  - A coordinator is started again only once the others have a quorum without it, and then has to find the leader.
 options:
   name:
     description: The program.
@@ -59,7 +60,8 @@ done:
 FIRST_START = "/var/lib/shoal/coordinator/first-start"  # the coordinator's mark that its log was made
 DROP_IN = "/run/systemd/system/shoal-coordinator.service.d/first-start.conf"
 PROPERTIES = ("LoadState", "ActiveState", "UnitFileState", "FragmentPath", "MainPID", "InvocationID", "StatusText",
-              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode")
+              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode", "NeedDaemonReload")
+HAS_LEADER = ("leads", "following")  # how a coordinator's status then begins
 POLL_S = 0.2
 USAGE = "2"  # the exit status of a program that can't run with these options, however often it is tried
 
@@ -107,28 +109,44 @@ class Program:
     def is_outdated(self, state: dict[str, str]) -> bool:
         if state["MainPID"] in self.replaced() or (self.module.params["engines"] and self.replaced("shoal-engine")):
             return True
-        files = (f"{ETC}/{self.name}.conf", f"{ETC}/members.json")
+        files = [f"{ETC}/{self.name}.conf", f"{ETC}/members.json", *[f"{ETC}/environment"] * (self.name == "worker")]
         return any(os.stat(path).st_ctime > seconds(state["ExecMainStartTimestamp"]) for path in files if os.path.exists(path))
 
-    def has_former_key(self, state: dict[str, str]) -> bool:
-        """systemd hands a key over when it starts a unit; reloading keeps it."""
-        path = f"{ETC}/{self.name}.key"
-        return os.path.exists(path) and os.stat(path).st_ctime > seconds(state["ActiveEnterTimestamp"])
+    def has_former_unit(self, state: dict[str, str]) -> bool:
+        """systemd hands a key over, and sets the sandbox up, when it starts a unit; reloading keeps both."""
+        files = (f"{ETC}/{self.name}.key", f"/etc/systemd/system/{self.unit}.d/ansible.conf")
+        return any(os.stat(path).st_ctime > seconds(state["ActiveEnterTimestamp"]) for path in files if os.path.exists(path))
 
     # ---- start and stop
 
-    def wait(self, differs: str, before: dict[str, str], what: str) -> None:
-        """Until it is ready, and the property `differs` is not what it was."""
+    def wait(self, differs: str, before: dict[str, str], what: str, says: tuple[str, ...] = ("",)) -> None:
+        """Until it is ready, the property `differs` is not what it was, and its status begins with one of `says`."""
         deadline = time.monotonic() + self.module.params["timeout"]
         while True:
             state = self.show()
-            if state["ActiveState"] == "active" and state[differs] != before[differs]:
+            if state["ActiveState"] == "active" and state[differs] != before[differs] and state["StatusText"].startswith(says):
                 return
             if state["ActiveState"] != "active" and state["ExecMainStatus"] == USAGE and state["ExecMainCode"] == "1":
                 self.fail("its settings are invalid")
             if time.monotonic() > deadline:
                 why = f"; it says: {state['StatusText']}" if state["StatusText"] else ""
                 self.fail(f"not {what} after {self.module.params['timeout']} s{why}")
+            time.sleep(POLL_S)
+
+    def wait_until_dispensable(self) -> None:
+        """Of a coordinator that has a leader. One or two coordinators never have a quorum to spare."""
+        deadline = time.monotonic() + self.module.params["timeout"]
+        while True:
+            code, output = ask(self.module, "status", "--output", "json", accept=(0, 1, 4))
+            if code == 1:  # this host has no operator's key yet
+                return
+            rows = [row for row in json.loads(output)["rows"] if row["role"] == "coordinator"] if code == 0 else []
+            silent = [row["name"] for row in rows if row["state"] == "silent"]
+            if rows and (len(rows) <= 2 or len(rows) - len(silent) - 1 > len(rows) // 2):
+                return
+            if time.monotonic() > deadline:
+                self.module.fail_json(msg=f"{self.unit} on {os.uname().nodename} was not restarted, since the cluster would have no quorum "
+                                          f"meanwhile. First bring back {', '.join(silent) or 'the leader'}")
             time.sleep(POLL_S)
 
     def is_founder(self) -> bool:
@@ -144,8 +162,13 @@ class Program:
                       "site joins it as a new coordinator")
         if first:
             self.begin_log(state)
+        has_leader = self.name == "coordinator" and state["ActiveState"] == "active" and state["StatusText"].startswith(HAS_LEADER)
+        if has_leader:
+            self.wait_until_dispensable()
+        if state["NeedDaemonReload"] == "yes":
+            self.control("daemon-reload")
         self.control("restart", "--no-block", self.unit)
-        self.wait("InvocationID", state, "ready")
+        self.wait("InvocationID", state, "ready", HAS_LEADER if has_leader else ("",))
         if first:
             os.unlink(DROP_IN)
             self.control("daemon-reload")
@@ -166,7 +189,7 @@ class Program:
                 return "started"  # the package comes first
             self.fail("there is no such unit: install the package first")
         is_active = state["ActiveState"] == "active"
-        needs_start = not is_active or self.has_former_key(state)
+        needs_start = not is_active or self.has_former_unit(state)
         if needs_start or self.is_outdated(state):
             done.append("started" if not is_active else "restarted" if needs_start or self.name != "router" else "reloaded")
             if self.module.check_mode:

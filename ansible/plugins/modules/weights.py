@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.shoal.fleet.plugins.module_utils import programs
 
 DOCUMENTATION = """
 module: weights
@@ -49,7 +50,7 @@ path:
   returned: always
   type: str
 can_seed:
-  description: Whether the installed shoal can offer it to other nodes.
+  description: Whether the installed shoal can offer it to other nodes, with the module C(seed).
   returned: for a name, if shoal is installed
   type: bool
 """
@@ -74,7 +75,7 @@ def main() -> None:
         if not os.path.exists(model) and not module.check_mode:
             module.fail_json(msg=f"{os.uname().nodename} has no {model}, and neither has the control machine")
         module.exit_json(changed=False, path=model)
-    environment = {"HF_HOME": folder, "HOME": folder, "XDG_CACHE_HOME": folder}
+    environment = {**programs.environment(), "HF_HOME": folder, "HOME": folder, "XDG_CACHE_HOME": folder}
     for variable, value in (("HF_ENDPOINT", module.params["endpoint"]), ("HF_TOKEN", module.params["token"])):
         if value:
             environment[variable] = value

@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: vLLM or SGLang on the workers, each version in a virtual environment of its own
+    short_description: Inference servers on the workers, each version in a folder of its own
     options:
       engine_versions:
         type: dict
@@ -9,6 +9,12 @@ argument_specs:
         description: >-
           The servers to install, C(vllm) or C(sglang), each with its exact version on PyPI, such as C({vllm: 0.35.0}). A new
           version is tried on one replica, rolls, and goes back if it fails.
+      engine_builds:
+        type: dict
+        default: {}
+        description: >-
+          Up to eight named builds, such as C({vllm@nightly: {version: 0.36.0rc1}}). Each has C(version) on PyPI, C(wheels) or
+          C(image), and may have C(environment), C(pip_arguments), and for an image C(program) and C(paths).
       engine_nixl:
         type: str
         default: ""
@@ -36,6 +42,11 @@ argument_specs:
         elements: str
         default: [python3-venv, python3-dev, g++]
         description: The apt packages that the servers need. They compile kernels while they start.
+      engine_image_packages:
+        type: list
+        elements: str
+        default: [skopeo, umoci, bubblewrap]
+        description: The apt packages that fetch, unpack and run images.
       engine_check:
         type: bool
         default: true

@@ -1,32 +1,52 @@
 ---
 - name: Install what the servers need
   ansible.builtin.apt:
-    name: "{{ engine_packages }}"
+    name: "{{ engine_needed }}"
     update_cache: true
     cache_valid_time: 86400
-  when: engine_versions | length > 0 and engine_packages | length > 0
+  when: engine_needed | length > 0
+
+- name: Prepare for container images
+  ansible.builtin.include_tasks: images.yml
+  when: engine_images | length > 0
+
+- name: Copy the wheels
+  ansible.builtin.copy:
+    src: "{{ [inventory_dir | default('.', true), item.value.wheels, ''] | path_join }}"
+    dest: /opt/shoal/wheels/{{ item.key }}/
+    mode: "0644"
+    directory_mode: "0755"
+  loop: "{{ engine_builds | dict2items | selectattr('value.wheels', 'defined') | rejectattr('value.wheels', 'abs') | list }}"
+  loop_control:
+    label: "{{ item.key }}"
 
 - name: Install and check the servers, which takes minutes for a new version
   shoal.fleet.engine:
-    name: "{{ item.key }}"
-    version: "{{ item.value }}"
+    <<: &server
+      name: "{{ item.key }}"
+      version: "{{ omit if item.value is mapping else item.value }}"
+      build: "{{ item.value if item.value is mapping else omit }}"
+      copied: "{{ engine_copied }}"
+      paths: "{{ engine_paths }}"
+      variables: "{{ engine_environment }}"
     python: "{{ engine_python }}"
     nixl: "{{ engine_nixl }}"
     pip_arguments: "{{ engine_pip_arguments }}"
-    variables: "{{ engine_environment }}"
     state: installed
     check: "{{ engine_check | bool }}"
     gpus: "{{ (worker_options | default({})).device | default('cpu') is match('cuda') }}"
-  loop: "{{ engine_versions | dict2items }}"
+  loop: "{{ engine_servers }}"
+  loop_control:
+    label: "{{ item.key }}"
 
 # A new replica may be placed on any host, so all launchers switch before the trial. Running servers are not affected.
 - name: Switch the launchers
   shoal.fleet.engine:
-    name: "{{ item.key }}"
-    version: "{{ item.value }}"
-    variables: "{{ engine_environment }}"
+    <<: *server
     state: trial
-  loop: "{{ engine_versions | dict2items }}"
+  loop: "{{ engine_servers }}"
+  loop_control:
+    label: "{{ item.key }}"
   register: engine_switched
 
 - name: Try the new version on one replica, then on all
@@ -40,11 +60,11 @@
 
 - name: Keep the new version, or go back
   shoal.fleet.engine:
-    name: "{{ item.key }}"
-    version: "{{ item.value }}"
-    variables: "{{ engine_environment }}"
+    <<: *server
     state: "{{ 'reverted' if engine_error else 'active' }}"
-  loop: "{{ engine_versions | dict2items }}"
+  loop: "{{ engine_servers }}"
+  loop_control:
+    label: "{{ item.key }}"
   register: engine_switched
 
 - name: Restart the replicas that run the rejected version
@@ -66,7 +86,7 @@
   ansible.builtin.debug:
     msg: >-
       {{ inventory_hostname }} {{ 'still runs ' ~ item.others | join(', ') if item.others else 'has no replica to try it on' }}.
-      Replicas take {{ item.item.key }} {{ item.item.value }} when they start, for example by `shoal model restart`
+      Replicas take the new {{ item.item.key }} when they start, for example by `shoal model restart`
   loop: "{{ engine_switched.results | default([]) }}"
   loop_control:
     label: "{{ item.item.key }}"

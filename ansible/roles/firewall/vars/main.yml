@@ -5,7 +5,7 @@ firewall_inner: "{{ [coordinator_port | default(7401), worker_ports | default('7
 # Open MPI, and the NCCL and Gloo of vLLM and SGLang, listen on every interface, on ports that the kernel picks.
 firewall_has_ranks: >-
   {{ firewall_enabled | bool and 'workers' in group_names
-  and ('mpirun' in worker_options | default({}) or engine_versions | default({}) | length > 0) }}
+  and ('mpirun' in worker_options | default({}) or engine_versions | default({}) | length + engine_builds | default({}) | length > 0) }}
 
 # KV transfer has no authentication, so its ports are for workers alone, with or without firewall_enabled.
 firewall_lenders: "{{ groups.workers if 'workers' in group_names and engine_nixl | default('') else [] }}"

@@ -23,6 +23,9 @@ host_ucx_module: "{{ host_own_debs | select('search', '/shoal-ucx_[^/]*$') | fir
 # Whether to replace the installed package with another version; shoal.fleet.upgrade does that host by host.
 host_upgrade: false
 
+# Credentials, proxies and certificate authorities of workers and routers, such as {https_proxy: "http://proxy:3128"}.
+host_environment: {}
+
 # Which keys shoal.fleet.rotate leaves as they are: those younger than that.
 host_key_age: 1h
 

@@ -36,6 +36,12 @@ argument_specs:
         default: false
         description: >-
           Whether to replace the installed package with another version; C(shoal.fleet.upgrade) does that host by host.
+      host_environment:
+        type: dict
+        default: {}
+        description: >-
+          Environment of workers and routers, for fetching models and servers: credentials, proxies and certificate authorities, such
+          as C({AWS_ENDPOINT_URL: URL, https_proxy: URL}). Only root can read the file.
       host_key_age:
         type: str
         default: 1h

@@ -28,12 +28,29 @@
     - "'NTP=no' in host_clock.stdout_lines"
     - "'container' not in ansible_facts.virtualization_tech_guest" # whose clock is that of its machine
 
+- name: Look for an environment that an earlier run has written
+  ansible.builtin.command: grep --silent "^# Written by Ansible" /etc/shoal/environment
+  register: host_had_environment
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
 - name: Generate the keys of its programs
   shoal.fleet.keys:
     name: "{{ host_name }}"
     names: "{{ host_names }}"
     programs: "{{ host_programs }}"
   register: host_keys
+
+- name: Write the environment of workers and routers
+  ansible.builtin.template:
+    src: environment.j2
+    dest: /etc/shoal/environment
+    mode: "0600"
+  diff: false
+  when:
+    - host_variables | length > 0 or host_had_environment.rc == 0
+    - "'workers' in group_names or 'routers' in group_names"
 
 - name: Record the host's names, address and public keys
   ansible.builtin.set_fact:

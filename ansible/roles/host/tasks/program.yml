@@ -24,6 +24,9 @@
       shoal-{{ host_program }} --config %s --identity /etc/shoal/{{ host_program }}.key --members /etc/shoal/members.json
       --state /var/lib/shoal/{{ host_program }} --check
 
+- name: Let its unit allow what the settings need
+  ansible.builtin.include_tasks: unit.yml
+
 - name: Add the program as a member
   shoal.fleet.member:
     role: "{{ 'node' if host_program == 'worker' else host_program }}"
@@ -35,3 +38,4 @@
 - name: Run the program
   shoal.fleet.program:
     name: "{{ host_program }}"
+  throttle: "{{ 0 if host_program == 'worker' else 1 }}" # a worker's engines serve on while it restarts

@@ -30,6 +30,10 @@
     state: absent
   loop:
     - /etc/systemd/system/shoal-firewall.service
+    - /etc/systemd/system/shoal-coordinator.service.d
+    - /etc/systemd/system/shoal-router.service.d
+    - /etc/systemd/system/shoal-worker.service.d
+    - /etc/apparmor.d/shoal-image
     - /etc/shoal
     - /var/lib/shoal
     - /var/cache/shoal

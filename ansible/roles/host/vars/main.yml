@@ -28,3 +28,20 @@ host_operator: >-
 # Where programs offer their metrics, once there are hosts that read them.
 host_metrics: {coordinator: "0.0.0.0:7491", router: "0.0.0.0:7492", worker: "0.0.0.0:7493"}
 host_watched: "{{ groups.monitoring | default([]) | length > 0 }}"
+
+host_variables: >-
+  {{ {'HF_TOKEN': model_token | default(''), 'HF_ENDPOINT': model_endpoint | default('')} | dict2items | selectattr('value') | items2dict
+  | combine(host_environment) }}
+
+# What the unit of host_program has to allow: a folder outside of its state, a port below 1024, and a container's mounts.
+host_drop_in: /etc/systemd/system/shoal-{{ host_program }}.service.d/ansible.conf
+host_folder: "{{ host_options.models | default(host_options.batches) | default('') | regex_replace('^/var/lib/shoal/' ~ host_program ~ '/.*', '') }}"
+host_has_low_port: >-
+  {{ host_program != 'worker' and [host_options.listen, host_options.metrics | default('')] | map('regex_replace', '^.*:', '')
+  | map('int') | select('in', range(1, 1024)) | list | length > 0 }}
+host_has_images: "{{ host_program == 'worker' and (engine_builds | default({})).values() | selectattr('image', 'defined') | list | length > 0 }}"
+host_allowances: >-
+  {{ (['ReadWritePaths=' ~ host_folder | replace('%', '%%') | to_json(ensure_ascii=false)] if host_folder else [])
+  + (['AmbientCapabilities=CAP_NET_BIND_SERVICE', 'CapabilityBoundingSet=CAP_NET_BIND_SERVICE', 'PrivateUsers=no']
+  if host_has_low_port | bool else [])
+  + (['RestrictNamespaces=user mnt', 'SystemCallFilter=@mount capset'] if host_has_images | bool else []) }}

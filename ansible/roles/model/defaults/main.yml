@@ -1,17 +1,19 @@
 ---
-# Where models are kept on the hosts.
+# A model to serve. Empty: only those of the fleet file, or none.
+shoal_model: "" # noqa: var-naming[no-role-prefix]
+
+# Where Ansible puts the models that it copies or downloads.
 model_folder: /var/lib/shoal/models
 
-# Whether one worker downloads a named model for all. The others keep their copies in the agent's own folder, so this is off where
-# model_folder may be on another disk.
+# Whether the cluster fetches a named model, into the agents' own folders. So this is off where model_folder may be on another disk.
 model_spread: "{{ model_folder == '/var/lib/shoal/models' }}"
 
 # What clients call the model of shoal_model.
 model_name: >-
-  {{ shoal_model | basename | lower | regex_replace('[:@].*$', '') | regex_replace('(\.gguf)$', '')
+  {{ shoal_model | normpath | basename | lower | regex_replace('[:@].*$', '') | regex_replace('(\.gguf)$', '')
   | regex_replace('[-.](q[0-9]\w*|iq[0-9]\w*|f16|f32|bf16)$', '') }}
 
-# How many replicas of it: one on each worker. Where there is a model_fleet, that says it.
+# How many replicas of it: one on each worker. A number or a range in the fleet file comes first.
 model_replicas: "{{ groups.workers | length }}"
 
 # With a maximum, the number of replicas follows the load within this range instead. From 0, an unused model scales to zero.

@@ -5,9 +5,9 @@ argument_specs:
     options: &options
       shoal_model:
         type: str
-        required: true
+        default: ""
         description: >-
-          A file or folder, next to the inventory or on the hosts, or a name that C(shoal pull) accepts, such as C(qwen3-8b) or
+          A model to serve: a file or folder, next to the inventory or on workers, an C(s3://) URL, or a name such as C(qwen3-8b) or
           C(Qwen/Qwen3-8B).
       model_name:
         type: str
@@ -40,7 +40,8 @@ argument_specs:
       model_fleet:
         type: str
         description: >-
-          Models, tenants, budgets and prices in the format of C(shoal export), applied afterwards. Defaults to C(fleet.yaml) next to the inventory.
+          Models, tenants, budgets and prices in the format of C(shoal export). Its fields take precedence over these variables.
+          Defaults to C(fleet.yaml) next to the inventory.
       model_golden:
         type: str
         default: ""
@@ -52,21 +53,23 @@ argument_specs:
       model_spread:
         type: bool
         description: >-
-          Whether one worker downloads a named model, and the nodes spread it into C(/var/lib/shoal/worker/models). Otherwise every
-          worker and one coordinator download it. Defaults to true unless C(model_folder) is changed.
+          Whether the cluster fetches a named model once, and the nodes spread it into their agents' folders. Otherwise every
+          worker and one coordinator download it into C(model_folder). Defaults to true unless C(model_folder) is changed.
       model_wait:
         type: int
         default: 600
-        description: Seconds to wait until every model is serving. They count from the last progress of a copy, a load or a roll.
+        description: >-
+          Seconds to wait until the models of the inventory and the fleet file are serving.
+          They count from the last progress of a copy, a load or a roll.
       model_endpoint:
         type: str
         default: ""
-        description: A mirror of Hugging Face.
+        description: A mirror of Hugging Face; C(HF_ENDPOINT) in C(host_environment).
       model_token:
         type: str
         default: ""
         no_log: true
-        description: Hugging Face token, for gated or private models.
+        description: Hugging Face token, for gated or private models; C(HF_TOKEN) in C(host_environment).
   weights:
     short_description: The model's files on the hosts that need them
     options: *options

@@ -1,6 +1,13 @@
 ---
 # Only one coordinator gets a copy, and passes it on to the nodes. Its folder is named after its digest, so that changed files are a
 # new version of the adapter.
+- name: Require the adapters' base
+  ansible.builtin.assert:
+    that: shoal_model != ''
+    fail_msg: model_adapters needs shoal_model as their base. Name other adapters in the fleet file
+    quiet: true
+  run_once: true
+
 - name: Compute the adapters' digests
   shoal.fleet.digest:
     path: "{{ [inventory_dir | default('.', true), item.value] | path_join }}"
@@ -25,14 +32,12 @@
   delegate_to: "{{ model_lister }}"
   run_once: true
 
-- name: Add the adapters
-  shoal.fleet.manifest:
-    content: "{{ {'models': {item.item.key: {'base': model_name, 'path': model_adapter_path}}} | to_json }}"
-    wait: "{{ model_wait }}"
+- name: Record their settings
+  ansible.builtin.set_fact:
+    model_adapter_records: "{{ model_adapter_records | default({}) | combine({item.item.key: {'base': model_name, 'path': model_adapter_path}}) }}"
   loop: "{{ model_adapter_digests.results }}"
   loop_control:
     label: "{{ item.item.key }}"
-  delegate_to: "{{ model_lister }}"
   run_once: true
   vars:
     model_adapter_path: >-
