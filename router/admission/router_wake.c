@@ -64,8 +64,24 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
     return GATE_WAIT;
 }
 
+/* Its region has only the version on trial, which takes no requests yet. Bound to the old one, it would miss the promotion. */
+static bool awaits_verdict(const struct router *router, const struct request *request)
+{
+    const char *within = request->residency.within;
+    const uint64_t end_us = request->arrived_us + router->config.wait_us;
+    const struct comparison now =
+        within[0] != '\0' ? versions_compared(router, bytes_of_text(request->host)) : (struct comparison){0};
+    return now.rollout != NULL && now.rollout->canary_permille == 0 &&
+           versions_replicas(router, now.old, within) == 0 && versions_replicas(router, now.new, within) > 0 &&
+           router->now_us < end_us && (request->until_us == 0 || router->now_us < request->until_us);
+}
+
 enum gate_verdict wake_gate_trial(struct router *router, struct request *request, struct openai_error *error)
 {
+    if (awaits_verdict(router, request)) {
+        router->demand.any_waits = true;
+        return GATE_WAIT;
+    }
     const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(request->host));
     const bool is_open = entry != NULL && entry->on_trial && entry->rest == PROTO_REST_WAKING &&
                          versions_compared(router, entry->name).rollout == NULL;

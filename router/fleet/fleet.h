@@ -291,6 +291,7 @@ struct fleet_reach {
     bool is_placed, is_loading;
     bool serves, has_room; /* replica_open, replica_starts_now */
     bool serves_near, has_room_near;
+    bool is_crash_looping; /* all that serve or load keep dying before a stream has advanced */
 };
 struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, const char *within);
 size_t fleet_serving(const struct fleet *fleet, const char *model);

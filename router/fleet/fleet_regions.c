@@ -65,9 +65,14 @@ bool replica_starts_now(const struct replica *replica)
 
 struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, const char *within)
 {
+    enum { CRASH_LOOP_DEATHS = 7 }; /* more than a deadly batch may cause */
     struct fleet_reach reach = {0};
+    bool any_loops = false, has_other = false;
     FLEET_FOR_EACH (replica, fleet, model) {
         if (replica_is_within(replica, within)) {
+            any_loops |= replica->deaths >= CRASH_LOOP_DEATHS;
+            has_other |= replica->deaths < CRASH_LOOP_DEATHS &&
+                         (replica_open(replica) || replica_is_loading(replica, fleet->tick_us));
             reach.is_placed = true;
             reach.is_loading |= replica_is_loading(replica, fleet->tick_us);
             reach.serves |= replica_open(replica);
@@ -76,5 +81,6 @@ struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, con
             reach.has_room_near |= replica->is_near && replica_starts_now(replica);
         }
     }
+    reach.is_crash_looping = any_loops && !has_other;
     return reach;
 }

@@ -434,9 +434,13 @@ struct clock {
 
 static struct clock clock_of(const struct router *router, const char *model, const char *within)
 {
-    return (struct clock){.within = within,
+    enum { NO_LEADER_US = 30000000 };
+    struct clock clock = {.within = within,
                           .reach = fleet_reach(&router->fleet, model, within),
                           .has_suspect = fleet_suspect(&router->fleet, model) != NULL};
+    /* Only a leader can tell the router that a load has ended. */
+    clock.reach.is_loading &= router->fresh_us == 0 || router->now_us - router->fresh_us < NO_LEADER_US;
+    return clock;
 }
 
 /* A stream that has lost its replica waits for one that loads. So does a new one while none serves, unless such requests
@@ -444,7 +448,7 @@ static struct clock clock_of(const struct router *router, const char *model, con
 static bool clock_runs(const struct router *router, const struct clock *clock, struct stream *stream)
 {
     const bool is_new = stream->attempt == 0 && stream_new_tokens(stream) == 0;
-    if (is_new && clock->reach.is_loading && admit_is_half_full(&router->admit)) {
+    if (clock->reach.is_crash_looping || (is_new && clock->reach.is_loading && admit_is_half_full(&router->admit))) {
         return true;
     }
     const struct request_failover *failover = &stream->request->failover;
