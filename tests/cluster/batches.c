@@ -176,11 +176,13 @@ void batches_check_progress(void)
     for (size_t i = 0; i < clients.batches.count; i++) {
         const struct client_batch *batch = clients.batches.items[i];
         uint64_t done = 0, stalled_s = 0;
+        bool was_named = false; /* while a replica loads, `status` has nothing to say */
         for (const struct json *state; !is_over(state = ask(batch, false)) && could_run(batch); os_run(OS_SECOND)) {
             stalled_s = lines_done(state) > done ? 0 : stalled_s + 1;
             done = lines_done(state);
+            was_named = stalled_s > 0 && (was_named || is_held_by_lifted_rule(batch));
             if (done + (batch->other_model[0] != '\0') >= batch->lines ||
-                (stalled_s == STALL_S && (is_held_by_lifted_rule(batch) || is_held_by_other_region(batch)))) {
+                (stalled_s == STALL_S && (was_named || is_held_by_other_region(batch)))) {
                 break;
             }
             PROMISE("ends", stalled_s < STALL_S,

@@ -56,6 +56,7 @@ struct client {
     uint64_t wronged_us;          /* since then it has been refused although it could be served; 0: it is not */
     uint64_t backs_off_us;        /* until then, after a 503 */
     unsigned last_status;
+    uint64_t adapter, adapter_us; /* 1 + the version of its adapter that requests get, and since when */
     uint64_t terms, terms_us; /* a hash of what decides whether and where it is served, and when that last changed */
 };
 

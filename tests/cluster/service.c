@@ -59,6 +59,12 @@ void oracles_look_at_client(struct client *client)
         client->terms_us = os.now_us - (client->terms_us == 0 ? oracles_quiet_us() : 0);
     }
     client->terms = terms;
+    const struct fsm_model *model = fsm_model(cluster_state(), client->model);
+    if (model != NULL && model->spec->base.length > 0 && !model->spec->on_trial &&
+        1 + model->spec->version != client->adapter) {
+        client->adapter_us = client->adapter != 0 ? os.now_us : 0;
+        client->adapter = 1 + model->spec->version;
+    }
 }
 
 /* An alias may lead to any of its models, and an adapter that never ran may have files that can't. */
@@ -128,7 +134,9 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         request->receipt.router->begin_us + OS_SECOND > request->receipt.begin_us) {
         return VERDICT_ROUTER;
     }
-    if (client->terms_us >= request->receipt.informed_us) {
+    if (client->terms_us >= request->receipt.informed_us ||
+        (client->adapter_us >= request->receipt.informed_us &&
+         faults_calm_us() < os.now_us - request->receipt.begin_us)) {
         return VERDICT_CHANGE;
     }
     if (models_of(client) == 0 || !is_at_its_router(client)) {

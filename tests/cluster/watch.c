@@ -13,6 +13,7 @@
 #include "tests/cluster/verdict.h"
 
 enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 8, LINK_US = 6000000 /* a cut one breaks by then */ };
+enum { ORPHAN_US = 10000000 };
 
 struct watched {
     const char *name;
@@ -22,7 +23,6 @@ struct watched {
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
     uint64_t line_us;                                 /* when they last began a batch's line */
     uint64_t claimed_us[TENANTS_MAX];                 /* until then, a client's request may keep it in that region */
-    uint64_t pinned_copies[TENANTS_MAX];              /* the most at once */
 };
 
 /* A tenant's pinned prompt in an engine. */
@@ -30,6 +30,8 @@ struct pin {
     const struct tenant *tenant;
     const struct watched *model;
     const struct os_process *engine;
+    uint64_t prompt; /* a hash */
+    uint64_t copies; /* with this one, when it came */
 };
 
 static ARRAY(struct watched *) models;
@@ -143,19 +145,22 @@ bool oracles_is_used_outside(const char *model, const char *within)
     return is;
 }
 
-static void count_pin(struct tenant *tenant, struct watched *model)
+/* A prompt is paid once for each engine that holds it at the same time. Another chat template makes another prompt. */
+static void count_pin(struct tenant *tenant, const struct watched *model, const char *text)
 {
-    uint64_t copies = 1;
-    for (size_t i = 0; i < pins.count; i++) {
-        if (pins.items[i].tenant == tenant && pins.items[i].engine == os.current) {
-            return;
+    struct pin pin = {tenant, model, os.current, hash_xx64(text, strlen(text), 0), 1};
+    uint64_t before = 0;
+    for (const struct pin *other = pins.items; other != pins.items + pins.count; other++) {
+        if (other->tenant == tenant && other->model == model && other->prompt == pin.prompt) {
+            if (other->engine == os.current) {
+                return;
+            }
+            pin.copies += other->engine->is_alive;
+            before = MAX_OF(before, other->copies);
         }
-        copies += pins.items[i].tenant == tenant && pins.items[i].model == model && pins.items[i].engine->is_alive;
     }
-    *ARRAY_PUSH(&pins) = (struct pin){tenant, model, os.current};
-    const size_t number = number_of(tenant);
-    tenant->pinned_copies += copies - MIN_OF(copies, model->pinned_copies[number]);
-    model->pinned_copies[number] = MAX_OF(copies, model->pinned_copies[number]);
+    *ARRAY_PUSH(&pins) = pin;
+    tenant->pinned_copies += pin.copies - MIN_OF(pin.copies, before);
 }
 
 /* NULL: the prompt is a golden case, or one that several tenants send. */
@@ -183,10 +188,21 @@ static void check_region(const char *text)
             "%s is within %s, and %s computes its prompt: %s", tenant->name, tenant->within, node->name, text);
 }
 
+/* A stream whose router has died runs on for a while, in case its client returns. Nobody can cancel it. */
+static void stream_goes_on(const char *text)
+{
+    const uint64_t begun_us = MAX_OF(CLUSTER_ROUTER(0)->process->begin_us, CLUSTER_ROUTER(1)->process->begin_us);
+    if (begun_us + ORPHAN_US < os.now_us && CLUSTER_ROUTER(0)->process->is_alive &&
+        CLUSTER_ROUTER(1)->process->is_alive) {
+        check_region(text);
+    }
+}
+
 /* From a sick host: it is the only host in trouble, and a substitute could start elsewhere. */
 static bool has_way_out(const struct tenant *tenant, const char *model)
 {
-    bool has = placement_exists(tenant->name, model, PLACEMENT_FREE);
+    bool has = placement_exists(tenant->name, model, PLACEMENT_FREE) &&
+               (clients.killed_us == 0 || clients.killed_us + ORACLES_SETTLE_US < os.now_us);
     EACH_MACHINE (machine) {
         has &= &machine->host == os.current->host || faults_is_fit(machine);
     }
@@ -226,7 +242,7 @@ static void stream_begins(const struct simulated_stream *stream)
     }
     if (stream->is_pinned) {
         tenant->pinned_for_free |= model->spec == NULL || model->spec->price_pinned == 0;
-        count_pin(tenant, model);
+        count_pin(tenant, model, stream->text);
     }
 }
 
@@ -282,9 +298,6 @@ static void look_at_model(const struct fsm *state, const struct fsm_model *model
     if (own->spec == NULL || !settings_equal(own->spec, model->spec)) {
         if (own->spec != NULL) {
             check_own_change(own->spec, model);
-        }
-        if (own->spec != NULL && !bytes_equal(own->spec->chat_template, model->spec->chat_template)) {
-            memset(own->pinned_copies, 0, sizeof(own->pinned_copies)); /* the same chat is now another prompt */
         }
         mem_free(own->spec);
         own->spec = settings_clone(model->spec);
@@ -357,6 +370,6 @@ static void look(void *subject, uint64_t count)
 void oracles_watch(void)
 {
     simulated_stream_begins = stream_begins;
-    simulated_stream_goes_on = check_region;
+    simulated_stream_goes_on = stream_goes_on;
     look(NULL, 0);
 }
