@@ -24,6 +24,7 @@ PACKAGES = ("systemd", "systemd-sysv", "systemd-timesyncd", "dbus", "iproute2", 
 LINKED = ("libbsd0", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
           "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
 LOADED = ("libcurl4",)  # at run time: if it were installed, no test would see that the package forgot it
+FOR_IMAGES = ("bubblewrap", "skopeo", "umoci")
 REPOSITORY = "var/local/offered"
 DISK_MIB = 2048  # programs fetch no files that would leave less than 1 GiB free
 ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -35,6 +36,8 @@ for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; d
     [ -e $hierarchy/cgroup.procs ] || continue
     mkdir -p $hierarchy/$1/$2 && echo 0 >$hierarchy/$1/$2/cgroup.procs || exit 1
 done
+# Since version 258, systemd needs cgroup v2 alone, also on a machine that has both.
+! grep -qx VERSION_CODENAME=resolute "$3/root/etc/os-release" || export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1
 # Without timers: at some times of day, those of apt and dpkg take locks and write backups.
 exec setsid --fork nsenter --net=/run/netns/$2 sh -c 'while
     systemd-nspawn --quiet --boot --register=no --keep-unit --capability=CAP_NET_ADMIN --resolv-conf=off --timezone=off \
@@ -54,7 +57,9 @@ class System(NamedTuple):
 
 # Ubuntu has renamed some of the libraries, so apt must find them by the names that shoal's package knows.
 SYSTEMS = {"debian12": System("bookworm", "fleet", PACKAGES + LINKED, LOADED),
-           "ubuntu24.04": System("noble", "fleet-ubuntu", PACKAGES, LINKED + LOADED)}
+           "ubuntu24.04": System("noble", "fleet-ubuntu", PACKAGES, LINKED + LOADED),
+           **{name: System(release, f"fleet-{name}", (*PACKAGES, "sudo"), LINKED + LOADED + FOR_IMAGES)
+              for name, release in (("debian13", "trixie"), ("ubuntu22.04", "jammy"), ("ubuntu26.04", "resolute"))}}
 DEFAULT_SYSTEM = "debian12"
 
 
@@ -119,15 +124,16 @@ class Fleet(Lab):
 
     tool = "chaos/fleet"
 
-    def up(self, names: list[str], owner: int | None = None, system: str = DEFAULT_SYSTEM) -> "Fleet":
+    def up(self, names: list[str], owner: int | None = None, system: str | dict[str, str] = DEFAULT_SYSTEM) -> "Fleet":
+        """With one system for all hosts, or one for each."""
         missing = why_not()
         if missing:
             raise LabError(missing)
-        root = kept_root(system)
+        roots = {host: kept_root(system if isinstance(system, str) else system[host]) for host in names}
         super().up(names, owner)
         try:
             for host in names:
-                self.furnish(host, root)
+                self.furnish(host, roots[host])
                 self.start(host)
             for host in names:
                 self.wait_booted(host)

@@ -31,6 +31,7 @@ CORES = len(os.sched_getaffinity(0))
 E2E_WORKERS = min(2 * CORES, 12)  # these tests wait about half of the time
 SKIPPED = 77  # the exit status of a script that can't run here
 NEW_SEEDS = 300  # of the cluster simulator
+UBUNTU = ["22.04", "24.04", "26.04"]
 CTEST_OUTPUT_BYTES = str(1 << 20)
 # ThreadSanitizer takes the rooms that have threads, without their slow tests that start none.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
@@ -78,6 +79,9 @@ def output_of(*command: str) -> str:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, errors="replace", check=False).stdout
 
 
+QUIET = [] if output_of("sh", "-c", "ninja --version").startswith("1.10.") else ["--quiet"]  # Ubuntu 22.04's lacks it
+
+
 # ---- jobs: each is a list of commands, which stops at the first that fails
 
 def configure(preset: str) -> list[str]:
@@ -88,7 +92,7 @@ def configure(preset: str) -> list[str]:
 
 
 def build(preset: str, *targets: str) -> list[list[str]]:
-    quiet = [] if preset == "release" and sys.stdout.isatty() else ["--quiet"]  # a terminal gets a line of progress
+    quiet = [] if preset == "release" and sys.stdout.isatty() else QUIET  # a terminal gets a line of progress
     return [configure(preset), ["ninja", "-C", f"build/{preset}", "-j", str(CORES), *quiet, *targets]]
 
 
@@ -122,7 +126,7 @@ LONG_TESTS_NEED = {
 JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "release build": lambda _: build("release"),
     "program build": lambda _: build("release", "smoke_programs"),
-    "unit test build": lambda _: build("release", "--quiet", "unit_quick"),
+    "unit test build": lambda _: build("release", *QUIET, "unit_quick"),
     "asan unit build": lambda _: build("asan", "unit_light"),
     "asan build": lambda _: build("asan"),
     "tsan build": lambda _: build("tsan", *(f"unit_{room}" for room in TSAN_ROOMS)),
@@ -138,7 +142,9 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
     "last release": lambda _: [["sh", "-c", f"tests/older {LAST} || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
-    "root of Ubuntu": lambda _: [["sh", "-c", "tests/debian 24.04 --prepare || true"]],
+    "roots of Ubuntu": lambda shard: [["sh", "-c", f"tests/debian {release} --prepare || true"] for release in shard.of(UBUNTU)],
+    "package of Ubuntu": lambda shard: [["sh", "-c", "tests/debian 22.04 --build || true"]
+                                        for file in shard.of(files_of("tests/fleet")) if file.endswith("test_company.py")],
     "ONNX Runtime": lambda _: fetch("onnxruntime"),
     "tools of long tests": lambda shard: [command for file in shard.of(files_of("tests/e2e"))
                                           for command in LONG_TESTS_NEED.get(Path(file).stem, [])],
@@ -344,6 +350,11 @@ def fresh_system(results: Results, name: str, release: str, *options: str) -> No
         results.fail(f"{system}:quickstart", "it failed, or the tests could not be built; see above")
 
 
+def ubuntu(results: Results, shard: Shard) -> None:
+    for release in shard.of(UBUNTU):
+        fresh_system(results, "ubuntu", release)
+
+
 @dataclass(frozen=True)
 class Part:
     jobs: list[str]
@@ -357,7 +368,7 @@ PARTS = {
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
     "unprivileged": Part([RELEASE], unprivileged),
     "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
-    "fleet": Part([RELEASE, "root of hosts", "older releases"],
+    "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
     "differential": Part([RELEASE, "transformers"],
@@ -375,7 +386,7 @@ PARTS = {
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
         results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),
     "debian13": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13")),
-    "ubuntu": Part(["root of Ubuntu"], lambda results, _: fresh_system(results, "ubuntu", "24.04")),
+    "ubuntu": Part(["roots of Ubuntu"], ubuntu),
     # Last, so that clang-tidy has run in the background by then.
     "lint": Part([RELEASE, "ruff", "mypy", "shellcheck", "clang-tidy on changes"], lambda results, _: results.passed.append("lint")),
     "tidy": Part([RELEASE, "clang-tidy"], lambda results, _: results.passed.append("tidy")),

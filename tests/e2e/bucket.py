@@ -1,13 +1,19 @@
-"""A small S3 store on loopback. Each subfolder is a bucket; it checks signatures, and lists two objects a page."""
+"""A small S3 store on loopback. Each subfolder is a bucket; it checks signatures, and lists two objects a page.
+Slow tests start the real SeaweedFS instead."""
 
 import hashlib
 import hmac
+import json
 import os
 import re
+import socket
+import subprocess
 import urllib.parse
 from xml.sax.saxutils import escape
 
 from tests.e2e import source
+from tests.e2e.cluster import wait_for
+from tests.e2e.fleet import free_port
 
 KEYS = {"AWS_ACCESS_KEY_ID": "shoal-test", "AWS_SECRET_ACCESS_KEY": "hidden/secret+" * 5}  # longer than HMAC's block
 SESSION = "hidden-session"
@@ -70,3 +76,33 @@ class Store(source.Source):
         super().__init__(folder)
         self.RequestHandlerClass = Handler
         self.secret = KEYS["AWS_SECRET_ACCESS_KEY"]
+
+
+def start_server(stack, log, words, port, address="127.0.0.1"):
+    process = stack.enter_context(subprocess.Popen(words, stdout=stack.enter_context(log.open("w")), stderr=subprocess.STDOUT,
+                                                   cwd=log.parent))
+    stack.callback(process.kill)
+
+    def listens():
+        assert process.poll() is None, log.read_text()
+        with socket.socket() as probe:
+            return probe.connect_ex((address, port)) == 0
+
+    wait_for(f"port {port}", listens)
+
+
+def start_store(stack, weed, folder, address="127.0.0.1", *others):
+    """The real SeaweedFS. Returns the ports of its S3 API and of its filer, which takes uploads without a signature. Its certificate
+    is valid for the other addresses, too."""
+    names = ",".join(f"IP:{one}" for one in (address, *others))
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=store", "-addext",
+                    f"subjectAltName={names}", "-keyout", "key.pem", "-out", "ca.pem"], cwd=folder, capture_output=True, check=True)
+    keys = {"accessKey": KEYS["AWS_ACCESS_KEY_ID"], "secretKey": KEYS["AWS_SECRET_ACCESS_KEY"]}
+    (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "shoal", "credentials": [keys], "actions": ["Read", "List"]}]}))
+    (folder / "data").mkdir()
+    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    start_server(stack, folder / "store.out",
+                 [weed, "-logtostderr", "server", f"-ip={address}", f"-ip.bind={address}", "-dir=data", "-master.telemetry=false",
+                  "-master.volumeSizeLimitMB=256", "-volume.max=32", "-s3", "-s3.config=s3.json", "-s3.cert.file=ca.pem",
+                  "-s3.key.file=key.pem", "-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items())], ports["s3.port"], address)
+    return ports["s3.port"], ports["filer.port"]

@@ -24,7 +24,8 @@ def open_stream(url: str, key: str, path: str, body: dict[str, Any] | None = Non
     """POSTs the body, or GETs without one."""
     parts = urllib.parse.urlsplit(url)
     assert parts.hostname is not None
-    connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=120)
+    kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
+    connection = kind(parts.hostname, parts.port, timeout=120)
     headers = {"Authorization": f"Bearer {key}", "x-shoal-event-ids": "1"}
     if last is not None:
         headers["Last-Event-ID"] = last

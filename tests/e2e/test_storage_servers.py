@@ -1,48 +1,17 @@
 """A model from the real SeaweedFS, over TLS with a private authority, through the real tinyproxy with a password."""
 
 import contextlib
-import json
-import socket
 import subprocess
 
 import pytest
 
-from tests.e2e.bucket import KEYS, set_environment
-from tests.e2e.cluster import wait_for
+from tests.e2e.bucket import KEYS, set_environment, start_server, start_store
 from tests.e2e.fleet import free_port
 from tests.e2e.swarm import Nodes, answer
 from tests.e2e.tools import fetched_tool, ran_without_network
 from tests.support.tiny_model import TinyModel
 
 pytestmark = [pytest.mark.long, pytest.mark.outside]
-
-
-def start(stack, log, words, port):
-    process = stack.enter_context(subprocess.Popen(words, stdout=stack.enter_context(log.open("w")), stderr=subprocess.STDOUT,
-                                                   cwd=log.parent))
-    stack.callback(process.kill)
-
-    def listens():
-        assert process.poll() is None, log.read_text()
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    wait_for(f"port {port}", listens)
-
-
-def start_store(stack, weed, folder):
-    """Returns the ports of its S3 API and of its filer, which takes uploads without a signature."""
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=store", "-addext",
-                    "subjectAltName=IP:127.0.0.1", "-keyout", "key.pem", "-out", "ca.pem"], cwd=folder, capture_output=True, check=True)
-    keys = {"accessKey": KEYS["AWS_ACCESS_KEY_ID"], "secretKey": KEYS["AWS_SECRET_ACCESS_KEY"]}
-    (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "shoal", "credentials": [keys], "actions": ["Read", "List"]}]}))
-    (folder / "data").mkdir()
-    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
-    start(stack, folder / "store.out",
-          [weed, "-logtostderr", "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-dir=data", "-master.telemetry=false",
-           "-master.volumeSizeLimitMB=16", "-volume.max=32", "-s3", "-s3.config=s3.json", "-s3.cert.file=ca.pem",
-           "-s3.key.file=key.pem", "-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items())], ports["s3.port"])
-    return ports["s3.port"], ports["filer.port"]
 
 
 def test_a_model_comes_from_seaweedfs_through_a_proxy(request, tmp_path, monkeypatch):
@@ -57,7 +26,7 @@ def test_a_model_comes_from_seaweedfs_through_a_proxy(request, tmp_path, monkeyp
         for file in (tmp_path / "model").iterdir():
             subprocess.run(["curl", "-fsS", "-F", f"file=@{file}", f"http://127.0.0.1:{filer}/buckets/models/r%26d/v%203/"], check=True)
         (tmp_path / "proxy.conf").write_text(f"Listen 127.0.0.1\nPort {proxy}\nConnectPort {store}\nBasicAuth shoal hidden\n")
-        start(stack, tmp_path / "proxy.out", [tinyproxy, "-d", "-c", "proxy.conf"], proxy)
+        start_server(stack, tmp_path / "proxy.out", [tinyproxy, "-d", "-c", "proxy.conf"], proxy)
         right = {**KEYS, "AWS_CA_BUNDLE": tmp_path / "ca.pem", "https_proxy": f"http://shoal:hidden@127.0.0.1:{proxy}"}
         monkeypatch.setenv("AWS_ENDPOINT_URL", f"https://127.0.0.1:{store}")
         nodes = Nodes(tmp_path)

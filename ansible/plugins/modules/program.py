@@ -60,7 +60,7 @@ done:
 FIRST_START = "/var/lib/shoal/coordinator/first-start"  # the coordinator's mark that its log was made
 DROP_IN = "/run/systemd/system/shoal-coordinator.service.d/first-start.conf"
 PROPERTIES = ("LoadState", "ActiveState", "UnitFileState", "FragmentPath", "MainPID", "InvocationID", "StatusText",
-              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode", "NeedDaemonReload")
+              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode")
 HAS_LEADER = ("leads", "following")  # how a coordinator's status then begins
 POLL_S = 0.2
 USAGE = "2"  # the exit status of a program that can't run with these options, however often it is tried
@@ -76,6 +76,7 @@ class Program:
     def __init__(self, module: Any) -> None:
         self.module, self.name = module, module.params["name"]
         self.unit = f"shoal-{self.name}.service"
+        self.drop_in = f"/etc/systemd/system/{self.unit}.d/ansible.conf"
 
     def control(self, *words: str, check: bool = True) -> str:
         code, output, said = self.module.run_command(["systemctl", *words])
@@ -114,7 +115,7 @@ class Program:
 
     def has_former_unit(self, state: dict[str, str]) -> bool:
         """systemd hands a key over, and sets the sandbox up, when it starts a unit; reloading keeps both."""
-        files = (f"{ETC}/{self.name}.key", f"/etc/systemd/system/{self.unit}.d/ansible.conf")
+        files = (f"{ETC}/{self.name}.key", self.drop_in)
         return any(os.stat(path).st_ctime > seconds(state["ActiveEnterTimestamp"]) for path in files if os.path.exists(path))
 
     # ---- start and stop
@@ -165,7 +166,7 @@ class Program:
         has_leader = self.name == "coordinator" and state["ActiveState"] == "active" and state["StatusText"].startswith(HAS_LEADER)
         if has_leader:
             self.wait_until_dispensable()
-        if state["NeedDaemonReload"] == "yes":
+        if os.path.exists(self.drop_in):  # systemd does not always notice a new one
             self.control("daemon-reload")
         self.control("restart", "--no-block", self.unit)
         self.wait("InvocationID", state, "ready", HAS_LEADER if has_leader else ("",))

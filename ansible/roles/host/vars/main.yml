@@ -34,6 +34,7 @@ host_variables: >-
   | combine(host_environment) }}
 
 # What the unit of host_program has to allow: a folder outside of its state, a port below 1024, and a container's mounts.
+# RestrictSUIDSGID also forbids openat2, which newer versions of bubblewrap need.
 host_drop_in: /etc/systemd/system/shoal-{{ host_program }}.service.d/ansible.conf
 host_folder: "{{ host_options.models | default(host_options.batches) | default('') | regex_replace('^/var/lib/shoal/' ~ host_program ~ '/.*', '') }}"
 host_has_low_port: >-
@@ -44,4 +45,4 @@ host_allowances: >-
   {{ (['ReadWritePaths=' ~ host_folder | replace('%', '%%') | to_json(ensure_ascii=false)] if host_folder else [])
   + (['AmbientCapabilities=CAP_NET_BIND_SERVICE', 'CapabilityBoundingSet=CAP_NET_BIND_SERVICE', 'PrivateUsers=no']
   if host_has_low_port | bool else [])
-  + (['RestrictNamespaces=user mnt', 'SystemCallFilter=@mount capset'] if host_has_images | bool else []) }}
+  + (['RestrictNamespaces=user mnt', 'RestrictSUIDSGID=no', 'SystemCallFilter=@mount capset'] if host_has_images | bool else []) }}

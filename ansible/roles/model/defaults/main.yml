@@ -10,7 +10,7 @@ model_spread: "{{ model_folder == '/var/lib/shoal/models' }}"
 
 # What clients call the model of shoal_model.
 model_name: >-
-  {{ shoal_model | normpath | basename | lower | regex_replace('[:@].*$', '') | regex_replace('(\.gguf)$', '')
+  {{ shoal_model | regex_replace('/+$', '') | basename | lower | regex_replace('[:@].*$', '') | regex_replace('(\.gguf)$', '')
   | regex_replace('[-.](q[0-9]\w*|iq[0-9]\w*|f16|f32|bf16)$', '') }}
 
 # How many replicas of it: one on each worker. A number or a range in the fleet file comes first.

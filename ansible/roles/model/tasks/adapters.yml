@@ -22,7 +22,7 @@
 
 - name: Copy the adapters
   ansible.builtin.copy:
-    src: "{{ [inventory_dir | default('.', true), item.item.value] | path_join | normpath }}"
+    src: "{{ [inventory_dir | default('.', true), item.item.value] | path_join | regex_replace('/+$', '') }}"
     dest: "{{ model_folder }}/adapters/{{ item.digest[:12] }}/"
     mode: "0644"
     directory_mode: "0755"
@@ -41,5 +41,5 @@
   run_once: true
   vars:
     model_adapter_path: >-
-      {{ [model_folder, 'adapters', item.digest[:12], item.item.value | normpath | basename] | path_join
+      {{ [model_folder, 'adapters', item.digest[:12], item.item.value | regex_replace('/+$', '') | basename] | path_join
       if item.digest else item.item.value }}
