@@ -138,10 +138,12 @@ static bool can_stand_in(const struct router *router, const struct request *requ
     const uint64_t room = fleet_capacity(&router->fleet, fallback->name);
     const uint64_t its_lacks =
         fleet_lacks(&router->fleet, fallback->name, view_host(&router->view, entry)->version, &engine);
+    const struct proto_key_block block =
+        quarantine_block(&router->quarantine, request->access.key, fallback->name, router->now_us);
     const uint64_t lacks = its_lacks & ~fleet_lacks(&router->fleet, request->host, own->version, &engine);
     return (!settings_are_of_adapter(entry) || (its_lacks & PROTO_FEATURE_ADAPTERS) == 0) &&
-           entry->demoted_count == 0 && fallback->texts.state == WORDS_READY &&
-           fallback->texts.words->desc->pooling == MODEL_POOLING_NONE &&
+           (block.left_ms == 0 || !block.is_refused) && entry->demoted_count == 0 &&
+           fallback->texts.state == WORDS_READY && fallback->texts.words->desc->pooling == MODEL_POOLING_NONE &&
            prepare_field_that_needs(request, lacks) == NULL &&
            (request->asked.images.count == 0 ||
             (images_why_not(router, entry) == NULL) == (images_why_not(router, own) == NULL)) &&

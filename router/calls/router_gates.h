@@ -15,7 +15,7 @@ enum gate {
     GATE_FIELDS,       /* unknown members are named, or refused */
     GATE_MODEL,        /* which model answers: aliases, weights, fallbacks */
     GATE_FALLBACK,     /* the model's own fallback, if the request would be late */
-    GATE_TRIAL,        /* waits while only a version that may be withdrawn wakes, or serves its region */
+    GATE_TRIAL,        /* waits while it is open which version will serve it */
     GATE_SETTINGS,     /* that model's and the key's: prices, tier, which budgets and limits apply */
     GATE_REGION_EARLY, /* it has no replica where the tenant must stay */
     GATE_LIMITS_EARLY, /* a rate limit that is reached already */

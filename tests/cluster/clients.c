@@ -356,6 +356,8 @@ void clients_count_kill(const struct simulated_stream *stream)
             deadly->first_host = deadly->kills == 0 ? os.current->host : deadly->first_host;
             deadly->first_host_kills += deadly->kills < DEADLY_KILLS_MAX && os.current->host == deadly->first_host;
             deadly->kills++;
+            deadly->tenant->deadly_prompts +=
+                deadly->has_versions && deadly->kills == DEADLY_KILLS_MAX + 1; /* quarantined twice */
             os_log("%s kills engine number %u", deadly->prompt, deadly->kills);
             /* An engine that is told to leave hands it on before it dies. */
             const unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
