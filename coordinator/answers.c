@@ -45,7 +45,8 @@ static struct proto_status_row *add_row(struct proto_status *status, const char 
     return row;
 }
 
-static void add_coordinators(struct proto_status *status, const struct fsm *fsm, const struct answer_leader *leader)
+static void add_coordinators(struct proto_status *status, const struct fsm *fsm, const struct answer_leader *leader,
+                             uint64_t now_us)
 {
     for (size_t i = 0; i < fsm->coordinators_count; i++) {
         const struct fsm_coordinator *coordinator = &fsm->coordinators[i];
@@ -54,10 +55,14 @@ static void add_coordinators(struct proto_status *status, const struct fsm *fsm,
                                                                          : "silent";
         struct proto_status_row *row = add_row(status, "coordinator", coordinator->name, coordinator->endpoint, state);
         for (size_t j = 0; leader->peers != NULL && j < leader->peers->count; j++) {
-            if (strcmp(leader->peers->list[j].name, coordinator->name) ==
-                0) { /* a silent one's last word may say why */
-                row->disk = leader->peers->list[j].disk;
-                row->reason = bytes_of_text(leader->peers->list[j].warning);
+            const struct peers_one *peer = &leader->peers->list[j];
+            if (strcmp(peer->name, coordinator->name) == 0) { /* a silent one's last word may say why */
+                const bool is_one_way = bytes_is(row->state, "silent") && peer->warning[0] == '\0' &&
+                                        peer->heard_us != 0 && now_us < peer->heard_us + PEERS_SILENT_AFTER_US / 2;
+                row->disk = peer->disk;
+                row->reason = bytes_of_text(
+                    is_one_way ? "it reaches the leader, but doesn't answer it. Check its `listen` address and firewall"
+                               : peer->warning);
             }
         }
     }
@@ -567,7 +572,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     struct arena arena;
     arena_init(&arena, ANSWER_ARENA_BYTES);
     answer.rows = mem_new_array(struct proto_status_row, rows_max);
-    add_coordinators(&answer, fsm, leader);
+    add_coordinators(&answer, fsm, leader, now_us);
     add_routers(&answer, fsm, control, now_us, &arena);
     add_nodes(&answer, fsm, control, now_us, &arena);
     if (leader->peers != NULL && leader->roster != NULL) {

@@ -244,8 +244,12 @@ bool shell_peer_is_up(struct shell *shell, size_t position)
 {
     const struct shell_peer *peer = shell->peers[position];
     const uint64_t now_us = loop_now_us(&shell->loop), told_us = shell->reports.list[position].heard_us;
-    return peer->member == shell->self || (peer->heard_us != 0 && now_us - peer->heard_us < SILENT_AFTER_US) ||
-           (told_us != 0 && now_us - told_us < REPORTS_SILENT_AFTER_US);
+    /* A voter that can send but not receive is heard, and adds nothing to a quorum. */
+    const bool follows = !shell->leading || !peer->votes ||
+                         now_us < MAX_OF(peer->answered_us, shell->control.leading_since_us) + REPORTS_SILENT_AFTER_US;
+    const bool is_heard = (peer->heard_us != 0 && now_us - peer->heard_us < SILENT_AFTER_US) ||
+                          (told_us != 0 && now_us - told_us < REPORTS_SILENT_AFTER_US);
+    return peer->member == shell->self || (is_heard && follows);
 }
 
 void shell_fill_voters(struct shell *shell, struct voters *voters)
