@@ -133,16 +133,16 @@ static enum status encode_list(struct encoder *encoder, const struct proto_field
     return STATUS_OK;
 }
 
-/* Big-endian, behind its type, in as few bytes as it fits. Answers the byte behind it, and touches 8. It has no branch, since
- * the lengths of a prompt's ids can't be predicted. */
+/* As a uint16 or uint32, even if fewer bytes would do: a reader's processor can then predict where the next id begins. Answers the
+ * byte behind it, and touches 8. */
 static uint8_t *put_id(uint8_t *to, uint32_t id)
 {
-    static const uint8_t lengths[32] = {1, 1, 1, 1, 1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3,
-                                        5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5, 5}; /* by the highest bit */
-    static const uint64_t types[] = {[2] = 0xcc, [3] = 0xcd, [5] = 0xce};
-    const size_t length = lengths[31 ^ __builtin_clz(id | 1)];
-    store_u64le(to, __builtin_bswap64((uint64_t)id << (64 - 8 * length)) | types[length]);
-    return to + length;
+    if (id <= UINT16_MAX) {
+        store_u32le(to, __builtin_bswap32(0xcd000000 | id << 8));
+        return to + 3;
+    }
+    store_u64le(to, (uint64_t)__builtin_bswap32(id) << 8 | 0xce);
+    return to + 5;
 }
 
 static void encode_ids(struct encoder *encoder, const struct proto_field *field, const void *object)
@@ -151,8 +151,12 @@ static void encode_ids(struct encoder *encoder, const struct proto_field *field,
     size_t count = field_count(field, object);
     const uint32_t *ids = *(const uint32_t *const *)field_at(field, object);
     msgpack_pack_array(&encoder->packer, count);
-    /* As msgpack_pack_uint32 would, which takes a call back for each: prompts have thousands. */
-    for (size_t i = 0; i < count;) {
+    size_t i = 0;
+    for (; count < AT_ONCE && i < count; i++) {
+        msgpack_pack_uint32(&encoder->packer, ids[i]);
+    }
+    /* That takes a call back for each, and prompts have thousands. */
+    while (i < count) {
         uint8_t packed[AT_ONCE * ID_BYTES_MAX], *to = packed;
         for (const size_t end = MIN_OF(i + AT_ONCE, count); i < end; i++) {
             to = put_id(to, ids[i]);

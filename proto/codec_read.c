@@ -169,7 +169,12 @@ size_t codec_read_ids(struct cursor *cursor, uint32_t *ids, size_t count)
     static const uint32_t masks[] = {0x7f, 0xff, 0xffff, 0, 0xffffffff};
     const uint8_t *at = cursor->data + cursor->at, *end = cursor->data + cursor->length;
     size_t i = 0;
-    for (; i < count && end - at >= 8 && *at >> 7 <= widths[*at]; i++) {
+    for (; i < count && end - at >= 8 && (*at == 0xcd || *at >> 7 <= widths[*at]); i++) {
+        if (*at == 0xcd) { /* most of a long array: see put_id */
+            ids[i] = __builtin_bswap32(load_u32le(at)) >> 8 & 0xffff;
+            at += 3;
+            continue;
+        }
         const size_t width = widths[*at];
         ids[i] = (uint32_t)(__builtin_bswap64(load_u64le(at)) >> (56 - 8 * width)) & masks[width];
         at += 1 + width;

@@ -118,7 +118,7 @@ char *mem_strndup(const char *text, size_t length)
 
 void *mem_dup(const void *bytes, size_t length)
 {
-    void *copy = mem_alloc(length);
+    void *copy = mem_realloc_array(NULL, length, 1); /* not zeroed */
     if (length > 0)
         memcpy(copy, bytes, length);
     return copy;

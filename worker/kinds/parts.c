@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -99,25 +100,21 @@ void parts_write_sampling(struct json_writer *json, const struct kind_request *r
     }
 }
 
-#define DIGITS_1(p) p "0", p "1", p "2", p "3", p "4", p "5", p "6", p "7", p "8", p "9"
-#define DIGITS_2(p)                                                                                                    \
-    DIGITS_1(p "0"), DIGITS_1(p "1"), DIGITS_1(p "2"), DIGITS_1(p "3"), DIGITS_1(p "4"), DIGITS_1(p "5"),              \
-        DIGITS_1(p "6"), DIGITS_1(p "7"), DIGITS_1(p "8"), DIGITS_1(p "9")
-
-/* Writes the id and a comma, and may touch ID_BYTES_MAX. A prompt's ids have unpredictable lengths, so six digits are put into
- * one word, and the leading zeros are shifted out. */
+/* Writes the id and a comma, and may touch ID_BYTES_MAX. Each id's text is made once, and kept in one word: its last byte is its length. */
 static uint8_t *put_id(uint8_t *to, uint32_t id)
 {
-    static const uint8_t threes[1000][4] = {DIGITS_2("0"), DIGITS_2("1"), DIGITS_2("2"), DIGITS_2("3"), DIGITS_2("4"),
-                                            DIGITS_2("5"), DIGITS_2("6"), DIGITS_2("7"), DIGITS_2("8"), DIGITS_2("9")};
-    if (id >= 1000000) {
-        return to + snprintf((char *)to, ID_BYTES_MAX, "%" PRIu32 ",", id);
+    static _Atomic uint64_t texts[1 << 19];
+    uint64_t text = id < COUNT_OF(texts) ? atomic_load_explicit(&texts[id], memory_order_relaxed) : 0;
+    if (text != 0) {
+        store_u64le(to, text);
+        return to + (text >> 56);
     }
-    const uint64_t text =
-        load_u32le(threes[id / 1000]) | (uint64_t)load_u32le(threes[id % 1000]) << 24 | (uint64_t)',' << 48;
-    const unsigned zeros = (unsigned)__builtin_ctzll(text & 0xff0f0f0f0f0f) / 8;
-    store_u64le(to, text >> 8 * zeros);
-    return to + 7 - zeros;
+    memset(to, 0, sizeof(text));
+    const uint64_t length = (uint64_t)snprintf((char *)to, ID_BYTES_MAX, "%" PRIu32 ",", id);
+    if (id < COUNT_OF(texts)) {
+        atomic_store_explicit(&texts[id], load_u64le(to) | length << 56, memory_order_relaxed);
+    }
+    return to + length;
 }
 
 void parts_write_ids(struct json_writer *json, const char *key, const uint32_t *ids, size_t count)

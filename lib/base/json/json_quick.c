@@ -21,16 +21,20 @@ struct reader {
 
 /* ---- text -------------------------------------------------------------------------------------------------------- */
 
-size_t json_plain_length(const uint8_t *text, size_t length)
+/* A byte's high bit ends up set if it is one of those that aren't plain (and a borrow may set it for one behind such a byte, which
+ * does no harm). */
+static uint64_t not_plain(uint64_t eight)
 {
     const uint64_t ones = 0x0101010101010101, highs = 0x8080808080808080;
+    const uint64_t quotes = eight ^ (ones * '"'), slashes = eight ^ (ones * '\\');
+    return (eight | (eight - ones * 0x20) | (quotes - ones) | (slashes - ones)) & highs;
+}
+
+size_t json_plain_length(const uint8_t *text, size_t length)
+{
     size_t i = 0;
-    /* Eight at a time: a byte's high bit ends up set if it is one of those that aren't plain (and a borrow may set it for
-     * one behind such a byte, which does no harm). */
     for (; length - i >= 8; i += 8) {
-        const uint64_t eight = load_u64le(text + i);
-        const uint64_t quotes = eight ^ (ones * '"'), slashes = eight ^ (ones * '\\');
-        const uint64_t others = (eight | (eight - ones * 0x20) | (quotes - ones) | (slashes - ones)) & highs;
+        const uint64_t others = not_plain(load_u64le(text + i));
         if (others != 0)
             return i + (size_t)__builtin_ctzll(others) / 8;
     }
@@ -76,10 +80,11 @@ static bool read_code_point(struct reader *reader)
     return true;
 }
 
+static const uint8_t meanings[256] = {
+    ['"'] = '"', ['\\'] = '\\', ['/'] = '/', ['b'] = '\b', ['f'] = '\f', ['n'] = '\n', ['r'] = '\r', ['t'] = '\t'};
+
 static bool read_escape(struct reader *reader)
 {
-    static const uint8_t meanings[256] = {
-        ['"'] = '"', ['\\'] = '\\', ['/'] = '/', ['b'] = '\b', ['f'] = '\f', ['n'] = '\n', ['r'] = '\r', ['t'] = '\t'};
     if (reader->at == reader->end)
         return false;
     const uint8_t c = *reader->at++;
@@ -87,6 +92,36 @@ static bool read_escape(struct reader *reader)
         return read_code_point(reader);
     buf_append_u8(&reader->decoded, meanings[c]);
     return meanings[c] != 0;
+}
+
+/* Code has an escape in every line. Decodes plain bytes and escapes of one letter, 16 bytes at a time, and stops at anything else. */
+static void decode_quickly(struct reader *reader)
+{
+    enum { ROOM = 4096, STEP = 16 };
+    const size_t room = MIN_OF((size_t)(reader->end - reader->at), (size_t)ROOM);
+    uint8_t *to = room > STEP ? buf_reserve(&reader->decoded, room) : NULL;
+    if (to == NULL)
+        return;
+    const uint8_t *at = reader->at;
+    for (const uint8_t *stop = at + room - STEP; at < stop;) {
+        const uint64_t low = not_plain(load_u64le(at)), high = not_plain(load_u64le(at + 8));
+        memcpy(to, at, STEP);
+        if ((low | high) == 0) {
+            at += STEP;
+            to += STEP;
+            continue;
+        }
+        const size_t run = (size_t)__builtin_ctzll(low != 0 ? low : high) / 8 + (low == 0 ? 8 : 0);
+        at += run;
+        to += run;
+        if (*at != '\\' || meanings[at[1]] == 0)
+            break;
+        *to++ = meanings[at[1]];
+        at += 2;
+    }
+    *to = 0;
+    reader->at = at;
+    reader->decoded.length = (size_t)(to - reader->decoded.data);
 }
 
 /* Behind the opening quote. *out points into the text or into `decoded`, and holds until the next string. */
@@ -121,6 +156,7 @@ static bool read_text(struct reader *reader, struct bytes *out)
         }
         if (!read_escape(reader))
             return false;
+        decode_quickly(reader);
         plain = reader->at;
     }
 }

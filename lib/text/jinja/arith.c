@@ -112,13 +112,14 @@ static bool numbers(struct render *render, enum node_kind kind, const struct val
 static bool join_texts(struct render *render, const struct text *a, const struct text *b, struct value *out)
 {
     struct builder builder;
-    bool markup = a->markup || b->markup;
+    if (!a->markup && !b->markup)
+        return text_sum(render, a, b, out);
     builder_init(&builder, render);
-    if (!(markup && !a->markup ? builder_add_escaped(&builder, a) : builder_add_text(&builder, a)) ||
-        !(markup && !b->markup ? builder_add_escaped(&builder, b) : builder_add_text(&builder, b)) ||
+    if (!(a->markup ? builder_add_text(&builder, a) : builder_add_escaped(&builder, a)) ||
+        !(b->markup ? builder_add_text(&builder, b) : builder_add_escaped(&builder, b)) ||
         !builder_finish(&builder, out))
         return false;
-    ((struct text *)(uintptr_t)out->as.text)->markup = markup; /* just made here */
+    ((struct text *)(uintptr_t)out->as.text)->markup = true; /* just made here */
     return true;
 }
 

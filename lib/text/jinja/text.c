@@ -70,7 +70,7 @@ bool builder_add(struct builder *builder, struct bytes bytes, bool client)
 {
     if (!reserve(builder, bytes.length) || !render_spend(builder->render, bytes.length / COPY_PER_STEP))
         return false;
-    if (bytes.length > 0)
+    if (bytes.length > 0 && bytes.data != builder->data + builder->length) /* see text_sum */
         memcpy(builder->data + builder->length, bytes.data, bytes.length);
     builder->length += bytes.length;
     return !client || mark(builder, builder->length - bytes.length, builder->length);
@@ -115,15 +115,44 @@ bool builder_add_point(struct builder *builder, uint32_t code_point, bool client
     return builder_add(builder, bytes_of(bytes, utf8_encode(code_point, bytes)), client);
 }
 
-bool builder_finish(struct builder *builder, struct value *out)
+static bool finish(struct builder *builder, size_t points, struct value *out)
 {
-    if (!value_from_bytes(builder->render, bytes_of(builder->data, builder->length), false, out))
+    if (!value_from_bytes(builder->render, (struct bytes){0}, false, out) ||
+        !render_spend(builder->render, builder->length / COPY_PER_STEP))
         return false;
     struct text *text = (struct text *)(uintptr_t)out->as.text; /* just made, nobody else's yet */
+    text->data = builder->length > 0 ? builder->data : text->data;
+    text->length = builder->length;
+    text->points = points;
     text->spans = builder->spans;
     text->traces = builder->traces;
     text->spans_count = builder->spans_count;
     return true;
+}
+
+bool builder_finish(struct builder *builder, struct value *out)
+{
+    return finish(builder, text_count_points(bytes_of(builder->data, builder->length)), out);
+}
+
+/* In a chain of sums, such as start + content + end + newline, the long part is copied once. */
+bool text_sum(struct render *render, const struct text *a, const struct text *b, struct value *out)
+{
+    struct builder builder;
+    builder_init(&builder, render);
+    if (a->data == render->sum.data && a->length == render->sum.length &&
+        b->length <= render->sum.capacity - a->length) {
+        builder.data = render->sum.data;
+        builder.capacity = render->sum.capacity;
+    }
+    if (!reserve(&builder, a->length + b->length) || !builder_add_text(&builder, a) || !builder_add_text(&builder, b))
+        return false;
+    if (builder.capacity > RENDER_SMALL_BYTES) { /* a loop may take smaller ones back */
+        render->sum.data = builder.data;
+        render->sum.length = builder.length;
+        render->sum.capacity = builder.capacity;
+    }
+    return finish(&builder, a->points + b->points, out);
 }
 
 /* ---- parts of texts ----------------------------------------------------------------------------------------- */

@@ -95,7 +95,7 @@ bool value_undefined(struct render *render, struct undefined why, struct value *
 }
 
 /* All bytes but those that continue a character, whose highest two bits are 10: eight at a time. */
-static size_t count_points(struct bytes bytes)
+size_t text_count_points(struct bytes bytes)
 {
     const uint64_t ones = 0x0101010101010101;
     size_t points = bytes.length, i = 0;
@@ -123,7 +123,7 @@ bool value_from_bytes(struct render *render, struct bytes bytes, bool client, st
     /* An empty text has a place, too: pointers into it are computed. */
     if (bytes.length == 0)
         bytes = BYTES_LITERAL("");
-    *text = (struct text){.data = bytes.data, .length = bytes.length, .points = count_points(bytes)};
+    *text = (struct text){.data = bytes.data, .length = bytes.length, .points = text_count_points(bytes)};
     if (span != NULL) {
         *span = (struct span){.begin = 0, .end = bytes.length};
         text->spans = span;

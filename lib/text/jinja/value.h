@@ -147,6 +147,10 @@ struct render {
     unsigned tracing; /* a bit for each one that value_from_json is inside of */
     uint64_t hash_seed;
     int64_t now_s;
+    struct {
+        uint8_t *data;
+        size_t length, capacity;
+    } sum; /* the last long text that `+` made: the next `+` may go on behind it */
 };
 
 /* ---- the machine ---- */
@@ -236,6 +240,7 @@ bool builder_add_object(struct builder *builder,
                         const struct value *value);                         /* repr() of loop or macro (jinja_exec.c) */
 bool builder_add_escaped(struct builder *builder, const struct text *text); /* for HTML, as markupsafe */
 bool builder_finish(struct builder *builder, struct value *out);
+bool text_sum(struct render *render, const struct text *a, const struct text *b, struct value *out); /* a + b */
 static inline bool builder_add_literal(struct builder *builder, const char *text)
 {
     return builder_add(builder, bytes_of_text(text), false);
@@ -243,6 +248,7 @@ static inline bool builder_add_literal(struct builder *builder, const char *text
 
 /* [begin, end) in bytes, on character boundaries. */
 bool text_slice(struct render *render, const struct text *text, size_t begin, size_t end, struct value *out);
+size_t text_count_points(struct bytes bytes);              /* code points */
 size_t text_offset(const struct text *text, size_t point); /* the byte where code point number `point` starts */
 size_t text_find(const struct text *text, struct bytes part, size_t from); /* SIZE_MAX: not there */
 bool text_equals(const struct text *text, const char *literal);

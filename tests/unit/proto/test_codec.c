@@ -283,6 +283,27 @@ static void arena_maximum_is_kept(void **state)
     buf_free(&frame);
 }
 
+static void long_prompts_survive(void **state)
+{
+    (void)state;
+    struct buf frame;
+    struct arena arena;
+    struct proto_message message;
+    uint32_t ids[1300];
+    for (uint32_t i = 0; i < COUNT_OF(ids); i++) {
+        ids[i] = (UINT32_MAX >> i % 32) + i / 32 % 2; /* on both sides of each width's end */
+    }
+    struct proto_submit submit = {.ids = ids, .ids_count = COUNT_OF(ids)};
+    buf_init(&frame, 1 << 20);
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(proto_encode(&frame, PROTO_SUBMIT, &submit, NULL), STATUS_OK);
+    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, NULL), STATUS_OK);
+    assert_int_equal(message.any.submit.ids_count, COUNT_OF(ids));
+    assert_memory_equal(message.any.submit.ids, ids, sizeof(ids));
+    arena_free(&arena);
+    buf_free(&frame);
+}
+
 static void encoder_refuses_what_decoders_would(void **state)
 {
     (void)state;
@@ -333,6 +354,7 @@ int main(void)
         cmocka_unit_test(depth_is_limited_without_recursion),
         cmocka_unit_test(oversized_frames_are_refused),
         cmocka_unit_test(arena_maximum_is_kept),
+        cmocka_unit_test(long_prompts_survive),
         cmocka_unit_test(encoder_refuses_what_decoders_would),
         cmocka_unit_test(zeros_are_left_out),
     };

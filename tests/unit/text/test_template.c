@@ -113,6 +113,9 @@ static void expressions(void **state)
     (void)state;
     static const struct case_of cases[] = {
         {"{{ 1 + 2 * 3 }} {{ 7 // 2 }} {{ -7 // 2 }} {{ -7 % 3 }} {{ 7 / 2 }} {{ 2 ** 3 }}", "7 3 -4 2 3.5 8"},
+        {"{% set s = 'é' * 2000 + 'a' %}{% set b = s + 'b' %}{% set c = s + 'c' + s[-1] %}{{ s[-2:] }} {{ b[-2:] }} {{ "
+         "c[-3:] }} {{ c | length }}",
+         "éa ab aca 2003"}, /* long sums share memory */
         {"{{ 'a' ~ 1 ~ 2 }}{{ 'b' ~ none }}", "a12bNone"},
         {"{{ 1 ~ 2 + 3 if false else 'x' }}", "x"},
         {"{{ 1 < 2 < 3 }} {{ 3 > 2 > 2 }} {{ 1 == 1.0 }} {{ 'a' != 'b' }}", "True False True True"},

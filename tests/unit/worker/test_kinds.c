@@ -266,8 +266,8 @@ static void ids_of_every_length_are_written_in_decimal(void **state)
         char expected[64];
         struct json_writer json = json_writer_of(&body, JSON_COMPACT);
         buf_clear(&body);
-        parts_write_ids(&json, NULL, (uint32_t[]){(uint32_t)id, 0}, 2);
-        (void)snprintf(expected, sizeof(expected), "[%u,0]", (unsigned)id);
+        parts_write_ids(&json, NULL, (uint32_t[]){(uint32_t)id, (uint32_t)id, 0}, 3);
+        (void)snprintf(expected, sizeof(expected), "[%u,%u,0]", (unsigned)id, (unsigned)id);
         assert_string_equal(buf_text(&body), expected);
     }
     buf_free(&body);

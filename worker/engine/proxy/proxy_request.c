@@ -26,9 +26,9 @@ static enum status check_lengths(const struct target *target, const struct engin
         return error_set(error, STATUS_LIMIT, "%u prompt tokens and max_tokens %u exceed the context of %u tokens",
                          stream->prompt_tokens, stream->max_tokens, target->facts.context_tokens);
     }
+    const bool takes_images = request->images != NULL && request->images->placeholder < target->ids_end;
     for (uint32_t i = 0; i < stream->ids_count; i++) {
-        const bool is_image = request->images != NULL && image_is_id(stream->ids[i]);
-        if ((is_image ? request->images->placeholder : stream->ids[i]) >= target->ids_end) {
+        if (stream->ids[i] >= target->ids_end && !(takes_images && image_is_id(stream->ids[i]))) {
             return error_set(error, STATUS_INVALID, "id %u at position %u is outside the vocabulary of %u",
                              stream->ids[i], i, target->ids_end);
         }

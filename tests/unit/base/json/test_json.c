@@ -244,6 +244,33 @@ static void quick_and_slow_read_alike(void **state)
     assert_true(taken > 10000);
 }
 
+static void long_strings_with_escapes_are_read_alike(void **state)
+{
+    (void)state;
+    static const char *const parts[] = {"x", "some plain text", "\\n", "\\\"", "\\\\", "\\u00e9", "\xc3\xa9"};
+    static const char *const faults[] = {"", "", "", "\\x", "\t", "\xc3"};
+    struct rng rng;
+    struct buf text;
+    rng_init(&rng, 6);
+    buf_init(&text, 1 << 20);
+    for (int round = 0; round < 2000; round++) {
+        const char *fault = faults[rng_below(&rng, COUNT_OF(faults))];
+        const uint64_t count = 1 + rng_below(&rng, round % 10 == 0 ? 3000 : 30), faulty = rng_below(&rng, count);
+        buf_clear(&text);
+        buf_append_text(&text, "\"");
+        for (uint64_t i = 0; i < count; i++) {
+            buf_append_text(&text, i == faulty ? fault : "");
+            buf_append_text(&text, parts[rng_below(&rng, COUNT_OF(parts) - (round % 20 == 0 ? 2 : 0))]);
+        }
+        buf_append_text(&text, "\"");
+        struct json *quick = json_quick_read(buf_bytes(&text));
+        assert_int_equal(quick != NULL, fault[0] == '\0');
+        json_free(quick);
+        assert_read_alike(buf_bytes(&text));
+    }
+    buf_free(&text);
+}
+
 /* Whatever requests have is its. */
 static void requests_are_read_quickly(void **state)
 {
@@ -489,6 +516,7 @@ int main(void)
         cmocka_unit_test(members_keep_their_order),
         cmocka_unit_test(strictness),
         cmocka_unit_test(quick_and_slow_read_alike),
+        cmocka_unit_test(long_strings_with_escapes_are_read_alike),
         cmocka_unit_test(requests_are_read_quickly),
         cmocka_unit_test(depth_is_bounded),
         cmocka_unit_test(whole_reals_are_integers),
