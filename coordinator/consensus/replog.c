@@ -1,6 +1,7 @@
 /* replog: see replog.h. Puts log, io, safe and libraft together. */
 #include "coordinator/consensus/replog.h"
 
+#include <limits.h>
 #include <raft.h>
 #include <string.h>
 
@@ -15,7 +16,7 @@
 #include "coordinator/consensus/safe.h"
 #include "coordinator/consensus/wal.h"
 
-enum { PROPOSALS_MAX = 4096 };
+enum { PROPOSALS_MAX = 4096, BATCHES_MAX = 2 /* under way */, BATCH_MAX = 128, BATCH_BYTES_MAX = 256 << 10 };
 
 struct proposal {
     union {
@@ -23,6 +24,8 @@ struct proposal {
         struct raft_barrier barrier;
     } request;
     uint64_t index;
+    struct raft_buffer held; /* its command, until libraft has it */
+    unsigned batch_count;    /* of a batch's first one, which has the request; the others follow it in the list */
     struct list node;
     struct replog *replog;
     struct replog_propose *propose;
@@ -42,9 +45,11 @@ struct replog {
     struct io io;
     struct safe safe;
     struct membership membership;
-    struct list waiting; /* proposals under way */
-    struct list done;    /* proposals whose callback is due */
-    size_t waiting_count;
+    struct list held;     /* proposals that will go out together when an earlier batch is applied */
+    struct list waiting;  /* proposals under way */
+    struct list done;     /* proposals whose callback is due */
+    size_t waiting_count; /* with the held ones */
+    unsigned batches;
     struct role role; /* as last reported */
     /* A snapshot that is being written. */
     struct freeze freeze;
@@ -372,6 +377,7 @@ enum status replog_open(const struct replog_config *config, struct replog **out,
         return status;
     struct replog *replog = mem_new(struct replog);
     replog->config = *config;
+    list_init(&replog->held);
     list_init(&replog->waiting);
     list_init(&replog->done);
     struct replog_config io_config = *config;
@@ -392,6 +398,7 @@ static void drop_proposals(struct list *list)
     while (!list_empty(list)) {
         struct proposal *proposal = LIST_ENTRY(list_first(list), struct proposal, node);
         list_remove(&proposal->node);
+        raft_free(proposal->held.base);
         mem_free(proposal);
     }
 }
@@ -401,6 +408,7 @@ void replog_close(struct replog *replog)
     if (replog->taking != NULL)
         end_taking(replog, RAFT_CANCELED);
     raft_close(&replog->raft, NULL); /* fails what waits, then closes safe and io, all before it returns */
+    drop_proposals(&replog->held);
     drop_proposals(&replog->waiting);
     drop_proposals(&replog->done);
     mem_free(replog);
@@ -424,8 +432,11 @@ static void report_role(struct replog *replog)
     replog->config.on_role(replog->config.context, role.leading, role.leader, role.term);
 }
 
+static void release_held(struct replog *replog, unsigned batches_max);
+
 static void report(struct replog *replog)
 {
+    release_held(replog, BATCHES_MAX);
     while (!list_empty(&replog->done)) {
         struct proposal *proposal = LIST_ENTRY(list_first(&replog->done), struct proposal, node);
         list_remove(&proposal->node);
@@ -473,17 +484,70 @@ void replog_reconnected(struct replog *replog, uint64_t raft_id)
 static void finish(struct proposal *proposal, int rv, raft_index index)
 {
     struct replog *replog = proposal->replog;
-    proposal->status = rv == 0 ? STATUS_OK : STATUS_UNREACHABLE;
+    proposal->status = rv == 0 ? STATUS_OK : rv == RAFT_NOTLEADER ? STATUS_NOT_LEADER : STATUS_UNREACHABLE;
     proposal->index = index;
     list_remove(&proposal->node);
     list_push_back(&replog->done, &proposal->node);
     replog->waiting_count--;
 }
 
+static void finish_batch(struct proposal *proposal, int rv, raft_index last_index)
+{
+    for (unsigned left = proposal->batch_count; left-- > 0;) {
+        struct proposal *next = left > 0 ? LIST_ENTRY(proposal->node.next, struct proposal, node) : NULL;
+        finish(proposal, rv, rv == 0 ? last_index - left : 0);
+        proposal = next;
+    }
+}
+
 static void on_applied(struct raft_apply *request, int rv, void *result)
 {
     (void)result;
-    finish(request->data, rv, request->index);
+    struct proposal *first = request->data;
+    first->replog->batches--;
+    finish_batch(first, rv, request->index);
+}
+
+/* What libraft left to be done after a call from outside. */
+static enum status settled(struct replog *replog, enum status status)
+{
+    safe_settle(&replog->safe);
+    io_settle(&replog->io);
+    return status;
+}
+
+/* Gives libraft the oldest held proposals. A batch costs the same messages and syncs as one entry. */
+static void release_batch(struct replog *replog)
+{
+    struct proposal *first = LIST_ENTRY(list_first(&replog->held), struct proposal, node);
+    struct raft_buffer commands[BATCH_MAX];
+    unsigned count = 0;
+    for (size_t bytes = 0; count < BATCH_MAX && bytes < BATCH_BYTES_MAX && !list_empty(&replog->held); count++) {
+        struct proposal *proposal = LIST_ENTRY(list_first(&replog->held), struct proposal, node);
+        list_remove(&proposal->node);
+        list_push_back(&replog->waiting, &proposal->node);
+        commands[count] = proposal->held;
+        bytes += proposal->held.len;
+        proposal->held = (struct raft_buffer){0};
+    }
+    first->batch_count = count;
+    first->request.command.data = first;
+    const int rv = raft_apply(&replog->raft, &first->request.command, commands, count, on_applied);
+    if (rv == 0) {
+        first->request.command.index += count - 1; /* libraft would call back after the first entry */
+        replog->batches++;
+        (void)settled(replog, STATUS_OK);
+        return;
+    }
+    for (unsigned i = 0; i < count; i++)
+        raft_free(commands[i].base);
+    finish_batch(first, rv, 0);
+}
+
+static void release_held(struct replog *replog, unsigned batches_max)
+{
+    while (!list_empty(&replog->held) && replog->batches < batches_max)
+        release_batch(replog);
 }
 
 static void on_barrier(struct raft_barrier *request, int rv)
@@ -493,33 +557,19 @@ static void on_barrier(struct raft_barrier *request, int rv)
 
 static enum status check_room(const struct replog *replog)
 {
-    if (!safe_leading(&replog->safe))
+    if (!safe_leading(&replog->safe) || replog->raft.transfer != NULL) /* leadership is being handed on */
         return STATUS_NOT_LEADER;
     return replog->waiting_count >= PROPOSALS_MAX ? STATUS_FULL : STATUS_OK;
 }
 
-static struct proposal *add_proposal(struct replog *replog, struct replog_propose *propose)
+static struct proposal *add_proposal(struct replog *replog, struct list *list, struct replog_propose *propose)
 {
     struct proposal *proposal = mem_new(struct proposal);
     proposal->replog = replog;
     proposal->propose = propose;
-    list_push_back(&replog->waiting, &proposal->node);
+    list_push_back(list, &proposal->node);
     replog->waiting_count++;
     return proposal;
-}
-
-/* What libraft said to it: refused while leadership is being handed on. */
-static enum status submitted(struct replog *replog, struct proposal *proposal, int rv)
-{
-    if (rv != 0) {
-        list_remove(&proposal->node);
-        replog->waiting_count--;
-        mem_free(proposal);
-        return STATUS_NOT_LEADER;
-    }
-    safe_settle(&replog->safe);
-    io_settle(&replog->io);
-    return STATUS_OK;
 }
 
 enum status replog_propose(struct replog *replog, struct replog_propose *propose, struct bytes command)
@@ -535,13 +585,9 @@ enum status replog_propose(struct replog *replog, struct replog_propose *propose
     if (buffer.base == NULL)
         return STATUS_NO_MEMORY;
     memcpy(buffer.base, command.data, command.length);
-    struct proposal *proposal = add_proposal(replog, propose);
-    proposal->request.command.data = proposal;
-    /* one buffer at a time: with more, libraft calls back after the first */
-    const int rv = raft_apply(&replog->raft, &proposal->request.command, &buffer, 1, on_applied);
-    if (rv != 0)
-        raft_free(buffer.base);
-    return submitted(replog, proposal, rv);
+    add_proposal(replog, &replog->held, propose)->held = buffer;
+    release_held(replog, BATCHES_MAX);
+    return STATUS_OK;
 }
 
 enum status replog_barrier(struct replog *replog, struct replog_propose *propose)
@@ -549,9 +595,13 @@ enum status replog_barrier(struct replog *replog, struct replog_propose *propose
     const enum status status = check_room(replog);
     if (status != STATUS_OK)
         return status;
-    struct proposal *proposal = add_proposal(replog, propose);
+    release_held(replog, UINT_MAX); /* the log has everything in the order of the calls */
+    struct proposal *proposal = add_proposal(replog, &replog->waiting, propose);
     proposal->request.barrier.data = proposal;
-    return submitted(replog, proposal, raft_barrier(&replog->raft, &proposal->request.barrier, on_barrier));
+    const int rv = raft_barrier(&replog->raft, &proposal->request.barrier, on_barrier);
+    if (rv != 0)
+        finish(proposal, rv, 0);
+    return settled(replog, STATUS_OK);
 }
 
 /* ---- members ----------------------------------------------------------------------------------------------------- */
@@ -563,16 +613,9 @@ size_t replog_seats(const struct replog *replog, struct replog_seat out[REPLOG_M
     return membership_seats(&replog->membership, out);
 }
 
-/* What libraft left to be done after a call from outside. */
-static enum status settled(struct replog *replog, enum status status)
-{
-    safe_settle(&replog->safe);
-    io_settle(&replog->io);
-    return status;
-}
-
 enum status replog_assign(struct replog *replog, uint64_t raft_id, enum replog_role role)
 {
+    release_held(replog, UINT_MAX);
     return settled(replog, membership_assign(&replog->membership, raft_id, role));
 }
 

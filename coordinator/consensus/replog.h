@@ -98,7 +98,7 @@ struct replog_config {
 struct replog_propose {
     void *context;
     /* OK: applied at index. UNREACHABLE: leadership was lost, unknown whether it will be applied: retry with the same
-     * id. */
+     * id. NOT_LEADER: leadership ended before it entered the log. */
     void (*done)(struct replog_propose *propose, enum status status, uint64_t index);
 };
 
@@ -131,7 +131,7 @@ void replog_reconnected(struct replog *replog, uint64_t raft_id);
 
 /* Answers OK when the command is under way: `propose` then stays the caller's until done ran. NOT_LEADER and FULL (too
  * many under way): certainly not applied, done never runs. LIMIT, INVALID: no command of 1 to 1 MiB. The command is
- * copied. */
+ * copied. Under load it waits for an earlier batch, and goes out with the others that have come meanwhile. */
 MUST_CHECK enum status replog_propose(struct replog *replog, struct replog_propose *propose, struct bytes command);
 
 /* For reads: done answers OK when all that was committed before this call is applied here, and this voter has led all the

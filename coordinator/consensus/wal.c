@@ -44,8 +44,8 @@ struct wal {
     bool has_snapshot_writer;
     struct wal_files files; /* the writer's */
 
-    pthread_mutex_t mutex; /* what follows */
-    pthread_cond_t changed;
+    pthread_mutex_t mutex;                /* what follows */
+    pthread_cond_t changed, has_snapshot; /* the second one is for the thread that writes snapshots */
     struct list jobs;
     size_t queued_bytes;
     uint64_t durable;
@@ -97,6 +97,7 @@ static void stop_threads(struct wal *wal)
     pthread_mutex_lock(&wal->mutex);
     wal->stopping = true;
     pthread_cond_broadcast(&wal->changed);
+    pthread_cond_signal(&wal->has_snapshot);
     pthread_mutex_unlock(&wal->mutex);
     if (wal->has_snapshot_writer)
         CHECK(pthread_join(wal->snapshot_writer, NULL) == 0);
@@ -121,6 +122,7 @@ static void destroy(struct wal *wal)
         close(wal->event);
     pthread_mutex_destroy(&wal->mutex);
     pthread_cond_destroy(&wal->changed);
+    pthread_cond_destroy(&wal->has_snapshot);
     wal_files_close(&wal->files);
     mem_free(wal->folder);
     mem_free(wal);
@@ -145,7 +147,8 @@ enum status wal_open(const struct wal_config *config, struct wal **out, struct w
     wal->next_index = loaded->first_index + loaded->entries_count;
     list_init(&wal->jobs);
     list_init(&wal->snapshots);
-    CHECK(pthread_mutex_init(&wal->mutex, NULL) == 0 && pthread_cond_init(&wal->changed, NULL) == 0);
+    CHECK(pthread_mutex_init(&wal->mutex, NULL) == 0 && pthread_cond_init(&wal->changed, NULL) == 0 &&
+          pthread_cond_init(&wal->has_snapshot, NULL) == 0);
     wal->event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (wal->event < 0)
         status = error_set_errno(error, STATUS_IO, errno, "can't make an eventfd");
@@ -291,7 +294,7 @@ uint64_t wal_put_snapshot(struct wal *wal, const struct wal_snapshot *snapshot, 
     job->trailing = trailing;
     job->ticket = ++wal->snapshots_submitted;
     wal_snapshot_encode(&job->bytes, &wal->files.identity, snapshot);
-    pthread_cond_broadcast(&wal->changed);
+    pthread_cond_signal(&wal->has_snapshot);
     pthread_mutex_unlock(&wal->mutex);
     return wal->snapshots_submitted;
 }
@@ -499,7 +502,7 @@ static void *snapshots_main(void *argument)
         if (!list_empty(&wal->snapshots))
             do_first_snapshot(wal);
         else
-            pthread_cond_wait(&wal->changed, &wal->mutex);
+            pthread_cond_wait(&wal->has_snapshot, &wal->mutex);
     }
     pthread_mutex_unlock(&wal->mutex);
     return NULL;

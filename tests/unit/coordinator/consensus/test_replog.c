@@ -334,6 +334,33 @@ static void test_a_read_comes_behind_what_was_proposed_before(void **state)
     run_until(all_done, 2);
 }
 
+static void on_numbered(struct replog_propose *propose, enum status status, uint64_t index)
+{
+    assert_int_equal(status, STATUS_OK);
+    assert_true(index <= applied_index);
+    *(uint64_t *)propose->context = index;
+    done_ok++;
+}
+
+static void test_each_proposal_of_a_batch_learns_its_own_index(void **state)
+{
+    (void)state;
+    enum { COUNT = 250 };
+    struct replog_propose proposals[COUNT];
+    uint64_t indexes[COUNT];
+    open_log(true);
+    run_until(is_leading, 0);
+    for (size_t i = 0; i < COUNT; i++) {
+        proposals[i] = (struct replog_propose){.context = &indexes[i], .done = on_numbered};
+        assert_int_equal(replog_propose(replog, &proposals[i], bytes_of(&(uint8_t){(uint8_t)i}, 1)), STATUS_OK);
+    }
+    run_until(all_done, COUNT);
+    for (size_t i = 0; i < COUNT; i++) {
+        assert_int_equal(applied.data[i], i);
+        assert_int_equal(indexes[i], applied_index - (COUNT - 1) + i);
+    }
+}
+
 static void test_too_many_proposals_are_back_pressure(void **state)
 {
     (void)state;
@@ -539,6 +566,7 @@ int main(void)
         REPLOG_TEST(test_bad_configurations_are_refused),
         REPLOG_TEST(test_proposals_wait_for_the_barrier),
         REPLOG_TEST(test_a_read_comes_behind_what_was_proposed_before),
+        REPLOG_TEST(test_each_proposal_of_a_batch_learns_its_own_index),
         REPLOG_TEST(test_too_many_proposals_are_back_pressure),
         REPLOG_TEST(test_failed_disk_ends_the_process),
         REPLOG_TEST(test_frames_that_contradict_themselves_are_refused),
