@@ -45,7 +45,8 @@ static const struct feature features[] = {
     {"shoal tenant set bank --within region=us;shoal tenant set {bank --within region=us|clinic --within region=eu}",
      {"shoal tenant set {bank --within=region=us|clinic --within=region=eu|$T --within=|$T --within=region=eu}",
       "shoal node set $N --label region={eu|us|}",
-      "client clinic $M r1 2000 plain{;shoal node drain n1 --detach|;shoal node drain n3 --detach|}"}},
+      "client clinic $M r1 2000 plain{;shoal node drain n1 --detach|;shoal node drain n3 --detach;+15;shoal node undrain n3;"
+      "shoal node drain n4 --detach;+15;shoal node undrain n4|}"}},
     /* scaling */
     {"shoal model set chat --replicas 1..{2|4} --shrink-after {3|30}s {--spread region|}",
      {"shoal model set $M --replicas 1..3 --shrink-after 10s " WAIT, "client $T $M $R 50 plain;+10;client $T $M $R 2000 plain"}},
