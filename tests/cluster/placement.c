@@ -41,6 +41,13 @@ static bool gives_way(const struct fsm_model *other, const struct fsm_model *mod
            (!settings_may_rest(model->spec) || other->spec->priority < model->spec->priority);
 }
 
+/* The model was preempted for this replica, which has no working node until that room is free. */
+static bool waits_for_room_of(const struct fsm_replica *replica, const struct fsm_model *model)
+{
+    return bytes_is(model->spec->gave_way_to, replica->model) && settings_may_rest(model->spec) &&
+           (replica->stages_count == 0 || !faults_is_fit(cluster_machine(fsm_replica_node(replica))));
+}
+
 static uint64_t bad_gpus(const struct fsm_node *node)
 {
     const struct os_host *host = cluster_process(node->name)->host;
@@ -72,7 +79,7 @@ static bool has_room(const struct fsm_node *node, const struct fsm_model *model,
     }
     CLUSTER_EACH (fsm_replica, replica, state->replicas) {
         const struct fsm_model *other = fsm_model(state, replica->model), *version = fsm_replica_model(state, replica);
-        if (other != model && other != NULL && other->spec->keeps_room) {
+        if (other != model && other != NULL && (other->spec->keeps_room || waits_for_room_of(replica, model))) {
             return false;
         }
         const bool leaves = other == NULL || (other == model && !model->spec->on_trial) ||
