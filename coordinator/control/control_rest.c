@@ -23,6 +23,7 @@ _Static_assert((int)REST_RESTING == PROTO_REST_RESTING && (int)REST_WAKING == PR
 struct rest_use {
     char name[FSM_NAME_MAX + 1];
     uint64_t came, open, lines, lines_open;
+    uint64_t heard_us; /* a router that has restarted leaves the model out until it has a request for it */
 };
 
 struct control_rest {
@@ -78,6 +79,7 @@ void control_rest_report(struct control *control, const char *router, const stru
         use->lines_open = traffic->lines_open;
         use->came = traffic->came;
         use->open = traffic->open;
+        use->heard_us = now_us;
     }
 }
 
@@ -160,9 +162,9 @@ static void ask_routers(const struct control *control, struct control_rest *rest
         }
         const struct rest_use *use =
             rest->facts.state == REST_RESTING ? fsm_table_find(&rest->uses, router->name) : NULL;
+        const bool has_open = use != NULL && use->open > 0 && use->heard_us >= router->heard_us;
         rest->facts.is_watched = has_heard;
-        rest->facts.is_finished =
-            rest->facts.is_finished && router->view_index >= rest->rest_index && (use == NULL || use->open == 0);
+        rest->facts.is_finished = rest->facts.is_finished && router->view_index >= rest->rest_index && !has_open;
     }
 }
 
