@@ -57,6 +57,7 @@ struct client {
     uint64_t backs_off_us;        /* until then, after a 503 */
     unsigned last_status;
     uint64_t adapter, adapter_us; /* 1 + the version of its adapter that requests get, and since when */
+    uint64_t weights, weights_us; /* 1 + its model's newest weights, and since when */
     uint64_t terms, terms_us; /* a hash of what decides whether and where it is served, and when that last changed */
 };
 

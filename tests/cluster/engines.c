@@ -49,7 +49,9 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
         const bool is_reached = now.works && network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
         engine->reached_us = is_reached ? os.now_us : engine->reached_us;
-        engine->unusable_us[i] = is_reached && !engine->node->host.kills_engines ? engine->unusable_us[i] : os.now_us;
+        const bool is_usable =
+            is_reached && !engine->node->host.kills_engines && !CLUSTER_ROUTER(i)->process->is_paused;
+        engine->unusable_us[i] = is_usable ? engine->unusable_us[i] : os.now_us;
     }
 }
 
