@@ -64,11 +64,11 @@ class Clients:
         body = json.dumps({"model": deadly.model, "prompt": prompt, "max_tokens": MAX_TOKENS, "stream": True,
                            "stream_options": {"include_usage": True}})
         for through in (router, *ROUTERS):
-            answer = Answer(self.record.now(), tenant, deadly.model, through, len(prompt.encode()))
+            answer = Answer(self.record.now(), tenant, deadly.model, through, len(prompt.encode()), kind="deadly")
             with contextlib.suppress(Refused, *BROKEN), self.call(tenant, through, "/completions", body, timeout_s=600) as response:
                 self.read_stream(response, answer)
                 answer.end = self.record.now()
-                self.record.answers.append(answer)  # a fallback has answered, and is paid for
+                self.record.answers.append(answer)  # a fallback has answered and is paid for, or the refusal came in the stream
             time.sleep(2)
         deadly.end, deadly.kills = self.record.now(), self.testbed.kills(prompt)
 

@@ -212,7 +212,7 @@ def containment(record: Record) -> Verdict:
                      and line["job"].startswith(f"{one.model}/")]
             verdict.check(one.kills <= (6 if one.lines else 3 + (len(set(nodes[:3])) == 1)), one.begin,
                           f"one {'batch' if one.lines else 'request'} killed {one.kills} servers of {one.model}")
-    for answer in (answer for answer in record.answers if "request_quarantined" in answer.error):
+    for answer in (answer for answer in record.answers if "request_quarantined" in answer.error and answer.kind != "deadly"):
         verdict.check(False, answer.begin, f"{describe(answer)} was harmless, and quarantined")
     return verdict
 
