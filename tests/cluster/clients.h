@@ -71,6 +71,7 @@ struct client_request {
     unsigned attempts;    /* that reached an engine */
     uint64_t class_id;    /* of the last one's weights */
     const char *fallback; /* the model that had to take it over when it began; NULL: none */
+    bool had_no_engine;   /* then */
     bool is_over;
 };
 

@@ -71,18 +71,17 @@ void oracles_look_at_client(struct client *client)
     }
 }
 
-/* The request keeps the weights that it came to, and a replica that has them is on a node with a fault. */
+/* A request keeps the weights that it came to. None of their engines worked then, or one has had a fault since. */
 static bool has_lost_its_weights(const struct client_request *request)
 {
     const struct client *client = request->client;
-    bool has = false;
+    bool has = request->had_no_engine;
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
         has |= strcmp(replica->model, client->model) == 0 && replica->stages_count > 0 &&
-               client->weights_us >= request->receipt.informed_us &&
                1 + fsm_replica_model(cluster_state(), replica)->spec->weights != client->weights &&
                !faults_is_fit(cluster_machine(fsm_replica_node(replica)));
     }
-    return has;
+    return has && client->weights_us >= request->receipt.informed_us;
 }
 
 /* An alias may lead to any of its models, and an adapter that never ran may have files that can't. */
