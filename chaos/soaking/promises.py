@@ -12,7 +12,7 @@ T = TypeVar("T")
 STATUS_LAG_S = 5  # `status` may name a trouble so much earlier or later than a client meets it
 REPLACE_S = 60  # after a fault, until a substitute is placed
 STOPS_ENGINES = ("kill", "reboot", "crash", "cut", "pause", "stall", "wall", "plague", "break")
-UNBILLED_S = 2  # before a router's reboot, by docs/reference/accounting.md
+UNBILLED_S, UNBILLED_ALONE_S = 2, 62  # before a router's reboot, with and without a leader, by docs/reference/accounting.md
 GROWTH_MIN_S = 120
 DESCRIPTORS_PER_REPLICA = 4  # at a router: the connection, and one for each of its three ZeroMQ sockets
 GROWTH_ALLOWED = {"Memory (MiB)": 4, "Descriptors": 4, "Disk (MiB)": 16}  # from one quarter of a life to the next
@@ -218,8 +218,12 @@ def containment(record: Record) -> Verdict:
 
 
 def may_go_unbilled(record: Record, answer: Answer) -> bool:
-    return any((fault.kind, fault.target) == ("reboot", answer.router) and answer.begin < fault.end and fault.begin < answer.end + UNBILLED_S
-               for fault in record.faults)
+    for reboot in (fault for fault in record.faults if (fault.kind, fault.target) == ("reboot", answer.router)):
+        was_alone = any(fault is not reboot and not fault.target.startswith("n") and fault.begin < reboot.begin and answer.begin < fault.end
+                        for fault in record.faults)
+        if answer.begin < reboot.end and reboot.begin < answer.end + (UNBILLED_ALONE_S if was_alone else UNBILLED_S):
+            return True
+    return False
 
 
 def charges(record: Record) -> Verdict:

@@ -59,15 +59,13 @@ void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES])
 {
     book->head.format = 0; /* invalid until it is complete */
     in_this_order();
-    for (size_t i = 0; i < BOOK_BATCHES; i++) {
-        book->batches[i].number = 0;
-        book->batches[i].rows_count = 0;
-    }
+    memset(book->batches, 0, sizeof(book->batches));
     memcpy(book->head.id, id, BOOK_ID_BYTES);
     memset(book->former_purses, 0, sizeof(book->former_purses));
     memset(book->purses, 0, sizeof(book->purses));
     book->head.taken = 0;
     book->head.receipt = 0;
+    book->head.written = 0;
     book->head.open = 1;
     batch_at(book, 1)->number = 1;
     in_this_order();
@@ -126,11 +124,26 @@ bool book_seal(struct book *book)
         return false;
     }
     batch->checksum = checksum_of(batch);
+    memset(next->rows, 0, next->rows_count * sizeof(next->rows[0]));
     next->rows_count = 0;
     next->number = book->head.open + 1;
     in_this_order();
     book->head.open++;
     return true;
+}
+
+void book_seal_written(struct book *book)
+{
+    struct book_batch *batch = book_open_batch(book);
+    if (book->head.written != book->head.open) {
+        return;
+    }
+    uint32_t count = 0;
+    while (count < batch->rows_count && batch->rows[count].whose.hour != 0) { /* its page has reached the disk */
+        count++;
+    }
+    batch->rows_count = count;
+    (void)book_seal(book);
 }
 
 static bool is_there(const struct book *book, uint64_t number)

@@ -68,6 +68,7 @@ struct book_head {
     uint64_t taken;   /* the last one that the log has */
     uint64_t receipt; /* of charges that are being committed to a batch's record, and are not counted yet; 0: none */
     char receipt_tenant[40], receipt_batch[40]; /* where that record is; 0.3.0 leaves them empty */
+    uint64_t written; /* a batch that has been open for so long that no older rows of its slot are left on the disk */
 };
 
 struct book {
@@ -90,6 +91,8 @@ struct book_batch *book_open_batch(struct book *book);
 struct book_row *book_add(struct book *book, const struct book_whose *whose, size_t rows_max);
 /* Closes the open batch. False: there is no place for another one, or nothing in this one. */
 bool book_seal(struct book *book);
+/* The same after a power failure, if the open batch is `written`. Its rows may then lack their last additions. */
+void book_seal_written(struct book *book);
 
 /* The first sealed batch that the log lacks; 0: it has them all. What a power failure left damaged is passed over. */
 uint64_t book_next(struct book *book);

@@ -17,7 +17,12 @@
 #include "base/mem.h"
 #include "router/accounting/wallet.h"
 
-enum { TELL_US = 1000000, LOOK_US = 30000000, LEDGERS_MAX = 16 };
+enum {
+    TELL_US = 1000000,
+    LOOK_US = 30000000,
+    WRITTEN_US = 60000000, /* by default, Linux writes a changed page within 35 s */
+    LEDGERS_MAX = 16
+};
 static const char older_prefix[] = "ledger-";
 static const size_t USAGE_BYTES = offsetof(struct book, purses); /* all that an older ledger needs */
 static const size_t MAPPED_BYTES = offsetof(struct book, purses) + WALLET_PAGE_BYTES_MAX; /* the file grows into it */
@@ -32,7 +37,8 @@ struct ledger {
     char *older_path;
     bool has_older; /* there may be one in the folder */
     uint64_t due_us, looked_us;
-    uint64_t grow_us; /* the file could not grow: not again before */
+    uint64_t grow_us;       /* the file could not grow: not again before */
+    uint64_t open, open_us; /* the open batch, and since when this process has seen it */
 };
 
 /* ---- whose file it is */
@@ -83,11 +89,16 @@ static bool locate(int file, struct book_head *out)
     return out->boot[0] != 0;
 }
 
+static bool is_same_file(const struct book_head *head, const struct book_head *place)
+{
+    return memcmp(head->machine, place->machine, sizeof(head->machine)) == 0 && head->inode == place->inode &&
+           head->born_ns == place->born_ns;
+}
+
 static bool is_same_place(const struct book_head *head, const struct book_head *place)
 {
-    return memcmp(head->machine, place->machine, sizeof(head->machine)) == 0 &&
-           memcmp(head->boot, place->boot, sizeof(head->boot)) == 0 && head->device == place->device &&
-           head->inode == place->inode && head->born_ns == place->born_ns;
+    return is_same_file(head, place) && memcmp(head->boot, place->boot, sizeof(head->boot)) == 0 &&
+           head->device == place->device;
 }
 
 /* ---- the present one */
@@ -197,6 +208,9 @@ static enum status open_file(struct ledger *ledger, struct error *error)
         begin(book, &place);
     } else if (!located || !is_same_place(&book->head, &place) || !book_is_sound(book) ||
                !has_sound_purses(file, book)) {
+        if (located && is_same_file(&book->head, &place) && book_is_sound(book)) {
+            book_seal_written(book);
+        }
         (void)set_aside(ledger, book);
         begin(book, &place);
     }
@@ -219,7 +233,7 @@ struct ledger *ledger_open(const char *folder)
     return ledger;
 }
 
-void ledger_grow(struct ledger *ledger, uint64_t now_us)
+static void grow(struct ledger *ledger, uint64_t now_us)
 {
     uint8_t *page = ledger->book->purses;
     const size_t wanted = wallet_page_bytes_wanted(page);
@@ -233,6 +247,18 @@ void ledger_grow(struct ledger *ledger, uint64_t now_us)
         return;
     }
     wallet_page_grow(page);
+}
+
+void ledger_tick(struct ledger *ledger, uint64_t now_us)
+{
+    struct book_head *head = &ledger->book->head;
+    if (ledger->open != head->open) {
+        ledger->open = head->open;
+        ledger->open_us = now_us;
+    } else if (now_us - ledger->open_us >= WRITTEN_US && head->written != head->open) {
+        head->written = head->open;
+    }
+    grow(ledger, now_us);
 }
 
 void ledger_take_place(struct ledger *ledger)

@@ -6,7 +6,7 @@
  * with it exactly, if it is the same file on a machine that has run on since. After anything else (a machine that
  * restarted, a copied or damaged file) the ledger begins again under another id: its memory may have got lost in part, and
  * two may have the same one. Batches that were sealed in the old one, and arrived whole, are kept as `ledger-ID` until the
- * coordinators have them.
+ * coordinators have them. Without a leader a batch stays open for long; after a minute it survives a reboot, too.
  *
  * Where no file can be kept, the router counts in memory and says so: what it has not told yet then dies with it. */
 #ifndef SHOAL_ROUTER_SHELL_LEDGER_H
@@ -21,8 +21,8 @@ struct ledger *ledger_open(const char *folder); /* which exists */
 void ledger_close(struct ledger *ledger);       /* nobody counts in it any more; NULL: nothing */
 /* This process is the router from here on, and whoever had `ledger` only ends what it has begun. */
 void ledger_take_place(struct ledger *ledger);
-/* Makes room for more purses before it is needed. Call it with every tick. */
-void ledger_grow(struct ledger *ledger, uint64_t now_us);
+/* Makes room for more purses before it is needed, and notes how long the batch has been open. */
+void ledger_tick(struct ledger *ledger, uint64_t now_us);
 struct book *ledger_book(struct ledger *ledger);
 bool ledger_is_kept(const struct ledger *ledger); /* false: in memory */
 

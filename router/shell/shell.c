@@ -328,7 +328,7 @@ static void tick_due(struct loop_timer *timer)
     shell_step(shell, &event);
     links_ask_coordinators(shell);
     words_tick(shell->words);
-    ledger_grow(shell->ledger, now_us);
+    ledger_tick(shell->ledger, now_us);
     tell_older_ledger(shell);
     http_tick(shell->http);
     tell_manager(shell);

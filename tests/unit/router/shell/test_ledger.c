@@ -152,6 +152,35 @@ static void what_a_process_beside_this_one_left_is_told(void **state)
     ledger_close(ledger);
 }
 
+/* The requests that are told after a power failure, of 3 in a batch that was open for so long. */
+static uint64_t told_after_power_failure(const struct place *place, uint64_t open_us)
+{
+    uint8_t id[BOOK_ID_BYTES];
+    uint64_t number = 0;
+    const pid_t child = fork();
+    assert_true(child >= 0);
+    if (child == 0) {
+        (void)setenv("SHOAL_BOOT_ID", "before", 1);
+        struct ledger *ledger = ledger_open(place->folder);
+        ledger_tick(ledger, 1);
+        count(ledger, 3);
+        ledger_tick(ledger, 1 + open_us);
+        book_open_batch(ledger_book(ledger))->rows_count++; /* of a row that has not reached the disk */
+        (void)raise(SIGKILL);
+    }
+    assert_int_equal(waitpid(child, NULL, 0), child);
+    struct ledger *ledger = ledger_open(place->folder);
+    const uint64_t requests = told_requests(ledger, 1000000, id, &number);
+    ledger_close(ledger);
+    return requests;
+}
+
+static void usage_of_a_long_outage_survives_a_reboot(void **state)
+{
+    assert_int_equal(told_after_power_failure(*state, 30000000), 0); /* the disk may have rows that were billed */
+    assert_int_equal(told_after_power_failure(*state, 60000000), 3);
+}
+
 /* As after a restart of the machine, or on another one: a copy is another file. */
 static void a_copy_begins_anew_and_tells_what_was_sealed(void **state)
 {
@@ -233,7 +262,7 @@ static void the_file_grows_with_its_purses(void **state)
         char owner[OWNER_NAME_BYTES];
         (void)snprintf(owner, sizeof(owner), "key/%zu", i);
         assert_non_null(wallet_purse_of(&wallet, owner, PURSE_DAY));
-        ledger_grow(ledger, 1);
+        ledger_tick(ledger, 1);
     }
     for (size_t purses = 3 * WALLET_PURSES_FIRST, life = 0; life < 2; life++, purses = 0) {
         wallet_close(&wallet);
@@ -254,6 +283,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(each_process_has_its_own, make_place, remove_place),
         cmocka_unit_test_setup_teardown(a_successor_leaves_its_ledger_to_the_next_process, make_place, remove_place),
         cmocka_unit_test_setup_teardown(what_a_process_beside_this_one_left_is_told, make_place, remove_place),
+        cmocka_unit_test_setup_teardown(usage_of_a_long_outage_survives_a_reboot, make_place, remove_place),
         cmocka_unit_test_setup_teardown(a_copy_begins_anew_and_tells_what_was_sealed, make_place, remove_place),
         cmocka_unit_test_setup_teardown(a_damaged_file_is_no_obstacle, make_place, remove_place),
         cmocka_unit_test_setup_teardown(the_purses_of_an_older_release_go_on, make_place, remove_place),
