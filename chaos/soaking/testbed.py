@@ -209,5 +209,5 @@ class Testbed:
         for path in self.cluster.glob("logs/*.log*"):
             for line in filter(LOG_EVENTS.search, path.read_text(errors="replace").splitlines()):
                 fields = {name: value.strip('"') for name, value in LOG_FIELD.findall(line)}
-                at = datetime.fromisoformat(fields["ts"]).timestamp() - start
+                at = datetime.fromisoformat(fields["ts"].replace("Z", "+00:00")).timestamp() - start
                 yield min((at - leap_s for leap_s in self.leaps_s), key=abs), path.name.split(".")[0], fields

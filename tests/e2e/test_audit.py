@@ -68,7 +68,7 @@ def test_an_export_is_verified_and_tampering_is_found(cluster, tmp_path):
     log = entries(cluster)
     head = cluster.shoal("audit", "--verify").stdout.strip()
     last = log[-1]
-    texts = [last["previous"], last["sequence"], last["index"], int(datetime.fromisoformat(last["time"]).timestamp()),
+    texts = [last["previous"], last["sequence"], last["index"], int(datetime.fromisoformat(last["time"].replace("Z", "+00:00")).timestamp()),
              *(last[name] or "" for name in ("who", "action", "target", "detail", "status", "reason"))]
     assert head == f"{len(log)}:" + hashlib.sha256("".join(f"{text}\0" for text in texts).encode()).hexdigest()
 

@@ -35,10 +35,18 @@ def cluster(tmp_path_factory, tiny_model):
         cluster.down()
 
 
+class FollowsPermanentRedirects(urllib.request.HTTPRedirectHandler):
+    """Python does so by itself from 3.11 on."""
+
+    def http_error_308(self, request, file, _code, message, headers):
+        return self.http_error_307(request, file, 307, message, headers)
+
+
 def ask(url, key=None, body=None, **more):
     headers = {**more, "Content-Type": "application/json", **({"Authorization": f"Bearer {key}"} if key else {})}
     try:
-        with urllib.request.urlopen(urllib.request.Request(url, body and json.dumps(body).encode(), headers), timeout=30) as answer:
+        request = urllib.request.Request(url, body and json.dumps(body).encode(), headers)
+        with urllib.request.build_opener(FollowsPermanentRedirects).open(request, timeout=30) as answer:
             return answer.status, answer.headers, answer.read().decode()
     except urllib.error.HTTPError as refused:
         return refused.code, refused.headers, refused.read().decode()
