@@ -57,8 +57,12 @@ def main() -> int:
             return SKIPPED
     routes = [[amtool, "config", "routes", "test", "--config.file=alertmanager.yml", f"--verify.receivers={receiver}",
                "alertname=ShoalAny", f"severity={severity}"] for severity, receiver in RECEIVERS.items()]
-    return worst([[promtool, "check", "rules", "alerts.yml"], [promtool, "test", "rules", "alerts_test.yml"],
-                  [amtool, "check-config", "alertmanager.yml"], *routes])
+    rules = [[promtool, "check", "rules", "alerts.yml"], [promtool, "test", "rules", "alerts_test.yml"]]
+    said = subprocess.run([amtool, "--version"], check=False, capture_output=True, text=True)
+    if re.search(r"version 0\.2[0-4]\.", said.stdout + said.stderr):
+        print("SKIP lint.alerts::routes: a key in a file needs Alertmanager 0.25, and this system has an older one")
+        return worst(rules)
+    return worst([*rules, [amtool, "check-config", "alertmanager.yml"], *routes])
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ inventories. (ansible-lint, which takes longer, runs with tests/fleet.)
 Needs PyYAML and Jinja, so it goes on in .venv. Exit status 77 where that is not there.
 """
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -103,6 +104,9 @@ def check_examples(settings: set[str]) -> list[str]:
         wrong += [f"{example.name}: there is no setting {name}" for name in sorted(names - settings)]
     if not shutil.which("ansible-playbook"):
         print("SKIP lint.collection::syntax: there is no ansible-playbook")
+        return wrong
+    if re.search(r"core 2\.1[0-3]\.", subprocess.run(["ansible-playbook", "--version"], check=False, capture_output=True, text=True).stdout):
+        print("SKIP lint.collection::syntax: the collection needs ansible-core 2.14, and this system has an older one")
         return wrong
     with tempfile.TemporaryDirectory() as folder:
         environment = {**os.environ, "ANSIBLE_HOME": folder, "ANSIBLE_COLLECTIONS_PATH": folder, "ANSIBLE_NOCOLOR": "1"}
