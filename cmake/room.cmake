@@ -43,6 +43,14 @@ macro(shoal_pkg var name)
     endif()
 endmacro()
 
+# Makes PkgConfig::CMOCKA. What version 2 deprecates has no replacement in version 1.
+function(shoal_cmocka)
+    shoal_pkg(CMOCKA cmocka)
+    if(CMOCKA_VERSION VERSION_GREATER_EQUAL 2)
+        set_property(TARGET PkgConfig::CMOCKA PROPERTY INTERFACE_COMPILE_DEFINITIONS CMOCKA_DISABLE_DEPRECATION_WARNINGS)
+    endif()
+endfunction()
+
 # shoal_unit_test(ROOM NAME LIBS libs… [TIMEOUT s] [LABELS long] [COUNTED globs…]): test_NAME.c, in or below
 # tests/unit/ROOM, as the CTest unit.ROOM.NAME. The label `long` puts it into the slow part `simulations`. Exit status 77 means
 # skipped. The product's sources after COUNTED are compiled again, for tests/support/steps.h. The target unit_ROOM builds all of
@@ -57,14 +65,11 @@ function(shoal_unit_test room name)
     elseif(CMAKE_CROSSCOMPILING)
         math(EXPR ARG_TIMEOUT "10 * ${ARG_TIMEOUT}")
     endif()
-    shoal_pkg(CMOCKA cmocka)
+    shoal_cmocka()
     set(target test_${room}_${name})
     file(GLOB_RECURSE source ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.c)
     add_executable(${target} ${source} ${ARG_SOURCES})
     target_link_libraries(${target} PRIVATE shoal_flags ${ARG_LIBS} shoal_seeds PkgConfig::CMOCKA)
-    if(CMOCKA_VERSION VERSION_GREATER_EQUAL 2) # what it deprecates has no replacement in version 1
-        target_compile_definitions(${target} PRIVATE CMOCKA_DISABLE_DEPRECATION_WARNINGS)
-    endif()
     if(ARG_COUNTED)
         list(TRANSFORM ARG_COUNTED PREPEND ${CMAKE_SOURCE_DIR}/)
         file(GLOB counted ${ARG_COUNTED})

@@ -2,7 +2,7 @@
 # a virtual clock.
 add_library(shoal_consensus_test STATIC temp_folder.c consensus/faulty_disk.c consensus/memory_disk.c
     consensus/wal_fixture.c consensus/fake_raft.c consensus/cluster.c consensus/cluster_faults.c consensus/replog_node.c)
-shoal_pkg(CMOCKA cmocka)
+shoal_cmocka()
 target_link_libraries(shoal_consensus_test PUBLIC shoal_flags shoal_consensus PkgConfig::CMOCKA)
 
 file(GLOB_RECURSE tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
