@@ -121,9 +121,11 @@ static void begin_answer(struct hub_head *head, const char *line)
 void hub_head_line(struct hub_head *head, struct bytes line)
 {
     char text[HUB_ADDRESS_MAX + 256];
+    /* Newer libcurls also hand over the line in which the connection broke. */
+    const bool has_end = line.length > 0 && line.data[line.length - 1] == '\n';
     while (line.length > 0 && strchr("\r\n \t", line.data[line.length - 1]) != NULL)
         line.length--;
-    if (line.length == 0) {
+    if (line.length == 0 && has_end) {
         head->is_whole = true;
         head->is_unsound |= head->is_chunked && head->length != HUB_SIZE_UNKNOWN;
     }
