@@ -562,8 +562,11 @@ static void mistakes_count_as_resets(void **state)
         add_frame(&lab->frames, HEADERS, END_STREAM | END_HEADERS, stream, buf_bytes(&block));
         buf_free(&block);
         send_frames(lab);
-        assert_int_equal(strstr(said(lab), "More than 1000 streams were reset in 10 s.") != NULL,
-                         i == HTTP2_RESETS_MAX);
+        const char *text = said(lab);
+        if (NGHTTP2_VERSION_NUM >= 0x014300 && i == 0 && http2_is_over(lab->http2)) {
+            return; /* newer libraries end the connection at the first such mistake */
+        }
+        assert_int_equal(strstr(text, "More than 1000 streams were reset in 10 s.") != NULL, i == HTTP2_RESETS_MAX);
     }
     assert_true(http2_is_over(lab->http2));
 }
