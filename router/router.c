@@ -590,6 +590,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     hedges_tick(router);
     resume_tick(router);
     queues_tick(router);
+    gates_readmit(router);
     money_tick(router);
     parking_retry_budgets(router);
     if (limits_tick(router)) {

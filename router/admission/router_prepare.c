@@ -160,6 +160,9 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
         return refuse_model(request->answer.model, error);
     }
     const struct proto_view_model *version = versions_draw(router, request, entry);
+    request->admission.sampling = asked->sampling;
+    request->admission.tool_format = asked->tool_format;
+    request->admission.reasoning_format = asked->reasoning_format;
     prepare_settle(router, request, version);
     asked->has_old_engines = bound_is_wanted(asked) && fleet_has_old_engines(&router->fleet);
     asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
@@ -170,7 +173,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     if (request->batch_charge != NULL) {
         meter_defer(&request->account, entry, request->batch_charge);
         asked->tier = FAIR_FLEX;
-    } else {
+    } else if (!request->admission.is_second) {
         limits_admit(router, request, &caller);
     }
     request->class = openai_class(asked, caller.key->tier);
@@ -183,6 +186,19 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
     request_set_keys(request);
     return GATE_PASS;
+}
+
+void prepare_rewind(struct router *router, struct request *request)
+{
+    if (request->watch.ended != NULL) {
+        request->watch.ended(router, request, 503);
+    }
+    money_free(router, request);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
+    }
+    defaults_remove(&request->asked);
+    request_rewind(request);
 }
 
 /* Whether a model of that kind can answer the request. */

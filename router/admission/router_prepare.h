@@ -16,5 +16,7 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
 void prepare_name_ignored(struct router *router, const struct request *request, const struct openai_ignored *ignored);
 /* Fills in what the request leaves to its model's settings. `version` is its host's. */
 void prepare_settle(const struct router *router, struct request *request, const struct proto_view_model *version);
+/* Undoes what the gates from the settings on have done for the weights of a portable request. It keeps its part of the limits. */
+void prepare_rewind(struct router *router, struct request *request);
 
 #endif

@@ -8,11 +8,9 @@
 #include "proto/settings.h"
 #include "router/admission/router_images.h"
 #include "router/admission/router_limits.h"
-#include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
 #include "router/openai/openai_tier.h"
-#include "router/selection/defaults.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 
@@ -118,17 +116,6 @@ static bool is_late(struct outlook outlook, double limit_s)
 
 /* ---- fallbacks */
 
-/* It means the same to a model with another tokenizer. */
-static bool is_portable(const struct openai_request *asked)
-{
-    bool is = asked->wish == OPENAI_WISH_ANSWER && asked->kind != OPENAI_EMBEDDING && !asked->only_scores &&
-              asked->suffix.length == 0 && asked->sampling.biases_count == 0 && asked->sampling.stop_ids_count == 0;
-    for (size_t i = 0; i < asked->prompts_count && is; i++) {
-        is = asked->prompts[i].ids == NULL;
-    }
-    return is;
-}
-
 /* It won't refuse what the request's own model would have answered. A token has at least one byte. */
 static bool can_stand_in(const struct router *router, const struct request *request,
                          const struct proto_view_model *entry, const struct router_model *fallback)
@@ -179,27 +166,13 @@ static const struct proto_view_model *fallback_of(const struct router *router, c
     const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->model));
     const bool has_fallback = view_host(&router->view, own) != NULL && own->fallback_model.length > 0;
     const struct proto_view_model *entry = has_fallback ? view_model(&router->view, own->fallback_model) : NULL;
-    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own || !is_portable(&request->asked) ||
+    if (entry == NULL || view_host(&router->view, entry) == NULL || entry == own ||
+        !openai_request_is_portable(&request->asked) ||
         !view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, caller) ||
         !caller->tenant->takes_fallback || !view_key_may_use(caller->key, entry)) {
         return NULL;
     }
     return entry;
-}
-
-/* Undoes what the gates from the settings on have done for its model. */
-static void rewind_request(struct router *router, struct request *request)
-{
-    if (request->watch.ended != NULL) {
-        request->watch.ended(router, request, 503);
-    }
-    money_free(router, request);
-    limits_free(request);
-    for (size_t i = 0; i < request->streams_count; i++) {
-        (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);
-    }
-    defaults_remove(&request->asked);
-    request_rewind(request);
 }
 
 bool targets_fall_back_instead(struct router *router, struct request *request)
@@ -221,7 +194,10 @@ bool targets_fall_back_instead(struct router *router, struct request *request)
     if (fallback == own || !can_serve || !can_stand_in(router, request, entry, fallback)) {
         return false;
     }
-    rewind_request(router, request);
+    prepare_rewind(router, request);
+    limits_free(request);
+    request->failover = (struct request_failover){0};
+    request->admission = (struct admission){0};
     fall_back(router, request, entry);
     return true;
 }
@@ -236,9 +212,6 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     }
     const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
     request->admission.may_fall_back = true;
-    request->admission.sampling = request->asked.sampling;
-    request->admission.tool_format = request->asked.tool_format;
-    request->admission.reasoning_format = request->asked.reasoning_format;
     if (host->rest != PROTO_REST_AWAKE) {
         request->admission.takes_limits_late = true;
         return GATE_PASS;

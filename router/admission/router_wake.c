@@ -74,27 +74,11 @@ static bool awaits_verdict(const struct router *router, const struct request *re
            versions_replicas(router, now.old, within) == 0 && versions_replicas(router, now.new, within) > 0;
 }
 
-/* No replica serves yet, and those that load may have different weights. The request takes the weights that are ready first. */
-static bool awaits_first_load(const struct router *router, const struct request *request)
-{
-    const struct proto_view *view = &router->view.now;
-    const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->host));
-    bool has_choice = false;
-    for (size_t i = 0; current != NULL && current->rest == PROTO_REST_AWAKE && i < view->formers_count; i++) {
-        has_choice |= bytes_equal(view->formers[i].name, current->name) && view->formers[i].weights != current->weights;
-    }
-    if (!has_choice || admit_is_half_full(&router->admit)) {
-        return false;
-    }
-    const struct fleet_reach reach = fleet_reach(&router->fleet, request->host, request->residency.within);
-    return !reach.serves && reach.is_loading && !reach.is_crash_looping;
-}
-
 enum gate_verdict wake_gate_trial(struct router *router, struct request *request, struct openai_error *error)
 {
     const bool has_time = router->now_us < request->arrived_us + router->config.wait_us &&
                           (request->until_us == 0 || router->now_us < request->until_us);
-    if (has_time && (awaits_verdict(router, request) || awaits_first_load(router, request))) {
+    if (has_time && awaits_verdict(router, request)) {
         router->demand.any_waits = true;
         return GATE_WAIT;
     }

@@ -15,6 +15,7 @@
 #include "router/request/recording.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
+#include "router/selection/router_versions.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_pacing.h"
 #include "router/streams/router_suspects.h"
@@ -47,17 +48,25 @@ static const struct {
 static void start(struct router *router, struct request *request)
 {
     request->is_started = true;
-    counts_admitted(router, request);
-    traffic_start(router, request);
-    recording_take(request, &router->view, router->actions);
-    shared_begin(router, request);
+    if (!request->admission.is_second) {
+        counts_admitted(router, request);
+        traffic_start(router, request);
+        recording_take(request, &router->view, router->actions);
+        shared_begin(router, request);
+    }
+    for (size_t i = 0; request->admission.is_second && request->failover.deaths > 0 && i < request->streams_count;
+         i++) {
+        stream_expose(request->streams[i], request->failover.deaths);
+    }
     pacing_feed(router, request);
 }
 
 static bool skips(const struct request *request, unsigned gate)
 {
     const bool is_never_late = request->batch_charge != NULL;
+    const bool is_limit = gate == GATE_LIMITS_EARLY || gate == GATE_LIMITS || gate == GATE_LIMITS_LATE;
     return (is_never_late && (gate == GATE_FALLBACK || gate == GATE_TARGET)) ||
+           (request->admission.is_second && is_limit) ||
            gate == (request->admission.takes_limits_late ? GATE_LIMITS : GATE_LIMITS_LATE);
 }
 
@@ -123,6 +132,24 @@ void gates_retry_wakes(struct router *router)
             if (needs_replica(request->admission.gate)) {
                 gates_retry(router, request, request->admission.gate);
             }
+        }
+    }
+}
+
+void gates_readmit(struct router *router)
+{
+    if (!router->queues.has_stranded) {
+        return;
+    }
+    router->queues.has_stranded = false;
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        if (versions_offer_other_weights(router, request)) {
+            ends_withdraw(router, request);
+            prepare_rewind(router, request);
+            request->failover.exposed = request->failover.fingerprint = request->failover.raises = 0;
+            request->admission.is_second = true;
+            gates_enter(router, request, GATE_TRIAL);
         }
     }
 }

@@ -761,3 +761,13 @@ static bool read_return_ids(struct openai_request *request, const char *name, co
     return request->original != NULL ? listed(request, name, value, error)
                                      : openai_read_bool(&request->returns_ids, name, value, error);
 }
+
+bool openai_request_is_portable(const struct openai_request *asked)
+{
+    bool is = asked->wish == OPENAI_WISH_ANSWER && asked->kind != OPENAI_EMBEDDING && !asked->only_scores &&
+              asked->suffix.length == 0 && asked->sampling.biases_count == 0 && asked->sampling.stop_ids_count == 0;
+    for (size_t i = 0; i < asked->prompts_count && is; i++) {
+        is = asked->prompts[i].ids == NULL;
+    }
+    return is;
+}

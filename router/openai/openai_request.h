@@ -182,5 +182,7 @@ bool openai_read_documents(struct openai_request *request, const char *name, con
                            struct openai_error *error);
 /* request->context from the body: the messages, and what else the template may see. Tools are read already. */
 bool openai_context_build(struct openai_request *request, struct openai_error *error);
+/* It means the same to a model with another tokenizer. */
+bool openai_request_is_portable(const struct openai_request *asked);
 
 #endif

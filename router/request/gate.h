@@ -24,8 +24,9 @@ struct admission {
     unsigned gate; /* enum gate: the last one that it came to */
     bool waits;    /* there */
     bool takes_limits_late;
-    /* router_targets.h: */
-    bool may_fall_back; /* later, too. Then these are as the client sent them, without its model's defaults: */
+    bool may_fall_back; /* later, too: router_targets.h */
+    bool is_second;     /* it has started before, on other weights, and has been counted */
+    /* As the client sent them, without its model's defaults: */
     struct openai_sampling sampling;
     int tool_format, reasoning_format;
     bool is_funded;          /* it has passed the budgets, and may yet wait for a replica */

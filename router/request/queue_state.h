@@ -22,7 +22,8 @@ struct queues {
     struct list all;
     struct list due; /* they changed, or their model's places did */
     struct map by_model;
-    uint64_t last; /* the youngest request that was in one */
+    uint64_t last;     /* the youngest request that was in one */
+    bool has_stranded; /* one waits for weights that no replica has: gates_readmit */
 };
 
 /* A stream's. */

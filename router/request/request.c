@@ -44,24 +44,24 @@ static void free_models_part(struct request *request)
 
 void request_rewind(struct request *request)
 {
-    request->failover = (struct request_failover){0};
-    CHECK(!request->working && !request->is_started);
+    CHECK(!request->working);
     free_models_part(request);
     request->state = REQUEST_READING;
     request->streams = NULL;
-    request->streams_count = request->streams_open = 0;
+    request->streams_count = request->streams_open = request->streams_entered = 0;
+    request->is_started = false;
     request->sizes.echo_bytes = 0;
     request->held_us = 0;
     request->words = NULL;
     request->bound = (struct bound){0};
     request->prediction = (struct ids){0};
     request->adapter = (struct request_adapter){0};
-    request->signals = (struct request_signals){0};
+    request->signals = (struct request_signals){.alias = request->signals.alias};
     request->watch = (struct request_watch){0};
     request->asked.sampling = request->admission.sampling;
     request->asked.tool_format = request->admission.tool_format;
     request->asked.reasoning_format = request->admission.reasoning_format;
-    request->admission = (struct admission){0};
+    request->admission.waits = request->admission.may_fall_back = false;
 }
 
 void request_free(struct request *request)

@@ -137,7 +137,7 @@ struct request {
 struct request *request_new(uint64_t number, uint64_t now_us);
 void request_free(
     struct request *request); /* nobody works on it, it has no money or limits, and its streams are on no replica */
-/* Back to READING, as it was at the gate of fallbacks, for another model. It has not started. */
+/* Back to READING, as it was at the gate of fallbacks, for other weights. Its streams are in no queue and on no replica. */
 void request_rewind(struct request *request);
 void request_set_model(struct request *request, const struct proto_view_model *model); /* and its host */
 void request_set_adapter(struct request *request, struct bytes path, const uint8_t digest[32], uint64_t version);

@@ -140,8 +140,8 @@ static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_
 
 /* A chat is drawn once for each rollout, so it changes sides only from the old version to the new one, as the share rises. While the
  * new version has no replica, there is no choice and nothing to count. */
-static const struct proto_view_model *draw_canary(const struct router *router, struct request *request,
-                                                  const struct comparison *now)
+static const struct proto_view_model *draw_canary(const struct router *router, const struct request *request,
+                                                  const struct comparison *now, struct signals_canary *canary)
 {
     const char *within = request->residency.within;
     if (now->rollout->canary_permille == 0 || versions_replicas(router, now->new, within) == 0) {
@@ -152,7 +152,7 @@ static const struct proto_view_model *draw_canary(const struct router *router, s
     }
     const bool is_new = draw_below(request, now->new->version, 1000) < now->rollout->canary_permille;
     const struct proto_view_model *version = is_new ? now->new : now->old;
-    request->signals.canary = versions_canary(router, request->model, version->version);
+    *canary = versions_canary(router, request->model, version->version);
     return version;
 }
 
@@ -187,6 +187,26 @@ static const struct proto_view_model *proven(const struct router *router, const 
     return old != NULL ? old : adapter;
 }
 
+struct drawn {
+    const struct proto_view_model *version, *host;
+    struct signals_canary canary;
+};
+
+static struct drawn draw_both(const struct router *router, const struct request *request,
+                              const struct proto_view_model *current, const struct proto_view_model *base)
+{
+    const struct comparison now = versions_compared(router, current->name);
+    struct drawn drawn = {0};
+    drawn.host = drawn.version = now.rollout != NULL ? draw_canary(router, request, &now, &drawn.canary)
+                                 : base != current   ? proven(router, current)
+                                                     : draw(router, request, current);
+    if (base != current) {
+        drawn.host = proven_host(router, base, request->residency.within);
+        drawn.host = drawn.host != NULL ? drawn.host : draw(router, request, base);
+    }
+    return drawn;
+}
+
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current)
 {
@@ -194,17 +214,37 @@ const struct proto_view_model *versions_draw(const struct router *router, struct
     if (base == NULL) {
         return NULL;
     }
-    const struct comparison now = versions_compared(router, current->name);
-    const struct proto_view_model *version = now.rollout != NULL ? draw_canary(router, request, &now)
-                                             : base != current   ? proven(router, current)
-                                                                 : draw(router, request, current);
-    const struct proto_view_model *host = version;
-    if (base != current) {
-        host = proven_host(router, base, request->residency.within);
-        host = host != NULL ? host : draw(router, request, base);
+    const struct drawn drawn = draw_both(router, request, current, base);
+    request->signals.canary = drawn.canary;
+    versions_give(request, drawn.version, drawn.host);
+    return drawn.host->weights == base->weights ? base : drawn.host;
+}
+
+/* All of its streams wait for a replica, and its client can't tell which weights it had. */
+static bool is_untouched(const struct request *request)
+{
+    bool is = request->state == REQUEST_OPEN && request->is_started && !request->working && !request->head_sent &&
+              request_has_client(request) && request->record == NULL && !request->asked.echo;
+    for (size_t i = 0; is && i < request->streams_count; i++) {
+        is = request->streams[i]->state <= STREAM_WAITING && stream_new_tokens(request->streams[i]) == 0;
     }
-    versions_give(request, version, host);
-    return host->weights == base->weights ? base : host;
+    return is && openai_request_is_portable(&request->asked);
+}
+
+bool versions_offer_other_weights(const struct router *router, const struct request *request)
+{
+    const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
+    const struct proto_view_model *base = view_host(&router->view, current);
+    if (base == NULL || !bytes_is(base->name, request->host) || !is_untouched(request)) {
+        return false;
+    }
+    const struct fleet_need need = {
+        .model = request->host, .within = request->residency.within, .weights = request->weights, .has_begun = true};
+    if (fleet_suits(&router->fleet, &need)) {
+        return false;
+    }
+    const struct proto_view_model *host = draw_both(router, request, current, base).host;
+    return host->weights != request->weights && part_of(router, request->host, host, need.within) > 0;
 }
 
 bool versions_follow(const struct router *router, struct stream *stream)

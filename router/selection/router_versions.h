@@ -2,7 +2,8 @@
  * of that.
  *
  * A request is given a version before it is tokenized, in proportion to the replicas that take new requests. From then on it
- * keeps that version's weights: its tokenizer and template are theirs, and its streams go only to replicas that have them.
+ * keeps that version's weights: its tokenizer and template are theirs, and its streams go only to replicas that have them. Only
+ * a request that has no token yet, and whose weights have no replica, is given a version again (router_gates.h).
  * During a rollout the new version gets only its canary's share, whatever replicas there are.
  * The leader lets the last old replicas go when no router has a request for their version, and no old one before every router
  * has the new tokenizer.
@@ -29,6 +30,8 @@ struct signals_canary versions_canary(const struct router *router, const char *m
  * go with those weights, which is the host's; NULL: an adapter's base is gone. */
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current);
+/* It waits for its first token, no replica has its weights, and versions_draw would now give it others that have one. */
+bool versions_offer_other_weights(const struct router *router, const struct request *request);
 /* The version whose replicas run the router's own requests for that one: itself, unless it is an adapter's. NULL: as above. */
 const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version);
 void versions_give(struct request *request, const struct proto_view_model *version,

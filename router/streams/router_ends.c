@@ -86,6 +86,15 @@ static void leave(struct router *router, struct stream *stream)
     fleet_release(&router->fleet, stream_model(stream), stream);
 }
 
+void ends_withdraw(struct router *router, struct request *request)
+{
+    list_remove(&request->due);
+    for (size_t i = 0; i < request->streams_count; i++) {
+        turns_charge(router, request->streams[i]);
+        leave(router, request->streams[i]);
+    }
+}
+
 void ends_sweep(struct router *router)
 {
     while (!list_empty(&router->shed)) {

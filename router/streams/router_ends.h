@@ -10,6 +10,8 @@ void ends_refuse(struct router *router, struct request *request, const struct op
 void ends_respond(struct router *router, struct request *request);    /* with request->whole, or its first piece */
 void ends_send_piece(struct router *router, struct request *request); /* the next one */
 void ends_abort(struct router *router, struct request *request);      /* its client is gone */
+/* Its streams, of which none is on a replica, leave the queue. The request itself goes on. */
+void ends_withdraw(struct router *router, struct request *request);
 /* At the end of a step: finished requests are forgotten, engines included. */
 void ends_sweep(struct router *router);
 void ends_begin(struct router *router, struct request *request); /* the head of its events, unless that is sent */

@@ -487,6 +487,9 @@ static void judge_wait(struct router *router, const struct proto_view_model *hos
     } else if (host == NULL) { /* it would hold up the queue of a new model of that name */
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The model `%s` has been removed.", stream->request->model);
         ends_fail(router, stream, &error);
+    } else if ((host->version != stream->version || router->view.now.formers_count > 0) &&
+               versions_offer_other_weights(router, stream->request)) {
+        router->queues.has_stranded = true;
     } else if (host->version != stream->version && !versions_follow(router, stream)) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S,
                            "The weights of `%s` have changed, and no replica has those that the request began with.",

@@ -235,7 +235,6 @@ static void ask(void *subject, uint64_t turn)
     request->client = client;
     request->kind = client->kind;
     request->fallback = oracles_fallback(request);
-    request->had_no_engine = engines_offer(request, fsm_host(cluster_state(), client->model)) == ENGINES_NONE;
     client->asked_us = os.now_us;
     client->tenant->has_pinned |= is_pinned;
     snprintf(request->mark, sizeof(request->mark), "[user %s] %" PRIu64 ".",

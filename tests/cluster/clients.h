@@ -57,7 +57,6 @@ struct client {
     uint64_t backs_off_us;        /* until then, after a 503 */
     unsigned last_status;
     uint64_t adapter, adapter_us; /* 1 + the version of its adapter that requests get, and since when */
-    uint64_t weights, weights_us; /* 1 + its model's newest weights, and since when */
     uint64_t terms, terms_us; /* a hash of what decides whether and where it is served, and when that last changed */
 };
 
@@ -71,7 +70,6 @@ struct client_request {
     unsigned attempts;    /* that reached an engine */
     uint64_t class_id;    /* of the last one's weights */
     const char *fallback; /* the model that had to take it over when it began; NULL: none */
-    bool had_no_engine;   /* then */
     bool is_over;
 };
 

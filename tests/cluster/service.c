@@ -65,23 +65,6 @@ void oracles_look_at_client(struct client *client)
         client->adapter_us = client->adapter != 0 ? os.now_us : 0;
         client->adapter = 1 + model->spec->version;
     }
-    if (model != NULL && 1 + model->spec->weights != client->weights) {
-        client->weights_us = client->weights != 0 ? os.now_us : 0;
-        client->weights = 1 + model->spec->weights;
-    }
-}
-
-/* A request keeps the weights that it came to. None of their engines worked then, or one has had a fault since. */
-static bool has_lost_its_weights(const struct client_request *request)
-{
-    const struct client *client = request->client;
-    bool has = request->had_no_engine;
-    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
-        has |= strcmp(replica->model, client->model) == 0 && replica->stages_count > 0 &&
-               1 + fsm_replica_model(cluster_state(), replica)->spec->weights != client->weights &&
-               !faults_is_fit(cluster_machine(fsm_replica_node(replica)));
-    }
-    return has && client->weights_us >= request->receipt.informed_us;
 }
 
 /* An alias may lead to any of its models, and an adapter that never ran may have files that can't. */
@@ -151,7 +134,7 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         request->receipt.router->begin_us + OS_SECOND > request->receipt.begin_us) {
         return VERDICT_ROUTER;
     }
-    if (client->terms_us >= request->receipt.informed_us || has_lost_its_weights(request) ||
+    if (client->terms_us >= request->receipt.informed_us ||
         (client->adapter_us >= request->receipt.informed_us &&
          faults_calm_us() < os.now_us - request->receipt.begin_us)) {
         return VERDICT_CHANGE;

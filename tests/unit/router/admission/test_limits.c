@@ -203,6 +203,26 @@ static void an_image_counts_as_the_guess_until_the_server_has_counted(void **sta
     lab_free(lab);
 }
 
+static void a_request_that_moves_to_other_weights_counts_once(void **state)
+{
+    (void)state;
+    struct lab *lab = new_lab(1, 0, 0);
+    const uint64_t request = lab_complete(lab, "ab", "");
+    answer(lab, 0);
+    assert_int_equal(lab_where(lab, request), 0);
+    lab->version = lab->weights = 9;
+    lab->engines[0].is_new = lab->has_no_former = true;
+    lab->engines[0].epoch++;
+    lab_view(lab, 1, PROTO_REPLICA_READY);
+    lab_up(lab, 0);
+    pass(lab, 1000000);
+    lab_tokens(lab, 0, request, 0, "x");
+    lab_finished(lab, 0, request, PROTO_FINISH_STOP, 0);
+    assert_over(lab, request, 200);
+    assert_over(lab, lab_complete(lab, "cd", ""), 429);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -212,6 +232,7 @@ int main(void)
         cmocka_unit_test(what_others_use_counts),
         cmocka_unit_test(without_a_leader_limits_hold_for_the_router_alone),
         cmocka_unit_test(an_image_counts_as_the_guess_until_the_server_has_counted),
+        cmocka_unit_test(a_request_that_moves_to_other_weights_counts_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

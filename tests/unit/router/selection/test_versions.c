@@ -175,6 +175,25 @@ static void a_stream_whose_weights_are_gone_fails_as_the_server_s_fault(void **s
     lab_free(lab);
 }
 
+static void a_request_without_a_token_moves_to_the_weights_that_are_left(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_rolling(NEW);
+    const uint64_t request = lab_complete(lab, "ab", "");
+    assert_int_equal(lab_where(lab, request), 0);
+    lab->engines[0].is_retired = lab->engines[1].is_retired = true;
+    show(lab);
+    lab_down(lab, 1);
+    lab_down(lab, 0);
+    lab_pass(lab, SECOND);
+    assert_int_equal(lab->engines[2].submits_count, 1);
+    assert_int_equal(count_reports(lab, 0, PROTO_VERSION_IN_USE), 0);
+    lab_tokens(lab, 2, request, 0, "x");
+    lab_finished(lab, 2, request, PROTO_FINISH_STOP, 0);
+    assert_over(lab, request, 200);
+    lab_free(lab);
+}
+
 static void a_stream_ends_where_a_shorter_context_does(void **state)
 {
     (void)state;
@@ -219,6 +238,7 @@ int main(void)
         cmocka_unit_test(before_its_canary_a_version_gets_nothing_even_if_no_other_serves),
         cmocka_unit_test(a_version_gets_nothing_until_its_tokenizer_is_loaded),
         cmocka_unit_test(a_stream_whose_weights_are_gone_fails_as_the_server_s_fault),
+        cmocka_unit_test(a_request_without_a_token_moves_to_the_weights_that_are_left),
         cmocka_unit_test(a_stream_ends_where_a_shorter_context_does),
         cmocka_unit_test(a_stream_avoids_an_engine_that_loaded_other_weights),
     };

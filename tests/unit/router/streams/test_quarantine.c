@@ -99,7 +99,7 @@ static void a_suspect_that_no_replica_suits_times_out_and_lets_others_pass(void 
 {
     (void)state;
     struct lab *lab = lab_new(1);
-    const uint64_t stranded = ask(lab, "abc");
+    const uint64_t stranded = lab_complete(lab, "abc", "\"stop_token_ids\":[7]"); /* so it keeps its weights */
     crash(lab, 0);
     break_down(lab, 0);
     lab->version = lab->weights = 9;
