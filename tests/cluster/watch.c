@@ -145,7 +145,8 @@ bool oracles_is_used_outside(const char *model, const char *within)
     return is;
 }
 
-/* A prompt is paid once for each engine that holds it at the same time. Another chat template makes another prompt. */
+/* A prompt is paid once for each engine that holds it at the same time. Another chat template makes another prompt. A
+ * router without a leader may not know what was paid. */
 static void count_pin(struct tenant *tenant, const struct watched *model, const char *text)
 {
     struct pin pin = {tenant, model, os.current, hash_xx64(text, strlen(text), 0), 1};
@@ -158,6 +159,9 @@ static void count_pin(struct tenant *tenant, const struct watched *model, const 
             pin.copies += other->engine->is_alive;
             before = MAX_OF(before, other->copies);
         }
+    }
+    for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
+        before = faults_is_lost(CLUSTER_ROUTER(i)) || faults_is_in_contact(CLUSTER_ROUTER(i)) ? before : 0;
     }
     *ARRAY_PUSH(&pins) = pin;
     tenant->pinned_copies += pin.copies - MIN_OF(pin.copies, before);
