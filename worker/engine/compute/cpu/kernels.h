@@ -156,7 +156,11 @@ MATMUL_NARROW(q8_0)
 
 /* ── the other quantised types: some blocks of a pack become bytes and floats, which serve many tokens ── */
 
-enum { WIDE_BLOCKS = 8, WIDE_TOKENS = 20 * VEC_TILE_WIDE };
+enum {
+    WIDE_BLOCKS = 8,
+    WIDE_TOKENS = 20 * VEC_TILE_WIDE,
+    WIDE_FEW_TILES = VEC_REGISTERS >= 32 ? 3 : 2 /* up to so many, each tile of tokens unpacks the weights for itself */
+};
 
 /* What blocks of a pack share: d and, of types with minima, m. */
 KERNEL_INLINE void load_head(const struct type_form form, const uint8_t *head, vf16 *d, vf16 *m)
@@ -237,9 +241,10 @@ KERNEL_INLINE void tile_finish(const struct type_form form, const struct backend
     tile_store(call, pack, token, tokens, acc);
 }
 
-#define WIDE_CASE(n, ready)                                                                                            \
+#define WIDE_CASE(n)                                                                                                   \
     case n:                                                                                                            \
-        tile_wide(n, form, ready, wide, count, call->act, token + t, block, acc + t);                                  \
+        if (n <= VEC_TILE_WIDE)                                                                                        \
+            tile_wide(n, form, true, wide, count, call->act, token + t, block, acc + t);                               \
         break;
 
 /* Unpacks the blocks' numbers once for all tokens. */
@@ -253,23 +258,28 @@ KERNEL_INLINE void wide_many(const struct type_form form, struct wide *wide, siz
     }
     for (size_t t = 0; t < tokens; t += VEC_TILE_WIDE) {
         switch (MIN_OF(tokens - t, (size_t)VEC_TILE_WIDE)) {
-            WIDE_CASE(1, true)
-            WIDE_CASE(2, true)
-            WIDE_CASE(3, true)
-            WIDE_CASE(4, true)
-            WIDE_CASE(5, true)
-            WIDE_CASE(6, true)
+            WIDE_CASE(1)
+            WIDE_CASE(2)
+            WIDE_CASE(3)
+            WIDE_CASE(4)
+            WIDE_CASE(5)
+            WIDE_CASE(6)
         default:
             UNREACHABLE();
         }
     }
 }
 
-/* One token: a block's scales stay in registers on their way, and what blocks share is read once. */
-KERNEL_INLINE void wide_one(const struct type_form form, const uint8_t *pack, const struct backend_act *act,
-                            size_t token, vf16 *acc)
+/* One tile of tokens through a whole pack. Scales and sums stay in registers, and each block asks memory for a later one, so
+ * that reading and multiplying overlap. */
+KERNEL_INLINE void wide_few(const int tokens, const struct type_form form, const uint8_t *pack,
+                            const struct backend_act *act, size_t token, vf16 *acc)
 {
     const size_t blocks = act->columns / BACKEND_BLOCK;
+    vf16 sums[VEC_TILE_WIDE];
+    KERNEL_UNROLL
+    for (int t = 0; t < tokens; t++)
+        sums[t] = vf_set1(0.0f);
     for (size_t block = 0; block < blocks; block += form.blocks) {
         vf16 d, m;
         load_head(form, pack, &d, &m);
@@ -279,39 +289,46 @@ KERNEL_INLINE void wide_one(const struct type_form form, const uint8_t *pack, co
             struct wide wide;
             kernel_read_ahead(pack, type_block_bytes(form));
             widen_block(form, d, m, pack, &wide);
-            tile_wide(1, form, false, &wide, 1, act, token, block + b, acc);
+            tile_wide(tokens, form, false, &wide, 1, act, token, block + b, sums);
         }
     }
+    KERNEL_UNROLL
+    for (int t = 0; t < tokens; t++)
+        acc[t] = sums[t];
 }
+
+#define FEW_CASE(n)                                                                                                    \
+    case n:                                                                                                            \
+        if (n <= VEC_TILE_WIDE)                                                                                        \
+            wide_few(n, form, w, call->act, token, acc);                                                               \
+        break;
 
 KERNEL_INLINE void matmul_wide(const struct type_form form, const struct backend_matmul *call, size_t pack)
 {
     const uint8_t *w = call->matrix->data + pack * call->matrix->pack_bytes;
-    if (call->token_last - call->token_first == 1) {
-        vf16 sums = vf_set1(0.0f);
-        wide_one(form, w, call->act, call->token_first, &sums);
-        tile_finish(form, call, pack, call->token_first, 1, &sums);
-        return;
-    }
-    const size_t blocks = call->matrix->columns / BACKEND_BLOCK;
+    const size_t blocks = call->matrix->columns / BACKEND_BLOCK, all = call->token_last - call->token_first;
+    const size_t tiles = MAX_OF((all + VEC_TILE_WIDE - 1) / VEC_TILE_WIDE, (size_t)1);
+    const size_t most = tiles <= WIDE_FEW_TILES ? (all + tiles - 1) / tiles : WIDE_TOKENS;
     struct wide wide[WIDE_BLOCKS];
     vf16 acc[WIDE_TOKENS];
-    for (size_t token = call->token_first; token < call->token_last; token += WIDE_TOKENS) {
-        const size_t tokens = MIN_OF(call->token_last - token, (size_t)WIDE_TOKENS);
-        for (size_t t = 0; t < tokens; t++)
-            acc[t] = vf_set1(0.0f);
-        for (size_t block = 0; block < blocks; block += WIDE_BLOCKS) {
-            const size_t count = MIN_OF(blocks - block, (size_t)WIDE_BLOCKS), t = 0;
-            for (size_t b = 0; b < count; b++) {
-                kernel_read_ahead(w + type_block_at(form, block + b), type_block_bytes(form));
-                widen(form, w, block + b, &wide[b]);
-            }
-            switch (tokens) {
-                WIDE_CASE(1, false)
-                WIDE_CASE(2, false)
-                WIDE_CASE(3, false)
-                WIDE_CASE(4, false)
-            default:
+    for (size_t token = call->token_first; token < call->token_last; token += most) {
+        const size_t tokens = MIN_OF(call->token_last - token, most);
+        switch (tokens <= VEC_TILE_WIDE ? tokens : 0) {
+            FEW_CASE(1)
+            FEW_CASE(2)
+            FEW_CASE(3)
+            FEW_CASE(4)
+            FEW_CASE(5)
+            FEW_CASE(6)
+        default:
+            for (size_t t = 0; t < tokens; t++)
+                acc[t] = vf_set1(0.0f);
+            for (size_t block = 0; block < blocks; block += WIDE_BLOCKS) {
+                const size_t count = MIN_OF(blocks - block, (size_t)WIDE_BLOCKS);
+                for (size_t b = 0; b < count; b++) {
+                    kernel_read_ahead(w + type_block_at(form, block + b), type_block_bytes(form));
+                    widen(form, w, block + b, &wide[b]);
+                }
                 wide_many(form, wide, count, call, token, tokens, block, acc);
             }
         }

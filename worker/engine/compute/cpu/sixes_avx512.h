@@ -11,9 +11,9 @@
 
 enum {
     SIX = 6,
-    SIXES_TOKENS_MIN = 10, /* fewer don't pay for the unpacking */
-    SIXES_GROUPS = 43,     /* of tokens at most, whose sums are kept at a time */
-    SIXES_BLOCKS = 8,      /* of weights that are bytes at a time */
+    SIXES_TOKENS_MIN = VEC_VNNI ? 10 : 19, /* fewer don't pay for the unpacking */
+    SIXES_GROUPS = 43,                     /* of tokens at most, whose sums are kept at a time */
+    SIXES_BLOCKS = 8,                      /* of weights that are bytes at a time */
     SIXES_LINE = 64
 };
 
