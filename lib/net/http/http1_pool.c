@@ -1,6 +1,8 @@
 /* net/http/http1_pool.c: see http1_pool.h. */
 #include "net/http/http1_pool.h"
 
+#include <string.h>
+
 #include "base/buf.h"
 #include "base/mem.h"
 
@@ -129,6 +131,7 @@ struct http1_pooled *http1_pool_open(struct http1_pool *pool, const struct http1
             pooled->call = idle->call;
             list_remove(&idle->node);
             mem_free(idle);
+            (void)buf_reserve(&pooled->repeat, config->body.length + strlen(config->path));
             buf_append_bytes(&pooled->repeat, config->body);
             buf_append_text(&pooled->repeat, config->path);
             return pooled;
