@@ -369,12 +369,15 @@ static struct bytes reason_of(const struct control *control, const struct fsm_re
             return bytes_of_text(engine->reason);
         }
     }
-    char *text = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT ? room_for(arena, 1, WHY_BYTES) : NULL;
+    const bool is_explained = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT;
+    char *text = is_explained ? room_for(arena, 1, PLACE_REASON_MAX) : NULL;
     if (text != NULL) {
-        snprintf(text, WHY_BYTES, "%.200s; %s", replica->reason,
+        snprintf(text, PLACE_REASON_MAX, "%.110s; %s%.300s", replica->reason,
                  wait == PLACE_WAITS_FOR_TURN   ? "queued: other lost replicas are loading"
+                 : wait == PLACE_WAITS_IN_VAIN  ? "it has no other place: "
                  : wait == PLACE_WAITS_FOR_ROOM ? "waits for a node to power on, or a model to give way"
-                                                : "waits for a node that keeps going down and is held out");
+                                                : "waits for a node that keeps going down and is held out",
+                 control_lack_of(control, replica->name));
     }
     return bytes_of_text(text != NULL ? text : replica->reason);
 }

@@ -244,6 +244,7 @@ struct control_recovery {
 struct control_wait {
     char name[FSM_NAME_MAX + 1];
     enum place_wait wait;
+    char lack[PLACE_REASON_MAX + 1]; /* if it waits in vain */
 };
 
 struct control {
@@ -368,6 +369,7 @@ uint64_t control_held_us(const struct control *control, const char *node, uint64
 bool control_may_return(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
                         uint64_t now_us);
 enum place_wait control_wait_of(const struct control *control, const char *replica);
+const char *control_lack_of(const struct control *control, const char *replica); /* "" unless it waits in vain */
 /* The report of that stage in the replica's epoch from the node that runs it; NULL when there is none. */
 const struct control_engine *control_engine(const struct control *control, const struct fsm_replica *replica,
                                             size_t stage);
@@ -412,7 +414,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
 /* control_pace.c: what placement puts off. Before it is asked: */
 void control_pace_ask(struct control *control, const struct fsm *fsm, uint64_t now_us, struct place_input *input);
 /* With its answer: keeps who waits, and when that may be over. */
-void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const enum place_wait *waits,
+void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const struct place_input *input,
                        const struct place_action *actions, size_t actions_count);
 /* control_versions.c */
 void control_take_versions(struct control_router *router, const struct proto_router_report *report);

@@ -1,6 +1,8 @@
 /* coordinator/control/control_pace.c: what placement puts off: replicas that wait for a node that is held out or for room that
  * is kept for them, and lost ones that wait for their turn.
  * sched/placement/place decides; this file keeps the count of those that are loading, and says when to ask again. */
+#include <string.h>
+
 #include "base/check.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
@@ -23,6 +25,12 @@ enum place_wait control_wait_of(const struct control *control, const char *repli
 {
     const struct control_wait *found = fsm_table_find(&control->waits, replica);
     return found != NULL ? found->wait : PLACE_WAITS_NOT;
+}
+
+const char *control_lack_of(const struct control *control, const char *replica)
+{
+    const struct control_wait *found = fsm_table_find(&control->waits, replica);
+    return found != NULL ? found->lack : "";
 }
 
 /* A chain's other stages keep their room meanwhile, and may never notice the loss, so it is not awaited for long. */
@@ -72,7 +80,7 @@ static uint64_t next_chance_us(const struct control *control, uint64_t now_us)
     return first_us;
 }
 
-void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const enum place_wait *waits,
+void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t now_us, const struct place_input *input,
                        const struct place_action *actions, size_t actions_count)
 {
     for (size_t i = 0; i < actions_count; i++) {
@@ -87,12 +95,13 @@ void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t 
     }
     fsm_table_free(&control->waits);
     for (size_t i = 0; i < fsm->replicas.count; i++) {
-        if (waits[i] != PLACE_WAITS_NOT) {
+        if (input->waits[i] != PLACE_WAITS_NOT) {
             struct control_wait *wait =
                 fsm_table_put(&control->waits, FSM_AT(fsm->replicas, fsm_replica, i)->name, sizeof(*wait));
-            wait->wait = waits[i];
+            wait->wait = input->waits[i];
+            memcpy(wait->lack, input->lacks[i], sizeof(wait->lack));
         }
-        if (waits[i] == PLACE_WAITS_FOR_ROOM) {
+        if (input->waits[i] == PLACE_WAITS_FOR_ROOM) {
             control->place_again_us = MIN_OF(control->place_again_us, now_us + CONTROL_LOOK_US);
         }
     }

@@ -384,6 +384,7 @@ static void question_free(struct question *question)
     mem_free(question->files);
     mem_free(question->device_bytes);
     mem_free(question->input.waits);
+    mem_free(question->input.lacks);
     mem_free(question->input.outlooks);
 }
 
@@ -473,12 +474,13 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
     }
     question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
+    question.input.lacks = mem_alloc_array(fsm->replicas.count, sizeof(*question.input.lacks));
     question.input.outlooks = mem_new_array(struct place_outlook, question.input.models_count);
     question.input.covered = question.survey.covered;
     control_pace_ask(control, fsm, now_us, &question.input);
     struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
     const size_t room = CONTROL_COMMANDS_MAX - commands->count, count = place_step(&question.input, actions, room);
-    control_pace_note(control, fsm, now_us, question.input.waits, actions, count);
+    control_pace_note(control, fsm, now_us, &question.input, actions, count);
     control_demand_note(control, fsm, &question.survey);
     control_rest_note(control, question.input.outlooks);
     control->placed_index = count == 0 && room > 0 ? fsm->index : 0;

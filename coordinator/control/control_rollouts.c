@@ -157,7 +157,7 @@ static bool has_no_room(const struct judge *judge, const struct census *census)
 {
     return census->unready != NULL && census->unready->state == PROTO_REPLICA_PENDING && census->old_going == 0 &&
            control_is_settled(judge->control, judge->fsm) &&
-           control_wait_of(judge->control, census->unready->name) == PLACE_WAITS_NOT;
+           control_wait_of(judge->control, census->unready->name) <= PLACE_WAITS_IN_VAIN;
 }
 
 /* Where replicas are missing, that is what the rollout waits for. */

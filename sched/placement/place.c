@@ -315,6 +315,10 @@ static bool place_one(struct place_run *run, const struct place_model *model, co
                                         : PLACE_WAITS_NOT);
     run->recoveries += fits && replica != NULL && replica->is_lost;
     if (!fits && waits_for_node(run, replica, model)) {
+        if (outlook.wait_us == 0 && !run->lacks_held && run->input->waits != NULL) {
+            place_note_wait(run, replica, PLACE_WAITS_IN_VAIN);
+            memcpy(run->input->lacks[replica - run->input->replicas], reason, sizeof(reason));
+        }
         return true;
     }
     if (!fits && replica != NULL && replica->nodes_count == 0 && strcmp(replica->reason, reason) == 0) {

@@ -272,9 +272,10 @@ struct place_action {
     uint64_t expected_epoch;             /* what the replica has now; 0: unknown so far */
 };
 
-/* What a replica without a place waits for that will come by itself. */
+/* What a replica without a place waits for. */
 enum place_wait {
     PLACE_WAITS_NOT,
+    PLACE_WAITS_IN_VAIN,  /* a lost one fits on no other node. What the others wait for will come by itself: */
     PLACE_WAITS_FOR_NODE, /* that is held out */
     PLACE_WAITS_FOR_TURN,
     PLACE_WAITS_FOR_REGION, /* an old one that has a place: for a new one inside its residency rule */
@@ -300,8 +301,9 @@ struct place_input {
     bool knows_nodes;                  /* all have been heard: what fits on none of them now will not fit in a moment */
     bool only_adds;                    /* many nodes are silent: no replica is stopped to make room */
     enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */
-    struct place_outlook *outlooks;    /* likewise for each of the models */
-    uint64_t *covered;                 /* likewise: the rules that keep a replica, or get one */
+    char (*lacks)[PLACE_REASON_MAX + 1]; /* with them: why one waits in vain */
+    struct place_outlook *outlooks;      /* likewise for each of the models */
+    uint64_t *covered;                   /* likewise: the rules that keep a replica, or get one */
 };
 
 /* Writes at most actions_max actions and returns how many; calling again with the changed state goes on. The state has

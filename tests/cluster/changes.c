@@ -226,8 +226,8 @@ void oracles_check_exports(void)
 
 /* ---- the end ---- */
 
-/* NULL: nothing is. */
-static const char *what_is_under_way(void)
+/* NULL: nothing is. A change does not count if its new replica is pending, or in the state `blocked`. */
+static const char *what_is_under_way(enum proto_replica_state blocked)
 {
     const struct fsm *state = cluster_state();
     CLUSTER_EACH (fsm_replica, replica, state->replicas) {
@@ -240,8 +240,8 @@ static const char *what_is_under_way(void)
         bool names_cause = false;
         CLUSTER_EACH (fsm_replica, replica, state->replicas) {
             names_cause |= host != NULL && strcmp(replica->model, host->name) == 0 &&
-                           replica->state == PROTO_REPLICA_PENDING && replica->version == host->spec->version &&
-                           replica->reason[0] != '\0';
+                           (replica->state == PROTO_REPLICA_PENDING || replica->state == blocked) &&
+                           replica->version == host->spec->version && replica->reason[0] != '\0';
         }
         if (model->spec->on_trial && !names_cause) {
             return model->name;
@@ -266,8 +266,12 @@ void oracles_check_changes_end(void)
             (void)cluster_shoal("deploy abort %s", name);
         }
     }
-    for (int waited_s = 0; what_is_under_way() != NULL; waited_s++, os_run(OS_SECOND)) {
-        const char *what = mem_strdup(what_is_under_way());
+    for (int waited_s = 0; what_is_under_way(PROTO_REPLICA_PENDING) != NULL; waited_s++, os_run(OS_SECOND)) {
+        const char *what = mem_strdup(what_is_under_way(PROTO_REPLICA_PENDING));
+        if (what_is_under_way(PROTO_REPLICA_LOST) == NULL &&
+            strstr(cluster_shoal("status --all").out, "it has no other place") != NULL) {
+            break;
+        }
         PROMISE("ends", waited_s < END_S_MAX, "%s does not finish its change:\n%s", what,
                 cluster_shoal("status --all").out);
     }

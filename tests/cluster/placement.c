@@ -24,12 +24,14 @@ bool placement_runs_on(const char *name, const char *model)
     return false;
 }
 
-/* By docs/guides/scale/scaling.md. Neither may be changing, but a rollout keeps its room only if status names it. */
+/* By docs/guides/scale/scaling.md. Neither may be changing, but a rollout keeps its room only if status names it. For a
+ * lost replica that is not in the state, so scripts/lost_behind_rollout.txt checks it. */
 static bool gives_way(const struct fsm_model *other, const struct fsm_model *model)
 {
     bool ignores_rollout = fsm_rollout_of_trial(cluster_state(), other->spec) != NULL;
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
-        ignores_rollout &= strcmp(replica->model, model->name) != 0 || strstr(replica->reason, "rollout") == NULL;
+        ignores_rollout &= strcmp(replica->model, model->name) != 0 ||
+                           (strstr(replica->reason, "rollout") == NULL && replica->state != PROTO_REPLICA_LOST);
     }
     CLUSTER_EACH (fsm_model, former, cluster_state()->formers) {
         const char *host = fsm_host(cluster_state(), (const char *)former->spec->name.data);
