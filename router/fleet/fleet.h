@@ -262,7 +262,7 @@ struct fleet_choice {
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
 /* Whether an open replica could run it, given a place. */
 bool fleet_suits(const struct fleet *fleet, const struct fleet_need *need);
-/* The same, counting the replicas that load or restart. */
+/* The same, counting the replicas that load or restart, and lost ones, which the leader places again. */
 bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need);
 /* One more holder, known for certain; before the others. */
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks);

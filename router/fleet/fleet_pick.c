@@ -97,7 +97,8 @@ bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need)
 {
     const struct fleet_need confined = confine(fleet, need);
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (will_serve(fleet, need, replica) && is_allowed(&confined, replica)) {
+        const bool is_lost = replica->view_state == PROTO_REPLICA_LOST && replica_is_within(replica, need->within);
+        if ((is_lost || will_serve(fleet, need, replica)) && is_allowed(&confined, replica)) {
             return true;
         }
     }

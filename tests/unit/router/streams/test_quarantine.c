@@ -359,6 +359,25 @@ static void a_verdict_from_one_node_does_not_hold_on_another(void **state)
     lab_free(lab);
 }
 
+static void a_verdict_from_one_node_waits_for_a_lost_replica(void **state)
+{
+    (void)state;
+    struct lab *lab = on_nodes(2);
+    lab_down(lab, 0);
+    lab_view(lab, 2, PROTO_REPLICA_LOST);
+    lab_pass(lab, 60 * SECOND);
+    const uint64_t request = make_suspect(lab, "abc");
+    crash(lab, 1);
+    lab_pass(lab, 15 * SECOND);
+    assert_int_equal(submits(lab), 3);
+    assert_false(lab_of(lab, request)->over);
+    lab_view(lab, 2, PROTO_REPLICA_READY);
+    lab_up(lab, 0);
+    lab_pass(lab, SECOND);
+    assert_int_equal(lab_where(lab, request), 0);
+    lab_free(lab);
+}
+
 static void a_key_without_a_success_is_refused_after_two_quarantines(void **state)
 {
     (void)state;
@@ -474,6 +493,7 @@ int main(void)
         cmocka_unit_test(the_wait_ends_in_a_crowded_router_and_after_failed_starts),
         cmocka_unit_test(suspicions_do_not_push_a_quarantine_out_of_the_table),
         cmocka_unit_test(a_verdict_from_one_node_does_not_hold_on_another),
+        cmocka_unit_test(a_verdict_from_one_node_waits_for_a_lost_replica),
         cmocka_unit_test(a_key_without_a_success_is_refused_after_two_quarantines),
         cmocka_unit_test(a_key_that_succeeds_at_any_router_is_only_confined),
         cmocka_unit_test(a_flood_of_deadly_requests_runs_one_at_a_time),
