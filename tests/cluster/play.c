@@ -67,6 +67,7 @@ static void heal(void)
 {
     batches_check_paused();
     faults_heal();
+    engines_look(); /* a deadly request may stop an engine as soon as routers reach it */
 }
 
 static void strike(void *subject, uint64_t value)
