@@ -99,7 +99,7 @@ static double read_bandwidth(unsigned threads, size_t bytes)
     memset(memory, 1, mapped);
     reading.bytes = memory;
     double best = 0.0;
-    for (int round = 0; round < 4; round++) {
+    for (int round = 0; round < 2; round++) {
         reading.prefetches = round % 2 == 0;
         for (reading.streams = 1; reading.streams <= STREAMS_MAX; reading.streams *= 2) {
             const uint64_t begin = now_ns();
@@ -150,6 +150,27 @@ static void decode_deep(struct stepper *stepper, const struct bench_options *opt
         (void)fflush(stdout);
     }
     mem_free(ids);
+}
+
+/* Seconds for a step behind the prompt. The machine's bandwidth changes from one second to the next, so it is measured between
+ * the steps, on as many bytes as a step reads. */
+static double decode_beside_reads(struct stepper *stepper, const struct bench_options *options, uint32_t *ids,
+                                  double bytes, double *bandwidth)
+{
+    enum { STEPS_BETWEEN = 16 };
+    double seconds = 0, reads = 0;
+    *bandwidth = 0;
+    for (int64_t i = 0; i < options->decode; i++) {
+        const uint64_t begin = now_ns();
+        stepper_run(stepper, ids, (uint32_t)options->streams, (uint32_t)(options->prompt + i), 1);
+        seconds += seconds_since(begin);
+        if (i % STEPS_BETWEEN == STEPS_BETWEEN - 1 || i + 1 == options->decode) {
+            *bandwidth += read_bandwidth((unsigned)options->threads, (size_t)bytes);
+            reads++;
+        }
+    }
+    *bandwidth /= reads;
+    return seconds / (double)options->decode;
 }
 
 /* Of the weights, what each token reads: its experts, and one row of an embedding that is not the output matrix. */
@@ -206,8 +227,7 @@ int main(int argc, char **argv)
         model_close(desc);
         return 0;
     }
-    const double bandwidth = read_bandwidth((unsigned)options.threads, (size_t)read_bytes(desc));
-    double prefill[100], decode[100];
+    double prefill[100], decode[100], bandwidth[100], share[100];
     uint32_t *ids = mem_new_array(uint32_t, (size_t)(options.prompt * options.streams));
     for (int64_t run = 0; run < options.runs; run++) {
         for (int64_t i = 0; i < options.prompt * options.streams; i++)
@@ -215,10 +235,9 @@ int main(int argc, char **argv)
         begin = now_ns();
         stepper_run(&stepper, ids, (uint32_t)options.streams, 0, (uint32_t)options.prompt);
         prefill[run] = (double)(options.prompt * options.streams) / seconds_since(begin);
-        begin = now_ns();
-        for (int64_t i = 0; i < options.decode; i++)
-            stepper_run(&stepper, ids, (uint32_t)options.streams, (uint32_t)(options.prompt + i), 1);
-        decode[run] = (double)(options.decode * options.streams) / seconds_since(begin);
+        const double step_s = decode_beside_reads(&stepper, &options, ids, read_bytes(desc), &bandwidth[run]);
+        decode[run] = (double)options.streams / step_s;
+        share[run] = read_bytes(desc) / step_s / bandwidth[run];
     }
     printf("path=%s threads=%lld model_open_ms=%.1f decoder_open_ms=%.1f weights_mb=%.1f class=%016llx\n",
            info.cpu_path, (long long)options.threads, open_s * 1e3, load_s * 1e3, (double)info.weights_bytes * 1e-6,
@@ -227,8 +246,8 @@ int main(int argc, char **argv)
            stepper_median(prefill, (size_t)options.runs));
     const double rate = stepper_median(decode, (size_t)options.runs);
     printf("decode_tokens=%lld streams=%lld decode_tok_s=%.1f read_gb_s=%.1f decode_share_of_bandwidth=%.2f\n",
-           (long long)options.decode, (long long)options.streams, rate, bandwidth * 1e-9,
-           rate / (double)options.streams * read_bytes(desc) / bandwidth);
+           (long long)options.decode, (long long)options.streams, rate,
+           stepper_median(bandwidth, (size_t)options.runs) * 1e-9, stepper_median(share, (size_t)options.runs));
     decoder_close(stepper.decoder);
     model_close(desc);
     mem_free(ids);

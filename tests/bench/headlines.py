@@ -9,7 +9,8 @@ on the machine. Each measurement's method is at the top of its script in tests/b
   scaling                 scaling.py
   requests, turn          router/router.py, router/turns.py
   neighbours              router/neighbours.py
-  engine                  engine.py
+  engine, depth           engine.py
+  serving                 serving.py
   commits                 commits.py
 """
 
@@ -33,7 +34,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from tests.bench import commits, engine, other_engines, scaling  # noqa: E402
+from tests.bench import commits, engine, other_engines, scaling, serving  # noqa: E402
 from tests.bench.other_engines import fetched  # noqa: E402
 from tests.bench.router import neighbours, router, turns  # noqa: E402
 from tests.e2e.cluster import BIN  # noqa: E402
@@ -106,8 +107,9 @@ def measure_scaling(options: Namespace) -> Iterator[Row]:
 
 
 def measure_overhead(_options: Namespace) -> Iterator[Row]:
-    through, direct = other_engines.overhead(Namespace(rounds=12))
-    yield Row("Tokens/s of one stream from llama-server", "{:.1f}", through, "Asked directly", direct)
+    through, direct = other_engines.overhead(Namespace(rounds=None))
+    yield Row("Tokens/s of one stream from a server at a GPU's pace", "{:.1f}", through[1], "Asked directly", direct[1])
+    yield Row("TTFT of that stream", "{:.1f} ms", through[0], "Asked directly", direct[0], less_is_better=True)
 
 
 def measure_requests(_options: Namespace) -> Iterator[Row]:
@@ -134,20 +136,39 @@ def measure_neighbours(_options: Namespace) -> Iterator[Row]:
         yield Row(f"Added {what} beside another tenant's largest requests", "{:,.0f} ms", ours, SGLANG, theirs, less_is_better=True)
 
 
+def peer_of(program: str) -> str:
+    said = subprocess.run([program, "--help"], capture_output=True, text=True, check=False)
+    return "ik_llama.cpp" if "-rtr" in said.stdout + said.stderr else "llama.cpp"
+
+
+def beside_llama_bench(options: Namespace, model: str, prefill: int, runs: int, phases: dict[str, str]) -> Iterator[Row]:
+    peer = peer_of(options.llama_bench)
+    ours, theirs = engine.run_both(Namespace(
+        model=model, bench=BIN / "bench_engine", threads=2, prefill=prefill, decode=64, streams=1, runs=runs, llama_python=None,
+        llama_bench=options.llama_bench, setting=["-fa 0", "-fa 1"] if peer == "llama.cpp" else ["-rtr 0", "-rtr 1", "-rtr 1 -fa 0"]))
+    for phase, text in phases.items():
+        what = f"{phase}_tok_s"
+        engine.compare(what, ours, theirs)
+        yield Row(f"Tokens/s of the CPU engine, {text}", "{:,.0f}", statistics.median(run[what] for run in ours),
+                  peer, statistics.median(run[what] for run in engine.best_setting(what, theirs)))
+
+
 def measure_engine(options: Namespace) -> Iterator[Row]:
     """In Q4_K, which people serve, and with layers as wide as a 1B model's."""
-    is_fork = "-rtr" in subprocess.run([options.llama_bench, "--help"], capture_output=True, text=True, check=False).stdout
     with tempfile.TemporaryDirectory() as folder:
         model = f"{folder}/wide.gguf"
         subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", model, *engine.WIDE.split()], check=True, stdout=sys.stderr)
-        ours, theirs = engine.run_both(Namespace(
-            model=model, bench=BIN / "bench_engine", threads=2, prefill=512, decode=64, streams=1, runs=5, llama_python=None,
-            llama_bench=options.llama_bench, setting=["-rtr 0", "-rtr 1"] if is_fork else ["-fa 0", "-fa 1"]))
-    for phase in ("prefill", "decode"):
-        what = f"{phase}_tok_s"
-        engine.compare(what, ours, theirs)
-        yield Row(f"Tokens/s of the CPU engine, {phase}", "{:,.0f}", statistics.median(run[what] for run in ours),
-                  "ik_llama.cpp" if is_fork else "llama.cpp", statistics.median(run[what] for run in engine.best_setting(what, theirs)))
+        yield from beside_llama_bench(options, model, 512, 5, {"prefill": "prefill", "decode": "decode"})
+
+
+def measure_depth(options: Namespace) -> Iterator[Row]:
+    yield from beside_llama_bench(options, fetched("fetch-model"), 6144, 3, {"decode": "decode behind 6,144 tokens"})
+
+
+def measure_serving(options: Namespace) -> Iterator[Row]:
+    rates = serving.measure_all(Namespace(model=None, llama_server=options.llama_server, requests=serving.REQUESTS, setting=None))
+    for load, (ours, theirs) in rates.items():
+        yield Row(f"Tokens/s of {serving.USERS} chats at once on Granite 1B, {load}", "{:,.0f}", ours, peer_of(options.llama_server), theirs)
 
 
 def measure_commits(_options: Namespace) -> Iterator[Row]:
@@ -160,7 +181,8 @@ def measure_commits(_options: Namespace) -> Iterator[Row]:
 MEASUREMENTS = {"kill": (measure_kill, None), "cache": (measure_cache, None), "routing": (measure_routing, "traces"),
                 "scaling": (measure_scaling, "traces"), "overhead": (measure_overhead, None), "requests": (measure_requests, None),
                 "turn": (measure_turn, None), "neighbours": (measure_neighbours, None),
-                "engine": (measure_engine, "llama-bench"), "commits": (measure_commits, None)}
+                "engine": (measure_engine, "llama-bench"), "depth": (measure_depth, "llama-bench"),
+                "serving": (measure_serving, "llama-server"), "commits": (measure_commits, None)}
 
 
 def busy_cores() -> float:
@@ -178,12 +200,14 @@ def read_options() -> Namespace:
     parser = argparse.ArgumentParser("tools/benchmarks", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="NAME", help="run only these measurements")
     parser.add_argument("--llama-bench", metavar="PROGRAM", help="of ik_llama.cpp or llama.cpp, built for this processor")
+    parser.add_argument("--llama-server", metavar="PROGRAM", help="likewise")
     parser.add_argument("--traces", type=Path, metavar="FOLDER", help=f"has {', '.join(TRACES)}; docs/BENCHMARKS.md names their sources")
     options = parser.parse_args()
     if unknown := set(options.names) - set(MEASUREMENTS):
         parser.error(f"there is no measurement '{min(unknown)}'; choose from {', '.join(MEASUREMENTS)}")
-    if options.llama_bench and not shutil.which(options.llama_bench):
-        parser.error(f"--llama-bench: {options.llama_bench} is not a program")
+    for flag, program in (("--llama-bench", options.llama_bench), ("--llama-server", options.llama_server)):
+        if program and not shutil.which(program):
+            parser.error(f"{flag}: {program} is not a program")
     if absent := [name for name in TRACES if options.traces and not (options.traces / name).is_file()]:
         parser.error(f"--traces: {options.traces} has no {absent[0]}; docs/BENCHMARKS.md names its source")
     return options

@@ -2,7 +2,8 @@
 
     .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [kill] [--rounds N] [--tiny] [--sglang-router PYTHON]
 
-overhead  tokens/s and time to the first token through shoal, against the same llama-server asked directly
+overhead  tokens/s and time to the first token through shoal, against the same server asked directly. It is a scripted vLLM
+          that takes 10 ms for each token, as a GPU would
 runner    shoal-engine's processor time for the tokens of a scripted server that computes nothing
 cache     cached tokens of chats of many turns on four llama-servers: shoal's routing against round robin, and
           against sglang-router in its cache-aware mode if --sglang-router names a Python that has it. With --tiny the model
@@ -42,6 +43,7 @@ from tests.support import scripted_server  # noqa: E402
 
 CHATS, TURNS, TURN_TOKENS, AT_ONCE = 12, 6, 48, 4
 KILL_STREAMS, KILL_TOKENS = 6, 24
+STEP_S = 0.01
 LLAMA_FLAGS = {"--threads": "1", "--parallel": "4", "--ctx-size": "4096"}
 
 
@@ -100,7 +102,8 @@ def ask_server(cluster, node, ids, tokens):
     connection = http.client.HTTPConnection("server")
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.connect(str(next((cluster.folder / f"n{node + 1}").glob("jobs/*/*.sock"))))
-    return post(connection, "/completion", {"prompt": ids, "n_predict": tokens}, {})
+    sampling = {"max_tokens": tokens, "temperature": 0, "presence_penalty": 0, "ignore_eos": True}
+    return post(connection, "/inference/v1/generate", {"token_ids": ids, "cache_salt": "direct", "sampling_params": sampling}, {})
 
 
 def last_event(answer):
@@ -111,26 +114,30 @@ def processor_s(pid):
     return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
 
 
-def overhead(options):
-    """The server's processor time depends least on what else the machine does."""
-    def measure(ask):
-        before_s = processor_s(server)
-        first_s, last_s, _ = ask()
-        return first_s, last_s, processor_s(server) - before_s
+def median_with_interval(values: list[float]) -> tuple[float, float, float]:
+    """With 95 % confidence, from the order of the values alone."""
+    ordered, outside = sorted(values), max(int(len(values) / 2 - 0.98 * len(values) ** 0.5) - 1, 0)
+    return statistics.median(ordered), ordered[outside], ordered[-1 - outside]
 
-    tokens, ids, pairs = 32, list(range(5000, 5008)), []
-    with llama_servers(fetched("fetch-model"), 1) as cluster:
-        server, = descendants(cluster.engine("n1"))
-        sides = [lambda: ask_shoal(cluster, ids, tokens), lambda: ask_server(cluster, 0, ids, tokens)]
-        for number in range(options.rounds or 30):
-            order = 1 if number % 2 else -1
-            pairs.append([measure(side) for side in sides[::order]][::order])
-    for name, compare in [("ms more to the first token", lambda through, direct: 1000 * (through[0] - direct[0])),
-                          ("tokens/s, shoal over direct", lambda through, direct: direct[1] / through[1]),
-                          ("the same by the server's processor time", lambda through, direct: direct[2] / through[2])]:
-        low, median, high = statistics.quantiles(compare(*pair) for pair in pairs)
-        print(f"overhead: {name}: median {median:.3f}, quartiles {low:.3f} and {high:.3f}")
-    return [tokens / statistics.median(last_s for _, last_s, _ in side) for side in zip(*pairs)]
+
+def overhead(options):
+    """Returns the median TTFT in ms and the tokens/s: through shoal, then direct. It stops once both intervals are narrow."""
+    tokens, pairs = 32, []
+    with tempfile.TemporaryDirectory() as folder:
+        program = scripted_server.install(folder, "vllm")
+        scripted_server.script(folder, step_s=STEP_S)
+        with cluster_of(tiny_model(folder), "vllm", program, 1) as cluster:
+            for number in range(options.rounds or 400):
+                ids, order = random.choices(range(10, 200), k=256), 1 if number % 2 else -1
+                pairs.append([ask(cluster, *node, ids, tokens)[:2] for ask, *node in [(ask_shoal,), (ask_server, 0)][::order]][::order])
+                added = median_with_interval([1000 * (through[0] - direct[0]) for through, direct in pairs])
+                ratio = median_with_interval([direct[1] / through[1] for through, direct in pairs])
+                if len(pairs) >= 30 and added[2] - added[1] < 0.4 and ratio[2] - ratio[1] < 0.004:
+                    break
+    for name, (median, low, high) in (("ms more to the first token", added), ("tokens/s, shoal over direct", ratio)):
+        print(f"overhead: {name}: median {median:.3f}, 95 % interval {low:.3f} to {high:.3f}, in {len(pairs)} pairs")
+    return [(1000 * statistics.median(first_s for first_s, _ in side), tokens / statistics.median(last_s for _, last_s in side))
+            for side in zip(*pairs)]
 
 
 def runner(_options):

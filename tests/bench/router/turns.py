@@ -11,8 +11,6 @@ are read. A conversation starts with 90 tools and 80 calls with results of 3 KB,
     marks   the same with four cache_control marks
     many    the next turns of 40 conversations that have the same tools
     small   chats of 1 KB
-    direct  tokens/s and TTFT through shoal against llama-server asked directly, with SmolLM2 (other_engines.py overhead).
-            It runs only if --only names it, and needs all programs in each folder
 """
 
 import argparse
@@ -24,7 +22,6 @@ import json
 import os
 import random
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
@@ -193,16 +190,11 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
     names = options.only.split(",")
-    if unknown := set(names) - {*WORKLOADS, "direct"}:
+    if unknown := set(names) - set(WORKLOADS):
         parser.error(f"--only: there is no workload '{min(unknown)}'")
-    if workloads := [name for name in names if name != "direct"]:
-        if options.model is None:
-            parser.error("--model is needed")
-        measure_all(options, workloads)
-    for programs in options.programs if "direct" in names else ():
-        print(f"== direct: {programs}", flush=True)
-        subprocess.run([sys.executable, ROOT / "tests/bench/other_engines.py", "overhead", "--rounds", str(5 * options.rounds)],
-                       env={**os.environ, "SHOAL_BIN": str(programs.resolve())}, check=True)
+    if options.model is None:
+        parser.error("--model is needed")
+    measure_all(options, names)
 
 
 if __name__ == "__main__":
