@@ -146,9 +146,12 @@ void cluster_start_empty(void)
 
 /* ---- the operator ---- */
 
-/* Whoever changes a model need not have its adapters' files. */
+/* Whoever changes a model need not have its adapters' files. No script seeds a node, for which agents look at every tick. */
 WRAP(bool, file_exists, const char *path)
 {
+    if (strcmp(basename(path), "seeded") == 0) {
+        return false;
+    }
     const bool is_operator = os.current != NULL && os.current->host == &operator_host;
     return !(is_operator && lacks_adapters && strstr(path, "/lora") != NULL) && __real_file_exists(path);
 }

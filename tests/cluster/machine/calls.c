@@ -74,6 +74,11 @@ WRAP(int, nice, int increment)
     return 0;
 }
 
+WRAP(int, getloadavg, double *loads, int count)
+{
+    return -1;
+}
+
 WRAP(long, sysconf, int name)
 {
     return name == _SC_NPROCESSORS_ONLN ? CORES : __real_sysconf(name);
