@@ -50,14 +50,23 @@ void overload_left(struct router *router, const struct stream *stream)
     }
 }
 
-static void count_waiting(struct router_model *model, const struct queue *queue)
+/* Whether some of the model's replicas may be of no use to it: for its region, its blocked key, or its weights. */
+static bool is_confined(const struct router *router, const struct stream *stream)
+{
+    const struct fleet_need need = {
+        .model = stream_model(stream), .within = "", .weights = stream->request->weights, .has_begun = true};
+    return stream_within(stream)[0] != '\0' || stream->request->failover.block_us != 0 ||
+           (router->view.now.formers_count > 0 && !fleet_suits(&router->fleet, &need));
+}
+
+static void count_waiting(const struct router *router, struct router_model *model, const struct queue *queue)
 {
     LIST_FOR_EACH (node, &queue->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         if (!stream_is_suspect(stream)) { /* suspects may wait for minutes, and others pass them */
             model->waiting++;
             model->classes[stream->request->class].waiting++;
-            model->waiting_confined += stream_within(stream)[0] != '\0';
+            model->waiting_confined += is_confined(router, stream);
         }
     }
 }
@@ -75,7 +84,7 @@ void overload_tick(struct router *router)
         }
         model->waiting = model->waiting_confined = 0;
         if (queue != NULL && model == router_model(router, model->name)) {
-            count_waiting(model, queue);
+            count_waiting(router, model, queue);
         }
         note(router, model, model->waiting);
         model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
@@ -124,7 +133,7 @@ static double wait_s(const struct router_model *model, uint64_t before)
 double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request)
 {
     if (model->waiting_confined > 0 && fleet_reach(&router->fleet, model->name, request->residency.within).has_room) {
-        return 0; /* they wait for another region */
+        return 0; /* they wait for other replicas */
     }
     return model->waiting > 0 ? wait_s(model, count_before(router, model, request)) : 0;
 }

@@ -228,6 +228,23 @@ static void a_stream_avoids_an_engine_that_loaded_other_weights(void **state)
     lab_free(lab);
 }
 
+static void streams_that_wait_for_their_weights_are_not_an_overload(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_rolling(NEW);
+    lab_down(lab, 1);
+    lab_down(lab, 2);
+    for (int i = 0; i < 24; i++) {
+        (void)begin(lab, "");
+    }
+    lab_up(lab, 2);
+    show(lab);
+    lab_down(lab, 0);
+    lab_pass(lab, 25 * SECOND);
+    assert_int_equal(lab_where(lab, lab_complete(lab, "cd", "")), 2);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -241,6 +258,7 @@ int main(void)
         cmocka_unit_test(a_request_without_a_token_moves_to_the_weights_that_are_left),
         cmocka_unit_test(a_stream_ends_where_a_shorter_context_does),
         cmocka_unit_test(a_stream_avoids_an_engine_that_loaded_other_weights),
+        cmocka_unit_test(streams_that_wait_for_their_weights_are_not_an_overload),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
