@@ -35,6 +35,7 @@ struct control_rest {
     bool has_streams;                       /* by its engines */
     bool is_over, is_background, is_unused; /* as placement last had them */
     bool has_outlook;                       /* placement has looked at it since rest_index */
+    bool has_unconfined;                    /* such a client has waited for it since it was last awake */
     struct place_outlook outlook;
     struct fsm_table uses; /* struct rest_use */
 };
@@ -143,6 +144,9 @@ static void count_replicas(struct control *control, const struct fsm *fsm, uint6
         rest->facts.serving += serves;
         rest->facts.loading += !replica->leaving && replica->state == PROTO_REPLICA_PLACED;
         rest->facts.leaving += replica->leaving;
+        if (replica->stages_count > 0) {
+            rest->facts.newest_epoch = MAX_OF(rest->facts.newest_epoch, replica->epoch);
+        }
         rest->placed += !replica->leaving && replica->stages_count > 0;
         rest->has_streams = rest->has_streams || (head != NULL && head->running + head->waiting > 0);
         if (rest->has_streams || (head != NULL && head->tokens_per_s > 0)) {
@@ -211,6 +215,7 @@ void control_step_rest(struct control *control, const struct fsm *fsm, uint64_t 
         }
         ask_routers(control, rest, now_us);
         const enum rest_state state = rest->facts.state, next = rest_step(&rest->clocks, &rest->facts, now_us);
+        rest->has_unconfined &= state != REST_AWAKE;
         const bool has_its_room = state == REST_AWAKE && rest->placed >= model->replicas;
         if (next != state || (rest->facts.has_given_way && has_its_room)) {
             const bool still_lacks = next != REST_RESTING && !has_its_room;
@@ -230,6 +235,7 @@ void control_rest_stand(const struct control *control, const struct proto_view_m
     model->standing.woken = spec->rest_index;
     if (rest != NULL) {
         rest_stand(&rest->clocks, &rest->facts, MAX_OF(control->stepped_us, rest->clocks.used_us), &model->standing);
+        model->standing.has_unconfined = rest->has_unconfined;
         model->replicas = rest->is_over ? 0 : model->replicas;
     }
 }
@@ -265,6 +271,11 @@ size_t control_wake(struct control *control, struct proto_wake *wakes, size_t co
         control_demand_take(control, &wakes[i].demand, 1, now_us);
         if (rest != NULL) {
             rest_used(&rest->clocks, wake.is_background ? REST_BACKGROUND : REST_CLIENT, true, now_us);
+        }
+        if (rest != NULL && wakes[i].has_unconfined && !rest->has_unconfined) {
+            rest->has_unconfined = true;
+            rest->has_outlook = false;
+            control->placed_index = 0;
         }
         if (foresee(rest, now_us, &wake)) {
             wakes[told++] = wake;

@@ -137,6 +137,7 @@ void wake_ask(struct router *router)
             *model->wake.listed = (struct proto_wake){
                 .model = bytes_of_text(model->name), .demand = regions_demand_of(request), .is_background = true};
         }
+        model->wake.listed->has_unconfined |= request_has_client(request) && request->residency.within[0] == '\0';
         if (model->wake.listed->is_background && request_has_client(request)) {
             model->wake.listed->is_background = false;
             model->wake.listed->demand = regions_demand_of(request);

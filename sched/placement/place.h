@@ -53,6 +53,7 @@
  * replica goes into a rule that has none, if there is room; first into one that has just had one. The only one inside is the
  * last surplus, ranks like its model's first, and leaves a draining node only for another inside, unless the loss is accepted.
  * If a rule still has none, a replica that no rule needs is moved there; into an active rule, also one that no active rule needs.
+ * A waking model whose turn inside is far off starts in free room outside for its other clients, and is moved when the turn comes.
  *
  * Each version of a model is placed like a model of its own, with names from the same series. How many replicas each wants,
  * and when old ones go, is the rolling change of place_roll.c.
@@ -156,6 +157,10 @@ struct place_standing {
     uint64_t woken;     /* lower: it has waited for longer */
     uint64_t stays_us;  /* until it has to give way to a model of its own priority */
     uint64_t turn_us;   /* what that would be from the moment that it is placed */
+    uint64_t start_us;  /* from then until it serves */
+    uint64_t newest_epoch,
+        newest_stays_us; /* the replica that was placed last has a turn of its own if a rule needs it */
+    bool has_unconfined; /* it is waking for a client that any node could serve */
 };
 
 /* The labels that a model's confined tenants must stay within, the one asked for last first. A set of rules has a bit for each. */

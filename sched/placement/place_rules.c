@@ -7,6 +7,8 @@
 #include "base/mem.h"
 #include "sched/placement/place_run.h"
 
+enum { WAKE_US = 55000000 }; /* routers hold a request for a waking model that long, by default */
+
 uint64_t place_rules_add(struct place_rules *rules, const char *label, bool is_active)
 {
     uint32_t at = 0;
@@ -126,6 +128,36 @@ uint64_t place_unmet_rules(const struct place_run *run, const struct place_model
 
 /* ---- finding room inside ----------------------------------------------------------------------------------------- */
 
+/* Until other models have had their turns in the room that a replica would get; UINT64_MAX: there is none. Takes nothing. */
+static uint64_t delay_of(struct place_run *run, const struct place_model *model)
+{
+    struct place_spot spots[PLACE_STAGES_MAX];
+    char reason[PLACE_REASON_MAX + 1];
+    const bool fits = place_choose(run, model, spots, reason);
+    const uint64_t delay_us = fits ? place_yield_delay_us(run) : UINT64_MAX;
+    for (uint32_t i = 0; fits && i < place_stages(model); i++) {
+        place_give_room(run, &spots[i], model);
+    }
+    place_yield_cancel(run);
+    return delay_us;
+}
+
+/* Whether unconfined clients would be refused until the model's turn inside run->within, although a node outside has room now. */
+static bool should_start_outside(struct place_run *run, const struct place_model *model)
+{
+    const struct place_count *count = place_count_of(run, model);
+    const uint64_t within = run->within, start_us = model->standing.start_us;
+    if (!model->standing.has_unconfined || count->keep + count->unplaced > 0) {
+        return false;
+    }
+    const uint64_t delay_us = delay_of(run, model);
+    run->within = 0;
+    const bool should =
+        delay_us > start_us && delay_us >= WAKE_US - MIN_OF(start_us, (uint64_t)WAKE_US) && delay_of(run, model) == 0;
+    run->within = within;
+    return should;
+}
+
 bool place_find_inside(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
                        uint64_t among, uint64_t also, struct place_spot *spots, char *reason)
 {
@@ -142,7 +174,8 @@ bool place_find_inside(struct place_run *run, const struct place_model *model, c
             (model->is_waking || (!count->rolls && !model->is_former)) && ((rule & active) != 0 || count->keep == 0);
         run->within = rule | also;
         run->claim = may_displace ? place_claim_of(model, 0) : CLAIM_NONE;
-        fits = place_find_room(run, model, replica, bytes_of_text(""), spots, reason);
+        fits =
+            !should_start_outside(run, model) && place_find_room(run, model, replica, bytes_of_text(""), spots, reason);
         if (!fits) {
             place_yield_cancel(run);
             run->claim = usual;

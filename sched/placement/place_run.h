@@ -240,6 +240,7 @@ const struct place_model *place_model_at(const struct place_run *run, size_t pos
 enum place_claim place_claim_of(const struct place_model *model, uint32_t others);
 /* Releases the room of replicas that give way to run->claim, so that one node fits a stage. False: none would. */
 bool place_yield_clear(struct place_run *run, const struct place_model *model);
+uint64_t place_yield_delay_us(const struct place_run *run); /* until all of those have had their turn */
 /* If none would: replaces the reason where a rolling change or clients are in the way, and not the size of the nodes. */
 void place_yield_explain(struct place_run *run, const struct place_model *model, char *reason);
 /* After that, one of these: no place was found, and all keep their room; */

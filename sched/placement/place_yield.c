@@ -149,7 +149,8 @@ static struct victim victim_of(const struct place_run *run, struct place_seen *s
         (place_needed_for(run, seen) | place_serves_alone(run, seen)) != 0; /* by a confined tenant */
     const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(current, is_needed ? 0 : others);
     const bool is_equal = claim == run->claim && standing->priority == model->standing.priority;
-    return (struct victim){seen, standing, claim, is_equal ? standing->stays_us : 0};
+    const uint64_t own_us = is_needed && seen->replica->epoch == standing->newest_epoch ? standing->newest_stays_us : 0;
+    return (struct victim){seen, standing, claim, is_equal ? MAX_OF(standing->stays_us, own_us) : 0};
 }
 
 static bool is_below(const struct victim *victim, enum place_claim claim, const struct place_standing *standing)
@@ -309,6 +310,15 @@ void place_yield_explain(struct place_run *run, const struct place_model *model,
     run->claim = claim;
 }
 
+uint64_t place_yield_delay_us(const struct place_run *run)
+{
+    uint64_t delay_us = 0;
+    for (size_t i = 0; run->yield != NULL && i < run->yield->victims_count; i++) {
+        delay_us = MAX_OF(delay_us, run->yield->victims[i].delay_us);
+    }
+    return delay_us;
+}
+
 void place_yield_cancel(struct place_run *run)
 {
     if (run->yield != NULL) {
@@ -389,9 +399,7 @@ uint64_t place_yield_commit(struct place_run *run, const struct place_model *mod
     for (uint32_t i = 0; i < place_stages(model); i++) {
         bytes_after[i] = run->uses[spots[i].node].bytes;
     }
-    for (size_t i = 0; i < count; i++) {
-        wait_us = MAX_OF(wait_us, victims[i].delay_us);
-    }
+    wait_us = MAX_OF(wait_us, place_yield_delay_us(run));
     keep_from(run, 0);
     const bool is_due = wait_us == 0; /* nobody gives way before all have to */
     for (size_t i = 0; i < count; i++) {

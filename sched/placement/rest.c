@@ -69,6 +69,10 @@ static void advance(struct rest_clocks *clocks, const struct rest_facts *facts, 
     clocks->is_asked = clocks->is_asked && facts->state == REST_RESTING;
     clocks->serving_us = since(clocks->serving_us, facts->serving > 0, now_us);
     clocks->loading_us = since(clocks->loading_us, facts->serving == 0 && facts->loading > 0, now_us);
+    if (facts->newest_epoch > clocks->newest_epoch) {
+        clocks->newest_epoch = facts->newest_epoch;
+        clocks->newest_us = now_us;
+    }
     /* Time in which nobody could have used it, or nobody would know, is not idle time. */
     if (is_new || !facts->is_watched || facts->is_changing || clocks->serving_us == now_us) {
         clocks->used_us = now_us;
@@ -112,6 +116,9 @@ void rest_stand(const struct rest_clocks *clocks, const struct rest_facts *facts
     standing->is_background = rest_is_background(clocks, facts);
     standing->is_unused = unused_us(clocks, now_us) >= REST_UNUSED_US && standing->unused_us > 0;
     standing->turn_us = facts->start_us + turn_us(facts);
+    standing->start_us = facts->start_us;
+    standing->newest_epoch = clocks->newest_epoch;
+    standing->newest_stays_us = left_of(standing->turn_us, clocks->newest_us, now_us);
     standing->stays_us = facts->serving > 0 ? left_of(turn_us(facts), clocks->serving_us, now_us)
                          : is_starting(clocks, facts, now_us)
                              ? left_of(facts->start_us, clocks->loading_us, now_us) + turn_us(facts)

@@ -39,6 +39,7 @@ struct rest_facts {
     uint64_t idle_us;
     uint64_t start_us;                  /* from placing a replica until it serves; 0: not known */
     uint32_t serving, loading, leaving; /* its replicas */
+    uint64_t newest_epoch;              /* of those that have a node */
 };
 
 /* Zeroed at first. */
@@ -48,8 +49,9 @@ struct rest_clocks {
     enum rest_state state;
     bool has_clients; /* or an operator has woken it: since its last rest, and within its idle time */
     uint64_t state_us, used_us;
-    uint64_t background_us;          /* its last such use, which used_us leaves out; 0: none since its last rest */
-    uint64_t loading_us, serving_us; /* since when without a pause; 0: it does not */
+    uint64_t background_us;           /* its last such use, which used_us leaves out; 0: none since its last rest */
+    uint64_t loading_us, serving_us;  /* since when without a pause; 0: it does not */
+    uint64_t newest_epoch, newest_us; /* the replica that was placed last, and when */
 };
 
 /* It has a request now; `waits`: one that routers hold until it is awake. */
