@@ -26,20 +26,32 @@ static struct reading read_clock(const struct peers *peers, const struct roster 
                             now_us - member->clock_us < CLOCKS_WAIT_US ? member->clock_s : 0};
 }
 
-uint64_t cluster_time_s(const struct peers *peers, const struct roster *roster, uint64_t hour, uint64_t now_us)
+/* The latest of the clocks that are behind `time_s`, if a third of all are; otherwise 0. */
+static uint64_t contradiction_s(const struct peers *peers, const struct roster *roster, uint64_t hour, uint64_t time_s,
+                                uint64_t now_us)
 {
-    const uint64_t voters_s = peers_time_s(peers);
     uint64_t earlier_s = 0;
     size_t heard = 0, earlier = 0;
     for (size_t i = 0; hour != 0 && i < peers->count + roster->count; i++) {
         const uint64_t wall_s = read_clock(peers, roster, i, now_us).wall_s;
-        heard += wall_s >= hour * HOUR_S;
-        if (wall_s >= hour * HOUR_S && wall_s < voters_s && voters_s - wall_s > CLOCKS_TOLERANCE_S) {
+        const bool counts = wall_s >= hour * HOUR_S - CLOCKS_TOLERANCE_S; /* the hour may have begun that early */
+        heard += counts;
+        if (counts && wall_s < time_s && time_s - wall_s > CLOCKS_TOLERANCE_S) {
             earlier++;
             earlier_s = MAX_OF(earlier_s, wall_s);
         }
     }
-    return earlier > 0 && 3 * earlier >= heard ? earlier_s : voters_s;
+    return 3 * earlier >= heard ? earlier_s : 0;
+}
+
+/* The clock that contradicts the voters may be ahead of the others itself. */
+uint64_t cluster_time_s(const struct peers *peers, const struct roster *roster, uint64_t hour, uint64_t now_us)
+{
+    uint64_t time_s = peers_time_s(peers);
+    for (uint64_t earlier_s; (earlier_s = contradiction_s(peers, roster, hour, time_s, now_us)) != 0;) {
+        time_s = earlier_s;
+    }
+    return time_s;
 }
 
 uint64_t cluster_time_confirmed_s(const struct peers *peers, const struct roster *roster, uint64_t hour,

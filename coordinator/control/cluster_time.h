@@ -2,7 +2,7 @@
  * of that can be undone, so routers and agents have a say in it.
  *
  * It is the time that a majority of the voters has reached (peers.h), unless a third of the members that are heard have an
- * earlier one; then it is theirs. A clock from before the log's hour is known to be wrong, and does not count. So a leap of some
+ * earlier one; then it is theirs. A clock from well before the log's hour is known to be wrong, and does not count. So a leap of some
  * clocks is not followed, while a cluster that was switched off for a month catches up. Pure. */
 #ifndef SHOAL_COORDINATOR_CONTROL_CLUSTER_TIME_H
 #define SHOAL_COORDINATOR_CONTROL_CLUSTER_TIME_H
