@@ -1,5 +1,5 @@
 /* coordinator/control/control_hosts.c: evidence of faults of whole hosts. Placement chooses such a node last, and replaces the
- * replicas that show the fault. The evidence is soft state, and expires. */
+ * replicas that show the fault. The evidence is soft state, and expires. A new leader reads recent crashes from the events. */
 #include <string.h>
 
 #include "base/check.h"
@@ -57,21 +57,39 @@ static void blame_host_or_trial(struct control *control, const struct fsm_replic
     control_blame_host(control, own->name, PLACE_CRASHES);
 }
 
+/* How often the replica has lately crashed in its present place, after a start that succeeded. */
+static unsigned logged_crashes(const struct fsm *fsm, const struct fsm_replica *replica, uint64_t time_s)
+{
+    const uint64_t since_s = time_s - MIN_OF(time_s, (uint64_t)CRASHES_WITHIN_US / 1000000);
+    unsigned count = 0;
+    bool was_ready = true; /* its start may be older than the oldest event */
+    for (size_t i = 0; replica->life.last_exit_s >= since_s && i < fsm->events_count; i++) {
+        const struct proto_event *event = &fsm->events[i];
+        if (bytes_is(event->replica, replica->name)) {
+            const bool is_placed = bytes_is(event->kind, "placed"), is_crash = bytes_is(event->kind, "crashed");
+            count = is_placed ? 0 : count + (is_crash && was_ready && event->wall_s >= since_s);
+            was_ready = bytes_is(event->kind, "started") || (was_ready && !is_placed && !is_crash);
+        }
+    }
+    return count;
+}
+
 /* The crashes of a pipeline or an attached server say too little about one host. */
 static void count_crashes(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica)
 {
     const struct control_engine *engine =
         replica->stages_count == 1 && replica->url[0] == '\0' ? control_engine(control, replica, 0) : NULL;
     const struct fsm_model *model = engine != NULL ? fsm_replica_model(fsm, replica) : NULL;
-    if (model == NULL) {
+    if (model == NULL || control->time_s == 0) {
         return;
     }
     struct crashes *crashes = fsm_table_put(&control->crashes, replica->name, sizeof(*crashes));
     if (engine->exits > crashes->exits && engine->failed_starts == 0) {
-        for (size_t i = CRASHES - 1; i > 0; i--) {
-            crashes->times_us[i] = crashes->times_us[i - 1];
+        const unsigned logged = crashes->epoch == 0 ? logged_crashes(fsm, replica, control->time_s) : 0;
+        const unsigned news = MAX_OF(logged + (engine->exits > replica->life.exits), 1U);
+        for (size_t i = CRASHES; i-- > 0;) {
+            crashes->times_us[i] = i >= news ? crashes->times_us[i - news] : control->stepped_us;
         }
-        crashes->times_us[0] = control->stepped_us;
         if (are_many(crashes) && model->spec->on_trial) {
             blame_host_or_trial(control, replica);
         } else if (are_many(crashes)) {
@@ -83,6 +101,20 @@ static void count_crashes(struct control *control, const struct fsm *fsm, const 
     crashes->exits = engine->exits;
 }
 
+/* Whether a substitute is starting for a replica that kept crashing there. Requests that were blamed on the node wait for it. */
+static bool is_being_left(const struct control *control, const struct fsm *fsm, const char *node)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *substitute = FSM_AT(fsm->replicas, fsm_replica, i);
+        const struct fsm_replica *old =
+            substitute->instead_of[0] != '\0' ? fsm_replica(fsm, substitute->instead_of) : NULL;
+        if (old != NULL && fsm_replica_is_on(old, node) && control_fault_of(control, old) == PLACE_CRASHES) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void control_step_hosts(struct control *control, const struct fsm *fsm)
 {
     for (size_t i = 0; i < control->nodes.count; i++) {
@@ -92,7 +124,8 @@ void control_step_hosts(struct control *control, const struct fsm *fsm)
             control->placed_index = 0;
         }
         if (node->fault != PLACE_SOUND &&
-            (control->stepped_us >= node->fault_us + BLAME_US || node->begun_us > node->fault_us)) {
+            (control->stepped_us >= node->fault_us + BLAME_US ||
+             (node->begun_us > node->fault_us && !is_being_left(control, fsm, node->name)))) {
             control_clear_host(control, node->name, node->fault);
         }
     }
