@@ -115,14 +115,20 @@ static bool was_reached(const char *replica, uint64_t since_us)
     return was;
 }
 
+/* Otherwise the leader may be new, or lack witnesses. */
+static bool has_heard_routers(uint64_t since_us)
+{
+    return MAX_OF(CLUSTER_ROUTER(0)->isolated_us, CLUSTER_ROUTER(1)->isolated_us) < since_us;
+}
+
 void engines_check_status(void)
 {
     const uint64_t since_us = os.now_us - MIN_OF(os.now_us, (uint64_t)NOTICE_US);
     struct json *status = NULL;
-    if (MAX_OF(CLUSTER_ROUTER(0)->isolated_us, CLUSTER_ROUTER(1)->isolated_us) >= since_us) {
-        return; /* the leader may be new, or lack witnesses */
+    const struct outcome outcome = has_heard_routers(since_us) ? cluster_shoal("status -o json") : (struct outcome){0};
+    if (!has_heard_routers(since_us)) { /* a fault may strike while the command runs */
+        return;
     }
-    const struct outcome outcome = cluster_shoal("status -o json");
     PROMISE("truthful", json_parse(bytes_of_text(outcome.out), &status, NULL) == STATUS_OK, "no status: %s",
             outcome.err);
     engines_look();
