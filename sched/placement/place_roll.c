@@ -173,7 +173,12 @@ static bool retire(const struct roll *roll, const struct place_seen *seen)
     if (place_awaits_relief(roll->run, seen)) {
         return false;
     }
-    (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    if (is_substitute(seen) &&
+        !seen->before->replica->serves) { /* that one would get a new substitute in the same room */
+        place_dismiss(roll->run, &roll->run->seen[seen->before - roll->run->seen]);
+    } else {
+        (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
+    }
     return true;
 }
 
