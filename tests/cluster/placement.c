@@ -129,7 +129,8 @@ static bool has_place(const struct fsm_model *model, const char *within, enum pl
             continue;
         }
         CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
-            if (fsm_replica_is_on(replica, node->name) && replica->state == PROTO_REPLICA_READY &&
+            const bool will_be_ready = kind == PLACEMENT_PERMITTED && replica->state == PROTO_REPLICA_PLACED;
+            if (fsm_replica_is_on(replica, node->name) && (replica->state == PROTO_REPLICA_READY || will_be_ready) &&
                 (placement_is_for_clients(replica, model) ||
                  (kind == PLACEMENT_PERMITTED && placement_is_on_trial(replica, model))) &&
                 (kind != PLACEMENT_PERMITTED || node->wish <= PROTO_WISH_CORDONED)) {
