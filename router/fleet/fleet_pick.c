@@ -59,7 +59,7 @@ static int by_name(const void *left, const void *right)
     return strcmp(*(const char *const *)left, *(const char *const *)right);
 }
 
-/* Replicas that restart stay in the third, or a confined key would kill the others one by one. */
+/* Replicas that restart stay in the third, or a confined key would kill the others one by one. Those of a lost node don't. */
 static struct fleet_need confine(const struct fleet *fleet, const struct fleet_need *need)
 {
     struct fleet_need confined = *need;
@@ -68,7 +68,8 @@ static struct fleet_need confine(const struct fleet *fleet, const struct fleet_n
         return confined;
     }
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (replica->open_us != 0 && will_serve(fleet, need, replica)) {
+        const bool is_lost = replica->view_state == PROTO_REPLICA_LOST && !replica_open(replica);
+        if (replica->open_us != 0 && !is_lost && will_serve(fleet, need, replica)) {
             *ARRAY_PUSH(&names) = replica->name;
         }
     }

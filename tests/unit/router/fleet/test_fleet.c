@@ -261,6 +261,27 @@ static void a_failed_dial_is_repeated_after_a_second(void **state)
     router_actions_free(&actions);
 }
 
+static void a_confined_key_keeps_replicas_that_restart_but_not_those_that_are_lost(void **state)
+{
+    (void)state;
+    struct fleet fleet;
+    struct router_actions actions;
+    struct fleet_need confined = any;
+    confined.is_confined = true;
+    open_fleet(&fleet, &actions);
+    fleet_tick(&fleet, 1000001, &lost, &actions);
+    for (size_t i = 1; i < REPLICAS; i++) {
+        at(&fleet, i)->failed = at(&fleet, i)->draining = true;
+    }
+    assert_false(fleet_suits(&fleet, &confined));
+    for (size_t i = 1; i < REPLICAS; i++) {
+        at(&fleet, i)->view_state = PROTO_REPLICA_LOST;
+    }
+    assert_true(fleet_suits(&fleet, &confined));
+    fleet_free(&fleet);
+    router_actions_free(&actions);
+}
+
 int main(void)
 {
     log_set_level(LOG_ERROR);
@@ -271,6 +292,7 @@ int main(void)
         cmocka_unit_test(a_replica_costs_what_it_has_of_its_nodes),
         cmocka_unit_test(a_third_is_given_up_at_a_time),
         cmocka_unit_test(a_failed_dial_is_repeated_after_a_second),
+        cmocka_unit_test(a_confined_key_keeps_replicas_that_restart_but_not_those_that_are_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
