@@ -71,11 +71,13 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
 }
 
 /* What a request can have caused. Silence is not among it: an engine reports from a thread of its own, so a silent one
- * is stopped, cut off or starved, whatever it computes. Nor is the end of a connection to a node that is lost or drained. */
+ * is stopped, cut off or starved, whatever it computes. Nor is the end of a connection to a node that is lost or drained,
+ * unless the drain has ended an engine that hung. */
 static bool is_death(const struct router *router, const struct replica *replica, const char *why)
 {
-    const bool is_excused =
-        replica->view_state == PROTO_REPLICA_DRAINING || router->now_us >= replica->heard_us + NODE_LOST_US;
+    const bool has_drained =
+        replica->view_state == PROTO_REPLICA_DRAINING && replica->load_us < replica->step_us + SUSPECTS_STUCK_US;
+    const bool is_excused = has_drained || router->now_us >= replica->heard_us + NODE_LOST_US;
     return replica->failed || replica->stalled ||
            (!is_excused && (strcmp(why, "disconnected") == 0 || strcmp(why, "new_incarnation") == 0));
 }

@@ -11,7 +11,6 @@ enum {
     DOUBTS_MAX = 3, /* its submit itself may be what kills */
     INQUIRY_US = 10000000,
     VERDICT_US = 10000000, /* the leader places a substitute after three crashes, well within this time */
-    STUCK_US = 2000000     /* without a step: a client that leaves now may leave a hang behind */
 };
 
 void suspects_open(struct router *router)
@@ -284,7 +283,7 @@ void suspects_abandon(struct router *router, struct stream *stream)
         convict(router, request, request->failover.barred_place);
     }
     if (stream->replica == NULL || request->failover.deaths == QUARANTINE_DEATHS ||
-        stream->replica->load_us < MAX_OF(stream->replica->step_us, stream->heard_us) + STUCK_US) {
+        stream->replica->load_us < MAX_OF(stream->replica->step_us, stream->heard_us) + SUSPECTS_STUCK_US) {
         return;
     }
     if (is_isolated(stream)) {

@@ -11,6 +11,10 @@
 
 #include "router/core/router_internal.h"
 
+enum {
+    SUSPECTS_STUCK_US = 2000000
+}; /* an engine that has taken no step for so long may hang, though it has not stalled yet */
+
 void suspects_open(struct router *router);
 void suspects_hear(struct router *router, const struct proto_view_same *told);
 void suspects_tick(struct router *router);

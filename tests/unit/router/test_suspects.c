@@ -151,12 +151,33 @@ static void a_poisoned_one_takes_nobody_with_it(void **state)
     lab_free(lab);
 }
 
+static void a_draining_engine_counts_as_a_death_only_if_it_hung(void **state)
+{
+    (void)state;
+    for (int hangs = 0; hangs < 2; hangs++) {
+        struct lab *lab = lab_new(1);
+        (void)ask(lab);
+        restart(lab);
+        lab->engines[0].running = 1;
+        lab->engines[0].stands_still = hangs;
+        lab_view(lab, 1, PROTO_REPLICA_DRAINING);
+        lab_pass(lab, 5000000);
+        restart(lab);
+        lab_view(lab, 1, PROTO_REPLICA_READY);
+        lab_pass(lab, 100000);
+        assert_int_equal(lab_last(lab, 0)->attempt, 3);
+        assert_int_equal(lab_last(lab, 0)->alone, hangs);
+        lab_free(lab);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_suspect_is_cleared_after_sixteen_tokens),
         cmocka_unit_test(two_kills_under_fifty_streams_lose_nothing),
         cmocka_unit_test(a_poisoned_one_takes_nobody_with_it),
+        cmocka_unit_test(a_draining_engine_counts_as_a_death_only_if_it_hung),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
