@@ -112,7 +112,6 @@ static void evacuate(struct router *router, struct replica *replica, const char 
     const bool death = is_death(router, replica, why);
     const uint64_t apart = death ? find_apart(router, replica) : 0;
     router->losses++;
-    replica->deaths += death;
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
         if (may_recover &&
@@ -139,6 +138,7 @@ static void evacuate(struct router *router, struct replica *replica, const char 
         fleet_release(&router->fleet, stream_model(stream), stream);
         queue_enter(router, stream);
     }
+    replica->deaths += death && replica->streams_count == 0; /* while streams stay, each tick comes here */
 }
 
 void moves_replica_lost(void *context, struct replica *replica, const char *why)
