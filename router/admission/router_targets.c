@@ -188,9 +188,11 @@ bool targets_fall_back_instead(struct router *router, struct request *request)
     const struct router_model *fallback = map_get(&router->models_by_name, host->name);
     const enum regions_prospect prospect = regions_prospect(router, host, request->residency.within);
     /* A second model is woken only if the first is not on its way. */
-    const bool can_serve = host->rest == PROTO_REST_AWAKE
-                               ? prospect == REGIONS_SERVED
-                               : prospect != REGIONS_OUTSIDE && (request->held_us == 0 || own->wake.lacks_room);
+    const bool can_serve =
+        host->rest == PROTO_REST_AWAKE
+            ? prospect == REGIONS_SERVED ||
+                  fleet_reach(&router->fleet, fallback->name, request->residency.within).is_connecting
+            : prospect != REGIONS_OUTSIDE && (request->held_us == 0 || own->wake.lacks_room);
     if (fallback == own || !can_serve || !can_stand_in(router, request, entry, fallback)) {
         return false;
     }

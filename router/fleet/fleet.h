@@ -290,6 +290,7 @@ bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, 
 struct fleet_reach {
     bool is_placed, is_loading;
     bool serves, has_room; /* replica_open, replica_starts_now */
+    bool is_connecting;    /* to one that is ready, and has served or started a moment ago */
     bool serves_near, has_room_near;
     bool is_crash_looping; /* all that serve or load keep dying before a stream has advanced */
 };

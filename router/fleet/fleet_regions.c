@@ -76,6 +76,8 @@ struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, con
             reach.is_placed = true;
             reach.is_loading |= replica_is_loading(replica, fleet->tick_us);
             reach.serves |= replica_open(replica);
+            reach.is_connecting |= replica->view_state == PROTO_REPLICA_READY && !replica_open(replica) &&
+                                   replica_may_return(replica, fleet->tick_us);
             reach.has_room |= replica_starts_now(replica);
             reach.serves_near |= replica->is_near && replica_open(replica);
             reach.has_room_near |= replica->is_near && replica_starts_now(replica);
