@@ -13,6 +13,7 @@
 #include "router/openai/openai_tier.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
+#include "router/selection/router_versions.h"
 
 enum { BYTES_PER_TOKEN = 4 };
 
@@ -122,20 +123,21 @@ static bool can_stand_in(const struct router *router, const struct request *requ
 {
     const char *engine;
     const struct proto_view_model *own = view_model(&router->view, bytes_of_text(request->host));
+    const struct proto_view_model *version = versions_serving(router, view_host(&router->view, entry));
+    const struct router_model *words = versions_words(router, version);
     const uint64_t room = fleet_capacity(&router->fleet, fallback->name);
-    const uint64_t its_lacks =
-        fleet_lacks(&router->fleet, fallback->name, view_host(&router->view, entry)->version, &engine);
+    const uint64_t its_lacks = fleet_lacks(&router->fleet, fallback->name, version->version, &engine);
     const struct proto_key_block block =
         quarantine_block(&router->quarantine, request->access.key, fallback->name, router->now_us);
     const uint64_t lacks = its_lacks & ~fleet_lacks(&router->fleet, request->host, own->version, &engine);
     return (!settings_are_of_adapter(entry) || (its_lacks & PROTO_FEATURE_ADAPTERS) == 0) &&
-           (block.left_ms == 0 || !block.is_refused) && entry->demoted_count == 0 &&
-           fallback->texts.state == WORDS_READY && fallback->texts.words->desc->pooling == MODEL_POOLING_NONE &&
+           (block.left_ms == 0 || !block.is_refused) && entry->demoted_count == 0 && words != NULL &&
+           words->texts.state == WORDS_READY && words->texts.words->desc->pooling == MODEL_POOLING_NONE &&
            prepare_field_that_needs(request, lacks) == NULL &&
            (request->asked.images.count == 0 ||
             (images_why_not(router, entry) == NULL) == (images_why_not(router, own) == NULL)) &&
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
-            ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && fallback->texts.words->toolcall != TOOLCALL_NONE)) &&
+            ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && words->texts.words->toolcall != TOOLCALL_NONE)) &&
            (prompt_bytes(request) + request->asked.max_tokens <= room ||
             room >= fleet_capacity(&router->fleet, request->host));
 }

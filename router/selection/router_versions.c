@@ -89,19 +89,24 @@ static const struct proto_view_model *proven_host(const struct router *router, c
                : versions_compared(router, base->name).old;
 }
 
-const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
+const struct proto_view_model *versions_serving(const struct router *router, const struct proto_view_model *host)
 {
     const struct proto_view *view = &router->view.now;
+    const char *name = name_of(router, host);
+    for (size_t i = 0; i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
+        host = part_of(router, name, &view->formers[i], "") > 0 ? &view->formers[i] : host;
+    }
+    return host;
+}
+
+const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
+{
     const struct proto_view_model *host = view_host(&router->view, version);
     if (host == NULL || host == version) {
         return host;
     }
     const struct proto_view_model *old = proven_host(router, host, "");
-    const char *name = name_of(router, host);
-    for (size_t i = 0; old == NULL && i < view->formers_count && part_of(router, name, host, "") == 0; i++) {
-        host = part_of(router, name, &view->formers[i], "") > 0 ? &view->formers[i] : host;
-    }
-    return old != NULL ? old : host;
+    return old != NULL ? old : versions_serving(router, host);
 }
 
 size_t versions_replicas(const struct router *router, const struct proto_view_model *version, const char *within)

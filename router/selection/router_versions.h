@@ -23,6 +23,8 @@ struct comparison {
 
 struct comparison versions_compared(const struct router *router, struct bytes model);
 const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version);
+/* That current version, unless only a former one takes requests now. */
+const struct proto_view_model *versions_serving(const struct router *router, const struct proto_view_model *host);
 /* The canary step in effect, as a request that was given that version counts in it. */
 struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version);
 
