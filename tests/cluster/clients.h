@@ -69,6 +69,7 @@ struct client_request {
     struct receipt receipt;
     unsigned attempts;    /* that reached an engine */
     uint64_t class_id;    /* of the last one's weights */
+    uint64_t weights;     /* and their number in the state */
     const char *fallback; /* the model that had to take it over when it began; NULL: none */
     bool is_over;
 };

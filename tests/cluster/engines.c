@@ -17,6 +17,7 @@ struct seen_engine {
     uint64_t unusable_us[CLUSTER_ROUTERS]; /* when that router last could not have used it */
     uint64_t reached_us;                   /* when it last worked, and a router could reach it */
     uint64_t placed_us;                    /* when it last had a placement */
+    uint64_t weights;
     bool is_on_trial;
 };
 
@@ -38,6 +39,9 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     engine->placed_us = is_placed ? os.now_us : engine->placed_us;
     PROMISE("fenced", os.now_us - MAX_OF(engine->placed_us, engine->node->isolated_us) < FENCE_US,
             "an engine of %s runs on %s long after its placement has ended", now.replica, engine->node->host.name);
+    if (is_placed && fsm_replica_model(state, replica) != NULL) {
+        engine->weights = fsm_replica_model(state, replica)->spec->weights;
+    }
     const bool was_on_trial = engine->is_on_trial;
     engine->is_on_trial = is_placed && model != NULL && placement_is_on_trial(replica, model);
     if (!is_placed || model == NULL || was_on_trial != engine->is_on_trial ||
@@ -72,6 +76,23 @@ void engines_look(void)
     }
 }
 
+uint64_t engines_weights(const struct os_process *process)
+{
+    CLUSTER_EACH (seen_engine, engine, engines) {
+        if (engine->process == process) {
+            return engine->weights;
+        }
+    }
+    return 0;
+}
+
+/* A rollout keeps the streams of its two versions apart, even if their files are the same. */
+static bool can_continue(const struct seen_engine *engine, const struct client_request *request)
+{
+    return request->class_id == engine->is.class_id &&
+           (request->weights == engine->weights || fsm_rollout(cluster_state(), engine->is.model) == NULL);
+}
+
 enum engines_offer engines_offer(const struct client_request *request, const char *model)
 {
     const struct machine *router = cluster_machine(request->client->router);
@@ -86,7 +107,7 @@ enum engines_offer engines_offer(const struct client_request *request, const cha
             engine->offered_us < router->informed_us &&
             engine->unusable_us[router - CLUSTER_ROUTER(0)] + CONNECT_US < os.now_us) {
             const enum engines_offer offer = engine->is.full_us + LATELY_US > os.now_us ? ENGINES_BUSY : ENGINES_FREE;
-            const bool suits = request->class_id == 0 ? !engine->is_on_trial : request->class_id == engine->is.class_id;
+            const bool suits = request->class_id == 0 ? !engine->is_on_trial : can_continue(engine, request);
             best = suits ? MAX_OF(best, offer) : best;
             has_stable |= !engine->is_on_trial;
         }

@@ -29,6 +29,7 @@ void engines_look(void);
 /* The best of that model's, among those that the request's router knows, reaches and may use for it. */
 enum engines_offer engines_offer(const struct client_request *request, const char *model);
 bool engines_have_worked(const char *model, const char *within); /* so lately that a router may still count on one */
+uint64_t engines_weights(const struct os_process *process);      /* of its version */
 void engines_check_status(void);
 
 /* limits.c: rate limits and budgets. */

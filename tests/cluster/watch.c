@@ -222,6 +222,7 @@ static void stream_begins(const struct simulated_stream *stream)
         if (request->client != NULL && strstr(stream->text, request->mark) != NULL) {
             request->attempts++;
             request->class_id = request->call.first_us == 0 ? stream->class_id : request->class_id;
+            request->weights = request->call.first_us == 0 ? engines_weights(os.current) : request->weights;
             tenant = request->client->tenant;
         }
     }
