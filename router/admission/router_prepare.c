@@ -96,7 +96,8 @@ static const struct proto_view_model *choose_model(const struct router *router, 
         }
         (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
         const char *within = request->residency.within;
-        const bool would_refuse = asked->images.are_required && images_why_not(router, model) != NULL;
+        const bool would_refuse =
+            asked->images.are_required && images_why_not(router, versions_serving(router, model)) != NULL;
         const int fitness = would_refuse ? 0
                                          : 1 + (int)regions_prospect(router, host, within) +
                                                fleet_takes(&router->fleet, name, 0, within);

@@ -134,8 +134,8 @@ static bool can_stand_in(const struct router *router, const struct request *requ
            (block.left_ms == 0 || !block.is_refused) && entry->demoted_count == 0 && words != NULL &&
            words->texts.state == WORDS_READY && words->texts.words->desc->pooling == MODEL_POOLING_NONE &&
            prepare_field_that_needs(request, lacks) == NULL &&
-           (request->asked.images.count == 0 ||
-            (images_why_not(router, entry) == NULL) == (images_why_not(router, own) == NULL)) &&
+           (request->asked.images.count == 0 || (images_why_not(router, version) == NULL) ==
+                                                    (images_why_not(router, versions_serving(router, own)) == NULL)) &&
            (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
             ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && words->texts.words->toolcall != TOOLCALL_NONE)) &&
            (prompt_bytes(request) + request->asked.max_tokens <= room ||

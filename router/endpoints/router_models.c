@@ -10,6 +10,7 @@
 #include "router/core/router_replies.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_tokens.h"
+#include "router/selection/router_versions.h"
 
 /* The longest prompt and answer together that a replica takes; 0: none has said it yet. */
 static uint64_t context_of(const struct router *router, const struct proto_view_model *model)
@@ -37,7 +38,7 @@ static struct dialect_model offer_of(const struct router *router, struct bytes n
                                   .root = model->name,
                                   .created_s = model->created_s,
                                   .context_tokens = context_of(router, model),
-                                  .takes_images = images_why_not(router, model) == NULL};
+                                  .takes_images = images_why_not(router, versions_serving(router, model)) == NULL};
 }
 
 static struct offers offers_for(const struct router *router, const struct proto_view_key *key)
@@ -93,10 +94,7 @@ const struct proto_view_model *models_named(const struct router *router, const s
 static const struct text_model *words_of(struct router *router, const struct proto_view_model *model,
                                          struct openai_error *error)
 {
-    char name[97];
-    const struct bytes host = model->base.length > 0 ? model->base : model->name;
-    (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
-    const struct router_model *found = router_model(router, name);
+    const struct router_model *found = versions_words(router, versions_serving(router, model));
     if (found == NULL || found->texts.state != WORDS_READY) {
         openai_unavailable(error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer: %.300s",
                            found != NULL && found->texts.state == WORDS_FAILED ? found->texts.why

@@ -158,6 +158,8 @@ static void a_version_gets_nothing_until_its_tokenizer_is_loaded(void **state)
         (void)snprintf(members, sizeof(members), "\"prompt_cache_key\":\"%d\"", i);
         assert_in_range(lab_where(lab, lab_complete(lab, "ab", members)), 0, 1);
     }
+    const uint64_t info = lab_request(lab, "GET", "/tokenizer_info?model=m", "sk-1", "");
+    assert_int_equal(lab_of(lab, info)->status, 200);
     lab_free(lab);
 }
 
