@@ -552,13 +552,25 @@ static void place_move(struct place_run *run, const struct place_model *model)
     }
 }
 
-/* Starts a substitute for a replica on a faulty node. Nothing is pending for it, and nothing gives way. */
+/* Others give way only if clients are left without a replica, and never for crashes, which one request may have caused. */
+static enum place_claim rescue_claim(const struct place_run *run, const struct place_seen *seen)
+{
+    const struct place_model *model = seen->model;
+    const struct place_count *count = place_count_of(run, model);
+    const bool is_last = count->work == 0 || (run->within != 0 && (run->within & model->rules->active) != 0);
+    const bool may_displace =
+        seen->replica->fault == PLACE_UNREACHABLE && is_last && !count->rolls && !model->is_former;
+    return may_displace ? place_claim_of(model, 0) : CLAIM_NONE;
+}
+
+/* Starts a substitute for a replica on a faulty node. Nothing is pending for it. */
 static void place_rescue(struct place_run *run, struct place_seen *seen)
 {
     const struct place_replica *replica = seen->replica;
     const struct place_model *model = seen->model;
     if (replica->fault == PLACE_SOUND || !seen->holds || seen->fate > FATE_GOES || replica->is_retired ||
-        model->standing.rests || seen->heir != NULL || !has_room(run, model, NULL)) {
+        model->standing.rests || place_count_of(run, model)->has_yielded || seen->heir != NULL ||
+        !has_room(run, model, NULL)) {
         return;
     }
     if (seen->fate == FATE_GOES || (run->input->recoveries_max > 0 && run->recoveries >= run->input->recoveries_max)) {
@@ -568,17 +580,24 @@ static void place_rescue(struct place_run *run, struct place_seen *seen)
     char reason[PLACE_REASON_MAX + 1];
     struct place_spot spots[PLACE_STAGES_MAX] = {0};
     place_mark_nodes(run, model);
-    run->claim = CLAIM_NONE;
     run->flees = replica->fault;
     run->within = place_needed_for(run, seen);
+    run->claim = rescue_claim(run, seen);
     seen->may_retry = place_find_room(run, model, replica, place_url(replica), spots, reason);
     if (!seen->may_retry && run->within != 0 && place_count_of(run, model)->serve <= replica->serves) {
         run->within = 0; /* outside of its region, it serves the other tenants at least */
+        run->claim = rescue_claim(run, seen);
+        place_yield_cancel(run);
         seen->may_retry = place_find_room(run, model, replica, place_url(replica), spots, reason);
     }
     run->flees = PLACE_SOUND;
     run->within = 0;
     const bool is_free = seen->may_retry && place_yield_commit(run, model, replica->name, spots, reason) == 0;
+    place_yield_cancel(run);
+    if (seen->may_retry && !is_free) {
+        place_note_wait(run, replica, PLACE_WAITS_FOR_ROOM);
+        place_count_of(run, model)->work++; /* so that its other replicas displace nothing more */
+    }
     struct place_action *action = is_free ? place_add_action(run, PLACE_PUT, replica) : NULL;
     if (action != NULL) {
         bytes_to_text(action->url, sizeof(action->url), place_url(replica));

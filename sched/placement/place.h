@@ -17,7 +17,7 @@
  * starting, there or where its starts keep failing, moves at once if other devices are free (place_devices.c).
  *
  * A replica that shows a *fault* of its node gets a substitute if a node with a lesser fault, or none, has free room. It goes
- * when that serves.
+ * when that serves. For a model's or an active rule's last one that is unreachable, others also give way.
  *
  * A model that another inference server runs goes only to nodes that have that kind and allow its flags. What is placed stays
  * if that changes.
