@@ -192,6 +192,20 @@ static const struct proto_view_model *proven(const struct router *router, const 
     return old != NULL ? old : adapter;
 }
 
+/* A rollout may begin before the last change has reached every region. `host` itself, unless only an earlier version serves. */
+static const struct proto_view_model *or_earlier(const struct router *router, const struct request *request,
+                                                 const struct proto_view_model *host)
+{
+    const struct proto_view *view = &router->view.now;
+    const char *within = request->residency.within;
+    for (size_t i = 0; i < view->formers_count; i++) {
+        if (view->formers[i].version < host->version && part_of(router, request->host, &view->formers[i], within) > 0) {
+            return part_of(router, request->host, host, within) > 0 ? host : &view->formers[i];
+        }
+    }
+    return host;
+}
+
 struct drawn {
     const struct proto_view_model *version, *host;
     struct signals_canary canary;
@@ -207,7 +221,9 @@ static struct drawn draw_both(const struct router *router, const struct request 
                                                      : draw(router, request, current);
     if (base != current) {
         drawn.host = proven_host(router, base, request->residency.within);
-        drawn.host = drawn.host != NULL ? drawn.host : draw(router, request, base);
+        drawn.host = drawn.host != NULL ? or_earlier(router, request, drawn.host) : draw(router, request, base);
+    } else if (now.rollout != NULL) {
+        drawn.host = drawn.version = or_earlier(router, request, drawn.host);
     }
     return drawn;
 }
