@@ -443,7 +443,7 @@ static struct clock clock_of(const struct router *router, const char *model, con
     return clock;
 }
 
-/* A stream that has lost its replica waits for one that loads. So does a new one while none serves, unless such requests
+/* A stream that has lost its replica waits for one that loads. So does a new one while none serves it, unless such requests
  * could crowd other models out of the router. */
 static bool clock_runs(const struct router *router, const struct clock *clock, struct stream *stream)
 {
@@ -452,8 +452,11 @@ static bool clock_runs(const struct router *router, const struct clock *clock, s
         return true;
     }
     const struct request_failover *failover = &stream->request->failover;
-    const bool awaits_load = request_has_client(stream->request) ? !(is_new && clock->reach.serves)
-                                                                 : failover->batch != NULL && failover->deaths > 0;
+    const bool may_be_stranded =
+        clock->reach.is_loading && (router->view.now.formers_count > 0 || failover->block_us != 0);
+    const bool is_served = clock->reach.serves && !(may_be_stranded && is_stranded(router, stream));
+    const bool awaits_load =
+        request_has_client(stream->request) ? !(is_new && is_served) : failover->batch != NULL && failover->deaths > 0;
     if ((clock->reach.is_loading && awaits_load) || router->now_us < failover->verdict_us) {
         return false;
     }
