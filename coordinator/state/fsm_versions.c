@@ -50,12 +50,17 @@ bool fsm_replica_is_outdated(const struct fsm *fsm, const struct fsm_replica *re
 
 /* ---- former versions --------------------------------------------------------------------------------------------- */
 
+static void put_former(struct fsm *fsm, const struct proto_view_model *spec, const struct labels *on)
+{
+    fsm_model_set(fsm_table_put(&fsm->formers, key_of(spec->name, spec->version).text, sizeof(struct fsm_model)), spec,
+                  on);
+}
+
 static void keep_former(struct fsm *fsm, const struct proto_view_model *spec, const struct labels *on)
 {
-    struct fsm_model *former = fsm_table_put(&fsm->formers, key_of(spec->name, spec->version).text, sizeof(*former));
     struct proto_view_model copy = *spec;
     settings_copy_state(&copy, &(struct proto_view_model){.version = spec->version, .weights = spec->weights});
-    fsm_model_set(former, &copy, on);
+    put_former(fsm, &copy, on);
 }
 
 bool fsm_former_take(struct fsm *fsm, const struct proto_view_model *from)
@@ -65,7 +70,7 @@ bool fsm_former_take(struct fsm *fsm, const struct proto_view_model *from)
         !fsm_labels_read(from->on, from->on_count, &on, &(struct fsm_outcome){0})) {
         return false;
     }
-    keep_former(fsm, from, &on);
+    put_former(fsm, from, &on);
     return true;
 }
 

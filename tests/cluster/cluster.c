@@ -235,6 +235,23 @@ const struct fsm *cluster_state(void)
     return newest;
 }
 
+/* Of the state that a coordinator would have after a restart. */
+static void hash_restored(const struct fsm *state, uint8_t out[32])
+{
+    struct fsm copy;
+    struct buf snapshot;
+    struct error error;
+    fsm_init(&copy);
+    buf_init(&snapshot, PROTO_STATE_BYTES_MAX);
+    PROMISE("agreed",
+            fsm_snapshot(state, &snapshot, &error) == STATUS_OK &&
+                fsm_restore(&copy, buf_bytes(&snapshot), &error) == STATUS_OK,
+            "the state has no valid snapshot: %s", error.text);
+    fsm_hash(&copy, out);
+    fsm_free(&copy);
+    buf_free(&snapshot);
+}
+
 void cluster_check(void)
 {
     EACH_MACHINE (machine) {
@@ -244,6 +261,8 @@ void cluster_check(void)
     uint8_t newest[32], other[32];
     uint64_t term;
     fsm_hash(cluster_state(), newest);
+    hash_restored(cluster_state(), other);
+    PROMISE("agreed", memcmp(newest, other, sizeof(other)) == 0, "a snapshot changes the state");
     for (size_t i = 0; i < COORDINATORS; i++) {
         const struct fsm *state = simulated_state(cluster_machines[i].process, &term);
         if (state != NULL && state->index == cluster_state()->index) {
