@@ -19,6 +19,7 @@ struct watched {
     const char *name;
     struct proto_view_model *spec; /* at the last look; NULL: there was no such model */
     bool has_served;
+    uint64_t removed_us;
     uint64_t left_us;                                 /* when one of its replicas was last seen leaving */
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
     uint64_t line_us;                                 /* when they last began a batch's line */
@@ -192,10 +193,14 @@ static void check_region(const char *text)
             "%s is within %s, and %s computes its prompt: %s", tenant->name, tenant->within, node->name, text);
 }
 
-/* A stream whose router has died runs on for a while, in case its client returns. Nobody can cancel it. */
+/* A stream whose router has died, or has let go of a removed model, runs on for a while, in case its client returns. Nobody can cancel it. */
 static void stream_goes_on(const char *text)
 {
     const uint64_t begun_us = MAX_OF(CLUSTER_ROUTER(0)->process->begin_us, CLUSTER_ROUTER(1)->process->begin_us);
+    struct simulated_engine engine;
+    if (simulated_engine(os.current, &engine) && watched(engine.model)->removed_us + ORPHAN_US > os.now_us) {
+        return;
+    }
     if (begun_us + ORPHAN_US < os.now_us && CLUSTER_ROUTER(0)->process->is_alive &&
         CLUSTER_ROUTER(1)->process->is_alive) {
         check_region(text);
@@ -356,6 +361,7 @@ static void look(void *subject, uint64_t count)
     }
     for (size_t i = 0; i < models.count; i++) {
         if (fsm_model(state, models.items[i]->name) == NULL) {
+            models.items[i]->removed_us = models.items[i]->spec != NULL ? os.now_us : models.items[i]->removed_us;
             models.items[i]->spec = NULL;
             models.items[i]->has_served = false;
         }
