@@ -297,6 +297,7 @@ struct deadly {
     char prompt[96];
     uint64_t begin_us;
     bool has_versions; /* each has a quarantine of its own */
+    uint64_t version;  /* of its model, at its last kill */
     unsigned kills, first_host_kills;
     const struct os_host *first_host;
     struct client_request *last;
@@ -355,9 +356,13 @@ void clients_count_kill(const struct simulated_stream *stream)
         if (strstr(stream->text, deadly->prompt) != NULL && strcmp(stream->model, deadly->model) == 0) {
             deadly->first_host = deadly->kills == 0 ? os.current->host : deadly->first_host;
             deadly->first_host_kills += deadly->kills < DEADLY_KILLS_MAX && os.current->host == deadly->first_host;
+            const struct fsm_model *model = fsm_model(cluster_state(), deadly->model);
+            const uint64_t version = model != NULL ? model->spec->version : 0;
+            deadly->has_versions |= deadly->kills > 0 && version != deadly->version;
+            deadly->version = version;
             deadly->kills++;
             deadly->tenant->deadly_prompts +=
-                deadly->has_versions && deadly->kills == DEADLY_KILLS_MAX + 1; /* quarantined twice */
+                deadly->has_versions && deadly->kills > DEADLY_KILLS_MAX; /* quarantined twice */
             os_log("%s kills engine number %u", deadly->prompt, deadly->kills);
             /* An engine that is told to leave hands it on before it dies. */
             const unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
