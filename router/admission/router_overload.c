@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "router/selection/router_traffic.h"
+#include "router/selection/router_versions.h"
 
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
@@ -53,10 +54,9 @@ void overload_left(struct router *router, const struct stream *stream)
 /* Whether some of the model's replicas may be of no use to it: for its region, its blocked key, or its weights. */
 static bool is_confined(const struct router *router, const struct stream *stream)
 {
-    const struct fleet_need need = {
-        .model = stream_model(stream), .within = "", .weights = stream->request->weights, .has_begun = true};
-    return stream_within(stream)[0] != '\0' || stream->request->failover.block_us != 0 ||
-           (router->view.now.formers_count > 0 && !fleet_suits(&router->fleet, &need));
+    const struct request *request = stream->request;
+    return request->residency.within[0] != '\0' || request->failover.block_us != 0 ||
+           (router->view.now.formers_count > 0 && !versions_have_weights(router, request));
 }
 
 static void count_waiting(const struct router *router, struct router_model *model, const struct queue *queue)

@@ -252,20 +252,23 @@ static bool is_untouched(const struct request *request)
     return is && openai_request_is_portable(&request->asked);
 }
 
+bool versions_have_weights(const struct router *router, const struct request *request)
+{
+    const struct fleet_need need = {
+        .model = request->host, .within = request->residency.within, .weights = request->weights, .has_begun = true};
+    return fleet_suits(&router->fleet, &need);
+}
+
 bool versions_offer_other_weights(const struct router *router, const struct request *request)
 {
     const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
     const struct proto_view_model *base = view_host(&router->view, current);
-    if (base == NULL || !bytes_is(base->name, request->host) || !is_untouched(request)) {
-        return false;
-    }
-    const struct fleet_need need = {
-        .model = request->host, .within = request->residency.within, .weights = request->weights, .has_begun = true};
-    if (fleet_suits(&router->fleet, &need)) {
+    if (base == NULL || !bytes_is(base->name, request->host) || !is_untouched(request) ||
+        versions_have_weights(router, request)) {
         return false;
     }
     const struct proto_view_model *host = draw_both(router, request, current, base).host;
-    return host->weights != request->weights && part_of(router, request->host, host, need.within) > 0;
+    return host->weights != request->weights && part_of(router, request->host, host, request->residency.within) > 0;
 }
 
 bool versions_follow(const struct router *router, struct stream *stream)

@@ -23,6 +23,8 @@ struct comparison {
 
 struct comparison versions_compared(const struct router *router, struct bytes model);
 const struct proto_view_model *versions_find(const struct router *router, struct bytes model, uint64_t version);
+/* Whether a replica in its region serves with its weights. */
+bool versions_have_weights(const struct router *router, const struct request *request);
 /* That current version, unless only a former one takes requests now. */
 const struct proto_view_model *versions_serving(const struct router *router, const struct proto_view_model *host);
 /* The canary step in effect, as a request that was given that version counts in it. */

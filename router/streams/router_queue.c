@@ -443,21 +443,31 @@ static struct clock clock_of(const struct router *router, const char *model, con
     return clock;
 }
 
-/* A stream that has lost its replica waits for one that loads. So does a new one while none serves it, unless such requests
- * could crowd other models out of the router. */
+static bool is_new(const struct stream *stream)
+{
+    return stream->attempt == 0 && stream_new_tokens(stream) == 0;
+}
+
+/* A stream that has lost its replica waits for one that loads. So does a new one while none serves it. */
+static bool awaits_load(const struct router *router, const struct clock *clock, struct stream *stream)
+{
+    const struct request_failover *failover = &stream->request->failover;
+    if (!request_has_client(stream->request)) {
+        return failover->batch != NULL && failover->deaths > 0;
+    }
+    const bool may_be_stranded = router->view.now.formers_count > 0 || failover->block_us != 0;
+    return !is_new(stream) || !clock->reach.serves || (may_be_stranded && is_stranded(router, stream));
+}
+
+/* New requests don't wait for a load if they could crowd other models out of the router. */
 static bool clock_runs(const struct router *router, const struct clock *clock, struct stream *stream)
 {
-    const bool is_new = stream->attempt == 0 && stream_new_tokens(stream) == 0;
-    if (clock->reach.is_crash_looping || (is_new && clock->reach.is_loading && admit_is_half_full(&router->admit))) {
+    if (clock->reach.is_crash_looping ||
+        (clock->reach.is_loading && is_new(stream) && admit_is_half_full(&router->admit))) {
         return true;
     }
-    const struct request_failover *failover = &stream->request->failover;
-    const bool may_be_stranded =
-        clock->reach.is_loading && (router->view.now.formers_count > 0 || failover->block_us != 0);
-    const bool is_served = clock->reach.serves && !(may_be_stranded && is_stranded(router, stream));
-    const bool awaits_load =
-        request_has_client(stream->request) ? !(is_new && is_served) : failover->batch != NULL && failover->deaths > 0;
-    if ((clock->reach.is_loading && awaits_load) || router->now_us < failover->verdict_us) {
+    if ((clock->reach.is_loading && awaits_load(router, clock, stream)) ||
+        router->now_us < stream->request->failover.verdict_us) {
         return false;
     }
     return stream_is_suspect(stream) ? stream->failover.was_refused || is_stranded(router, stream)
