@@ -86,6 +86,8 @@ def check_all_is_there(cluster, release, answers=None, file=None):
     keys = known(release)["keys"]
     assert {key: status_with(cluster, key) for key in keys} == keys
     check_fleet_file(cluster, file or KEPT / release / "fleet.yaml")
+    for stale in (KEPT / release).glob("*-unrevoked.yaml"):  # since 0.5.0
+        assert "revoked or rotated" in cluster.shoal("plan", stale, check=False).stdout
     if batches := known(release).get("batches"):  # since 0.3.0, like the audit log
         cluster.shoal("audit", "--verify")
         cluster.api_key = batches["key"]

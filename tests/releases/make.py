@@ -1,6 +1,6 @@
 """Has the last release write its folder in tests/releases (README.md says what is in it):
 
-    .venv/bin/python -m tests.releases.make 0.4.0
+    .venv/bin/python -m tests.releases.make 0.5.0
 
 It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
 """
@@ -18,19 +18,21 @@ from pathlib import Path
 
 import openai
 
-from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.support import scripted_server
+from tests.support.fake_gpus import FakeGpus
 from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import TinyModel
 
 WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
 PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
-KEEP_S = 10 * 365 * 86400  # of files and batches, which would otherwise be gone in 30 days
+KEEP_S = 10 * 365 * 86400  # of files, batches and stored responses
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
              "history --last 256", "audit", "events",
              f"cost --by hour,tenant,key,model --since {date.today() - timedelta(1)} --until {date.today() + timedelta(2)}"]
-PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "held", "left", "routers", "awaited", "renews", "total"}
+PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "devices", "engines", "held", "left", "routers", "awaited", "renews", "total"}
 
 
 def say(cluster, line):
@@ -56,6 +58,11 @@ def use(cluster, key):
         return json.load(answer)["usage"]
 
 
+def create_identity(cluster: Cluster, path: Path, name: str) -> str:
+    """Returns its public key."""
+    return subprocess.run([cluster.bin / "shoal", "identity", path, "--name", name], check=True, text=True, capture_output=True).stdout.split()[1]
+
+
 def fill(cluster, name):
     """One of everything, with no setting at its default; the API keys that hold, and those that don't."""
     model = f"{name}-model"
@@ -65,11 +72,12 @@ def fill(cluster, name):
                  "--tool-calls hermes --reasoning think --keep-answers-s 600 --hedge on --ttft 3s --shrink-after 7m --idle 1h "
                  "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
                  "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m "
-                 "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy --detach")
+                 "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy "
+                 '--request-defaults {"temperature":0.5} --detach')
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --engine-env VLLM_USE_DEEP_GEMM=1 "
                  "--gpu-memory 8GiB --kv-transfer on --kv-host-memory 2GiB --image-tokens 900 --detach")
-    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-wide --from {WORK}/source --on gpu=h100 --engine vllm "
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-wide --from {WORK}/source --on gpu=h100 --engine vllm@nightly "
                  "--layout tp=2,dp=4 --replicas 1 --detach")
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
@@ -77,6 +85,7 @@ def fill(cluster, name):
     plain, bound, rotated, revoked = (json.loads(say(cluster, f"key create --tenant {name} -o json --label {options}")) for options in (
         "plain", f"bound --models tiny,{model} --expires 36500d --tier priority", "rotated --tier flex", "revoked"))
     successor = say(cluster, f"key rotate {rotated['id']} --overlap 36500d --yes")
+    (WORK / f"{name}-unrevoked.yaml").write_text(say(cluster, "export"))
     say(cluster, f"key revoke {revoked['id']} --yes")
     for owner, scale in ((f"--tenant {name}", 9), (f"--key {bound['id']}", 4)):
         say(cluster, f"budget set {owner} --month {scale}00 --day {scale}0.5 --total {scale}000 --tokens-month {scale}0M "
@@ -84,15 +93,14 @@ def fill(cluster, name):
         say(cluster, f"limit set {owner} --requests {scale}00/min --tokens {scale}00k/min --streams {scale}")
     say(cluster, f"token create --role node --name {name}-node --ttl 7d")
     say(cluster, "token create --role router --uses 5 --ephemeral 10m --ttl 7d")
-    say(cluster, f"tenant set {name} --ttft 4s --fallback on")
+    say(cluster, f"tenant set {name} --ttft 4s --fallback on --log-users on")
     say(cluster, f"budget set --tenant {name} --model tiny --total 700 --grace 2 --yes")
     say(cluster, f"limit set --tenant {name} --model tiny --streams 3")
     say(cluster, f"key create --tenant {name} --label console --scope view")
     say(cluster, f"tenant add {name}-clinic")
     say(cluster, f"tenant set {name}-clinic --within region=eu --record 1d")
-    public = subprocess.run([cluster.bin / "shoal", "identity", WORK / f"{name}.key", "--name", name], check=True, text=True,
-                            capture_output=True).stdout.split()[1]
-    say(cluster, f"member add --role operator --name {name} --access read --key={public}")
+    for file, flag in ((f"{name}-lost.key", ""), (f"{name}.key", "--replace")):
+        say(cluster, f"member add --role operator --name {name} --access read --key={create_identity(cluster, WORK / file, name)} {flag}")
     keys = [plain["key"], bound["key"], rotated["key"], successor]
     tokens = sum(use(cluster, key)["completion_tokens"] for key in keys)
     wait_for("the usage to be counted", lambda: counted(cluster, name) == tokens)
@@ -128,8 +136,9 @@ def begin_rollout(cluster, name):
 
 
 def run_batch(cluster):
-    """What the API then answers, by path."""
+    """Also stores a conversation. Returns what the API then answers, by path."""
     say(cluster, "tenant add batches")
+    say(cluster, f"tenant set batches --store-responses {KEEP_S}s")
     reader = copy.copy(cluster)
     reader.api_key = say(cluster, "key create --tenant batches")
     client = openai.OpenAI(base_url=cluster.url, api_key=reader.api_key, max_retries=0)
@@ -138,8 +147,33 @@ def run_batch(cluster):
     file = client.files.create(file=("lines.jsonl", "\n".join(lines).encode()), purpose="batch")
     batch = client.batches.create(input_file_id=file.id, endpoint="/v1/completions", completion_window="24h", metadata={"job": "night"})
     wait_for("the batch", lambda: client.batches.retrieve(batch.id).status == "completed" and counted(cluster, "batches") == 7)
-    paths = ["/v1/files", "/v1/batches", *(f"/v1/files/{one.id}/content" for one in client.files.list())]
+    first = client.responses.create(model="tiny", input="Fish", max_output_tokens=4)
+    second = client.responses.create(model="tiny", input="More", max_output_tokens=4, previous_response_id=first.id)
+    wait_for("their usage", lambda: counted(cluster, "batches") == 7 + first.usage.output_tokens + second.usage.output_tokens)
+    paths = ["/v1/files", "/v1/batches", *(f"/v1/files/{one.id}/content" for one in client.files.list()),
+             f"/v1/responses/{first.id}", f"/v1/responses/{second.id}"]
     return {"key": reader.api_key, "answers": {path: reader.get(path)[1] for path in paths}}
+
+
+def add_gpu_node(cluster: Cluster) -> None:
+    """Its agent then ends for good. One of its GPUs has a fatal Xid, one is cordoned, and a replica shares two."""
+    state, gpus = cluster.folder, FakeGpus(WORK / "gpus", BIN)
+    say(cluster, f"member add --role node --name gpu1 --key={create_identity(cluster, WORK / 'gpu1.key', 'gpu1')}")
+    with subprocess.Popen([cluster.bin / "shoal-worker", "--identity", WORK / "gpu1.key", "--members", state / "keys/members.json",
+                           "--state", state / "gpu1", "--host", "127.0.0.1", "--device", "cuda", "--no-preflight", "--log-level", "error",
+                           "--engine-path", f"vllm={scripted_server.install(gpus.folder, 'vllm')}"], env=os.environ | gpus.environment) as agent:
+        try:
+            wait_for("the node", lambda: cluster.rows("node").get("gpu1", {}).get("state") == "up")
+            say(cluster, f"model add {WORK}/first.gguf --name on-gpus --engine vllm --layout tp=2 --gpu-memory 8GiB --replicas 1")
+            say(cluster, "node cordon gpu1 --gpu 6")
+            gpus.set(7, xid=48)
+            wait_for("the Xid", lambda: "Xid 48" in say(cluster, "node ls"))
+        finally:
+            agent.kill()
+            for engine in json.loads((state / "gpu1/agent.json").read_text())["engines"]:
+                if engine["pid"]:
+                    cluster.kill(engine["pid"], signal.SIGTERM)
+    wait_for("the node to be down", lambda: cluster.rows("node")["gpu1"]["state"] == "down")
 
 
 def counted(cluster, tenant):
@@ -193,15 +227,17 @@ def write(cluster, out):
     keys |= fill(cluster, "late")
     begin_rollout(cluster, "late")
     batches = run_batch(cluster)
+    add_gpu_node(cluster)
     say(cluster, "tenant add unreported")
     unreported = say(cluster, "key create --tenant unreported")
     answers = {question: lasting(json.loads(say(cluster, f"{question} -o json"))) for question in QUESTIONS}
     for question in ("deploy status early-rolling", "deploy status late-rolling"):
         rollout = json.loads(say(cluster, f"{question} -o json"))
         answers[question] = {key: rollout[key] for key in ("index", "phase", "share")}
+    for file in WORK.glob("*-unrevoked.yaml"):
+        shutil.copy(file, out)
     (out / "fleet.yaml").write_text(cluster.shoal("export").stdout)
-    public = subprocess.run([cluster.bin / "shoal", "identity", out / "backup.key", "--name", "backup"], check=True, text=True,
-                            capture_output=True).stdout.split()[1]
+    public = create_identity(cluster, out / "backup.key", "backup")
     cluster.shoal("backup", out / "state.backup", f"--for={public}")
     ledger = leave_usage_in_the_ledger(cluster, unreported)
     (out / "known.json").write_text(json.dumps({"keys": keys, "ledger": ledger, "answers": answers, "batches": batches}) + "\n")
