@@ -51,11 +51,11 @@ void overload_left(struct router *router, const struct stream *stream)
     }
 }
 
-/* Whether some of the model's replicas may be of no use to it: for its region, its blocked key, or its weights. */
+/* Whether some of the model's replicas may be of no use to it: for its region or its weights. */
 static bool is_confined(const struct router *router, const struct stream *stream)
 {
     const struct request *request = stream->request;
-    return request->residency.within[0] != '\0' || request->failover.block_us != 0 ||
+    return request->residency.within[0] != '\0' ||
            (router->view.now.formers_count > 0 && !versions_have_weights(router, request));
 }
 

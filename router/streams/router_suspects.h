@@ -11,9 +11,8 @@
 
 #include "router/core/router_internal.h"
 
-enum {
-    SUSPECTS_STUCK_US = 2000000
-}; /* an engine that has taken no step for so long may hang, though it has not stalled yet */
+/* An engine that has taken no step for so long may hang, though it has not stalled yet. */
+enum { SUSPECTS_STUCK_US = 2000000 };
 
 void suspects_open(struct router *router);
 void suspects_hear(struct router *router, const struct proto_view_same *told);
