@@ -158,8 +158,8 @@ struct place_standing {
     uint64_t stays_us;  /* until it has to give way to a model of its own priority */
     uint64_t turn_us;   /* what that would be from the moment that it is placed */
     uint64_t start_us;  /* from then until it serves */
-    uint64_t newest_epoch,
-        newest_stays_us; /* the replica that was placed last has a turn of its own if a rule needs it */
+    /* The replica that was placed last has a turn of its own if a rule needs it. */
+    uint64_t newest_epoch, newest_stays_us;
     bool has_unconfined; /* it is waking for a client that any node could serve */
 };
 

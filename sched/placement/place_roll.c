@@ -173,8 +173,8 @@ static bool retire(const struct roll *roll, const struct place_seen *seen)
     if (place_awaits_relief(roll->run, seen)) {
         return false;
     }
-    if (is_substitute(seen) &&
-        !seen->before->replica->serves) { /* that one would get a new substitute in the same room */
+    /* A lost replica would get a new substitute in the same room, so it is given up first. */
+    if (is_substitute(seen) && !seen->before->replica->serves) {
         place_dismiss(roll->run, &roll->run->seen[seen->before - roll->run->seen]);
     } else {
         (void)place_add_action(roll->run, PLACE_RETIRE, seen->replica);
