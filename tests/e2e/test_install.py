@@ -144,7 +144,8 @@ def test_the_module_for_gpus_is_a_package_of_its_own(package):
 @pytest.mark.long
 def test_the_same_build_gives_the_same_packages(tmp_path, package, archive):
     for kind, first in (("DEB", package), ("TGZ", archive)):
-        assert pack(tmp_path, kind, first.name).read_bytes() == first.read_bytes(), kind
+        is_equal = pack(tmp_path, kind, first.name).read_bytes() == first.read_bytes()
+        assert is_equal, kind  # pytest would take many minutes to show the difference
 
 
 def test_an_archives_units_start_what_it_unpacks(archive):
