@@ -137,10 +137,10 @@ class Client:
         self.h2.initiate_connection()
         self.socket = socket.create_connection(("127.0.0.1", fleet.router_port), timeout=60)
 
-    def ask(self, method, path, body=b"", **headers):
+    def ask(self, method, path, body=b"", is_whole=True, **headers):
         stream = self.h2.get_next_available_stream_id()
         self.h2.send_headers(stream, [(":method", method), (":scheme", "http"), (":authority", "x"), (":path", path),
-                                      ("authorization", f"Bearer {KEYS['default']}"), *headers.items()], end_stream=not body)
+                                      ("authorization", f"Bearer {KEYS['default']}"), *headers.items()], end_stream=is_whole and not body)
         if body:
             self.h2.send_data(stream, body, end_stream=True)
         return stream
@@ -187,10 +187,11 @@ def test_first_letters_may_come_alone(fleet, request_bytes):
 
 
 def test_who_only_takes_requests_back_is_sent_away(fleet):
+    """No body comes, so no request is answered before its reset has arrived. A late reset would not count."""
     client = Client(fleet)
     with client.socket:
         for _ in range(1001):
-            client.h2.reset_stream(client.ask("GET", "/health"), h2.errors.ErrorCodes.CANCEL)
+            client.h2.reset_stream(client.ask("POST", "/v1/completions", is_whole=False), h2.errors.ErrorCodes.CANCEL)
         last = list(client.events())[-1]
     assert isinstance(last, h2.events.ConnectionTerminated) and last.error_code == h2.errors.ErrorCodes.NO_ERROR
     assert last.additional_data == b"More than 1000 streams were reset in 10 s."
