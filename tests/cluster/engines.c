@@ -18,6 +18,7 @@ struct seen_engine {
     uint64_t reached_us;                   /* when it last worked, and a router could reach it */
     uint64_t placed_us;                    /* when it last had a placement */
     uint64_t weights;
+    bool has_rollout; /* its weights' number is the version that a rollout began */
     bool is_on_trial;
 };
 
@@ -41,6 +42,8 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
             "an engine of %s runs on %s long after its placement has ended", now.replica, engine->node->host.name);
     if (is_placed && fsm_replica_model(state, replica) != NULL) {
         engine->weights = fsm_replica_model(state, replica)->spec->weights;
+        const struct fsm_rollout *rollout = fsm_rollout(state, now.model);
+        engine->has_rollout |= rollout != NULL && rollout->version == engine->weights;
     }
     const bool was_on_trial = engine->is_on_trial;
     engine->is_on_trial = is_placed && model != NULL && placement_is_on_trial(replica, model);
@@ -89,8 +92,15 @@ uint64_t engines_weights(const struct os_process *process)
 /* A rollout keeps the streams of its two versions apart, even if their files are the same. */
 static bool can_continue(const struct seen_engine *engine, const struct client_request *request)
 {
-    return request->class_id == engine->is.class_id &&
-           (request->weights == engine->weights || fsm_rollout(cluster_state(), engine->is.model) == NULL);
+    if (request->class_id != engine->is.class_id || request->weights == engine->weights) {
+        return request->class_id == engine->is.class_id;
+    }
+    CLUSTER_EACH (seen_engine, other, engines) {
+        if (other->has_rollout && other->weights == MAX_OF(request->weights, engine->weights)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 enum engines_offer engines_offer(const struct client_request *request, const char *model)
