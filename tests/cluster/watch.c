@@ -241,8 +241,8 @@ static void stream_begins(const struct simulated_stream *stream)
     }
     if (strstr(stream->text, "[user ") != NULL) {
         model->user_streams++;
-        /* Demand outlasts the alias that it came by. */
-        const bool has_alias = model->spec != NULL && model->spec->aliases_count > 0 && !settings_may_rest(model->spec);
+        /* Demand outlasts the alias that it came by, until the model rests. */
+        const bool has_alias = model->spec != NULL && model->spec->aliases_count > 0;
         uint64_t *claimed_us = &model->claimed_us[number_of(tenant)];
         *claimed_us = MAX_OF(*claimed_us, os.now_us + (has_alias ? DEMAND_ACTIVE_MS * 1000 : ORACLES_SETTLE_US));
     }
@@ -297,6 +297,9 @@ static void look_at_model(const struct fsm *state, const struct fsm_model *model
         const struct client *client = clients.all.items[i];
         own->has_served |= strcmp(client->model, model->name) == 0 && os.now_us - client->served_us < LOOK_US &&
                            model->spec->fallback_model.length == 0;
+    }
+    for (size_t i = 0; model->spec->rest != PROTO_REST_AWAKE && i < TENANTS_MAX; i++) {
+        own->claimed_us[i] = MIN_OF(own->claimed_us[i], os.now_us + ORACLES_SETTLE_US);
     }
     if (own->spec == NULL || own->spec->version != model->spec->version) {
         own->user_streams_before_trial = host->user_streams;
