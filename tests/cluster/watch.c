@@ -19,7 +19,7 @@ struct watched {
     const char *name;
     struct proto_view_model *spec; /* at the last look; NULL: there was no such model */
     bool has_served;
-    uint64_t removed_us;
+    uint64_t removed_us, newest_version;
     uint64_t left_us;                                 /* when one of its replicas was last seen leaving */
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
     uint64_t line_us;                                 /* when they last began a batch's line */
@@ -302,7 +302,9 @@ static void look_at_model(const struct fsm *state, const struct fsm_model *model
         own->claimed_us[i] = MIN_OF(own->claimed_us[i], os.now_us + ORACLES_SETTLE_US);
     }
     if (own->spec == NULL || own->spec->version != model->spec->version) {
-        own->user_streams_before_trial = host->user_streams;
+        /* A restore brings an earlier version back with the answers that it had counted. */
+        own->user_streams_before_trial = model->spec->version > own->newest_version ? host->user_streams : 0;
+        own->newest_version = MAX_OF(own->newest_version, model->spec->version);
     }
     const struct fsm_rollout *rollout = fsm_rollout(state, model->name);
     if (rollout != NULL && rollout->version == model->spec->version) {
