@@ -52,7 +52,7 @@ static void write_schema(unsigned level, struct buf *out)
 /* Names are not stored in the log, so they may differ. */
 static void check_release(const char *release, unsigned level)
 {
-    char path[128];
+    char path[256];
     struct buf recorded, admitted;
     struct error error;
     (void)snprintf(path, sizeof(path), "tests/releases/%s/log.schema", release);
