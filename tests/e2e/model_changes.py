@@ -40,14 +40,20 @@ class Traffic:
 
     def __init__(self, cluster, clients=2, tokens=48, pause_s=0.1):
         self.answers, self.failures, self.is_over = set(), [], threading.Event()
+        self.answered = 0
         self.threads = [threading.Thread(target=self.ask, args=(cluster, tokens, pause_s)) for _ in range(clients)]
 
     def ask(self, cluster, tokens, pause_s):
         while not self.is_over.wait(pause_s):
             try:
                 self.answers.add(answer(cluster, tokens))
+                self.answered += 1
             except Exception as failure:
                 self.failures.append(failure)
+
+    def await_answer(self):
+        before = self.answered
+        wait_for("an answer", lambda: self.answered > before or self.failures)
 
     def __enter__(self):
         for thread in self.threads:

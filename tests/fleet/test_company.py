@@ -139,7 +139,7 @@ def test_a_model_from_s3_serves_from_the_data_disk_on_port_443(site):
         assert site.on(host, "find", "/root", "/srv", "/var/lib/shoal", "-name", "*.gguf", "-size", "+50M", "-printf", "%S") < "0.5"
         assert site.on(host, "stat", "--format=%U %a", "/etc/shoal/environment") == "root 600\n"
         with site.traffic(host) as traffic:
-            wait_for("an answer", lambda traffic=traffic: traffic.answers or traffic.failures)
+            traffic.await_answer()
     assert site.on("h1", "systemctl", "show", "--value", "--property=RestrictNamespaces", "shoal-worker") == "yes\n"
 
 
@@ -163,6 +163,8 @@ def test_it_moves_to_a_build_in_an_image_and_survives_a_kill_there(site):
             site.on(host, "kill", "-KILL", server)
             wait_for("its successor", lambda host=host, server=server: site.servers(host) not in ([], [server])
                      and [row["state"] for row in site.replicas()] == ["ready"] * 3, 120, 0.5)
+            for traffic in (one, other):  # a request that meets all three kills is rightly quarantined
+                traffic.await_answer()
     assert len({fingerprint for _, fingerprint in one.answers | other.answers}) == 2
 
 
