@@ -5,6 +5,7 @@
 It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
 """
 
+import contextlib
 import copy
 import json
 import os
@@ -13,6 +14,7 @@ import signal
 import subprocess
 import sys
 import urllib.request
+from collections.abc import Iterator
 from datetime import date, timedelta
 from pathlib import Path
 
@@ -28,6 +30,7 @@ WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
 PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
 KEEP_S = 10 * 365 * 86400  # of files, batches and stored responses
+BOOT_ID = "0" * 31 + "1"  # ledgers and Xids name the machine's
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
              "history --last 256", "audit", "events",
@@ -155,24 +158,35 @@ def run_batch(cluster):
     return {"key": reader.api_key, "answers": {path: reader.get(path)[1] for path in paths}}
 
 
+@contextlib.contextmanager
+def gpu_agent(cluster: Cluster, gpus: FakeGpus) -> Iterator[None]:
+    """Runs the agent of the node gpu1, and kills it afterwards."""
+    state = cluster.folder
+    with subprocess.Popen([cluster.bin / "shoal-worker", "--identity", state / "keys/gpu1.key", "--members", state / "keys/members.json",
+                           "--state", state / "gpu1", "--host", "127.0.0.1", "--device", "cuda", "--no-preflight", "--log-level", "error",
+                           "--engine-path", f"vllm={scripted_server.install(gpus.folder, 'vllm')}"],
+                          env=os.environ | gpus.environment | {"SHOAL_BOOT_ID": BOOT_ID}) as agent:
+        try:
+            wait_for("the node", lambda: cluster.rows("node").get("gpu1", {}).get("state") == "up")
+            yield
+        finally:
+            agent.kill()
+
+
 def add_gpu_node(cluster: Cluster) -> None:
     """Its agent then ends for good. One of its GPUs has a fatal Xid, one is cordoned, and a replica shares two."""
     state, gpus = cluster.folder, FakeGpus(WORK / "gpus", BIN)
-    say(cluster, f"member add --role node --name gpu1 --key={create_identity(cluster, WORK / 'gpu1.key', 'gpu1')}")
-    with subprocess.Popen([cluster.bin / "shoal-worker", "--identity", WORK / "gpu1.key", "--members", state / "keys/members.json",
-                           "--state", state / "gpu1", "--host", "127.0.0.1", "--device", "cuda", "--no-preflight", "--log-level", "error",
-                           "--engine-path", f"vllm={scripted_server.install(gpus.folder, 'vllm')}"], env=os.environ | gpus.environment) as agent:
-        try:
-            wait_for("the node", lambda: cluster.rows("node").get("gpu1", {}).get("state") == "up")
+    say(cluster, f"member add --role node --name gpu1 --key={create_identity(cluster, state / 'keys/gpu1.key', 'gpu1')}")
+    try:
+        with gpu_agent(cluster, gpus):
             say(cluster, f"model add {WORK}/first.gguf --name on-gpus --engine vllm --layout tp=2 --gpu-memory 8GiB --replicas 1")
             say(cluster, "node cordon gpu1 --gpu 6")
             gpus.set(7, xid=48)
             wait_for("the Xid", lambda: "Xid 48" in say(cluster, "node ls"))
-        finally:
-            agent.kill()
-            for engine in json.loads((state / "gpu1/agent.json").read_text())["engines"]:
-                if engine["pid"]:
-                    cluster.kill(engine["pid"], signal.SIGTERM)
+    finally:
+        for engine in json.loads((state / "gpu1/agent.json").read_text())["engines"]:
+            if engine["pid"]:
+                cluster.kill(engine["pid"], signal.SIGTERM)
     wait_for("the node to be down", lambda: cluster.rows("node")["gpu1"]["state"] == "down")
 
 
@@ -250,7 +264,7 @@ def main(release):
     subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", MODEL, "--type", "Q8_0", "--seed", "3"], check=True)
     shutil.copy(MODEL, WORK / "source")
     write_models(WORK)
-    os.environ["SHOAL_BOOT_ID"] = "0" * 31 + "1"  # ledgers name the machine's
+    os.environ["SHOAL_BOOT_ID"] = BOOT_ID
     cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1, "--router-label", "region=eu")
     cluster.bin = Path(subprocess.run([ROOT / "tests/older", release], check=True, text=True, stdout=subprocess.PIPE).stdout.strip()) / "bin"
     try:
