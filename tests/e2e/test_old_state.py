@@ -13,12 +13,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.releases import COMMITS
-from tests.releases.make import write_models
+from tests.releases.make import gpu_agent, write_models
+from tests.support.fake_gpus import FakeGpus
 
 KEPT = ROOT / "tests/releases"
 WITH_BACKUPS = [release for release in COMMITS if release != "0.1.0"]  # which had no backups, fleet files or usage
+WITH_GPUS = WITH_BACKUPS[WITH_BACKUPS.index("0.5.0"):]
 SECOND_KEY = "sk-shoal-second-team"
 
 
@@ -130,6 +132,23 @@ def test_an_older_releases_folder_has_all_that_it_had(tmp_path, another_model, r
             wait_for("the usage that only the router's ledger had, once", delivered)
             check_all_is_there(cluster, release)
             cluster.down()
+
+
+@pytest.mark.parametrize("has_rebooted", [False, True])
+@pytest.mark.parametrize("release", WITH_GPUS)
+def test_an_older_releases_gpu_node_keeps_its_cordon_and_until_a_reboot_its_xid(tmp_path, another_model, release, has_rebooted):
+    def trouble():
+        return next(row["gpu_trouble"] for row in ask(cluster, "node ls") if row["name"] == "gpu1")
+
+    with unpacked(release, tmp_path, another_model) as cluster:
+        gpus, xids = FakeGpus(tmp_path / "gpus", BIN), cluster.folder / "gpu1/xids.json"
+        boot = "an earlier one" if has_rebooted else Path("/proc/sys/kernel/random/boot_id").read_text()
+        xids.write_text(json.dumps(json.loads(xids.read_text()) | {"boot": boot}))
+        gpus.set(5, ecc=1)
+        with gpu_agent(cluster.up(), gpus):
+            wait_for("a report of today's agent", lambda: "GPU 5" in trouble())
+            assert "GPU 6: cordoned" in trouble()
+            assert ("GPU 7: unhealthy (Xid 48" in trouble()) != has_rebooted
 
 
 @pytest.mark.parametrize("release", WITH_BACKUPS)

@@ -30,7 +30,6 @@ WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
 PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
 KEEP_S = 10 * 365 * 86400  # of files, batches and stored responses
-BOOT_ID = "0" * 31 + "1"  # ledgers and Xids name the machine's
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
              "history --last 256", "audit", "events",
@@ -164,8 +163,7 @@ def gpu_agent(cluster: Cluster, gpus: FakeGpus) -> Iterator[None]:
     state = cluster.folder
     with subprocess.Popen([cluster.bin / "shoal-worker", "--identity", state / "keys/gpu1.key", "--members", state / "keys/members.json",
                            "--state", state / "gpu1", "--host", "127.0.0.1", "--device", "cuda", "--no-preflight", "--log-level", "error",
-                           "--engine-path", f"vllm={scripted_server.install(gpus.folder, 'vllm')}"],
-                          env=os.environ | gpus.environment | {"SHOAL_BOOT_ID": BOOT_ID}) as agent:
+                           "--engine-path", f"vllm={scripted_server.install(gpus.folder, 'vllm')}"], env=os.environ | gpus.environment) as agent:
         try:
             wait_for("the node", lambda: cluster.rows("node").get("gpu1", {}).get("state") == "up")
             yield
@@ -264,7 +262,7 @@ def main(release):
     subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", MODEL, "--type", "Q8_0", "--seed", "3"], check=True)
     shutil.copy(MODEL, WORK / "source")
     write_models(WORK)
-    os.environ["SHOAL_BOOT_ID"] = BOOT_ID
+    os.environ["SHOAL_BOOT_ID"] = "0" * 31 + "1"  # ledgers name the machine's
     cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1, "--router-label", "region=eu")
     cluster.bin = Path(subprocess.run([ROOT / "tests/older", release], check=True, text=True, stdout=subprocess.PIPE).stdout.strip()) / "bin"
     try:

@@ -235,6 +235,23 @@ static void check_0_4_0(struct fsm *fsm, const char *folder)
     assert_int_equal(crashes, 2);
 }
 
+static void check_0_5_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 4);
+    assert_int_equal(fsm->models.count, 12);
+    assert_true(bytes_is(fsm_model(fsm, "early-wide")->spec->engine_build, "nightly"));
+    assert_true(bytes_is(fsm_model(fsm, "late-model")->spec->request_defaults, "{\"temperature\":0.5}"));
+    assert_true(fsm_tenant(fsm, "early")->spec->logs_users);
+    assert_int_equal(fsm_tenant(fsm, "batches")->spec->store_responses_s, 10 * 365 * 86400);
+    assert_int_equal(fsm->revoked.hashes.count, 4); /* two were revoked, and two rotated */
+    const struct fsm_node *node = fsm_node(fsm, "gpu1");
+    assert_int_equal(node->devices_count, 8);
+    assert_int_equal(node->devices[6].cordon, PROTO_CORDON_OPERATOR);
+    assert_string_equal(node->devices[7].fault, "Xid 48, double-bit ECC error");
+    assert_int_equal(fsm_replica(fsm, "on-gpus/1")->stages[0].devices, 0x3);
+}
+
 static void copy_by_snapshot(const struct fsm *fsm, struct fsm *out)
 {
     struct buf snapshot;
@@ -296,13 +313,18 @@ static void test_the_log_of_0_4_0_opens(void **state)
     open_release("tests/releases/0.4.0/state.tar.xz", check_0_4_0);
 }
 
+static void test_the_log_of_0_5_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.5.0/state.tar.xz", check_0_5_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_the_log_of_0_1_0_opens),
-        cmocka_unit_test(test_the_log_of_0_2_0_opens),
-        cmocka_unit_test(test_the_log_of_0_3_0_opens),
-        cmocka_unit_test(test_the_log_of_0_4_0_opens),
+        cmocka_unit_test(test_the_log_of_0_1_0_opens), cmocka_unit_test(test_the_log_of_0_2_0_opens),
+        cmocka_unit_test(test_the_log_of_0_3_0_opens), cmocka_unit_test(test_the_log_of_0_4_0_opens),
+        cmocka_unit_test(test_the_log_of_0_5_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
