@@ -16,7 +16,7 @@ from xml.etree import ElementTree
 SKIPS = Path(__file__).with_name("skips.txt")
 SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
 CMOCKA_SKIP = re.compile(r"^\[ RUN      \] ([^\n]+)\n((?:(?!\[ RUN      \]).)*?)\[  SKIPPED \] \1$", re.M | re.S)
-BUILD_PREFIX = re.compile(r"^\w+:(?!:)")  # "asan:" and the like, in front of a test's name
+BUILD_PREFIX = re.compile(r"^[\w.]+:(?!:)")  # "asan:" and the like, in front of a test's name
 
 
 def first_line(text: str | None) -> str:
