@@ -5,6 +5,7 @@ tests/releases/README.md says what is there. tests/unit/coordinator/state/test_o
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 from datetime import date, timedelta
@@ -46,13 +47,18 @@ def another_model(tmp_path, tiny_model):
     return shutil.copy(tiny_model, tmp_path / "another.gguf")
 
 
+def stored_part(answer):
+    """The log has why a replica was lost. The leader adds what the nodes lack now, which depends on this machine's engines."""
+    return json.loads(re.sub(r'; it has no other place: [^"]*', "", answer))
+
+
 def known(release):
-    return json.loads((KEPT / release / "known.json").read_text())
+    return stored_part((KEPT / release / "known.json").read_text())
 
 
 def ask(cluster, question):
     command, *options = question.split(" --")
-    return json.loads(cluster.shoal(command, *(word for option in options for word in f"--{option}".split()), "-o", "json").stdout)
+    return stored_part(cluster.shoal(command, *(word for option in options for word in f"--{option}".split()), "-o", "json").stdout)
 
 
 def has(now, then):
