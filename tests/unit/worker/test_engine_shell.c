@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -234,12 +235,12 @@ static void say(struct router *router, enum proto_opcode opcode, const void *mes
     buf_free(&frame);
 }
 
-static struct router *dial(struct lab *lab, int index)
+static struct router *dial(struct lab *lab, int index, const char *endpoint)
 {
     struct router *router = lab->routers[index] = mem_new(struct router);
     struct error error = {0};
     router->lab = lab;
-    struct bus_client_config config = {.endpoint = lab->endpoint,
+    struct bus_client_config config = {.endpoint = endpoint,
                                        .frame_bytes_max = PROTO_FRAME_BYTES_MAX,
                                        .queue_max = 1000,
                                        .context = router,
@@ -253,7 +254,7 @@ static struct router *dial(struct lab *lab, int index)
 
 static struct router *attach(struct lab *lab, int index)
 {
-    struct router *router = dial(lab, index);
+    struct router *router = dial(lab, index, lab->endpoint);
     say(router, PROTO_ATTACH, &(struct proto_attach){.router = BYTES_LITERAL("r1"), .incarnation = 1});
     WAIT_UNTIL(&lab->loop, router->hello && router->loads > 0);
     return router;
@@ -537,6 +538,22 @@ static void test_what_is_refused_says_whether_elsewhere_helps(void **state)
     }
 }
 
+/* The engine reads all that is said between this and resume_engine in one turn of its loop. */
+static void pause_engine(struct lab *lab)
+{
+    siginfo_t info;
+    assert_int_equal(kill(lab->engine.pid, SIGSTOP), 0);
+    assert_int_equal(waitid(P_PID, (id_t)lab->engine.pid, &info, WSTOPPED), 0);
+}
+
+/* One thread serves all sockets of a bus, so what was said has been written once a later handshake is over. */
+static void resume_engine(struct lab *lab)
+{
+    (void)dial(lab, 1, bus_server_endpoint(lab->agent));
+    detach(lab, 1);
+    assert_int_equal(kill(lab->engine.pid, SIGCONT), 0);
+}
+
 static struct proto_submit bound_submit(uint32_t *ids, uint64_t stream)
 {
     struct proto_submit submit = submit_of(ids, 1, stream, 200);
@@ -570,12 +587,15 @@ static void test_bound_streams_end_where_their_grammar_lets_them(void **state)
     say(router, PROTO_SUBMIT, &submit);
     struct proto_submit other = bound_submit(ids, 10);
     other.grammar_source = BYTES_LITERAL("(?:[a-c]{3}|[d-f]{2}){40}");
+    pause_engine(lab);
     say(router, PROTO_SUBMIT, &other);
     say(router, PROTO_CANCEL, &(struct proto_cancel){.stream = 10, .attempt = 1});
+    resume_engine(lab);
     WAIT_UNTIL(&lab->loop, router->streams[9].finished);
     assert_memory_equal(router->streams[9].ids, router->streams[1].ids + 3, 4 * (router->streams[1].count - 3));
     WAIT_UNTIL(&lab->loop, router->streams[10].finished);
     assert_int_equal(router->streams[10].reason, PROTO_FINISH_CANCELLED);
+    assert_int_equal(router->streams[10].count, 0);
 }
 
 static void test_cancel_ends_a_stream_and_frees_its_blocks(void **state)
@@ -705,7 +725,7 @@ static void test_kv_events_and_snapshots_agree(void **state)
 static void test_a_router_without_streams_hears_less_and_knows_the_same(void **state)
 {
     struct lab *lab = *state;
-    struct router *user = attach(lab, 0), *other = dial(lab, 1);
+    struct router *user = attach(lab, 0), *other = dial(lab, 1, lab->endpoint);
     uint32_t ids[PROMPT];
     other->takes_quiet = true;
     say(other, PROTO_ATTACH,
@@ -736,7 +756,7 @@ static void test_a_router_without_streams_hears_less_and_knows_the_same(void **s
 static void test_an_operator_may_look_and_nothing_else(void **state)
 {
     struct lab *lab = *state;
-    struct router *operator= dial(lab, 0);
+    struct router *operator= dial(lab, 0, lab->endpoint);
     say(operator, PROTO_ATTACH, &(struct proto_attach){.router = BYTES_LITERAL("r1"), .incarnation = 1});
     say(operator, PROTO_SUBMIT, &(struct proto_submit){.stream = 1, .attempt = 1, .epoch = EPOCH});
     say(operator, PROTO_TIMELINE_ASK, &(struct proto_timeline_ask){.record_ms = 1});
