@@ -92,7 +92,7 @@ class Results:
         reasons = {row[0]: row[1] for row in rows if len(row) == 2}
         for name, reason in sorted(self.skipped.items()):
             bare = BUILD_PREFIX.sub("", name)
-            excuse = reasons.get(bare) or reasons.get(bare.split("::")[0] + "::*")
+            excuse = reasons.get(name) or reasons.get(bare) or reasons.get(bare.split("::")[0] + "::*")
             if excuse or os.environ.get("CI") != "true":
                 continue
             self.fail(name, f"skipped, and tests/skips.txt does not name it: {reason}")

@@ -136,6 +136,7 @@ class Counting(unittest.TestCase):
         self.assertEqual(judged(CTEST, "", True, ""), (1, 4, 0))
         self.assertEqual(judged(CTEST, "asan:", True, "# comment\nunit.a.none data\nunit.a.part data\nunit.a.lost too\n"), (2, 1, 3))
         self.assertEqual(judged(CTEST, "", True, "unit.a.none\nunit.a.part needs data\n"), (2, 3, 1))
+        self.assertEqual(judged(CTEST, "asan:", True, "asan:unit.a.part data\ntsan:unit.a.none data\n"), (2, 3, 1))
         self.assertEqual(judged(PYTEST, "asan:", True, "tests.e2e.test_x::* no model\n"), (1, 2, 1))
         self.assertEqual(judged(PYTEST, "ubuntu24.04:", True, "tests.e2e.test_x::* no model\n"), (1, 2, 1))
         self.assertEqual(judged(PYTEST, "", True, "tests.e2e.test_y::* no model\n"), (1, 3, 0))
