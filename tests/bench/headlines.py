@@ -5,7 +5,7 @@ llama-server needs micromamba. What no package provides is named by a path, and 
 on the machine. Each measurement's method is at the top of its script in tests/bench:
 
   kill, cache, overhead   other_engines.py
-  routing                 shoal simulate routes --help
+  routing                 routing/peers.py
   scaling                 scaling.py
   requests, turn          router/router.py, router/turns.py
   neighbours              router/neighbours.py
@@ -37,6 +37,7 @@ sys.path.insert(0, str(ROOT))
 from tests.bench import commits, engine, other_engines, scaling, serving  # noqa: E402
 from tests.bench.other_engines import fetched  # noqa: E402
 from tests.bench.router import neighbours, router, turns  # noqa: E402
+from tests.bench.routing import peers as routing  # noqa: E402
 from tests.e2e.cluster import BIN  # noqa: E402
 
 PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
@@ -91,9 +92,13 @@ def measure_cache(_options: Namespace) -> Iterator[Row]:
 
 
 def measure_routing(options: Namespace) -> Iterator[Row]:
-    rows = simulate("routes", "--trace", options.traces / CHATS, "--speed", 3, "--routers", 8, "--policy=shoal", "--policy=dynamo")
-    yield Row("p90 TTFT of real chats near saturation (simulated)", "{:.1f} s", rows["shoal"]["first_p90_s"],
-              "Dynamo's policy", rows["dynamo"]["first_p90_s"], less_is_better=True)
+    results = routing.measure_all(options.traces, ["chats-70", "chats-100", "agents"], ["shoal", *routing.DYNAMO])
+    for what, setting, figure in (("p90 TTFT of real chats at 70 % of capacity", "chats-70", "p90"),
+                                  ("p90 TTFT of real chats at full capacity", "chats-100", "p90"), ("p99 TTFT of those", "chats-100", "p99")):
+        yield Row(what, "{:.1f} s", results[setting, "shoal"][figure], "Dynamo", routing.best(results, setting, routing.DYNAMO, figure),
+                  less_is_better=True)
+    yield Row("Turns of agents whose contexts overflow the caches", "{:,}", results["agents", "shoal"]["turns"],
+              "Dynamo's ThunderAgent", routing.best(results, "agents", routing.DYNAMO, "turns"))
 
 
 def measure_scaling(options: Namespace) -> Iterator[Row]:

@@ -1,6 +1,6 @@
 """other_engines: what shoal costs and gains in front of another project's server.
 
-    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [kill] [--rounds N] [--tiny] [--sglang-router PYTHON]
+    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [kill] [share] [--rounds N] [--tiny] [--sglang-router PYTHON]
 
 overhead  tokens/s and time to the first token through shoal, against the same server asked directly. It is a scripted vLLM
           that takes 10 ms for each token, as a GPU would
@@ -10,6 +10,7 @@ cache     cached tokens of chats of many turns on four llama-servers: shoal's ro
           is a tiny one, whose prompts take as little time as a large one's on a GPU
 kill      six streams on two llama-servers, one of which is killed once all have a token: how many get all their tokens,
           through shoal and through sglang-router
+share     16 clients saturate two llama-servers with new prompts: how each server is rated, and how many requests it gets
 
 Each comparison is made within one run; the two sides of a timed one take turns. SHOAL_BIN names the programs.
 """
@@ -19,6 +20,7 @@ import http.client
 import json
 import os
 import random
+import re
 import signal
 import socket
 import statistics
@@ -29,6 +31,7 @@ import threading
 import time
 import urllib.parse
 import urllib.request
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -270,8 +273,19 @@ def kill(options):
     return counts
 
 
+def share(options):
+    def ask(_):
+        ask_shoal(cluster, random.choices(range(10, 200), k=random.randrange(20, 120)), random.randrange(4, 16))
+
+    with llama_servers(fetched("fetch-model"), 2) as cluster, ThreadPoolExecutor(16) as clients:
+        list(clients.map(ask, range(options.rounds or 100)))
+        metrics = urllib.request.urlopen(urllib.parse.urljoin(cluster.url, "/metrics"), timeout=30).read()
+        print(*re.findall(r"^shoal_replica_(?:step|token)_seconds.*", metrics.decode(), re.M), sep="\n")
+        print(Counter(re.findall(r"status=200 .* replica=(\S+)", next(cluster.folder.rglob("r1.log")).read_text())))
+
+
 def main():
-    parts = {"overhead": overhead, "runner": runner, "cache": cache, "kill": kill}
+    parts = {"overhead": overhead, "runner": runner, "cache": cache, "kill": kill, "share": share}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--rounds", type=int)
