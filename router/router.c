@@ -381,6 +381,7 @@ static void on_frame(struct router *router, const struct router_event *event)
         break;
     case PROTO_FINISHED:
         answers_finished(router, replica, &message.any.finished);
+        queue_offer(router, replica);
         break;
     case PROTO_REFUSED:
         answers_refused(router, replica, &message.any.refused);

@@ -9,11 +9,34 @@
 /* Columns are scaled to similar sizes, so that the small systems stay well conditioned. */
 static const double column_scale[COST_TERMS] = {1.0, 64.0, 65536.0};
 
+double cost_prefill_s(const struct cost_model *model, uint64_t position, uint64_t count)
+{
+    return model->token_s * (double)count + model->kv_token_s * (double)cost_kv_tokens(position, count);
+}
+
+double cost_decode_s(const struct cost_model *model, uint64_t tokens, uint64_t kv_tokens)
+{
+    if (model->decode_token_s > 0)
+        return model->decode_token_s * (double)tokens + model->decode_kv_token_s * (double)kv_tokens;
+    return model->token_s * (double)tokens + model->kv_token_s * (double)kv_tokens;
+}
+
+void cost_model_add(struct cost_model *sum, const struct cost_model *model, double factor)
+{
+    sum->base_s += factor * model->base_s;
+    sum->token_s += factor * model->token_s;
+    sum->kv_token_s += factor * model->kv_token_s;
+    sum->decode_token_s += factor * cost_decode_s(model, 1, 0);
+    sum->decode_kv_token_s += factor * cost_decode_s(model, 0, 1);
+}
+
 bool cost_model_is_sane(const struct cost_model *model)
 {
-    /* Every comparison with NaN is false. */
-    return model->base_s >= 0 && model->base_s <= COST_BASE_S_MAX && model->token_s >= 0 &&
-           model->token_s <= COST_TOKEN_S_MAX && model->kv_token_s >= 0 && model->kv_token_s <= COST_TOKEN_S_MAX;
+    const double prices_s[] = {model->token_s, model->kv_token_s, model->decode_token_s, model->decode_kv_token_s};
+    bool is_sane = model->base_s >= 0 && model->base_s <= COST_BASE_S_MAX; /* every comparison with NaN is false */
+    for (size_t i = 0; i < COUNT_OF(prices_s); i++)
+        is_sane = is_sane && prices_s[i] >= 0 && prices_s[i] <= COST_TOKEN_S_MAX;
+    return is_sane;
 }
 
 static void model_to_terms(const struct cost_model *model, double terms[COST_TERMS])

@@ -24,7 +24,14 @@ struct cost_model {
     double base_s;
     double token_s;
     double kv_token_s;
+    double decode_token_s, decode_kv_token_s; /* where sched/rating tells decoding apart; zeros: as for a prompt */
 };
+
+/* The time of `count` prompt tokens from `position` on, and of decoding; both without the steps' base_s. */
+double cost_prefill_s(const struct cost_model *model, uint64_t position, uint64_t count);
+double cost_decode_s(const struct cost_model *model, uint64_t tokens, uint64_t kv_tokens);
+/* sum += factor · model, with the prices of decoding filled in. */
+void cost_model_add(struct cost_model *sum, const struct cost_model *model, double factor);
 
 /* False: another machine says what no step takes: a negative time, or more than COST_BASE_S_MAX, COST_TOKEN_S_MAX. */
 bool cost_model_is_sane(const struct cost_model *model);

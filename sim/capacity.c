@@ -180,7 +180,8 @@ static struct fluid_config fluid_config_of(const struct capacity_question *quest
         kv_tokens += tick->kv_tokens + decode_kv_tokens(tick);
         kv_tokens_s += terms_s[SIM_PREFILL_KV] * tick->kv_tokens + terms_s[SIM_DECODE_KV] * decode_kv_tokens(tick);
     }
-    const struct cost_model cost = {terms_s[SIM_DECODE_STEP], tokens_s / tokens, kv_tokens_s / kv_tokens};
+    const struct cost_model cost = {
+        .base_s = terms_s[SIM_DECODE_STEP], .token_s = tokens_s / tokens, .kv_token_s = kv_tokens_s / kv_tokens};
     return (struct fluid_config){.replica = {.cost = cost,
                                              .step_tokens = MAX_OF(replica->step_tokens, replica->slots),
                                              .slots = replica->slots,

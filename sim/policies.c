@@ -21,7 +21,6 @@ const char *policy_name(enum policy policy)
 struct choice {
     struct sim_router *router;
     const struct sim_question *question;
-    struct route_chain chain;
     uint64_t cached[SIM_REPLICAS_MAX];
 };
 
@@ -31,8 +30,8 @@ static void match(struct choice *choice, bool by_what_was_sent, uint64_t *tokens
     const struct sim_router *router = choice->router;
     for (size_t i = 0; i < router->replicas; i++)
         held[i] = by_what_was_sent ? &router->views[i].sent : router->views[i].held;
-    route_prefix_match(held, router->replicas, &choice->chain, choice->question->ids, choice->question->ids_count,
-                       sim_no_key, sim_no_key, tokens);
+    route_prefix_match(held, router->replicas, choice->question->chain, choice->question->ids,
+                       choice->question->ids_count, sim_no_key, sim_no_key, tokens);
 }
 
 static double token_s_of(const struct sim_view *view)
@@ -89,7 +88,7 @@ static size_t choose_sglang(struct choice *choice)
         best = lowest(choice, blocks_sent);
     const size_t blocks = choice->question->ids_count / PREFIX_BLOCK_TOKENS;
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] =
-        route_chain_of(&choice->chain, choice->question->ids, blocks, sim_no_key, sim_no_key);
+        route_chain_of(choice->question->chain, choice->question->ids, blocks, sim_no_key, sim_no_key);
     struct route_prefix *sent = &router->views[best].sent;
     (void)route_prefix_events(sent, 1, sent->sequence + 1, bytes_of(hashes, blocks * PREFIX_HASH_BYTES),
                               (struct bytes){0});
@@ -120,6 +119,7 @@ static struct route_candidate candidate_of(const struct choice *choice, size_t r
         .cached_tokens = choice->cached[replica],
         .queued_tokens = route_load_queued(&view->load),
         .streams = route_load_streams(&view->load),
+        .batch_streams = view->hold.batch_streams,
         .own_streams = view->streams,
         .last = view->load.report,
         .price = view->price};
@@ -132,17 +132,33 @@ static struct route_need need_of(const struct choice *choice)
     const uint64_t router_and_stream[] = {choice->router->number, choice->question->stream};
     return (struct route_need){.tokens = choice->question->ids_count,
                                .capacity_tokens = choice->question->capacity_tokens,
+                               .answer_tokens = choice->router->answer_tokens,
                                .seed = hash_xx64(router_and_stream, sizeof(router_and_stream), 1)};
 }
 
-static size_t choose_shoal(const struct choice *choice)
+/* *chosen gets what the choice added to its candidate. */
+static size_t choose_shoal(const struct choice *choice, struct route_candidate *chosen)
 {
     struct route_candidate candidates[SIM_REPLICAS_MAX];
-    for (size_t i = 0; i < choice->router->replicas; i++)
-        candidates[i] = candidate_of(choice, i);
-    route_allow_for_others(candidates, choice->router->replicas);
+    const struct hold_replica *replicas[SIM_REPLICAS_MAX];
     const struct route_need need = need_of(choice);
-    return route_pick(candidates, choice->router->replicas, &need);
+    const struct hold_question question = {.stream = choice->question->hold,
+                                           .ids = choice->question->ids,
+                                           .ids_count = choice->question->ids_count,
+                                           .need = &need,
+                                           .candidates = candidates,
+                                           .replicas = replicas,
+                                           .count = choice->router->replicas,
+                                           .prefixes = &choice->router->prefixes,
+                                           .now_us = choice->question->now_us};
+    for (size_t i = 0; i < question.count; i++) {
+        candidates[i] = candidate_of(choice, i);
+        replicas[i] = &choice->router->views[i].hold;
+    }
+    route_allow_for_others(candidates, question.count);
+    const size_t best = hold_pick(&question);
+    *chosen = candidates[best];
+    return best;
 }
 
 static size_t choose(enum policy policy, struct choice *choice)
@@ -157,12 +173,11 @@ static size_t choose(enum policy policy, struct choice *choice)
     case POLICY_DYNAMO:
         return lowest(choice, dynamo_cost);
     case POLICY_SOONEST:
-        return lowest(choice, seconds_until_first);
     case POLICY_SHOAL:
     case POLICY_COUNT:
         break;
     }
-    return choose_shoal(choice);
+    return lowest(choice, seconds_until_first);
 }
 
 void policy_choose(enum policy policy, struct sim_router *router, const struct sim_question *question,
@@ -172,11 +187,12 @@ void policy_choose(enum policy policy, struct sim_router *router, const struct s
     choice->router = router;
     choice->question = question;
     match(choice, false, choice->cached);
-    const size_t replica = choose(policy, choice);
-    const struct route_candidate candidate = candidate_of(choice, replica);
+    struct route_candidate candidate;
+    const size_t replica = policy == POLICY_SHOAL ? choose_shoal(choice, &candidate) : choose(policy, choice);
+    if (policy != POLICY_SHOAL)
+        candidate = candidate_of(choice, replica);
     const struct route_need need = need_of(choice);
     *answer = (struct sim_answer){
         .replica = replica, .cached_tokens = choice->cached[replica], .first_s = route_predict(&candidate, &need)};
-    route_chain_free(&choice->chain);
     mem_free(choice);
 }

@@ -10,7 +10,7 @@
  *                    included, plus blocks of all that is active there; the lowest. Its routers tell each other of every
  *                    stream, which costs nothing here
  *   soonest          what is queued and what the prompt lacks, in seconds; the lowest, then by name
- *   shoal            sched/routing/route, as shoal-router uses it
+ *   shoal            sched/routing/route and hold, as shoal-router uses them
  *
  * A policy sees what a router would see, and nothing else. */
 #ifndef SHOAL_SIM_POLICIES_H
@@ -20,7 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "sched/routing/route.h"
+#include "sched/routing/hold.h"
 #include "sched/routing/route_prefix.h"
 
 enum { SIM_REPLICAS_MAX = 256, SIM_ROUTERS_MAX = 64 };
@@ -41,8 +41,10 @@ struct sim_view {
     char name[24];
     const struct route_prefix *held; /* by its events */
     struct route_load load;
+    struct hold_replica hold;
     double price;
     uint64_t submits, streams; /* of this router: all that it sent, and those that run */
+    uint64_t begun;            /* the last of its submits that the replica has begun */
     uint64_t own_tokens;       /* soonest: what these have to compute, and */
     uint64_t others_tokens;    /* everybody else's, by the last report */
     struct route_prefix sent;  /* sglang: blocks of all that this router ever sent there */
@@ -58,13 +60,19 @@ struct sim_router {
     struct sim_view *views; /* [replicas] */
     size_t replicas;
     uint64_t number, next;
+    double answer_tokens; /* on the mean */
+    struct hold_prefixes prefixes;
+    struct list held, sent; /* its requests without a token */
 };
 
 struct sim_question {
     uint64_t stream; /* its number */
     const uint32_t *ids;
     uint32_t ids_count;
+    struct route_chain *chain;
     uint64_t capacity_tokens;
+    struct hold_stream *hold; /* only shoal gives it a reason */
+    uint64_t now_us;
     bool is_second; /* its stream is on a replica already: for shoal alone */
     size_t first;   /* that one */
 };

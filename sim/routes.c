@@ -9,9 +9,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "sched/engine/batch.h"
-#include "sched/engine/quiet.h"
-#include "sched/routing/hedge.h"
+#include "sim/routes_state.h"
 
 enum {
     SENT_BLOCKS_MAX = 1 << 23, /* of all routers on all replicas */
@@ -21,52 +19,12 @@ enum {
 
 #define PAUSE_S       2.0
 #define PAUSE_EVERY_S 60.0
-#define TICK_S        0.05 /* shoal-router's */
+#define SETTLED_S     10.0 /* of prompts that a rating has seen */
 
-/* Of a request, to one replica. */
-struct sending {
-    size_t replica;
-    uint64_t submit;
-    uint64_t uncached_tokens; /* as the router thought */
-    bool is_computed;         /* its prompt, or nobody needs it */
-};
-
-struct request {
-    size_t router;
-    struct sending sent[2];
-    size_t sent_count;
-    double expected_s, first_s;
-};
-
-struct replica {
-    struct batch *batch;
-    struct cost cost;
-    struct route_prefix held;
-    struct sim_all all;
-    double slowness, price;
-    double until_s;  /* the step under way ends; INFINITY: there is none */
-    double report_s; /* the next report is due */
-    size_t streams;  /* running or waiting */
-    uint64_t steps;
-    struct quiet *quiets; /* [routers]; they hold no KV events */
-    struct quiet late;    /* those, for all routers alike: they share `held` */
-};
-
-struct sim {
-    const struct sim_config *config;
-    const struct trace *trace;
-    enum policy policy;
-    struct replica *replicas;
-    struct sim_router *routers;
-    struct request *requests; /* [trace->count] */
-    size_t *waiting;          /* [waiting_count]: those that wait for their first token, where they are hedged */
-    size_t waiting_count;
-    double tick_s; /* the next look at them */
-    struct hedge hedges[SIM_ROUTERS_MAX];
-    double now_s;
-    bool is_stopped;
-    struct sim_result *result;
-};
+static struct sending *sending_of(uint64_t handle)
+{
+    return (struct sending *)(uintptr_t)handle; /* NOLINT(performance-no-int-to-ptr) */
+}
 
 /* ---- setting up */
 
@@ -79,6 +37,7 @@ static void open_replica(const struct sim_config *config, struct replica *replic
         .streams_max =
             MAX_OF(MIN_OF(STREAMS_MAX / (uint32_t)config->replicas, (uint32_t)REPLICA_STREAMS_MAX), config->slots),
         .step_tokens_max = MAX_OF(config->step_tokens, config->slots),
+        .is_in_order = config->is_proxied,
         .context_tokens = blocks * KV_BLOCK_TOKENS};
     *replica = (struct replica){.batch = batch_new(&batch),
                                 .slowness = number < config->slow ? 2 : 1,
@@ -88,6 +47,10 @@ static void open_replica(const struct sim_config *config, struct replica *replic
                                     .token_s = config->step.token_s * replica->slowness,
                                     .kv_token_s = config->step.kv_token_s * replica->slowness};
     cost_init(&replica->cost, step);
+    intake_init(&replica->intake);
+    working_set_init(&replica->working_set);
+    list_init(&replica->sendings);
+    list_init(&replica->in_proxy);
     replica->quiets = mem_new_array(struct quiet, config->routers);
     quiet_init(&replica->late);
     replica->late.is_on = config->is_quiet;
@@ -101,6 +64,8 @@ static void open_router(const struct sim *sim, struct sim_router *router, size_t
                                   .replicas = sim->config->replicas,
                                   .number = number,
                                   .next = number};
+    list_init(&router->held);
+    list_init(&router->sent);
     double price = 0;
     for (size_t i = 0; i < router->replicas; i++)
         price += sim->replicas[i].price / (double)router->replicas;
@@ -108,6 +73,8 @@ static void open_router(const struct sim *sim, struct sim_router *router, size_t
         struct sim_view *view = &router->views[i];
         snprintf(view->name, sizeof(view->name), "m/%zu", i);
         view->held = &sim->replicas[i].held;
+        view->hold = (struct hold_replica){.load = &view->load, .batch_streams = sim->config->slots};
+        list_init(&view->hold.sent);
         view->all = &sim->replicas[i].all;
         view->price = sim->config->hides_prices ? 0 : sim->replicas[i].price / price;
         route_prefix_init(&view->sent, SENT_BLOCKS_MAX / (sim->config->routers * sim->config->replicas));
@@ -117,12 +84,18 @@ static void open_router(const struct sim *sim, struct sim_router *router, size_t
 
 static void close_all(struct sim *sim)
 {
+    for (size_t i = 0; i < sim->trace->count; i++)
+        if (sim->requests[i].pending != NULL)
+            routes_forget(sim, sim->requests[i].pending);
     for (size_t i = 0; i < sim->config->routers; i++) {
         for (size_t j = 0; j < sim->config->replicas; j++)
             route_prefix_free(&sim->routers[i].views[j].sent);
         mem_free(sim->routers[i].views);
     }
     for (size_t i = 0; i < sim->config->replicas; i++) {
+        LIST_FOR_EACH (node, &sim->replicas[i].sendings)
+            mem_free(LIST_ENTRY(node, struct sending, node));
+        working_set_free(&sim->replicas[i].working_set);
         batch_free(sim->replicas[i].batch);
         route_prefix_free(&sim->replicas[i].held);
         mem_free(sim->replicas[i].quiets);
@@ -131,7 +104,7 @@ static void close_all(struct sim *sim)
     mem_free(sim->routers);
     mem_free(sim->replicas);
     mem_free(sim->requests);
-    mem_free(sim->waiting);
+    mem_free(sim->next);
 }
 
 /* ---- what routers hear */
@@ -161,9 +134,20 @@ static void tell_blocks(struct replica *replica)
     }
 }
 
-static void tell_load(struct sim *sim, size_t number)
+/* Its rated time for a prompt of four steps, as routers count it, over the true one; NAN: its rating has not settled. */
+static double rating_error(const struct sim *sim, const struct replica *replica)
 {
-    struct replica *replica = &sim->replicas[number];
+    const struct rating *rating = &replica->intake.rating;
+    const uint64_t tokens = 4 * (uint64_t)sim->config->step_tokens;
+    struct rating_work work = {.of[RATING_STEPS] = sim->config->is_proxied ? 0 : 4};
+    if (rating->windows[1].measured_s < SETTLED_S)
+        return NAN;
+    rating_count(&work, RATING_PREFILL_TOKENS, 0, tokens);
+    return rating_predict(rating, &work) / cost_prefill_s(&replica->cost.model, 0, tokens);
+}
+
+static struct route_report report_of(struct sim *sim, struct replica *replica)
+{
     struct batch_load load;
     batch_load(replica->batch, &load);
     struct route_report report = {.queued_tokens = load.queued_tokens,
@@ -174,7 +158,31 @@ static void tell_load(struct sim *sim, size_t number)
                                   .step_tokens = batch_prompt_room(replica->batch, &replica->cost, &load),
                                   .cost = replica->cost.model};
     memcpy(report.queued_by_size, load.queued_by_size, sizeof(report.queued_by_size));
-    const uint64_t now_us = (uint64_t)(sim->now_s * 1e6);
+    if (sim->config->learns_speed)
+        report.cost = rating_model(&replica->intake.rating, 1);
+    report.intake_tokens = rating_intake(&report.cost, report.step_tokens);
+    if (sim->config->is_proxied)
+        routes_proxy_report(sim, replica, &report);
+    if (replica == sim->replicas && sim->config->misrated > 0) {
+        const struct cost_model rated = report.cost;
+        report.cost = (struct cost_model){0};
+        cost_model_add(&report.cost, &rated, sim->config->misrated);
+        report.intake_tokens += rating_intake(&report.cost, 0) - rating_intake(&rated, 0);
+    }
+    const double error = replica->rating_error = rating_error(sim, replica);
+    for (size_t i = 0; i < sim->config->replicas && !isnan(error); i++)
+        sim->result->rating_spread = fmax(sim->result->rating_spread, error / sim->replicas[i].rating_error);
+    return report;
+}
+
+static void tell_load(struct sim *sim, size_t number)
+{
+    struct replica *replica = &sim->replicas[number];
+    struct route_report report = report_of(sim, replica);
+    struct working_set_report working_set;
+    const uint64_t now_us = sim_now_us(sim);
+    working_set_report(&replica->working_set, sim->config->pool_tokens, now_us, &working_set);
+    replica->report_s = sim->now_s + sim->config->report_s;
     if (replica->late.is_on && (report.streams == 0 || now_us >= replica->late.told_us + QUIET_REPORT_MS * 1000)) {
         replica->late.told_us = now_us;
         tell_late_blocks(replica);
@@ -186,11 +194,13 @@ static void tell_load(struct sim *sim, size_t number)
         if (sim->config->is_quiet && !quiet_report(&replica->quiets[i], &brief, report.streams == 0, now_us))
             continue;
         report.submits_end = view->submits + 1;
+        report.submits_unbegun = view->begun + 1;
         route_load_reported(&view->load, &report);
         const uint64_t all = report.queued_tokens + report.streams;
         view->others_tokens = all - MIN_OF(all, view->own_tokens);
+        view->hold.working_set = working_set;
+        routes_offer(sim, &sim->routers[i], number);
     }
-    replica->report_s = sim->now_s + sim->config->report_s;
 }
 
 /* ---- steps */
@@ -213,7 +223,7 @@ static double measured_step_s(struct sim *sim, const struct batch_plan *plan)
     double prefill_s = 0, decode_s = 0;
     bool has_prompt = false;
     for (const struct batch_row *row = plan->rows; row < plan->rows + plan->rows_count; row++) {
-        const uint32_t prompt_tokens = sim->trace->requests[row->handle].prompt_tokens,
+        const uint32_t prompt_tokens = sim->trace->requests[sending_of(row->handle)->index].prompt_tokens,
                        end = row->position + row->count;
         if (row->count == 1 && row->position >= prompt_tokens) {
             decode_s += terms_s[SIM_DECODE_TOKEN] + terms_s[SIM_DECODE_KV] * end;
@@ -247,191 +257,139 @@ static void begin_step(struct sim *sim, struct replica *replica)
                                                         : cost_predict(&replica->cost, plan.tokens, plan.kv_tokens);
     const size_t number = (size_t)(replica - sim->replicas);
     replica->until_s = plan.rows_count > 0 ? sim->now_s + step_s + pause_s(sim, number, step_s) : INFINITY;
-    for (size_t i = 0; i < plan.rows_count; i++) {
-        const struct trace_request *asked = &sim->trace->requests[plan.rows[i].handle];
-        const uint32_t prompt_left = asked->prompt_tokens - MIN_OF(plan.rows[i].position, asked->prompt_tokens);
-        sim->result->computed_tokens += MIN_OF(plan.rows[i].count, prompt_left);
+    struct rating_work work = {.of[RATING_STEPS] = 1};
+    for (const struct batch_row *row = plan.rows; row < plan.rows + plan.rows_count; row++) {
+        const struct trace_request *asked = &sim->trace->requests[sending_of(row->handle)->index];
+        const uint32_t prompt_left = asked->prompt_tokens - MIN_OF(row->position, asked->prompt_tokens);
+        sim->result->computed_tokens += MIN_OF(row->count, prompt_left);
+        if (prompt_left > 0)
+            routes_begun(sim, sending_of(row->handle));
+        rating_count(&work, row->count > 1 ? RATING_PREFILL_TOKENS : RATING_DECODE_TOKENS, row->position, row->count);
     }
+    if (sim->config->learns_speed && !sim->config->is_proxied)
+        rating_observe(&replica->intake.rating, &work, replica->until_s - sim->now_s);
     if (plan.rows_count > 0) {
         sim->result->busy += step_s;
         sim->result->price += step_s * replica->price;
-        sim->result->waits_s[wait_in(sim->config, &plan)] += step_s * (double)(replica->streams - plan.rows_count);
+        sim->result->waits_s[wait_in(sim->config, &plan)] +=
+            step_s * ((double)(replica->streams - plan.rows_count) + (double)sim->held / (double)sim->config->replicas);
     }
 }
 
-static void tell_end(struct sim *sim, size_t index, double first_s, double last_s)
+void routes_end(struct sim *sim, size_t index, double first_s, double last_s)
 {
     const struct sim_config *config = sim->config;
-    const double from_s = sim->trace->requests[index].at_s / config->speed -
-                          (config->measured != NULL ? config->measured->terms_s[SIM_LATENCY] : 0);
+    const double from_s =
+        sim->requests[index].at_s - (config->measured != NULL ? config->measured->terms_s[SIM_LATENCY] : 0);
+    sim->result->left_out += isinf(first_s) != 0;
     if (config->on_end != NULL && !config->on_end(config->context, index, first_s - from_s, last_s - from_s))
         sim->is_stopped = true;
-}
-
-/* Nothing of the prompt is left to compute there, or nobody needs it. */
-static void end_prompt(struct sim *sim, const struct request *request, struct sending *sending)
-{
-    struct sim_view *view = &sim->routers[request->router].views[sending->replica];
-    if (sending->is_computed)
-        return;
-    sending->is_computed = true;
-    view->own_tokens -= sending->uncached_tokens - 1;
-    sim->replicas[sending->replica].all.prompt_tokens -= sending->uncached_tokens;
-    route_load_done(&view->load, sending->submit, sending->uncached_tokens);
-}
-
-static void take_event(struct sim *sim, size_t number, const struct batch_event *event)
-{
-    struct request *request = &sim->requests[event->handle];
-    struct sending *sending = &request->sent[request->sent[0].replica != number];
-    struct sim_view *view = &sim->routers[request->router].views[number];
-    end_prompt(sim, request, sending);
-    if (event->kind == BATCH_FINISHED) {
-        view->streams--;
-        view->own_tokens--;
-        sim->replicas[number].all.tokens -= sim->trace->requests[event->handle].prompt_tokens;
-        sim->replicas[number].streams--;
-        tell_end(sim, event->handle, request->first_s, sim->now_s);
-        return;
-    }
-    if (request->first_s > 0)
-        return;
-    request->first_s = sim->now_s;
-    if (request->sent_count > 1) {
-        struct sending *other = &request->sent[sending == request->sent];
-        (void)batch_cancel(sim->replicas[other->replica].batch, event->handle);
-        end_prompt(sim, request, other);
+    if (config->clients > 0 && index + config->clients < sim->trace->count) {
+        sim->next[index % config->clients] = index + config->clients;
+        sim->requests[index + config->clients].at_s += sim->now_s;
     }
 }
 
-static void end_step(struct sim *sim, size_t number, const uint32_t *ids)
+static void end_sending(struct sim *sim, struct sending *sending)
 {
-    struct replica *replica = &sim->replicas[number];
+    struct replica *replica = &sim->replicas[sending->replica];
+    const struct trace_request *asked = &sim->trace->requests[sending->index];
+    intake_left(&replica->intake, &sending->intake, sim_now_us(sim));
+    working_set_end(&replica->working_set, sending->conversation, asked->new_tokens, sim_now_us(sim));
+    replica->all.tokens -= asked->prompt_tokens;
+    replica->streams--;
+    routes_finished(sim, sending);
+    list_remove(&sending->node);
+    list_remove(&sending->in_proxy);
+    mem_free(sending);
+}
+
+void routes_cancel(struct sim *sim, struct sending *sending)
+{
+    sending->is_cancelled = true;
+    intake_left(&sim->replicas[sending->replica].intake, &sending->intake, sim_now_us(sim));
+    if (list_empty(&sending->in_proxy))
+        (void)batch_cancel(sim->replicas[sending->replica].batch, (uintptr_t)sending);
+    else
+        end_sending(sim, sending);
+}
+
+/* Returns a bit for each router that has got a first token. */
+static uint64_t take_events(struct sim *sim, struct replica *replica)
+{
     size_t count;
-    batch_complete(replica->batch, ids);
-    replica->steps++;
+    uint64_t routers = 0;
     const struct batch_event *events = batch_events(replica->batch, &count);
-    for (size_t i = 0; i < count; i++)
-        take_event(sim, number, &events[i]);
+    for (const struct batch_event *event = events; event < events + count; event++) {
+        struct sending *sending = sending_of(event->handle);
+        if (event->kind == BATCH_TOKEN && sending->intake.state != INTAKE_OUTSIDE)
+            intake_ids(&replica->intake, &sending->intake, event->position, 1, sim_now_us(sim));
+        if (!sending->is_computed) {
+            routers |= (uint64_t)1 << sending->index % sim->config->routers;
+            routes_first_token(sim, sending);
+        }
+        if (event->kind == BATCH_FINISHED)
+            end_sending(sim, sending);
+    }
     if (sim->trace->parts_count > 0) /* else no router will find any */
         tell_blocks(replica);
     batch_events_clear(replica->batch);
+    return routers;
+}
+
+/* What a token causes in a proxy or a router comes too late for the next step. */
+static void end_step(struct sim *sim, size_t number, const uint32_t *ids)
+{
+    struct replica *replica = &sim->replicas[number];
+    batch_complete(replica->batch, ids);
+    replica->steps++;
+    const uint64_t routers = take_events(sim, replica);
     begin_step(sim, replica);
-    if (isinf(replica->until_s))
+    if (isinf(replica->until_s)) {
+        (void)take_events(sim, replica); /* of cancelled streams */
         tell_load(sim, number);
+    }
+    routes_proxy_send(sim, replica);
+    for (size_t i = 0; i < sim->config->routers; i++)
+        if (routers >> i & 1)
+            routes_offer(sim, &sim->routers[i], number);
 }
 
-/* ---- requests */
-
-/* The router's books, and those of all routers together. */
-static void note_sent(struct sim *sim, size_t index, const struct sim_answer *answer)
+bool routes_submit(struct sim *sim, struct sending *sending)
 {
-    const uint32_t prompt_tokens = sim->trace->requests[index].prompt_tokens;
-    struct request *request = &sim->requests[index];
-    struct sim_view *view = &sim->routers[request->router].views[answer->replica];
-    struct sim_all *all = &sim->replicas[answer->replica].all;
-    struct sending *sending = &request->sent[request->sent_count++];
-    *sending = (struct sending){.replica = answer->replica,
-                                .submit = ++view->submits,
-                                .uncached_tokens = prompt_tokens - answer->cached_tokens};
-    view->streams++;
-    view->own_tokens += sending->uncached_tokens;
-    route_load_sent(&view->load, sending->submit, sending->uncached_tokens);
-    all->prompt_tokens += sending->uncached_tokens;
-    all->tokens += prompt_tokens;
-}
-
-/* False: the replica can't take it. */
-static bool send_request(struct sim *sim, size_t index, enum policy policy, struct sim_question *question)
-{
-    const struct trace_request *asked = &sim->trace->requests[index];
-    uint32_t *ids = mem_new_array(uint32_t, asked->prompt_tokens);
-    trace_ids(sim->trace, index, ids);
-    question->stream = index;
-    question->ids = ids;
-    question->ids_count = asked->prompt_tokens;
-    question->capacity_tokens = (uint64_t)asked->prompt_tokens + asked->new_tokens;
-    struct sim_answer answer;
-    struct request *request = &sim->requests[index];
-    policy_choose(policy, &sim->routers[request->router], question, &answer);
-    struct replica *replica = &sim->replicas[answer.replica];
-    const struct batch_request stream = {.handle = index,
-                                         .ids = ids,
+    const struct trace_request *asked = &sim->trace->requests[sending->index];
+    const struct pending *pending = sim->requests[sending->index].pending;
+    struct replica *replica = &sim->replicas[sending->replica];
+    const struct batch_request stream = {.handle = (uintptr_t)sending,
+                                         .ids = pending->ids,
                                          .ids_count = asked->prompt_tokens,
                                          .prompt_tokens = asked->prompt_tokens,
-                                         .max_tokens = asked->new_tokens};
-    struct error error;
-    const enum status status = batch_submit(replica->batch, &stream, NULL, &error);
-    mem_free(ids);
-    if (status != STATUS_OK)
+                                         .max_tokens = asked->new_tokens,
+                                         .cache_key = {sim->config->is_proxied ? 0 : (uint8_t)pending->hold.tenant}};
+    if (batch_submit(replica->batch, &stream, NULL, &(struct error){0}) != STATUS_OK)
         return false;
-    request->expected_s = request->sent_count == 0 ? answer.first_s : request->expected_s;
-    note_sent(sim, index, &answer);
-    replica->streams++;
     if (isinf(replica->until_s)) {
         begin_step(sim, replica);
-        tell_load(sim, answer.replica);
+        replica->report_s = sim->now_s;
     }
     return true;
 }
 
-static void arrive(struct sim *sim, size_t index)
-{
-    struct sim_question question = {0};
-    sim->requests[index].router = index % sim->config->routers;
-    if (!send_request(sim, index, sim->policy, &question)) {
-        sim->result->left_out++;
-        tell_end(sim, index, INFINITY, INFINITY);
-        return;
-    }
-    sim->result->prompt_tokens += sim->trace->requests[index].prompt_tokens;
-    if (sim->config->hedges && sim->policy == POLICY_SHOAL) {
-        hedge_count(&sim->hedges[sim->requests[index].router]);
-        sim->tick_s = sim->waiting_count == 0 ? sim->now_s + TICK_S : sim->tick_s;
-        sim->waiting[sim->waiting_count++] = index;
-    }
-}
+/* ---- the clock */
 
-static double busy_share(const struct sim *sim, const struct sim_router *router)
+static double due_s(const struct sim *sim, const size_t *next)
 {
-    double busy = 0;
-    for (size_t i = 0; i < router->replicas; i++) {
-        const struct route_load *load = &router->views[i].load;
-        busy += hedge_busy(route_load_queued(load), load->report.decode_kv_tokens, sim->config->pool_tokens);
-    }
-    return busy / (double)router->replicas;
-}
-
-/* As router_hedges.c does it. */
-static void look_at_waiting(struct sim *sim)
-{
-    size_t left = 0;
-    for (size_t i = 0; i < sim->waiting_count; i++) {
-        const size_t index = sim->waiting[i];
-        const struct request *request = &sim->requests[index];
-        if (request->first_s > 0)
-            continue;
-        const double waited_s = sim->now_s - sim->trace->requests[index].at_s / sim->config->speed;
-        struct sim_question question = {.is_second = true, .first = request->sent[0].replica};
-        if (hedge_is_due(waited_s, request->expected_s) &&
-            hedge_may(&sim->hedges[request->router], busy_share(sim, &sim->routers[request->router])) &&
-            send_request(sim, index, POLICY_SHOAL, &question)) {
-            hedge_spend(&sim->hedges[request->router]);
-            sim->result->hedged++;
-        } else {
-            sim->waiting[left++] = index;
-        }
-    }
-    sim->waiting_count = left;
-    sim->tick_s = left > 0 ? sim->now_s + TICK_S : INFINITY;
+    return *next < sim->trace->count ? sim->requests[*next].at_s : INFINITY;
 }
 
 static void run(struct sim *sim)
 {
     uint32_t *ids = mem_new_array(uint32_t, sim->config->slots); /* whatever is sampled: traces say how long it is */
-    for (size_t next = 0; !sim->is_stopped;) {
-        double first_s = next < sim->trace->count ? sim->trace->requests[next].at_s / sim->config->speed : INFINITY;
-        size_t number = SIZE_MAX;
+    while (!sim->is_stopped) {
+        size_t *next = sim->next, number = SIZE_MAX;
+        for (size_t i = 1; i < sim->config->clients; i++)
+            next = due_s(sim, &sim->next[i]) < due_s(sim, next) ? &sim->next[i] : next;
+        double first_s = INFINITY;
         for (size_t i = 0; i < sim->config->replicas; i++) {
             const struct replica *replica = &sim->replicas[i];
             const double its_s = isinf(replica->until_s) ? INFINITY : MIN_OF(replica->until_s, replica->report_s);
@@ -440,20 +398,20 @@ static void run(struct sim *sim)
                 number = i;
             }
         }
-        if (isinf(first_s))
+        if (isinf(first_s) && isinf(due_s(sim, next)) && sim->pendings == 0)
             break;
-        if (sim->tick_s < first_s) {
-            sim->now_s = sim->tick_s;
-            look_at_waiting(sim);
-            continue;
-        }
-        sim->now_s = first_s;
-        if (number == SIZE_MAX)
-            arrive(sim, next++);
-        else if (sim->replicas[number].report_s < sim->replicas[number].until_s)
+        sim->now_s = fmin(fmin(first_s, due_s(sim, next)), sim->tick_s);
+        if (first_s <= sim->now_s && sim->replicas[number].until_s > sim->now_s) {
             tell_load(sim, number);
-        else
+        } else if (first_s <= sim->now_s) {
             end_step(sim, number, ids);
+        } else if (sim->tick_s <= sim->now_s) {
+            routes_tick(sim);
+        } else {
+            const size_t index = *next;
+            *next = sim->config->clients > 0 ? SIZE_MAX : index + 1;
+            routes_arrive(sim, index);
+        }
     }
     mem_free(ids);
 }
@@ -468,7 +426,7 @@ static void sum_up(struct sim *sim)
         const struct request *request = &sim->requests[i];
         if (request->first_s <= 0)
             continue;
-        const double wait_s = request->first_s - sim->trace->requests[i].at_s / sim->config->speed;
+        const double wait_s = request->first_s - request->at_s;
         waits_s[result->requests] = wait_s;
         errors[result->requests++] = fabs(request->expected_s - wait_s) / wait_s;
     }
@@ -494,7 +452,7 @@ void sim_routes(const struct sim_config *config, const struct trace *trace, enum
 {
     CHECK(config->replicas > 0 && config->replicas <= SIM_REPLICAS_MAX && config->routers > 0 && config->speed > 0);
     CHECK(config->slow + config->dear <= config->replicas && config->report_s > 0 && config->slots > 0);
-    CHECK(config->pausing <= config->replicas && (config->on_end == NULL || !config->hedges));
+    CHECK(config->pausing <= config->replicas);
     *result = (struct sim_result){0};
     struct sim sim = {.config = config,
                       .trace = trace,
@@ -502,9 +460,13 @@ void sim_routes(const struct sim_config *config, const struct trace *trace, enum
                       .replicas = mem_new_array(struct replica, config->replicas),
                       .routers = mem_new_array(struct sim_router, config->routers),
                       .requests = mem_new_array(struct request, trace->count),
-                      .waiting = mem_new_array(size_t, trace->count),
+                      .next = mem_new_array(size_t, config->clients + 1),
                       .tick_s = INFINITY,
                       .result = result};
+    for (size_t i = 0; i < trace->count; i++)
+        sim.requests[i].at_s = trace->requests[i].at_s / config->speed;
+    for (size_t i = 0; i < config->clients; i++)
+        sim.next[i] = i;
     for (size_t i = 0; i < config->replicas; i++)
         open_replica(config, &sim.replicas[i], i);
     for (size_t i = 0; i < config->routers; i++)

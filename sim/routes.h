@@ -1,7 +1,7 @@
 /* sim/routes: a trace played to a fleet that does not exist: how long requests would wait for their first token.
  *
- * Everything that decides is the product's: sched/engine/batch in every replica, sched/routing/route and sched/routing/route_prefix in every
- * router. The rest is a virtual clock and a cost model: a step takes what that says, and messages take no time. Routers
+ * Everything that decides is the product's: sched/engine/batch, sched/rating and sched/engine/intake in every replica, and sched/routing
+ * in every router. The rest is a virtual clock and a cost model: a step takes what that says, and messages take no time. Routers
  * hear of blocks after each step, and of load when a replica becomes busy or idle, or once in report_s. One thread; the
  * same input gives the same result, always. */
 #ifndef SHOAL_SIM_ROUTES_H
@@ -34,11 +34,17 @@ struct sim_speed {
 
 struct sim_config {
     size_t replicas, routers;
-    size_t slow;       /* of the replicas take twice the time for a step */
-    size_t dear;       /* of the others cost three times as much */
-    bool hides_prices; /* from the routers */
-    bool is_quiet;     /* replicas report as in a large fleet (sched/engine/quiet) */
-    double speed;      /* the trace is played so much faster */
+    size_t slow;           /* of the replicas take twice the time for a step */
+    size_t dear;           /* of the others cost three times as much */
+    bool hides_prices;     /* from the routers */
+    bool is_quiet;         /* replicas report as in a large fleet (sched/engine/quiet) */
+    bool is_proxied;       /* they are servers that take prompts in order, and are rated from outside */
+    bool learns_speed;     /* otherwise they time their own steps; without either, they know their true speed */
+    double misrated;       /* the first one tells routers so many times its rating; 0 is 1 */
+    double hold_s;         /* that a new conversation may wait for room in the caches */
+    uint32_t short_tokens; /* prompts up to so long are a second tenant's; they must share no prefix */
+    size_t clients; /* not 0: they take the requests in turn, and each waits for its last answer, and then for at_s */
+    double speed;   /* the trace is played so much faster */
     struct cost_model step;
     uint32_t step_tokens; /* at most, in one step */
     uint32_t slots;       /* streams in a batch */
@@ -48,7 +54,7 @@ struct sim_config {
     bool hedges;    /* policy shoal: with sched/routing/hedge */
     const struct sim_speed *measured; /* what steps take; NULL: what the scheduler expects by `step` */
     /* Told of each request when it has ended: the times from its arrival to its first and last token, or INFINITY if it
-     * was left out. False ends the simulation. May be NULL; not with hedges. */
+     * was left out. False ends the simulation. May be NULL. */
     bool (*on_end)(void *context, size_t index, double first_s, double last_s);
     void *context;
 };
@@ -67,6 +73,9 @@ struct sim_result {
     double price;             /* of that time, in replica-seconds of the cheaper kind */
     double prediction_error;  /* median, as a share of the time to the first token */
     size_t hedged;            /* requests that were sent to a second replica */
+    size_t taken_back;        /* times that one was moved before its first token */
+    double
+        rating_spread; /* the highest ratio of two replicas' rated over true time for a prompt, once they have settled */
     /* Shares of the time in which replicas computed, with `measured`: */
     double prefill_share, decode_step_share; /* the latter is SIM_DECODE_STEP, which larger batches would save */
     double waits_s[SIM_WAITS];               /* of all streams together */

@@ -18,9 +18,9 @@ struct simulate_options {
     struct workload_options workload;
     struct opts_list policies;
     int64_t replicas, routers, slow, dear, pausing, step_tokens, streams, pool_tokens;
-    double step_ms, token_us, kv_token_ns, report_ms;
+    double step_ms, token_us, kv_token_ns, report_ms, misrated;
     bool hedges, hides_prices, is_quiet;
-    int output;
+    int engine, output;
 };
 
 static const struct opts_entry entries[] = {
@@ -33,6 +33,10 @@ static const struct opts_entry entries[] = {
      "round-robin|fewest-streams|sglang|dynamo|soonest|shoal", "NAME",
      "Routing policy: round-robin, fewest-streams, sglang, dynamo, soonest or shoal (default: all)"},
     SIMULATE_ENGINE_ENTRIES(struct simulate_options),
+    {"engine", 0, OPTS_CHOICE, offsetof(struct simulate_options, engine), "shoal", 0, 0, "shoal|vllm", "KIND",
+     "With vllm, replicas take prompts in their order, and a proxy rates them from outside"},
+    {"misrate", 0, OPTS_REAL, offsetof(struct simulate_options, misrated), "1", 0.001, 1000, NULL, "FACTOR",
+     "One replica tells the routers that it needs this many times its measured time"},
     {"slow", 0, OPTS_INT, offsetof(struct simulate_options, slow), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
      "Number of replicas that run at half speed"},
     {"dear", 0, OPTS_INT, offsetof(struct simulate_options, dear), "0", 0, SIM_REPLICAS_MAX, NULL, NULL,
@@ -57,13 +61,14 @@ static const struct opts_section sections[] = {{"for", OPTS_OWN},          {"out
 static const struct opts opts = {
     .usage = "shoal simulate routes (--trace FILE | --like FILE | --rate N) [options]",
     .summary = "Replays a request trace on a simulated fleet and reports the time to first token (TTFT).",
-    .details = "Routing and batching use shoal's own code on a virtual clock; engine times come from a cost model.\n"
-               "For real engines, read its parameters from a router's /metrics: shoal_replica_step_seconds and the two "
-               "after it.\n"
-               "\n" WORKLOAD_DETAILS "\n"
-               "\n"
-               "COMPUTED is the share of prompt tokens that missed the prefix cache, BUSY the engines' utilisation,\n"
-               "and ERROR the median error of the predicted TTFT.",
+    .details =
+        "Routing, rating and batching use shoal's own code on a virtual clock; engine times come from a cost model.\n"
+        "For real engines, read its parameters from a router's /metrics: shoal_replica_step_seconds and the two "
+        "after it.\n"
+        "\n" WORKLOAD_DETAILS "\n"
+        "\n"
+        "COMPUTED is the share of prompt tokens that missed the prefix cache, BUSY the engines' utilisation,\n"
+        "and ERROR the median error of the predicted TTFT.",
     .examples = "  shoal simulate routes --trace day.jsonl --replicas 12 --policy shoal\n"
                 "  shoal simulate routes --trace day.jsonl --speed 3 --replicas 16 --routers 8\n"
                 "  shoal simulate routes --rate 30 --prompt 4000 --prefix 3000 --replicas 8",
@@ -143,6 +148,8 @@ static void print_json(const char *name, const struct sim_result *result)
     json_add_fixed(json, "price", result->price, 1);
     json_add_fixed(json, "prediction_error", result->prediction_error, 4);
     json_add_count(json, "hedged", result->hedged);
+    json_add_count(json, "taken_back", result->taken_back);
+    json_add_fixed(json, "rating_spread", result->rating_spread, 2);
     json_output_print(json, stdout);
     (void)fflush(stdout);
 }
@@ -157,6 +164,10 @@ static void simulate(const struct simulate_options *options, const struct trace 
                                       .hedges = options->hedges,
                                       .hides_prices = options->hides_prices,
                                       .is_quiet = options->is_quiet,
+                                      .is_proxied = options->engine != 0,
+                                      .learns_speed = true,
+                                      .misrated = options->misrated,
+                                      .hold_s = HOLD_CACHES_S,
                                       .speed = 1,
                                       .step = {.base_s = options->step_ms / 1e3,
                                                .token_s = options->token_us / 1e6,

@@ -161,6 +161,7 @@ static void sum_up_routers(struct scaling *scaling, uint64_t now_us)
                 fsm_table_remove(&sender->models, last->name);
             } else if (model != NULL) {
                 model->sample.waiting += (double)last->counts.waiting;
+                model->sample.held += (double)last->counts.held;
                 model->sample.queued_s += (double)last->counts.queued_us / 1e6;
                 model->open += last->counts.open;
                 const struct proto_traffic_origins *origins = &last->counts.origins; /* older routers report none */

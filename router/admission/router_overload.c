@@ -63,7 +63,8 @@ static void count_waiting(const struct router *router, struct router_model *mode
 {
     LIST_FOR_EACH (node, &queue->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
-        if (!stream_is_suspect(stream)) { /* suspects may wait for minutes, and others pass them */
+        /* Suspects may wait for minutes, and others pass them. */
+        if (!stream_is_suspect(stream) && !stream->queue.is_admitted) {
             model->waiting++;
             model->classes[stream->request->class].waiting++;
             model->waiting_confined += is_confined(router, stream);
@@ -87,7 +88,8 @@ void overload_tick(struct router *router)
             count_waiting(router, model, queue);
         }
         note(router, model, model->waiting);
-        model->pace.taken = model->waiting > 0 ? fleet_streams(&router->fleet, model->name) : 0;
+        model->pace.taken =
+            model->waiting > 0 && queue != NULL ? fleet_streams(&router->fleet, model->name) + queue->admitted : 0;
     }
 }
 
@@ -117,8 +119,8 @@ static uint64_t count_before(const struct router *router, const struct router_mo
             (class == request->class && stream->queue.turn <= turn)) {
             break;
         }
-        behind++;
-        own -= own > 0 && class == request->class;
+        behind += !stream->queue.is_admitted;
+        own -= own > 0 && !stream->queue.is_admitted && class == request->class;
     }
     const uint64_t ahead = model->waiting - MIN_OF(behind, (uint64_t)model->waiting);
     return MAX_OF(ahead, places_for(model, request->class, own));

@@ -30,46 +30,59 @@ struct outlook {
     bool is_behind_its_tenant;
 };
 
-/* This router's streams that wait in the model's engines for their first token. */
+/* This router's streams that wait for their first token in one of the model's engines, or are held for it. */
 struct backlog {
     double higher, own, others, all; /* of a higher tier; of the same tier, and the same tenant or another */
+    double held_s;                   /* the work of those that are held */
     double overdue_s;                /* by how much the latest of them has outlasted its prediction */
 };
+
+static void count_stream(const struct request *request, const struct request *other, double weight,
+                         struct backlog *backlog)
+{
+    const bool is_own =
+        memcmp(other->keys.tenant_secret, request->keys.tenant_secret, sizeof(other->keys.tenant_secret)) == 0;
+    backlog->all += weight;
+    backlog->higher += other->class < request->class ? weight : 0;
+    backlog->own += other->class == request->class && is_own ? weight : 0;
+    backlog->others += other->class == request->class && !is_own ? weight : 0;
+}
+
+/* Each replica's share of the held streams. Other routers are taken to hold as many, for their streams. */
+static struct backlog held_backlog(const struct router *router, const struct router_model *model,
+                                   const struct request *request)
+{
+    struct backlog backlog = {0};
+    const struct queue *queue = router_queue(router, model->name);
+    if (queue == NULL || queue->admitted == 0) {
+        return backlog;
+    }
+    const double weight = 1 / (fleet_places(&router->fleet, model->name).share *
+                               fmax((double)fleet_serving(&router->fleet, model->name), 1));
+    LIST_FOR_EACH (node, &queue->streams) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        if (stream->queue.is_admitted && stream->hold.reason == HOLD_BACKLOG) {
+            count_stream(request, stream->request, weight, &backlog);
+            backlog.held_s += weight * cost_prefill_s(&model->cost, stream->hold.cached_tokens, stream->hold.tokens);
+        }
+    }
+    return backlog;
+}
 
 static void add_backlog(const struct router *router, const struct replica *replica, const struct request *request,
                         struct backlog *backlog)
 {
     LIST_FOR_EACH (node, &replica->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        const struct request *other = stream->request;
         if (stream_new_tokens(stream) > 0) {
             continue;
         }
-        const bool is_own =
-            memcmp(other->keys.tenant_secret, request->keys.tenant_secret, sizeof(other->keys.tenant_secret)) == 0;
-        backlog->all++;
-        backlog->higher += other->class < request->class;
-        backlog->own += other->class == request->class && is_own;
-        backlog->others += other->class == request->class && !is_own;
-        if (other->class <= request->class) {
+        count_stream(request, stream->request, 1, backlog);
+        if (stream->request->class <= request->class) {
             backlog->overdue_s =
                 fmax(backlog->overdue_s, (double)(router->now_us - stream->heard_us) / 1e6 - stream->predicted_s);
         }
     }
-}
-
-/* Until the replica's batch has a slot: its streams end at the pace of their decoding steps. */
-static double slot_wait_s(const struct replica *replica, const struct router_model *model)
-{
-    const struct route_report *last = &replica->load.report;
-    const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
-    if (replica->batch_streams == 0 || streams < replica->batch_streams) {
-        return 0;
-    }
-    const double step_s = model->cost.base_s + model->cost.token_s * (double)last->decode_streams +
-                          model->cost.kv_token_s * (double)last->decode_kv_tokens;
-    return (double)(streams + 1 - replica->batch_streams) * model->traffic.answer_tokens * step_s /
-           (double)replica->batch_streams;
 }
 
 /* The body's length if its images were text. */
@@ -85,14 +98,19 @@ static struct outlook look_ahead(struct router *router, const struct router_mode
     const struct traffic *traffic = &model->traffic;
     const double uncached = 1 - traffic->recent_cached_tokens / fmax(traffic->recent_prompt_tokens, 1);
     const struct route_need need = {.tokens =
-                                        1 + (uint64_t)(uncached * (double)prompt_bytes(request) / BYTES_PER_TOKEN)};
+                                        1 + (uint64_t)(uncached * (double)prompt_bytes(request) / BYTES_PER_TOKEN),
+                                    .answer_tokens = traffic->answer_tokens};
+    const struct backlog held = held_backlog(router, model, request);
     struct outlook outlook = {.wait_s = INFINITY, .own_s = model->cost.token_s * (double)need.tokens};
     FLEET_FOR_EACH (replica, &router->fleet, model->name) {
         if (!replica_open(replica) || replica->is_retired || !replica_is_within(replica, request->residency.within)) {
             continue;
         }
-        struct backlog backlog = {0};
-        struct route_candidate candidate = {.queued_tokens = route_load_queued(&replica->load),
+        struct backlog backlog = held;
+        const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
+        struct route_candidate candidate = {.streams = streams + (uint64_t)lround(held.all),
+                                            .batch_streams = replica->batch_streams,
+                                            .queued_tokens = route_load_queued(&replica->load),
                                             .last = replica->load.report};
         candidate.last.cost = model->cost;
         route_look_ahead(&candidate, &replica->load, need.tokens);
@@ -100,7 +118,8 @@ static struct outlook look_ahead(struct router *router, const struct router_mode
         /* Engines serve by tier, and tenants in turns: only so much of what waits there goes first. */
         const double before = backlog.higher + backlog.own + fmin(backlog.others, backlog.own + 1);
         const double work_s = model->cost.token_s > 0 ? route_predict(&candidate, &need) - outlook.own_s : 0;
-        const double wait_s = fmax(work_s, 0) + fmax(slot_wait_s(replica, model), backlog.overdue_s);
+        const double wait_s =
+            fmax(work_s, 0) + held.held_s + fmax(route_slot_wait_s(&candidate, &need), backlog.overdue_s);
         outlook.wait_s = fmin(outlook.wait_s, wait_s * (before + 1) / (backlog.all + 1));
         outlook.is_behind_its_tenant |= backlog.own > 0;
     }

@@ -225,6 +225,17 @@ void counts_register(struct router *router)
                             "streams resumed on another replica after their engine was lost mid-response", NULL, NULL),
         .restarted = metrics_counter(metrics, "shoal_streams_restarted_total",
                                      "streams resubmitted before their first token", NULL, NULL),
+        .taken_back = metrics_counter(metrics, "shoal_streams_taken_back_total",
+                                      "streams moved before their first token because another replica was free sooner",
+                                      NULL, NULL),
+        .held[HOLD_BACKLOG] = metrics_gauge(metrics, "shoal_streams_held",
+                                            "waiting streams that the router holds, by reason: replicas have enough "
+                                            "prompts, or conversations fill the caches",
+                                            "reason", "backlog"),
+        .held[HOLD_CACHES] = metrics_gauge(metrics, "shoal_streams_held",
+                                           "waiting streams that the router holds, by reason: replicas have enough "
+                                           "prompts, or conversations fill the caches",
+                                           "reason", "caches"),
         .taken_over =
             metrics_counter(metrics, "shoal_streams_taken_over_total",
                             "responses resumed here for clients that lost their router or connection", NULL, NULL),

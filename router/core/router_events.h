@@ -27,6 +27,7 @@ struct router_config {
     uint64_t stall_us;       /* without a step though streams run: an engine is stuck; 0: 10 s */
     uint64_t wait_us;        /* how long a request waits for a replica; 0: 30 s */
     uint64_t wake_us;        /* and for a model that is scaled to zero; 0: 55 s */
+    uint64_t hold_us;        /* and a new conversation for room in the caches; 0: not at all */
     uint64_t parked_us;      /* how long a client may not read; 0: 60 s */
     uint64_t idle_us;        /* and one whose response is not streamed; 0: 120 s */
     uint64_t keys_stale_us;  /* without fresh contact for so long, nobody is let in: a key may be revoked; 0: never */

@@ -49,6 +49,7 @@ struct router_model {
         double passed;               /* the share of recent places that went to other classes while this one waited */
     } classes[FAIR_CLASSES];
     struct pace pace; /* at which places become free there */
+    struct hold_prefixes prefixes;
     struct hedge hedge;
     struct retry retry;
     struct model_wake wake;
@@ -61,6 +62,7 @@ struct router_metrics {
     struct metric *resumed, *restarted, *taken_over, *class_changed, *parked, *tokens, *cached_tokens, *open, *waiting,
         *serving, *view_index, *contact_age, *unpaid, *kept_bytes;
     struct metric *chat_bytes, *chat_bytes_reused, *next_turns, *ignored, *ttft, *itl;
+    struct metric *taken_back, *held[HOLD_REASONS];
     struct metric *quarantined, *quarantine_refusals, *local_limits;
     struct metric *served; /* requests with status 200; NULL until the first */
 };

@@ -230,7 +230,7 @@ void facts_version(struct router *router, const struct router_event *event, cons
 /* Sets streams_begun of every replica; returns how many wait for one. */
 static size_t count_streams(struct router *router)
 {
-    size_t waiting = 0;
+    size_t waiting = 0, held[HOLD_REASONS] = {0};
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         LIST_ENTRY(node, struct replica, node)->streams_begun = 0;
     }
@@ -240,6 +240,10 @@ static size_t count_streams(struct router *router)
             stream->replica->streams_begun++;
         }
         waiting += stream->state == STREAM_WAITING;
+        held[stream->hold.reason] += stream->state == STREAM_WAITING;
+    }
+    for (size_t reason = HOLD_BACKLOG; reason < HOLD_REASONS; reason++) {
+        metric_set(router->metrics.held[reason], (double)held[reason]);
     }
     return waiting;
 }

@@ -201,6 +201,8 @@ static struct replica *replica_of(struct fleet *fleet, struct bytes name)
         mem_free(replica);
         return NULL;
     }
+    replica->hold.load = &replica->load;
+    list_init(&replica->hold.sent);
     list_init(&replica->streams);
     list_init(&replica->sibling);
     list_push_back(&fleet->replicas, &replica->node);
@@ -329,7 +331,8 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
         return; /* the view and the engine will agree sooner or later; fleet_tick asks again */
     }
     replica->class_id = hello->class_id;
-    replica->batch_streams = hello->batch_streams;
+    replica->batch_streams = replica->hold.batch_streams = hello->batch_streams;
+    replica->hold.working_set = (struct working_set_report){0};
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
     replica->is_old = ((hello->features | hello->lacks) & PROTO_FEATURE_IMAGES) == 0;
@@ -371,7 +374,13 @@ static void take_report(struct replica *replica, const struct proto_load *load)
         .decode_kv_tokens = load->decode_kv_tokens,
         .step_tokens = load->step_tokens,
         .submits_end = load->submits_uncounted,
-        .cost = {.base_s = load->step_base_s, .token_s = load->step_token_s, .kv_token_s = load->step_kv_token_s},
+        .cost = {.base_s = load->step_base_s,
+                 .token_s = load->step_token_s,
+                 .kv_token_s = load->step_kv_token_s,
+                 .decode_token_s = load->decode_token_s,
+                 .decode_kv_token_s = load->decode_kv_token_s},
+        .submits_unbegun = load->submits_unbegun,
+        .intake_tokens = load->intake_tokens,
         .pull_token_s = load->pull_token_s,
     };
     for (size_t i = 0; i < MIN_OF(load->queued_by_size_count, COUNT_OF(report.queued_by_size)); i++) {
@@ -394,6 +403,16 @@ static void take_report(struct replica *replica, const struct proto_load *load)
     replica->kv_token_ps = (uint64_t)(1e12 * report.cost.kv_token_s);
 }
 
+static void take_working_set(struct working_set_report *set, const struct proto_load *load)
+{
+    set->room_told = load->conversations_room;
+    set->turn_tokens = load->turn_tokens;
+    set->tenants_count = MIN_OF(load->conversations_tenants_count, COUNT_OF(set->tenants));
+    for (size_t i = 0; i < set->tenants_count; i++) {
+        set->tenants[i] = load->conversations_tenants[i];
+    }
+}
+
 void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
                 struct router_actions *actions)
 {
@@ -406,6 +425,7 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     replica->idle_until_us = now_us + 1000 * load->idle_ms;
     replica->running = load->running + load->waiting;
     take_report(replica, load);
+    take_working_set(&replica->hold.working_set, load);
     replica->queued_tokens = load->queued_tokens;
     replica->blocks_total = load->blocks_total;
     replica->blocks_used = load->blocks_used;

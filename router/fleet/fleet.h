@@ -22,6 +22,7 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/actions.h"
+#include "sched/routing/hold.h"
 #include "sched/routing/residency.h"
 #include "sched/routing/route.h"
 #include "sched/routing/route_prefix.h"
@@ -73,6 +74,7 @@ struct replica {
     uint64_t isolated; /* as in load */
     /* From load. */
     struct route_load load;
+    struct hold_replica hold;
     uint64_t load_refused;                   /* messages that made no sense */
     uint64_t frames_refused;                 /* … of them, those that could not be decoded */
     bool is_doubtful;                        /* the last one's coefficients: its siblings' mean is taken */
@@ -237,18 +239,23 @@ struct fleet_need {
     uint64_t adapter_bytes;
     const uint64_t *not_links; /* that refused it */
     size_t not_links_count;
-    const void *alone;      /* not NULL: this suspect wants to be the only one that may be harmful */
-    uint64_t last_place;    /* where it last lost an engine: a suspect prefers another */
-    uint64_t not_place;     /* where it may not run */
-    bool is_confined;       /* to a third of the replicas, which is the same for all keys and routers */
-    const char *first_name; /* of that third; fleet_pick.c sets it */
-    bool others_wait;       /* who are no suspects, for a place: after each suspect comes their turn */
-    uint64_t leaves;        /* so many of the last places, to others (sched/fair) */
+    const void *alone;        /* not NULL: this suspect wants to be the only one that may be harmful */
+    uint64_t last_place;      /* where it last lost an engine: a suspect prefers another */
+    uint64_t not_place;       /* where it may not run */
+    bool is_confined;         /* to a third of the replicas, which is the same for all keys and routers */
+    const char *first_name;   /* of that third; fleet_pick.c sets it */
+    bool others_wait;         /* who are no suspects, for a place: after each suspect comes their turn */
+    uint64_t leaves;          /* so many of the last places, to others (sched/fair) */
+    double answer_tokens;     /* of its model, on the mean; 0: not known */
+    struct hold_stream *hold; /* for hold_pick, like the next two; NULL: it goes at once */
+    struct hold_prefixes *prefixes;
+    uint64_t now_us;
 };
 /* Besides the replica: what it has to compute, and who else holds more of the ids in blocks that it could fetch (the
  * most first). */
 enum { FLEET_HOLDERS_MAX = 4 };
 struct fleet_choice {
+    enum hold_reason hold; /* not HOLD_NONE: the stream shall wait for that replica */
     uint64_t uncached_tokens;
     double first_s;                                 /* until its first token, as sched/routing/route predicts, */
     bool is_guess;                                  /* without knowing how long the replica's steps take */
@@ -286,6 +293,12 @@ uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, ui
 uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
 /* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */
 bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, const char *within);
+/* This router's share of the places at the model's replicas, by its share of their streams. */
+struct fleet_places {
+    double share;
+    uint64_t free, waiting, running;
+};
+struct fleet_places fleet_places(const struct fleet *fleet, const char *model);
 /* What some replica of the model does there. */
 struct fleet_reach {
     bool is_placed, is_loading;

@@ -1,6 +1,7 @@
 /* fleet_models: what a model's replicas can do, taken together; see fleet.h. */
 #include "base/check.h"
 #include "router/fleet/fleet.h"
+#include "sched/engine/credits.h"
 
 bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_replica_role role)
 {
@@ -20,6 +21,25 @@ bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, 
         }
     }
     return false;
+}
+
+struct fleet_places fleet_places(const struct fleet *fleet, const char *model)
+{
+    uint64_t places = 0, streams = 0, running = 0, own = 0;
+    FLEET_FOR_EACH (replica, fleet, model) {
+        if (replica_open(replica)) {
+            const uint64_t its = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
+            places += MAX_OF((1 + WAITING_SHARE) * replica->batch_streams, its);
+            streams += its;
+            running += MIN_OF(replica->load.report.decode_streams, its);
+            own += replica->streams_count;
+        }
+    }
+    const double share = (double)(own + 1) / (double)(streams + 1);
+    return (struct fleet_places){.share = share,
+                                 .free = (uint64_t)(share * (double)(places - streams)),
+                                 .waiting = (uint64_t)(share * (double)(streams - running)),
+                                 .running = (uint64_t)(share * (double)running)};
 }
 
 size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version, const char *within)

@@ -279,16 +279,13 @@ static bool usual_cost(const struct fleet *fleet, const char *model, struct cost
     double count = 0;
     FLEET_FOR_EACH (replica, fleet, model) {
         if (replica_open(replica) && knows_cost(replica)) {
-            const struct cost_model *cost = &replica->load.report.cost;
-            sum.base_s += cost->base_s;
-            sum.token_s += cost->token_s;
-            sum.kv_token_s += cost->kv_token_s;
+            cost_model_add(&sum, &replica->load.report.cost, 1);
             count++;
         }
     }
     if (count > 0) {
-        *out = (struct cost_model){
-            .base_s = sum.base_s / count, .token_s = sum.token_s / count, .kv_token_s = sum.kv_token_s / count};
+        *out = (struct cost_model){0};
+        cost_model_add(out, &sum, 1 / count);
     }
     return count > 0;
 }
@@ -395,6 +392,27 @@ static uint64_t seed_of(const struct fleet *fleet, const struct fleet_need *need
     return fleet->config.tie_seed != 0 ? hash_xx64(&need->stream, sizeof(need->stream), fleet->config.tie_seed) : 0;
 }
 
+/* The caller may pick several times, so the stream keeps its reason until one choice is taken. */
+static size_t pick_or_hold(const struct fleet_need *need, const struct option *options, struct hold_question question,
+                           enum hold_reason *reason)
+{
+    if (need->hold == NULL) {
+        route_weigh_answers(question.candidates, question.count, question.need);
+        return route_pick(question.candidates, question.count, question.need);
+    }
+    const struct hold_replica **replicas = mem_new_array(const struct hold_replica *, question.count + 1);
+    for (size_t i = 0; i < question.count; i++) {
+        replicas[i] = &options[i].replica->hold;
+    }
+    question.replicas = replicas;
+    const enum hold_reason before = need->hold->reason;
+    const size_t best = hold_pick(&question);
+    *reason = need->hold->reason;
+    need->hold->reason = before;
+    mem_free(replicas);
+    return best;
+}
+
 static struct replica *pick_among(struct fleet *fleet, const struct fleet_need *need, bool near_only,
                                   struct fleet_choice *choice)
 {
@@ -406,17 +424,28 @@ static struct replica *pick_among(struct fleet *fleet, const struct fleet_need *
                                       .capacity_tokens = need->capacity_tokens,
                                       .class_id = need->class_id,
                                       .seed = seed_of(fleet, need),
-                                      .first_s = need->first_s};
+                                      .first_s = need->first_s,
+                                      .answer_tokens = need->answer_tokens};
     struct replica *picked = NULL;
     struct cost_model usual = {0};
     const bool has_usual = count > 0 && usual_cost(fleet, need->model, &usual);
     if (count > 0) {
         rate(fleet, need, has_usual ? &usual : NULL, options, count, lenders, candidates);
     }
-    const size_t best = route_pick(candidates, count, &wanted);
+    const struct hold_question question = {.stream = need->hold,
+                                           .ids = need->ids,
+                                           .ids_count = need->ids_count,
+                                           .need = &wanted,
+                                           .candidates = candidates,
+                                           .count = count,
+                                           .prefixes = need->prefixes,
+                                           .now_us = need->now_us};
+    enum hold_reason hold = HOLD_NONE;
+    const size_t best = pick_or_hold(need, options, question, &hold);
     if (best != ROUTE_NONE) {
         picked = options[best].replica;
-        *choice = (struct fleet_choice){.uncached_tokens =
+        *choice = (struct fleet_choice){.hold = hold,
+                                        .uncached_tokens =
                                             wanted.tokens - MIN_OF(candidates[best].cached_tokens, wanted.tokens),
                                         .first_s = route_predict(&candidates[best], &wanted),
                                         .is_guess = !has_usual,
@@ -447,7 +476,7 @@ struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, s
     const struct fleet_need confined = confine(fleet, need);
     const bool has_choice = fleet->config.labels.count > 0 && need->alone == NULL && is_spread(fleet, need);
     struct replica *near = has_choice ? pick_among(fleet, &confined, true, choice) : NULL;
-    if (near != NULL && (need->class_id == 0 || need->class_id == near->class_id) &&
+    if (near != NULL && choice->hold != HOLD_CACHES && (need->class_id == 0 || need->class_id == near->class_id) &&
         (need->late_s == 0 || choice->is_guess || choice->first_s <= need->late_s)) {
         return near;
     }

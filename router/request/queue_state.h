@@ -12,7 +12,10 @@
 struct queue {
     struct list node, due; /* in queues.all, and perhaps in queues.due */
     char model[97];
-    struct list streams; /* those in WAITING, in the order in which they are served */
+    struct list streams;   /* those in WAITING, in the order in which they are served */
+    size_t admitted;       /* of them: router_holds.h; too many, if some have ended since the last tick */
+    uint64_t offered_link; /* since the last walk, this replica has had news, */
+    bool has_ticked;       /* or there was a tick */
     bool may_have_suspects;
     bool turns_are_due; /* a stream left it without having been served */
 };
@@ -32,6 +35,8 @@ struct stream_queue {
     double turn, turn_s; /* its turn there, and its estimated cost, once has_turn: sched/fair */
     bool has_turn;
     bool is_lifted;      /* it waited so long that it goes before the higher classes */
+    bool is_admitted;    /* it is held, and counts as placed: router_holds.h */
+    uint64_t best_link;  /* the replica that it is held for */
     uint64_t queued_us;  /* when it was first ready for a replica */
     uint64_t waited_us;  /* for a replica, since its last id; all its times in WAITING together, */
     uint64_t counted_us; /* until then */

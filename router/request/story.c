@@ -54,7 +54,7 @@ void story_queued(const struct stream *stream, uint64_t queued_us, uint64_t now_
     request->story.at = "prefill";
 }
 
-static void leave(const struct stream *stream, const char *why)
+void story_left(const struct stream *stream, const char *why)
 {
     struct story *story = &stream->request->story;
     if (stream->choice == 0 && story->attempts_count > 0 && story->attempts[story->attempts_count - 1].left == NULL) {
@@ -68,9 +68,9 @@ void story_placed(const struct stream *stream, const struct fleet_choice *choice
     if (stream->choice != 0) {
         return;
     }
-    leave(stream, choice == NULL                                           ? "hedged"
-                  : stream->copies.prefilled && story->attempts_count == 1 ? "prefilled"
-                                                                           : "paused");
+    story_left(stream, choice == NULL                                           ? "hedged"
+                       : stream->copies.prefilled && story->attempts_count == 1 ? "prefilled"
+                                                                                : "paused");
     story->attempts_count += story->attempts_count < STORY_ATTEMPTS_MAX;
     struct story_attempt *attempt = &story->attempts[story->attempts_count - 1];
     *attempt =
@@ -87,7 +87,7 @@ void story_placed(const struct stream *stream, const struct fleet_choice *choice
 void story_failed_over(const struct stream *stream, const char *why)
 {
     stream->request->story.failovers++;
-    leave(stream, why);
+    story_left(stream, why);
 }
 
 static const char *why_chosen(const struct story_attempt *attempt, char *out, size_t size)

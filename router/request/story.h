@@ -39,6 +39,7 @@ void story_moved(const struct stream *stream, uint64_t now_us); /* to another st
 void story_queued(const struct stream *stream, uint64_t queued_us, uint64_t now_us);
 /* It is on a new replica. `choice` NULL: on that of its hedge. */
 void story_placed(const struct stream *stream, const struct fleet_choice *choice, uint64_t now_us);
+void story_left(const struct stream *stream, const char *why); /* its replica, without a failure */
 void story_failed_over(const struct stream *stream, const char *why);
 /* Sets the record's waits, attempts and failovers. */
 void story_tell(const struct request *request, uint64_t now_us, struct story_room *room,

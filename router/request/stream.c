@@ -46,6 +46,7 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
     list_init(&stream->node);
     list_init(&stream->queue.node);
     list_init(&stream->on_replica);
+    list_init(&stream->hold.node);
     list_init(&stream->shared.in_flight);
     stream->request = request;
     stream->version = request->version;
@@ -110,6 +111,12 @@ static void enter(struct stream *stream, struct replica *replica)
     stream->failover.harmless = false;
 }
 
+void stream_expect(struct stream *stream, uint64_t uncached_tokens)
+{
+    stream->hold.tokens = uncached_tokens;
+    stream->hold.cached_tokens = stream->ids.count - MIN_OF(uncached_tokens, stream->ids.count);
+}
+
 void stream_enter_replica(struct stream *stream, struct replica *replica, uint64_t load_tokens)
 {
     enter(stream, replica);
@@ -133,6 +140,7 @@ void stream_computed(struct stream *stream)
 {
     route_load_done(&stream->replica->load, stream->submit, stream->load_tokens);
     stream->load_tokens = 0;
+    hold_left(&stream->hold);
 }
 
 void stream_leave_replica(struct stream *stream)

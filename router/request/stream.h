@@ -109,6 +109,7 @@ struct stream {
     struct stream_money money;
     struct stream_failover failover;
     struct stream_queue queue;
+    struct hold_stream hold;
     struct stream_shared shared;
     struct stream_hedge hedge;
     struct stream_copies copies;
@@ -122,8 +123,9 @@ void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us);
 bool stream_on_replica(const struct stream *stream);
 /* Its answer's system_fingerprint, if the replica that it is on makes it. */
 uint64_t stream_fingerprint(const struct stream *stream);
-const char *stream_model(const struct stream *stream);  /* the name of its request's host */
-const char *stream_within(const struct stream *stream); /* of its request's residency */
+const char *stream_model(const struct stream *stream);               /* the name of its request's host */
+const char *stream_within(const struct stream *stream);              /* of its request's residency */
+void stream_expect(struct stream *stream, uint64_t uncached_tokens); /* for sched/routing/hold */
 /* On the replica's list, and in its load with so many tokens to compute; before its submit is counted. */
 void stream_enter_replica(struct stream *stream, struct replica *replica, uint64_t load_tokens);
 /* From its replica, if it is on one, to that of its hedge. */

@@ -13,15 +13,15 @@ static struct router_model *model_of(const struct router *router, const struct r
                                                                               : NULL;
 }
 
-static double work_s(const struct router_model *model, uint64_t position, uint64_t count)
+static double decode_s(const struct router_model *model, uint64_t position, uint64_t count)
 {
-    return model->cost.token_s * (double)count + model->cost.kv_token_s * (double)cost_kv_tokens(position, count);
+    return cost_decode_s(&model->cost, count, cost_kv_tokens(position, count));
 }
 
 static double prompt_s(const struct router_model *model, const struct stream *stream, uint64_t cached_tokens)
 {
     const uint64_t cached = MIN_OF(cached_tokens, stream_input_tokens(stream));
-    return work_s(model, cached, stream_input_tokens(stream) - cached);
+    return cost_prefill_s(&model->cost, cached, stream_input_tokens(stream) - cached);
 }
 
 /* Only what more replicas could have helped: not the wait at a gate, as for a rate limit or a model that wakes, and not a
@@ -59,7 +59,7 @@ static void collect(const struct router *router, struct router_model *model, str
         count_prompt(router, model, stream);
     }
     stream->counted_ids = MAX_OF(stream->ids.count, counted);
-    model->traffic.decode_s += work_s(model, counted - 1, stream->counted_ids - counted);
+    model->traffic.decode_s += decode_s(model, counted - 1, stream->counted_ids - counted);
 }
 
 /* It was refused by the model that it asked for, as far as scaling is concerned, and would have been that model's work. */
@@ -71,7 +71,7 @@ static void count_fallback(const struct router *router, const struct request *re
         model->traffic.came += i == 0;
         model->traffic.refused += i == 0;
         model->traffic.prefill_s += prompt_s(model, stream, stream->cached_tokens);
-        model->traffic.decode_s += work_s(model, stream->prompt_tokens, stream_new_tokens(stream));
+        model->traffic.decode_s += decode_s(model, stream->prompt_tokens, stream_new_tokens(stream));
     }
 }
 
@@ -171,6 +171,7 @@ static void report_request(const struct router *router, const struct request *re
         if (stream->counted_ids == 0 &&
             (stream->state == STREAM_NEW || stream->state == STREAM_WAITING || stream->state == STREAM_SUBMITTED)) {
             report->waiting++;
+            report->held += stream->hold.reason == HOLD_CACHES;
             report->queued_us += (uint64_t)(1e6 * queued_s(model, stream));
         }
     }

@@ -75,6 +75,8 @@ static const struct opts_entry entries[] = {
      "go"},
     {"idle-s", 0, OPTS_INT, offsetof(struct shell_options, idle_s), "120", 1, 86400, NULL, "SECONDS",
      "Timeout for idle connections, and for clients that stop reading a response"},
+    {"hold-s", 0, OPTS_INT, offsetof(struct shell_options, hold_s), "240", 0, 86400, NULL, "SECONDS",
+     "Longest wait of a new conversation while running ones fill the KV caches; 0 never holds one"},
     {"wake-s", 0, OPTS_INT, offsetof(struct shell_options, wake_s), "55", 1, 86400, NULL, "SECONDS",
      "How long a request may wait for a model that is scaled to zero; if that is too short, it gets 503 at once"},
     {"leave-s", 0, OPTS_INT, offsetof(struct shell_options, leave_s), "0", 0, 86400, NULL, "SECONDS",

@@ -471,6 +471,7 @@ static void open_core(struct shell *shell)
         .quiet_from = (size_t)shell->options.quiet_from,
         .index_bytes_max = (size_t)shell->options.prefix_index_mib << 20,
         .tie_seed = hash_xx64(shell->identity.name, strlen(shell->identity.name), 1),
+        .hold_us = (uint64_t)shell->options.hold_s * 1000000,
         .wake_us = (uint64_t)shell->options.wake_s * 1000000,
         .keys_stale_us = (uint64_t)shell->options.keys_stale_s * 1000000,
         .kept_bytes_max = (size_t)shell->options.answers_mib << 20,

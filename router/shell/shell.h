@@ -51,7 +51,7 @@ struct shell_options {
     int64_t requests_max;
     int64_t idle_s;
     int64_t keys_stale_s; /* 0: never */
-    int64_t wake_s;
+    int64_t wake_s, hold_s;
     int64_t leave_s;
     int64_t drain_s;
     int fields;              /* 1: strict */

@@ -131,7 +131,9 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
     }
     if (stream->state == STREAM_SUBMITTED) {
         stream_move(stream, STREAM_STREAMING, router->now_us);
+        hold_served(&stream->replica->hold, &stream->hold, router->now_us);
         stream_computed(stream);
+        queue_offer(router, stream->replica);
         hedges_drop(router, stream);
     }
     if (!take_image_tokens(router, stream, tokens)) {

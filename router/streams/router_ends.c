@@ -433,12 +433,13 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
     }
 }
 
-/* Its clients, and whatever stands between, shall see that somebody works on a long prompt. As long as no engine has it,
+/* Its clients, and whatever stands between, shall see that somebody works on a long prompt. As long as it has no place,
  * the answer may still turn out to be a refusal, and keeps its status. */
 static void ping(struct router *router, struct request *request, const struct stream *stream)
 {
     const uint64_t since_us = router->now_us - MAX_OF(request->said_us, request->arrived_us);
-    const bool is_on_its_way = request->head_sent || shared_source(stream)->state == STREAM_SUBMITTED;
+    const bool is_on_its_way = request->head_sent || shared_source(stream)->state == STREAM_SUBMITTED ||
+                               shared_source(stream)->queue.is_admitted;
     if (request->head_sent && shared_source(stream)->state == STREAM_WAITING && since_us >= COMMENT_US) {
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);
         buf_append_text(&router->actions->payload, ": waiting for a replica\n\n");

@@ -55,8 +55,7 @@ static bool is_due(const struct router *router, const struct stream *stream)
            hedge_is_due((double)(router->now_us - stream->heard_us) / 1e6, stream->predicted_s);
 }
 
-/* Like the first time, but not there. */
-static struct replica *pick(struct router *router, struct stream *stream, struct fleet_choice *choice)
+struct replica *hedges_pick(struct router *router, struct stream *stream, struct fleet_choice *choice)
 {
     uint64_t links[STREAM_REFUSED_MAX + 1];
     struct fleet_need need = stream_need(stream);
@@ -64,6 +63,9 @@ static struct replica *pick(struct router *router, struct stream *stream, struct
     links[stream->failover.refused_count] = stream->replica->link;
     need.not_links = links;
     need.not_links_count = stream->failover.refused_count + 1;
+    need.class_id = stream->request->head_sent || stream->request->streams_count > 1 ? need.class_id : 0;
+    need.hold = &stream->hold;
+    need.now_us = router->now_us;
     need.roles = 1U << PROTO_ROLE_BOTH | 1U << PROTO_ROLE_DECODE;
     return fleet_pick(&router->fleet, &need, choice);
 }
@@ -111,7 +113,7 @@ void hedges_tick(struct router *router)
             !hedge_may(&model->hedge, busy_share(router, model->name))) {
             continue;
         }
-        struct replica *second = pick(router, stream, &choice);
+        struct replica *second = hedges_pick(router, stream, &choice);
         if (second != NULL && images_may_send(router, stream, second)) {
             hedge_spend(&model->hedge);
             retry_spend(&model->retry, router->now_us);

@@ -11,6 +11,8 @@
 void hedges_open(const struct router *router);
 void hedges_count(const struct router *router, const struct stream *stream); /* it goes to its first replica */
 void hedges_tick(struct router *router);
+/* For a stream without a token: the best replica but its own; NULL: none has a place. */
+struct replica *hedges_pick(struct router *router, struct stream *stream, struct fleet_choice *choice);
 /* The second submit is not needed, if there is one. */
 void hedges_drop(struct router *router, struct stream *stream);
 /* Likewise, if its replica is outside the tenant's region by now. */

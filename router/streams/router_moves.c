@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "router/admission/router_images.h"
 #include "router/request/spans.h"
 #include "router/selection/router_regions.h"
 #include "router/streams/router_copies.h"
@@ -13,7 +14,7 @@
 #include "router/streams/router_queue.h"
 #include "router/streams/router_suspects.h"
 
-enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000, NODE_LOST_US = 3000000 /* of silence */ };
+enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000, NODE_LOST_US = 3000000 /* of silence */, STEPPING_US = 300000 };
 
 /* The last id is known, but not computed; before the first one of an attempt, only what the replica told of is there.
  */
@@ -49,6 +50,15 @@ void moves_submit_again(struct router *router, struct stream *stream, const char
     queue_enter(router, stream);
 }
 
+static void move_to(struct router *router, struct stream *stream, struct replica *to, const struct fleet_choice *choice)
+{
+    stream_cancel(stream, router->actions);
+    stream_leave_replica(stream);
+    stream_move(stream, STREAM_WAITING, router->now_us);
+    stream->queue.counted_us = router->now_us;
+    queue_submit(router, stream, to, choice);
+}
+
 /* To another replica at once. False: none takes it now, and it stays where it is. */
 static bool move_on(struct router *router, struct stream *stream, const char *why)
 {
@@ -61,13 +71,40 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
         return false;
     }
     log_move(stream, why);
-    stream_cancel(stream, router->actions);
     leave_for(router, stream, why);
-    stream_leave_replica(stream);
-    stream_move(stream, STREAM_WAITING, router->now_us);
-    stream->queue.counted_us = router->now_us;
-    queue_submit(router, stream, to, &choice);
+    move_to(router, stream, to, &choice);
     return true;
+}
+
+/* Only from a replica that makes steps: the stream may be what hangs one, and must not hang the next before that is counted. */
+static bool may_take_back(const struct router *router, const struct stream *stream)
+{
+    if (stream_new_tokens(stream) > 0 || stream->hedge.link != 0 || !suspects_may_hedge(stream->request)) {
+        return false;
+    }
+    return router->now_us < stream->replica->step_us + STEPPING_US && stream->replica->running > 0;
+}
+
+static void take_back(struct router *router, struct stream *stream)
+{
+    struct fleet_choice choice;
+    if (!may_take_back(router, stream) || !hold_looks_elsewhere(&stream->hold, router->now_us)) {
+        return;
+    }
+    struct replica *to = hedges_pick(router, stream, &choice);
+    if (to == NULL ||
+        !hold_takes_back(&stream->hold, &stream->replica->hold, &to->hold, choice.first_s, router->now_us) ||
+        !images_may_send(router, stream, to)) {
+        return;
+    }
+    LOG_I("router", "taken_back", "replica=%s to=%s waited_ms=%llu req=%s", stream->replica->name, to->name,
+          (unsigned long long)((router->now_us - stream->hold.sent_us) / 1000), log_quoted(stream->request->access.id));
+    spans_move(stream->request->spans, stream->choice, "taken_back", stream->ids.count, router->now_us);
+    story_left(stream, "taken_back");
+    metric_add(router->metrics.taken_back, 1);
+    stream->hold.taken_back++;
+    stream->class_id = 0;
+    move_to(router, stream, to, &choice);
 }
 
 /* What a request can have caused. Silence is not among it: an engine reports from a thread of its own, so a silent one
@@ -180,6 +217,8 @@ static void tick_stream(struct router *router, struct stream *stream)
         }
     } else if (stream->copies.prefills) {
         (void)copies_ahead(router, stream);
+    } else {
+        take_back(router, stream);
     }
 }
 

@@ -18,6 +18,7 @@
 #include "router/streams/router_ends.h"
 #include "router/streams/router_followers.h"
 #include "router/streams/router_hedges.h"
+#include "router/streams/router_holds.h"
 #include "router/streams/router_suspects.h"
 #include "router/streams/router_turns.h"
 #include "sched/routing/split.h"
@@ -78,8 +79,10 @@ void queues_wake(struct router *router)
 
 void queue_offer(struct router *router, const struct replica *replica)
 {
-    if (replica_has_place(replica, 0)) {
-        make_due(router, router_queue(router, replica->model));
+    struct queue *queue = replica_has_place(replica, 0) ? router_queue(router, replica->model) : NULL;
+    if (queue != NULL) {
+        queue->offered_link = replica->link;
+        make_due(router, queue);
     }
 }
 
@@ -109,6 +112,7 @@ void queue_enter(struct router *router, struct stream *stream)
     }
     struct queue *queue = queue_of(router, stream_model(stream));
     queue->may_have_suspects |= stream_is_suspect(stream);
+    holds_enter(router, stream);
     turns_insert(router, queue, stream);
     overload_enter(router, stream);
     stream->queue.counted_us = router->now_us;
@@ -158,7 +162,7 @@ static bool others_wait(const struct queue *queue)
     LIST_FOR_EACH (node, &queue->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         if (!stream_is_over(stream) && !stream_is_suspect(stream) && !suspects_hold(stream) &&
-            stream->request->failover.block_us == 0) {
+            stream->request->failover.block_us == 0 && stream->hold.reason != HOLD_CACHES) {
             return true;
         }
     }
@@ -201,6 +205,7 @@ struct replica *queue_pick(struct router *router, struct stream *stream, struct 
         return NULL;
     }
     struct fleet_need need = stream_need(stream);
+    holds_allow(router, stream, &need);
     need.leaves = need.alone == NULL ? turns_places_left(router, stream) : 0;
     need.others_wait = need.alone != NULL && others_wait(queue_of(router, stream_model(stream)));
     const uint64_t left_ms = overload_left_ms(router, stream);
@@ -262,7 +267,7 @@ static void note_submission(struct router *router, const struct stream *stream, 
 
 static void count_wait(const struct router *router, struct stream *stream)
 {
-    stream->queue.waited_us += router->now_us - stream->queue.counted_us;
+    stream->queue.waited_us += stream->queue.is_admitted ? 0 : router->now_us - stream->queue.counted_us;
 }
 
 void queue_submit(struct router *router, struct stream *stream, struct replica *replica,
@@ -270,9 +275,16 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
 {
     count_wait(router, stream);
     list_remove(&stream->queue.node);
-    overload_placed(router, stream);
+    if (stream->queue.is_admitted) {
+        stream->queue.is_admitted = false;
+        queue_of(router, stream_model(stream))->admitted--;
+    } else {
+        overload_placed(router, stream);
+    }
     replica->others_first -= replica->others_first > 0 && !stream_is_suspect(stream);
     stream_enter_replica(stream, replica, choice->uncached_tokens);
+    stream_expect(stream, choice->uncached_tokens);
+    hold_sent(&replica->hold, &stream->hold, stream->submit, choice->first_s, router->now_us);
     note_submission(router, stream, choice);
     turns_serve(router, stream, choice->uncached_tokens);
     stream->epoch = replica->epoch;
@@ -336,6 +348,10 @@ static const struct replica *place(struct router *router, struct stream *stream)
         ends_fail(router, stream, &error);
         return NULL;
     }
+    holds_set(router, stream, replica, &choice);
+    if (stream->hold.reason != HOLD_NONE) {
+        return NULL;
+    }
     if (replica != NULL) {
         queue_submit(router, stream, replica, &choice);
     } else if (stream->failover.refused_count > 0) {
@@ -382,8 +398,9 @@ static bool place_suspects(struct router *router, const struct queue *queue)
 }
 
 /* True: the turn has come to the suspects, who wait. */
-static bool place_others(struct router *router, const struct queue *queue, bool suspects_wait)
+static bool walk_others(struct router *router, struct holds_walk *walk, bool suspects_wait)
 {
+    const struct queue *queue = walk->queue;
     const char *full = NULL; /* the last region that has no place left: those behind need not ask */
     LIST_FOR_EACH (node, &queue->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
@@ -392,20 +409,32 @@ static bool place_others(struct router *router, const struct queue *queue, bool 
             (full != NULL && strcmp(full, within) == 0)) {
             continue;
         }
-        const uint64_t leaves = turns_places_left(router, stream);
-        if (!fleet_takes(&router->fleet, queue->model, leaves, "")) {
+        const bool is_due = holds_is_due(router, walk, stream);
+        const uint64_t leaves = is_due ? turns_places_left(router, stream) : 0;
+        if (is_due && !fleet_takes(&router->fleet, queue->model, leaves, "")) {
             break;
         }
-        if (within[0] != '\0' && !fleet_takes(&router->fleet, queue->model, leaves, within)) {
+        if (is_due && within[0] != '\0' && !fleet_takes(&router->fleet, queue->model, leaves, within)) {
             full = within;
             continue;
         }
-        const struct replica *replica = place(router, stream);
+        const struct replica *replica = is_due ? place(router, stream) : NULL;
+        if (!holds_pass(router, walk, stream, is_due)) {
+            break;
+        }
         if (suspects_wait && replica != NULL && replica->others_first == 0) {
             return true;
         }
     }
     return false;
+}
+
+static bool place_others(struct router *router, struct queue *queue, bool suspects_wait)
+{
+    struct holds_walk walk = holds_begin(router, queue);
+    const bool is_suspects_turn = walk_others(router, &walk, suspects_wait);
+    holds_end(router, &walk);
+    return is_suspects_turn;
 }
 
 /* A suspect closes its replica to the others until it is cleared; then some of them begin before the next suspect. So
@@ -524,6 +553,7 @@ static void tick(struct router *router, struct queue *queue)
     if (queue->turns_are_due) {
         turns_deal(router, queue);
     }
+    holds_tick(router, queue);
     queue->may_have_suspects = false;
     LIST_FOR_EACH (node, &queue->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);

@@ -77,6 +77,7 @@ struct batch_config {
     uint32_t plans_max;       /* in flight at once; 0: 1 */
     uint32_t context_tokens;
     struct prefix_kinds kinds;
+    bool is_in_order;        /* no shorter prompt goes first, as in the servers that sim/ imitates */
     double step_budget_s;    /* predicted time of a step with prefill in it; 0: no bound */
     const uint32_t *end_ids; /* the model's own; copied */
     size_t end_ids_count;

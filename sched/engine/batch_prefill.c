@@ -286,7 +286,7 @@ static uint32_t half_step(const struct batch *batch, const struct batch_stream *
 
 static void add_shorter(struct batch *batch, const struct batch_stream *first, const struct cost *cost)
 {
-    while (batch->shorter_share > 0 && batch->prefill_open) {
+    while (batch->shorter_share > 0 && batch->prefill_open && !batch->config.is_in_order) {
         struct batch_stream *stream = shortest_prompt(batch, first, cost);
         const uint32_t left = stream != NULL ? left_of(stream) : 0;
         const uint32_t chunk =

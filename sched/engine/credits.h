@@ -24,6 +24,7 @@
 #include "base/list.h"
 
 enum { CREDITS_OPEN_US = 10000000 };
+enum { WAITING_SHARE = 4 }; /* places for streams that wait for the batch, for each that may run in it */
 
 struct credits {
     uint32_t streams_max;

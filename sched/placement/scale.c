@@ -108,9 +108,11 @@ static enum scale_pool adapt_efficiency(struct scale *scale, const struct scale_
     }
     scale->grown_s = serving > scale->serving ? scale->now_s : scale->grown_s;
     scale->serving = serving;
-    const bool is_full = serving > 0 && scale->now_s >= scale->grown_s + smooth_s(config) &&
-                         sample->waiting >= serving && !sample->is_partial &&
+    /* Held conversations are few among the requests, but each stands for all of its later turns. */
+    const bool is_late = sample->held >= serving ||
                          scale->late + scale->refused > FULL_LATE_SHARE * (scale->taken + scale->refused) + NOTHING;
+    const bool is_full = serving > 0 && scale->now_s >= scale->grown_s + smooth_s(config) &&
+                         sample->waiting >= serving && !sample->is_partial && is_late;
     const double span_s = is_full ? backlog_s(config) : FORGET_WINDOWS * config->window_s;
     scale->efficiency += ((is_full ? busiest / FULL_WORK : 1) - scale->efficiency) * fmin(1, sample->seconds / span_s);
     scale->efficiency = fmin(fmax(scale->efficiency, EFFICIENCY_MIN), 1);

@@ -43,6 +43,7 @@ struct scale_sample {
     double late, refused;        /* that missed the target; that found no capacity */
     double prefill_s, decode_s;  /* work that was done */
     double waiting, queued_s;    /* streams that wait now, and their work */
+    double held;                 /* of those, new conversations that wait for room in the caches */
     double serving[SCALE_POOLS]; /* replicas, now */
     double streams, kv, slots; /* that decode now; what they hold, in replicas' worth of KV blocks and of batch slots */
     bool is_partial;           /* somebody's report is missing, so the load may be higher */

@@ -2,6 +2,7 @@
  * tie of the lowest, who has room in its batch, who alone has the most of the prompt, whom the hash names. */
 #include "sched/routing/route.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -12,6 +13,8 @@
  * (docs/internals/routing.md). */
 #define OVERTAKING_MAX     0.3
 #define OVERTAKING_SHORTER 6
+
+#define NEARLY_AS_FAST 1.5
 
 #define LOAD_BYTES_PER_S 1e8 /* of an adapter: read, verified and packed */
 
@@ -32,11 +35,25 @@ static uint64_t uncached(const struct route_candidate *candidate, const struct r
     return need->tokens - cached - saved;
 }
 
+/* With its share of a step that is full of prompts. */
+static double prompt_token_s(const struct route_candidate *candidate)
+{
+    const struct route_report *last = &candidate->last;
+    return token_s_of(candidate) + (last->step_tokens > 0 ? last->cost.base_s / (double)last->step_tokens : 0);
+}
+
+static double own_s(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const uint64_t own = uncached(candidate, need);
+    return prompt_token_s(candidate) * (double)own +
+           candidate->last.cost.kv_token_s * (double)cost_kv_tokens(need->tokens - own, own);
+}
+
 /* What the stream takes from the fleet there. */
 static double expense(const struct route_candidate *candidate, const struct route_need *need)
 {
     const double price = candidate->price > 0 ? candidate->price : 1;
-    return price * token_s_of(candidate) * (double)uncached(candidate, need);
+    return price * own_s(candidate, need);
 }
 
 void route_allow_for_others(struct route_candidate *candidates, size_t count)
@@ -59,12 +76,42 @@ static uint64_t queued_by_all(const struct route_candidate *candidate)
     return candidate->queued_tokens + candidate->presumed_tokens;
 }
 
+static double step_with_s(const struct route_candidate *candidate, const struct route_need *need)
+{
+    return route_step_s(&candidate->last) + cost_decode_s(&candidate->last.cost, 1, need->tokens);
+}
+
+void route_weigh_answers(struct route_candidate *candidates, size_t count, const struct route_need *need)
+{
+    const uint64_t most = need->capacity_tokens - MIN_OF(need->tokens + 1, need->capacity_tokens);
+    const double steps = fmin(need->answer_tokens, (double)most);
+    double quickest_s = INFINITY;
+    for (size_t i = 0; i < count; i++) {
+        quickest_s = fmin(quickest_s, step_with_s(&candidates[i], need));
+    }
+    for (size_t i = 0; i < count; i++) {
+        candidates[i].answer_s = steps * fmax(step_with_s(&candidates[i], need) - NEARLY_AS_FAST * quickest_s, 0);
+    }
+}
+
+double route_slot_wait_s(const struct route_candidate *candidate, const struct route_need *need)
+{
+    const uint64_t slots = MAX_OF(candidate->batch_streams, candidate->last.decode_streams);
+    if (candidate->batch_streams == 0 || candidate->streams < slots) {
+        return 0;
+    }
+    return (double)(candidate->streams + 1 - slots) * need->answer_tokens * route_step_s(&candidate->last) /
+           (double)slots;
+}
+
 double route_score(const struct route_candidate *candidate, const struct route_need *need)
 {
-    const double wait_s = token_s_of(candidate) * (double)(queued_by_all(candidate) + uncached(candidate, need));
-    const double own_s = token_s_of(candidate) * (double)uncached(candidate, need);
-    const double dearer_s = 2 * (expense(candidate, need) - own_s);
-    return wait_s + 2 * own_s + candidate->load_s + MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
+    const double queued_s = prompt_token_s(candidate) * (double)queued_by_all(candidate) +
+                            candidate->last.cost.kv_token_s * (double)candidate->last.queued_kv_tokens;
+    const double wait_s = queued_s + route_slot_wait_s(candidate, need) + candidate->overdue_s + candidate->load_s;
+    const double dearer_s = 2 * (expense(candidate, need) - own_s(candidate, need));
+    return wait_s + 3 * own_s(candidate, need) + candidate->answer_s +
+           MIN_OF(MAX_OF(dearer_s, -ROUTE_PRICE_S), ROUTE_PRICE_S);
 }
 
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens)
@@ -78,7 +125,8 @@ void route_look_ahead(struct route_candidate *candidate, const struct route_load
 double route_predict(const struct route_candidate *candidate, const struct route_need *need)
 {
     const struct route_report *last = &candidate->last;
-    const uint64_t own = uncached(candidate, need), cached = need->tokens - own;
+    const uint64_t own = MIN_OF(uncached(candidate, need), need->tokens - candidate->coming_tokens),
+                   cached = need->tokens - own;
     const uint64_t step_tokens = MAX_OF(last->step_tokens, 1U);
     const uint64_t queued = candidate->queued_tokens + candidate->unseen_tokens;
     const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens) +
@@ -88,21 +136,21 @@ double route_predict(const struct route_candidate *candidate, const struct route
     /* Either way, in its turn or as a shorter one: about as much comes meanwhile as is computed. */
     const double in_turn = (double)queued * (1 + MIN_OF(candidate->overtaking, OVERTAKING_MAX));
     const double as_shorter = (double)shared * (1 + OVERTAKING_SHORTER * candidate->overtaking) - (double)own;
-    const uint64_t before = (uint64_t)MIN_OF(in_turn, as_shorter);
+    const uint64_t before = route_is_in_order(last) ? queued : (uint64_t)MIN_OF(in_turn, as_shorter);
     const uint64_t steps = last->step_tokens > 0 ? (before + own + step_tokens - 1) / step_tokens : 1;
-    const double step_s = last->cost.base_s + token_s_of(candidate) * (double)last->decode_streams +
-                          last->cost.kv_token_s * (double)last->decode_kv_tokens;
+    const double step_s = route_step_s(last);
     const double read = (double)cost_kv_tokens(cached, own) +
                         (double)last->queued_kv_tokens * (double)before / (double)MAX_OF(queued, 1U);
     return (double)steps * step_s + token_s_of(candidate) * (double)(before + own) + last->cost.kv_token_s * read;
 }
 
-/* The smaller the more wanted: the stream's class, then a report that can be believed. ROUTE_NONE: it does not fit. */
-static size_t kind_of(const struct route_candidate *candidate, const struct route_need *need)
+size_t route_kind(const struct route_candidate *candidate, const struct route_need *need)
 {
+    if (candidate->capacity_tokens < need->capacity_tokens) {
+        return ROUTE_NONE;
+    }
     const bool same_class = need->class_id == 0 || candidate->class_id == need->class_id;
-    return candidate->capacity_tokens < need->capacity_tokens ? ROUTE_NONE
-                                                              : (same_class ? 0U : 2U) + (candidate->stale ? 1U : 0U);
+    return 4U * candidate->is_crowded + 2U * !same_class + candidate->stale;
 }
 
 /* What the lowest one of is looked for: two of it may be as good as each other. */
@@ -115,7 +163,7 @@ static double badness(const struct route_candidate *candidate, const struct rout
         return route_score(candidate, need);
     }
     /* Those who meet the time come before all others, by what they cost. */
-    const double first_s = route_predict(candidate, need);
+    const double first_s = route_predict(candidate, need) + candidate->overdue_s;
     return first_s <= need->first_s ? expense(candidate, need) + candidate->load_s - 1e9 : first_s;
 }
 
@@ -136,10 +184,10 @@ static bool has_less_to_do(const struct route_candidate *a, const struct route_c
 
 static bool is_tied(const struct route_candidate *candidate, const struct route_need *need, size_t kind, double lowest)
 {
-    return kind_of(candidate, need) == kind && badness(candidate, need) <= lowest + ROUTE_TIE_S;
+    return route_kind(candidate, need) == kind && badness(candidate, need) <= lowest + ROUTE_TIE_S;
 }
 
-/* In a full batch, a stream waits for another one to end. No score tells how long that takes. */
+/* In a full batch, a stream waits for another one to end. The score only guesses how long that takes. */
 static bool has_room(const struct route_candidate *candidate)
 {
     return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
@@ -229,7 +277,7 @@ size_t route_pick(const struct route_candidate *candidates, size_t count, const 
     size_t kind = ROUTE_NONE;
     double lowest = 0;
     for (size_t i = 0; i < count; i++) {
-        const size_t its_kind = kind_of(&candidates[i], need);
+        const size_t its_kind = route_kind(&candidates[i], need);
         if (its_kind == ROUTE_NONE || its_kind > kind) {
             continue;
         }

@@ -1,12 +1,13 @@
 /* sched/routing/route: which replica a stream goes to.
  *
- *   score = b·(Q + u) + 2·price·b·u
+ *   score = Q + u + 2·price·u + a
  *
- * u is what the stream has to compute there: neither cached, nor quicker fetched from another replica (a token that is
- * fetched counts as the part of its time that this takes). Q is what is queued before it, b the replica's seconds per
- * token. The first term is what the stream waits. The second is what it costs the fleet: time that goes into tokens
- * which another replica has already is taken from those who come next. The lowest wins. A price moves the score by
- * ROUTE_PRICE_S at most, or long prompts would queue at cheap replicas for seconds (docs/internals/routing.md).
+ * All are seconds by the replica's rating, attention included. u is what the stream has to compute there: neither cached, nor quicker
+ * fetched from another replica (a token that is fetched counts as the part of its time that this takes). Q is what is queued before it,
+ * and its wait for a slot. So Q + u is what the stream waits. The third term is what it costs the fleet: time that goes into tokens
+ * which another replica has already is taken from those who come next. a is how much longer its expected answer takes there than at
+ * the quickest replica. The lowest wins. A price moves the score by ROUTE_PRICE_S at most, or long prompts would queue at cheap
+ * replicas for seconds (docs/internals/routing.md).
  *
  * Between two reports several routers would all send to the same replica. So what this one has sent there since counts
  * once for each of them, as they will have done the same (Suresh et al., C3, NSDI 2015). Scores within ROUTE_TIE_S
@@ -46,6 +47,7 @@ struct route_candidate {
     uint64_t presumed_tokens; /* for the choice alone: route_allow_for_others */
     uint64_t unseen_tokens;   /* for predictions alone: route_load_unseen */
     double overtaking;        /* likewise: route_load_overtaking */
+    uint64_t coming_tokens;   /* likewise: so many will be cached by its turn */
     uint64_t streams;
     uint64_t batch_streams;   /* that it runs at once; 0: not known */
     uint64_t own_streams;     /* of this router */
@@ -54,6 +56,9 @@ struct route_candidate {
     bool stale;               /* the report is too old to be believed */
     bool lacks_adapter;       /* it would have to load the stream's LoRA adapter, */
     double load_s;            /* which counts for so much: route_prefer_holders */
+    double answer_s;          /* route_weigh_answers */
+    double overdue_s;         /* that streams have waited there beyond their predictions */
+    bool is_crowded;          /* it has no room for this stream now: sched/routing/hold */
 };
 
 struct route_need {
@@ -62,6 +67,7 @@ struct route_need {
     uint64_t class_id;        /* 0: any */
     uint64_t seed;            /* a hash of router and stream; 0: equal ones go by what they have to do, then by name */
     double first_s;           /* the first token is wanted within so long; 0: as the score has it */
+    double answer_tokens;     /* that the model's answers have on the mean; 0: not known */
 };
 
 /* Fills in what other routers will have sent since the reports. They are as many as the candidates have streams for each
@@ -74,9 +80,16 @@ void route_prefer_holders(struct route_candidate *candidates, size_t count, uint
 /* For a stream that pins its prompt, a copy elsewhere is a second pin to pay for. So others_tokens count only once all that
  * have the most of it are full or run far more streams. */
 void route_prefer_pins(struct route_candidate *candidates, size_t count);
+/* Fills in answer_s. Ratings are noisy, so a replica that decodes nearly as fast as the quickest gets none. */
+void route_weigh_answers(struct route_candidate *candidates, size_t count, const struct route_need *need);
 /* Fills in what a prediction for a stream of so many tokens needs beside the report; after cached_tokens. */
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens);
 
+/* The smaller the more wanted, whatever the score: room, then the stream's class, then a report that can be
+ * believed. ROUTE_NONE: it does not fit. */
+size_t route_kind(const struct route_candidate *candidate, const struct route_need *need);
+/* Until its batch has a slot: streams end at the pace of their decoding steps. */
+double route_slot_wait_s(const struct route_candidate *candidate, const struct route_need *need);
 double route_score(const struct route_candidate *candidate, const struct route_need *need);
 /* Seconds until the stream's first token there: the steps that this takes, each with what the running streams cost,
  * and the prompts before it with its own. Long prompts leave half of each step to shorter ones (sched/engine/batch),

@@ -10,6 +10,16 @@ static uint32_t size_of(uint64_t tokens)
     return batch_size_of((uint32_t)MIN_OF(tokens, (uint64_t)UINT32_MAX));
 }
 
+bool route_is_in_order(const struct route_report *report)
+{
+    return report->intake_tokens > 0 && report->step_tokens == 0;
+}
+
+double route_step_s(const struct route_report *report)
+{
+    return report->cost.base_s + cost_decode_s(&report->cost, report->decode_streams, report->decode_kv_tokens);
+}
+
 static void forget_first(struct route_load *load, size_t count)
 {
     load->sent_count -= count;

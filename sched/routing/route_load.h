@@ -26,9 +26,15 @@ struct route_report {
     uint64_t decode_kv_tokens;            /* what one step of these reads */
     uint64_t step_tokens;                 /* prompt tokens that a step takes besides; 0: not told */
     uint64_t submits_end;                 /* the first of the router's submits that is not counted above; 0: not told */
+    uint64_t submits_unbegun; /* none of the router's submits from this one on is being computed yet; 0: not told */
+    uint64_t intake_tokens;   /* so many queued_tokens keep it busy; 0: nobody knows how many do */
     struct cost_model cost;
     double pull_token_s; /* a token's time, if it is fetched from another replica; 0: not known */
 };
+
+/* Another project's server takes prompts in their order, and a shorter one passes none. */
+bool route_is_in_order(const struct route_report *report);
+double route_step_s(const struct route_report *report); /* of a step without prompts */
 
 enum { ROUTE_SENT_MAX = 64, ROUTE_MIX_SUBMITS = 32, ROUTE_COMPANY_REPORTS = 3 };
 

@@ -493,6 +493,7 @@ class Vllm(WithWorker):
                 "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["prompt"]), "max_model_len": CONTEXT}),
                 "/metrics": lambda _: (200, f'vllm:iteration_tokens_total_count{{engine="0"}} {self.steps}\n'
                                             'vllm:kv_cache_usage_perc{engine="0"} 0.0\n'
+                                            f'vllm:num_requests_waiting{{engine="0"}} {len(self.queue.waiting)}\n'
                                             'vllm:prompt_tokens_cached_by_source_total{source="device"} 7\n'
                                             f'vllm:prompt_tokens_cached_by_source_total{{source="p2p"}} {self.pulled}\n'
                                             'vllm:cache_config_info{kv_cache_size_tokens="65536"} 1.0\n'),

@@ -287,9 +287,13 @@ static enum status launch(struct engine *engine, const struct batch_plan *batch_
     flight->rows_count = batch_plan->rows_count + flight->drafts;
     flight->tokens = batch_plan->tokens + flight->drafts;
     flight->kv_tokens = batch_plan->kv_tokens;
+    flight->work = (struct rating_work){.of[RATING_STEPS] = 1};
     for (const struct batch_row *row = batch_plan->rows; row < batch_plan->rows + batch_plan->rows_count; row++) {
         uint64_t *begun_us = &engine->begun_us[row->stream];
         *begun_us = *begun_us != 0 ? *begun_us : flight->begin_us;
+        engine->begun_handle = MAX_OF(engine->begun_handle, row->handle);
+        rating_count(&flight->work, row->count > 1 ? RATING_PREFILL_TOKENS : RATING_DECODE_TOKENS, row->position,
+                     row->count + row->drafts);
         flight->kv_tokens += cost_kv_tokens(row->position + row->count, row->drafts);
     }
     struct plan_adapter news[PLAN_ADAPTERS_MAX];
@@ -330,10 +334,12 @@ static void keep_pace(struct engine *engine, const struct engine_flight *flight,
     if (pace->steps == 0)
         pace->since_us = MAX_OF(pace->since_us, flight->begin_us);
     pace->steps++;
+    rating_add(&pace->work, &flight->work);
     pace->tokens += flight->tokens;
     pace->kv_tokens += flight->kv_tokens;
     if (engine->flights_count > 0 && pace->steps < 4 * engine->flights_max)
         return;
+    rating_observe(&engine->rating, &pace->work, (double)(now_us - pace->since_us) / 1e6);
     if (!pace->has_drafts)
         cost_observe(&engine->cost, pace->tokens / pace->steps, pace->kv_tokens / pace->steps,
                      (double)(now_us - pace->since_us) / 1e6 / pace->steps);
@@ -421,8 +427,12 @@ const struct plan_scores *engine_scores_of(const struct engine_score *scores, si
 
 void engine_load(const struct engine *engine, struct engine_load *out)
 {
-    *out = (struct engine_load){.step = engine->step, .cost = engine->cost.model};
+    *out = (struct engine_load){.step = engine->step,
+                                .cost = rating_model(&engine->rating, 1),
+                                .rested = rating_rested(&engine->rating),
+                                .begun_handle = engine->begun_handle};
     batch_load(engine->batch, &out->batch);
     engine_adapters_list(engine, out);
     out->prompt_room = batch_prompt_room(engine->batch, &engine->cost, &out->batch);
+    out->intake_tokens = rating_intake(&out->cost, (uint64_t)out->prompt_room * engine->flights_max);
 }

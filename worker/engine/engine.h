@@ -19,6 +19,7 @@
 #include "base/status.h"
 #include "sched/engine/batch.h"
 #include "sched/engine/pull.h"
+#include "sched/rating.h"
 #include "worker/engine/adjust.h"
 #include "worker/engine/binding.h"
 #include "worker/engine/compute/decoder/decoder.h"
@@ -106,6 +107,9 @@ struct engine_load {
     uint64_t step; /* the last one's number */
     struct batch_load batch;
     struct cost_model cost;               /* of a step */
+    struct cost_model rested;             /* rating_rested */
+    uint64_t intake_tokens;               /* that keep it busy; 0: not known */
+    uint64_t begun_handle;                /* the highest of the streams that it has begun to compute */
     uint32_t prompt_room;                 /* prompt tokens that a step takes */
     uint32_t adapters[PLAN_ADAPTERS_MAX]; /* that it holds: the first 4 bytes of each digest */
     uint32_t adapters_count;

@@ -139,6 +139,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
     struct decoder_info info;
     ranks_info(engine->ranks, &info);
     fill_info(engine, config, &info, &sizes);
+    rating_init(&engine->rating, engine_cost_prior(&info));
     cost_init(&engine->cost, engine_cost_prior(&info));
     engine->batch = new_batch(engine, config, &sizes);
     if (config->pool_file > 0)

@@ -18,6 +18,7 @@ struct engine_flight {
     size_t rows_count; /* with those of drafts, like the next two */
     uint32_t tokens;
     uint64_t kv_tokens;
+    struct rating_work work;
     uint32_t drafts;
     bool may_draft;             /* its drafts were chosen, though they may be none */
     uint32_t *ids;              /* [rows]: its result */
@@ -35,7 +36,8 @@ struct engine_pace {
     uint64_t since_us;
     unsigned steps;
     uint64_t tokens, kv_tokens;
-    bool has_drafts; /* routers' predictions are of steps without */
+    struct rating_work work;
+    bool has_drafts; /* plans are made for steps without */
 };
 
 /* What restricts or prefers a stream's next token. */
@@ -64,6 +66,8 @@ struct engine {
     struct ranks *ranks;
     struct batch *batch;
     struct cost cost;
+    struct rating rating;
+    uint64_t begun_handle;
     struct engine_adapters adapters;
     struct draft *draft;                  /* NULL: it never drafts */
     struct drafter *drafter;              /* NULL: there is no draft model */

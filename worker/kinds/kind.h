@@ -97,6 +97,7 @@ struct kind_facts {
     uint32_t block_tokens;  /* in its KV events; 0: not told */
     uint32_t slots;         /* requests that it takes at once; 0: it has a queue that knows priorities */
     uint64_t progress;      /* changes whenever it computes, and only then */
+    uint32_t waiting_told;  /* 1 + the requests that it has not begun; 0: it does not tell */
     uint64_t pulled_tokens; /* since its start */
     char image_marker[64];  /* for KIND_IMAGE_MARKERS; "": it takes no images */
 };

@@ -117,18 +117,20 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
 static enum status read_load(struct bytes text, struct kind_facts *facts, struct error *error)
 {
     struct json *answer = NULL;
-    double steps = 0;
+    double steps = 0, waiting = 0;
     const bool is_json = json_parse(text, &answer, &(struct error){0}) == STATUS_OK;
     const struct json *loads = is_json ? json_get(answer, "loads") : NULL;
     const bool counts = json_get(json_at(loads, 0), "total_prefill_steps") != NULL;
     for (size_t i = 0; counts && i < json_count(loads); i++) {
         steps += json_number(json_get(json_at(loads, i), "total_prefill_steps"), 0);
         steps += json_number(json_at(json_get(json_at(loads, i), "decode_moments"), 0), 0);
+        waiting += json_number(json_get(json_at(loads, i), "num_waiting_reqs"), 0);
     }
     json_free(answer);
     if (!counts) {
         return error_set(error, STATUS_CORRUPT, "it has no count of steps");
     }
+    facts->waiting_told = waiting >= 0 && waiting < 1e9 ? 1 + (uint32_t)waiting : 0;
     facts->progress = hash_xx64(&steps, sizeof(steps), 0);
     return STATUS_OK;
 }

@@ -179,6 +179,9 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
         return error_set(error, STATUS_CORRUPT, "it has no count of steps or no cache usage");
     }
     facts->progress = hash_xx64(signs, sizeof(signs), 0);
+    double waiting;
+    const bool tells = parts_read_metric(metrics, "vllm:num_requests_waiting", &waiting);
+    facts->waiting_told = tells && waiting >= 0 && waiting < 1e9 ? 1 + (uint32_t)waiting : 0;
     facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
     const double pulled = parts_read_labelled(metrics, "vllm:prompt_tokens_cached_by_source_total", "source=\"p2p\"");
     facts->pulled_tokens = pulled > 0 && pulled < 1e18 ? (uint64_t)pulled : 0;

@@ -29,6 +29,7 @@ struct foreign {
     struct model_desc *desc;
     struct batch *batch;
     struct cost cost;
+    uint64_t begun_handle;
     uint32_t letters[SIMULATED_LETTERS]; /* their ids */
     struct stream *streams;
     uint32_t drawn[STEP_TOKENS];
@@ -68,9 +69,13 @@ static void push(struct foreign *engine, struct report *report)
 
 static void push_with_load(struct foreign *engine, struct report *report)
 {
-    report->load = (struct engine_load){.step = engine->steps, .cost = engine->cost.model};
+    report->load = (struct engine_load){.step = engine->steps,
+                                        .cost = engine->cost.model,
+                                        .rested = engine->cost.model,
+                                        .begun_handle = engine->begun_handle};
     batch_load(engine->batch, &report->load.batch);
     report->load.prompt_room = batch_prompt_room(engine->batch, &engine->cost, &report->load.batch);
+    report->load.intake_tokens = KV_BLOCK_TOKENS; /* so little that routers hold the short prompts of these clients */
     if (report->load.batch.running >= SLOTS - 1 || report->load.batch.waiting > 0) {
         engine->full_us = os.now_us;
     }
@@ -133,6 +138,9 @@ static void begin_step(void *subject, uint64_t value)
     }
     batch_tick(engine->batch, os.now_us / OS_SECOND);
     batch_plan(engine->batch, &engine->cost, &plan);
+    for (size_t i = 0; i < plan.rows_count; i++) {
+        engine->begun_handle = MAX_OF(engine->begun_handle, plan.rows[i].handle);
+    }
     for (size_t i = 0; i < plan.rows_count; i++) {
         const struct batch_row *row = &plan.rows[i];
         const struct stream *stream = &engine->streams[row->stream];

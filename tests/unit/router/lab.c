@@ -408,6 +408,12 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
                                     .isolated = it->isolated,
                                     .submits_end = it->submits_end,
                                     .submits_uncounted = it->submits_uncounted,
+                                    .intake_tokens = it->intake_tokens,
+                                    .queued_tokens = it->queued_tokens,
+                                    .submits_unbegun = it->submits_unbegun,
+                                    .conversations_room = it->conversations_room,
+                                    .conversations_tenants = &it->conversations_tenant,
+                                    .conversations_tenants_count = it->conversations_room > 0,
                                     .idle_ms = it->idle_ms};
     lab_frame(lab, engine, PROTO_LOAD, &load);
 }
@@ -441,6 +447,7 @@ void lab_up(struct lab *lab, size_t engine)
                                       .context_tokens = lab->context > 0 ? lab->context : LAB_CONTEXT,
                                       .pool_tokens = LAB_CONTEXT * 10,
                                       .block_tokens = 16,
+                                      .batch_streams = it->batch_streams,
                                       .cache_salt = bytes_of(lab->other_weights ? other_salt : engine_salt, 32),
                                       .submits_end = it->submits_end,
                                       .weights_id = it->weights_id,
@@ -528,6 +535,7 @@ struct lab *lab_new_stale(size_t engines, uint64_t keys_stale_us)
                                          .metrics = lab->metrics,
                                          .requests_max = LAB_OPEN_MAX,
                                          .kept_bytes_max = 1 << 20,
+                                         .hold_us = 60000000,
                                          .keys_stale_us = keys_stale_us};
     lab->router = router_new(&config);
     router_actions_init(&lab->actions);

@@ -65,8 +65,12 @@ struct lab_engine {
     uint64_t submits_end;       /* as its hellos and loads say; 0: as engines of release 44adf0e */
     uint64_t submits_uncounted; /* as its loads say */
     uint64_t idle_ms;           /* likewise */
-    struct buf frames[2];       /* of the last two submits, the n-th in [n % 2], */
-    struct buf ask;             /* and the last stream_ask's */
+    uint64_t intake_tokens, queued_tokens, submits_unbegun; /* likewise */
+    uint64_t conversations_room;
+    uint32_t conversations_tenant;
+    uint64_t batch_streams; /* as its next hello says */
+    struct buf frames[2];   /* of the last two submits, the n-th in [n % 2], */
+    struct buf ask;         /* and the last stream_ask's */
     size_t asks;
     size_t images, images_pending; /* in all, and since the last submit: */
     uint32_t image_ids[IMAGES_MAX];

@@ -74,7 +74,7 @@ static inline void driver_open(struct driver *driver, const struct batch_config 
     driver->tables = mem_new_array(uint32_t, (size_t)config->slots * config->blocks);
     driver->tables_count = mem_new_array(uint32_t, config->slots);
     driver->streams = mem_new_array(struct driver_stream, DRIVER_STREAMS);
-    cost_init(&driver->cost, (struct cost_model){0.001, 0.001, 1e-6});
+    cost_init(&driver->cost, (struct cost_model){.base_s = 0.001, .token_s = 0.001, .kv_token_s = 1e-6});
 }
 
 static inline void driver_close(struct driver *driver)

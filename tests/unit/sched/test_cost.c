@@ -48,7 +48,8 @@ static void test_it_follows_a_machine_that_slows_down(void **state)
     cost_init(&cost, truth);
     for (int i = 0; i < 1000; i++)
         observe_random(&cost, &rng, &truth, 0.1);
-    struct cost_model slow = {2 * truth.base_s, 2 * truth.token_s, 2 * truth.kv_token_s};
+    struct cost_model slow = {
+        .base_s = 2 * truth.base_s, .token_s = 2 * truth.token_s, .kv_token_s = 2 * truth.kv_token_s};
     for (int i = 0; i < 20 * COST_MEMORY_STEPS; i++)
         observe_random(&cost, &rng, &slow, 0.1);
     /* ±10 % noise over about 200 remembered steps: the prediction's error is about 10 % / √200, doubled for a margin.
@@ -102,7 +103,7 @@ static void test_long_decoding_does_not_forget_what_prefill_costs(void **state)
     struct rng rng;
     rng_init(&rng, 3);
     struct cost cost;
-    cost_init(&cost, (struct cost_model){0.001, 0.001, 1e-7});
+    cost_init(&cost, (struct cost_model){.base_s = 0.001, .token_s = 0.001, .kv_token_s = 1e-7});
     for (int i = 0; i < 300; i++)
         observe_random(&cost, &rng, &truth, 0.05);
     double before = cost_predict(&cost, 512, cost_kv_tokens(0, 512));
@@ -133,8 +134,10 @@ static void test_what_no_step_takes_is_refused(void **state)
 {
     (void)state;
     static const struct cost_model bad[] = {
-        {-1e-9, 1e-3, 0},  {0.01, -1e-3, 0},    {0.01, 1e-3, -1e-12}, {1e6, 1e-3, 0},      {0.01, 1e6, 0},
-        {0.01, 1e-3, 1e6}, {(double)NAN, 0, 0}, {0, (double)NAN, 0},  {0, 0, (double)NAN}, {(double)INFINITY, 0, 0}};
+        {-1e-9, 1e-3, 0, 0, 0},         {0.01, -1e-3, 0, 0, 0},    {0.01, 1e-3, -1e-12, 0, 0},
+        {1e6, 1e-3, 0, 0, 0},           {0.01, 1e6, 0, 0, 0},      {0.01, 1e-3, 1e6, 0, 0},
+        {(double)NAN, 0, 0, 0, 0},      {0, (double)NAN, 0, 0, 0}, {0, 0, (double)NAN, 0, 0},
+        {(double)INFINITY, 0, 0, 0, 0}, {0, 0, 0, -1, 0},          {0, 0, 0, 0, (double)NAN}};
     assert_true(cost_model_is_sane(&truth));
     assert_true(cost_model_is_sane(&(struct cost_model){0}));
     for (size_t i = 0; i < COUNT_OF(bad); i++) {

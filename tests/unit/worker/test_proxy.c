@@ -620,6 +620,40 @@ static void only_a_finished_call_may_keep_its_connection(void **state)
     }
 }
 
+/* 4,000 tokens are what keeps a server busy that has not been rated yet. */
+static void submit_prompt(uint64_t handle, uint8_t tenant, uint32_t tokens)
+{
+    static const uint32_t ids[3000];
+    struct engine_request request = lab_request(handle, (uint32_t)handle);
+    request.stream.ids = ids;
+    request.stream.ids_count = request.stream.prompt_tokens = tokens;
+    request.stream.cache_key[0] = tenant;
+    submit(request);
+}
+
+static void a_server_gets_enough_prompts_and_tenants_take_turns_for_the_rest(void **state)
+{
+    (void)state;
+    serve("vllm");
+    for (uint64_t handle = 1; handle <= 5; handle++) {
+        submit_prompt(handle, 1, 3000);
+    }
+    submit_prompt(6, 2, 2000);
+    assert_string_equal(asked("max_tokens"), "2");
+    say("a");
+    assert_string_equal(asked("max_tokens"), "6");
+    lab_pass(&lab, 100000);
+    assert_string_equal(asked("max_tokens"), "3"); /* by then the first is partly done */
+    for (uint64_t pause_us = 200000; pause_us <= 300000; pause_us += 100000) {
+        lab_pass(&lab, pause_us);
+        assert_string_equal(lab.path, "/metrics");
+        lab_answer(&lab,
+                   "vllm:iteration_tokens_total_count 2\nvllm:kv_cache_usage_perc 0\nvllm:num_requests_waiting 0\n");
+    }
+    assert_string_equal(asked("max_tokens"), "5"); /* it works on all at once */
+    lab_close(&lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -633,6 +667,7 @@ int main(void)
         cmocka_unit_test(tenants_have_their_own_salt_or_no_cache),
         cmocka_unit_test(streams_wait_for_a_slot_by_priority_and_tenant),
         cmocka_unit_test(a_stream_that_others_keep_overtaking_is_sent_again_with_their_priority),
+        cmocka_unit_test(a_server_gets_enough_prompts_and_tenants_take_turns_for_the_rest),
         cmocka_unit_test(embeddings_get_length_one),
         cmocka_unit_test(a_reranker_is_refused_at_the_start),
         cmocka_unit_test(what_a_kind_lacks_is_refused_by_name),

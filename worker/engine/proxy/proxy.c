@@ -16,7 +16,7 @@ enum {
     BODY_BYTES_MAX = 128 << 20,
     ALL_IMAGES_BYTES_MAX = 1 << 30,
     COUNT_EVERY_US = 2000000, /* while it pulls */
-    ASK_EVERY_US = 250000,    /* while it loads, and while no id comes */
+    ASK_EVERY_US = 250000,    /* while it loads, while no id comes, and while it has enough prompts */
     /* When a server dies, it sends errors or its connections break first. That is one failure of the replica, so a
      * request has a fault of its own only if the server still makes a token this much later. */
     FAULT_DELAY_US = 250000,
@@ -28,8 +28,6 @@ enum {
     HTTP_UNAUTHORIZED = 401,
     HTTP_UNAVAILABLE = 503
 };
-
-static const struct cost_model COST_PRIOR = {.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 1e-8};
 
 struct proxy *proxy_new(const struct proxy_config *config)
 {
@@ -45,7 +43,7 @@ struct proxy *proxy_new(const struct proxy_config *config)
     buf_init(&proxy->body, BODY_BYTES_MAX);
     buf_init(&proxy->reply, ANSWER_BYTES_MAX);
     buf_init(&proxy->adapter_reply, ANSWER_BYTES_MAX);
-    cost_init(&proxy->cost, COST_PRIOR);
+    intake_init(&proxy->intake);
     return proxy;
 }
 
@@ -80,10 +78,17 @@ static size_t images_bytes(const struct engine_request *request)
     return request->images != NULL ? request->images->bytes : 0;
 }
 
-static void forget(struct proxy *proxy, struct entry *entry)
+/* Out of the server, and of its list. */
+static void withdraw(struct proxy *proxy, struct entry *entry)
 {
     close_call(proxy, entry);
+    intake_left(&proxy->intake, &entry->intake, proxy->now_us);
     list_remove(&entry->node);
+}
+
+static void forget(struct proxy *proxy, struct entry *entry)
+{
+    withdraw(proxy, entry);
     CHECK(map_remove_u64(&proxy->by_handle, entry->stream.request.stream.handle) == entry);
     proxy->images_bytes -= images_bytes(&entry->stream.request);
     proxy_stream_free(&entry->stream);
@@ -96,6 +101,8 @@ static void enqueue(struct proxy *proxy, const struct engine_request *request, s
     proxy_stream_init(&entry->stream, proxy->target, request, results);
     proxy->images_bytes += images_bytes(request);
     answer_init(&entry->answer);
+    proxy_guess_prefix(proxy, entry);
+    entry->turn = fair_enter(&proxy->turns, load_u64le(request->stream.cache_key), entry->intake.tokens);
     list_push_back(&proxy->waiting, &entry->node);
     CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
 }
@@ -144,8 +151,7 @@ void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct er
         report_error(proxy, entry, &entry->fault);
         return;
     }
-    close_call(proxy, entry);
-    list_remove(&entry->node);
+    withdraw(proxy, entry);
     list_push_back(&proxy->faulted, &entry->node);
     entry->since_us = proxy->now_us;
 }
@@ -194,8 +200,11 @@ static struct entry *next_in_line(const struct proxy *proxy)
     uint64_t best_rank = UINT64_MAX;
     LIST_FOR_EACH (node, &proxy->waiting) {
         const struct batch_request *known = &entry_of(node)->stream.request.stream;
-        const uint64_t rank = (uint64_t)known->priority << 32 | running_of_tenant(proxy, known->cache_key);
-        if (rank < best_rank && !proxy_lacks_adapter(proxy, entry_of(node))) {
+        const uint32_t running = proxy->target->facts.slots > 0 ? running_of_tenant(proxy, known->cache_key) : 0;
+        const uint64_t rank = (uint64_t)known->priority << 32 | running;
+        const bool is_better =
+            best == NULL || rank < best_rank || (rank == best_rank && entry_of(node)->turn < best->turn);
+        if (is_better && !proxy_lacks_adapter(proxy, entry_of(node))) {
             best = entry_of(node);
             best_rank = rank;
         }
@@ -203,15 +212,33 @@ static struct entry *next_in_line(const struct proxy *proxy)
     return best;
 }
 
+static bool has_enough(const struct proxy *proxy)
+{
+    return proxy_knows_intake(proxy) && !intake_wants(&proxy->intake);
+}
+
+/* One that is more important than all prompts in the server goes there at once, and passes them in its queue. */
+static bool must_wait(const struct proxy *proxy, const struct entry *entry)
+{
+    LIST_FOR_EACH (node, &proxy->intake.prompts) {
+        if (LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream.priority <=
+            entry->stream.request.stream.priority) {
+            return has_enough(proxy);
+        }
+    }
+    return false;
+}
+
 static void send_waiting(struct proxy *proxy)
 {
     const uint32_t slots = proxy->target->facts.slots;
-    for (struct entry *entry; (slots == 0 || proxy->by_call.count < slots) && (entry = next_in_line(proxy)) != NULL;) {
-        struct error error = {0};
-        entry->had_no_queue = true;
-        LIST_FOR_EACH (node, &proxy->sent) {
-            entry->had_no_queue = entry->had_no_queue && entry_of(node)->first_end > 0;
+    while (slots == 0 || proxy->by_call.count < slots) {
+        struct entry *entry = next_in_line(proxy);
+        if (entry == NULL || must_wait(proxy, entry)) {
+            return;
         }
+        struct error error = {0};
+        entry->had_no_queue = list_empty(&proxy->intake.prompts);
         list_remove(&entry->node);
         list_push_back(&proxy->sent, &entry->node);
         entry->stream.begun_us = proxy->now_us;
@@ -219,6 +246,9 @@ static void send_waiting(struct proxy *proxy)
             proxy_adapters_use(&proxy->adapters, entry->stream.request.adapter);
         }
         proxy_find_prefix(proxy, entry);
+        fair_serve(&proxy->turns, entry->turn);
+        intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
+        proxy->begun_handle = MAX_OF(proxy->begun_handle, entry->stream.request.stream.handle);
         follow(proxy, entry, PROXY_CALL, &error);
     }
 }
@@ -242,15 +272,16 @@ static void lift_overtaken(struct proxy *proxy, const struct entry *ahead)
     if (ahead->stream.request.stream.handle == CANARY || !fair_pass(&proxy->below, ahead->stream.call.from)) {
         return;
     }
-    struct entry *entry = first_overtaken(proxy->target->facts.slots > 0 ? &proxy->waiting : &proxy->sent, ahead);
+    struct entry *entry = proxy->target->facts.slots == 0 ? first_overtaken(&proxy->sent, ahead) : NULL;
+    entry = entry != NULL ? entry : first_overtaken(&proxy->waiting, ahead);
     if (entry == NULL) {
         fair_has_none(&proxy->below);
     } else if (fair_lifts(&proxy->below, entry->stream.request.stream.ids_count)) {
         entry->stream.request.stream.priority = ahead->stream.request.stream.priority;
-        close_call(proxy, entry);
+        withdraw(proxy, entry);
+        entry->turn = 0;
         entry->stream.calls = entry->pulled_tokens = 0;
         entry->stream.source = (struct kind_source){.port = 0};
-        list_remove(&entry->node);
         list_insert_before(proxy->waiting.next, &entry->node);
     }
 }
@@ -274,6 +305,8 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
             proxy_note_first_ids(proxy, entry);
             lift_overtaken(proxy, entry);
         }
+        intake_ids(&proxy->intake, &entry->intake, had + stream->image_tokens, stream->request.stream.ids_count - had,
+                   proxy->now_us);
     }
     return status == STATUS_OK || status == STATUS_AGAIN ? next : PROXY_FAILED;
 }
@@ -372,6 +405,7 @@ static void begin_warming(struct proxy *proxy)
 static void ask(struct proxy *proxy)
 {
     proxy->pulls_asked = proxy->config.peers != NULL ? proxy->config.peers->pulls_uncounted : 0;
+    proxy->asked_us = proxy->now_us;
     buf_clear(&proxy->reply);
     target_write(proxy->target, proxy->question, &proxy->body);
     proxy->question_call = proxy_open_call(proxy, target_path(proxy->target, proxy->question), PROXY_ANY_RANK);
@@ -424,6 +458,9 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     }
     if (proxy->config.peers != NULL && result == STATUS_OK) {
         peers_count(proxy->config.peers, proxy->target->facts.pulled_tokens, proxy->pulls_asked);
+    }
+    if (proxy->phase == PROXY_SERVING && result == STATUS_OK) {
+        proxy_note_load(proxy);
     }
     if (proxy->phase != PROXY_ASKING || is_early) {
         return;
@@ -493,6 +530,7 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
     const uint64_t passed_us = MIN_OF(now_us - proxy->ticked_us, (uint64_t)TICK_MAX_US);
     proxy->now_us = now_us;
     proxy->ticked_us = now_us;
+    intake_tick(&proxy->intake, now_us);
     LIST_FOR_EACH (node, &proxy->faulted) {
         struct entry *entry = entry_of(node);
         if (now_us - entry->since_us < FAULT_DELAY_US) {
@@ -510,8 +548,9 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
     }
     const bool has_pulled = proxy->config.peers != NULL && proxy->config.peers->pulls_uncounted > 0 &&
                             now_us - proxy->answered_us >= COUNT_EVERY_US;
-    const bool wonders =
-        proxy->phase == PROXY_ASKING || has_pulled || (proxy->by_call.count > 0 && proxy->stalled_us >= ASK_EVERY_US);
+    const bool is_stalled = proxy->by_call.count > 0 && proxy->stalled_us >= ASK_EVERY_US;
+    const bool is_busy = proxy->intake.seen_tokens > 0 || has_enough(proxy);
+    const bool wonders = proxy->phase == PROXY_ASKING || has_pulled || is_stalled || is_busy;
     if (wonders && target_path(proxy->target, proxy->question) != NULL && proxy->question_call == 0 &&
         now_us - proxy->answered_us >= ASK_EVERY_US) {
         ask(proxy);

@@ -10,8 +10,9 @@
  * endpoint: if streams wait for stall_us without an id or a change of its counters, it has hung. After a fault of one
  * stream, a request for one token shows whether the fault is the whole server's.
  *
- * Streams beyond the server's slots wait here, the most important first, then those of the tenant that runs fewest.
- * So do those whose LoRA adapter the server is still to load. Whether they wait here or in the server's queue, less important
+ * Streams wait here while the server has enough prompts to stay busy (sched/engine/intake), or no free slot, or is still to load their
+ * LoRA adapter. The most important go first; then, for a slot, those of the tenant that runs fewest; then tenants take turns.
+ * Whether they wait here or in the server's queue, less important
  * streams get a ninth of the prompts' tokens (sched/fair).
  * Memory is bounded by the streams that the caller admits. Pure; one thread. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_H

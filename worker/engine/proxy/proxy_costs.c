@@ -3,7 +3,7 @@
 #include "base/hash.h"
 #include "worker/engine/proxy/proxy_state.h"
 
-enum { HOME_TOKENS = 256, HOME_SURPLUS = 2 };
+enum { HOME_TOKENS = 256, HOME_SURPLUS = 2, EVICTION_LOOKS_MAX = 8 };
 
 static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
 {
@@ -38,19 +38,43 @@ static void choose_rank(struct proxy *proxy, struct entry *entry)
     }
 }
 
+void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
+{
+    const struct batch_request *known = &entry->stream.request.stream;
+    const size_t cached = mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
+    entry->found_tokens = (uint32_t)cached;
+    entry->found_us = proxy->now_us;
+    intake_find(&entry->intake, known->ids_count, entry->found_tokens + entry->pulled_tokens);
+}
+
+void proxy_note_load(struct proxy *proxy)
+{
+    if (proxy->target->facts.waiting_told > 0) {
+        intake_published(&proxy->intake, proxy->target->facts.waiting_told - 1, proxy->asked_us);
+    }
+    unsigned looks = 0;
+    LIST_FOR_EACH (node, &proxy->intake.prompts) {
+        if (looks++ < EVICTION_LOOKS_MAX) {
+            proxy_guess_prefix(proxy, LIST_ENTRY(node, struct entry, intake.node));
+        }
+    }
+}
+
 /* The server tells what it has pulled too late for billing, so what the holder is known to have counts as cached. */
 void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
 {
     struct proxy_stream *stream = &entry->stream;
     const struct batch_request *known = &stream->request.stream;
+    if (entry->found_us != proxy->now_us) {
+        proxy_guess_prefix(proxy, entry);
+    }
     if (proxy_chooses_ranks(proxy) && known->handle != CANARY) {
         choose_rank(proxy, entry);
     }
     if (!proxy_has_kv_events(proxy)) {
         return;
     }
-    stream->cached_tokens =
-        (uint32_t)mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
+    stream->cached_tokens = entry->found_tokens;
     const uint32_t held =
         (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->request.held_tokens, known->ids_count - 1));
     const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
@@ -60,6 +84,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
                                       proxy_stream_made(stream) > 0);
         entry->pulled_tokens = stream->source.port != 0 ? more : 0;
         stream->cached_tokens += entry->pulled_tokens;
+        intake_find(&entry->intake, known->ids_count, stream->cached_tokens);
     }
 }
 
@@ -76,21 +101,23 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     }
 }
 
-/* The time to the first id counts as one step that computed the prompt, and what is beyond that step as its pull. */
+/* What the first id took beyond one step that computed the prompt counts as its pull. */
 void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
 {
     const struct proxy_stream *stream = &entry->stream;
-    const struct cost_model *cost = &proxy->cost.model;
+    const struct cost_model cost = intake_cost(&proxy->intake);
     const uint32_t tokens = proxy_stream_uncached(stream, stream->call.from);
     const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
     const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->request.images == NULL;
     entry->first_end = stream->request.stream.ids_count;
-    entry->since_us = proxy->now_us;
-    if (is_timed && stream->source.port == 0) {
-        cost_observe(&proxy->cost, tokens, cost_kv_tokens(stream->cached_tokens, tokens), took_s);
-    } else if (is_timed && entry->pulled_tokens > 0 && cost->token_s > 0) {
+    if (stream->was_told_cached || stream->request.images != NULL) {
+        entry->intake.cached_tokens = stream->cached_tokens;
+        entry->intake.tokens = tokens;
+    }
+    entry->intake.is_untimed = proxy->phase != PROXY_SERVING || stream->source.port != 0;
+    if (is_timed && entry->pulled_tokens > 0) {
         peers_measure(proxy->config.peers, entry->pulled_tokens,
-                      ((took_s - cost->base_s) / cost->token_s - tokens) / entry->pulled_tokens);
+                      ((took_s - cost.base_s) / cost.token_s - tokens) / entry->pulled_tokens);
     }
     if (stream->source.port != 0 && stream->request.stream.handle != CANARY) {
         proxy->config.peers->pulls_uncounted++;
@@ -98,25 +125,12 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     guess_cached(proxy, stream, tokens + entry->pulled_tokens);
 }
 
-/* The mean time between its ids counts as one step of all that run. */
 void proxy_note_last_id(struct proxy *proxy, const struct entry *entry)
 {
     const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
     if (steps > 0) {
-        struct engine_load load;
-        proxy_load(proxy, &load);
-        cost_observe(&proxy->cost, load.batch.running, load.batch.decode_kv_tokens,
-                     (double)(proxy->now_us - entry->since_us) / 1e6 / steps);
         guess_cached(proxy, &entry->stream, steps);
     }
-}
-
-static void count_prompt(const struct proxy_stream *stream, struct batch_load *load)
-{
-    const uint32_t tokens = proxy_stream_uncached(stream, stream->request.stream.ids_count);
-    load->queued_tokens += tokens;
-    load->queued_kv_tokens += cost_kv_tokens(stream->cached_tokens, tokens);
-    load->queued_by_size[batch_size_of(tokens)] += tokens;
 }
 
 /* From what was sent and what came back: a server's own metrics are older, and too costly to read every 100 ms. */
@@ -124,7 +138,11 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
 {
     struct batch_load *load = &out->batch;
     uint64_t blocks = 0;
-    *out = (struct engine_load){.step = proxy->step, .cost = proxy->cost.model};
+    *out = (struct engine_load){.step = proxy->step,
+                                .cost = intake_cost(&proxy->intake),
+                                .rested = rating_rested(&proxy->intake.rating),
+                                .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) : 0,
+                                .begun_handle = proxy->begun_handle};
     for (size_t i = 0; i < proxy->adapters.count; i++) {
         out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
     }
@@ -140,11 +158,11 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
         if (entry->first_end > 0) {
             load->decode_kv_tokens += tokens;
         } else {
-            count_prompt(&entry->stream, load);
+            intake_count(&proxy->intake, &entry->intake, load);
         }
     }
     LIST_FOR_EACH (node, &proxy->waiting) {
-        count_prompt(&entry_of(node)->stream, load);
+        intake_count(&proxy->intake, &entry_of(node)->intake, load);
     }
     load->waiting = (uint32_t)proxy->by_handle.count - load->running;
     load->blocks_total = (uint32_t)MIN_OF(proxy->info.pool_tokens / KV_BLOCK_TOKENS + 1, (uint64_t)UINT32_MAX);

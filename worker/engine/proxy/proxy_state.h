@@ -3,6 +3,7 @@
 #define SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
 
 #include "base/map.h"
+#include "sched/engine/intake.h"
 #include "sched/fair.h"
 #include "worker/engine/proxy/answer.h"
 #include "worker/engine/proxy/proxy.h"
@@ -15,11 +16,15 @@ struct entry {
     struct proxy_stream stream;
     uint64_t call; /* 0: none is open */
     struct answer answer;
+    struct intake_stream intake;
+    double turn;            /* among the tenants */
+    uint32_t found_tokens;  /* in the mirror, */
+    uint64_t found_us;      /* at that time */
     int data_rank;          /* where proxy_chooses_ranks */
     bool had_no_queue;      /* no other prompt was being computed when it was sent */
     uint32_t pulled_tokens; /* of its cached ones, those that it is to pull */
     uint32_t first_end;     /* the number of its ids after the first event that had some; 0: there was none */
-    uint64_t since_us;      /* of that event, or of its fault */
+    uint64_t since_us;      /* of its fault */
     struct error fault;
 };
 
@@ -34,13 +39,14 @@ struct proxy {
     uint64_t calls;                     /* the last number */
     struct map by_handle, by_call;      /* entries */
     struct list waiting, sent, faulted; /* entries */
-    struct fair_below below;            /* in tokens of prompts */
+    struct fair turns;                  /* in tokens of prompts, like the next */
+    struct fair_below below;
     struct list results, canary_results;
     size_t images_bytes; /* of all entries */
     struct buf body;     /* of the request that is being written */
     /* The question to the target. */
     enum target_question question;
-    uint64_t question_call, answered_us;
+    uint64_t question_call, asked_us, answered_us;
     uint32_t pulls_asked; /* that its answer will count */
     struct buf reply;
     /* LoRA adapters, which it loads and unloads one at a time. */
@@ -52,7 +58,8 @@ struct proxy {
     /* Progress. */
     uint64_t step, stalled_us;
     uint64_t canary_us; /* when the last request for one token was made */
-    struct cost cost;
+    struct intake intake;
+    uint64_t begun_handle;
 };
 
 static inline struct entry *entry_of(struct list *node)
@@ -66,12 +73,20 @@ static inline bool proxy_chooses_ranks(const struct proxy *proxy)
     return proxy->config.peers != NULL && proxy->config.data_ranks > 1;
 }
 
+/* A server that doesn't publish its load may be many behind one address, so nobody knows how much keeps it busy. */
+static inline bool proxy_knows_intake(const struct proxy *proxy)
+{
+    return target_path(proxy->target, TARGET_LOAD) != NULL;
+}
+
 /* proxy.c */
 uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank); /* with proxy->body */
 void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
 
 /* proxy_costs.c */
-void proxy_find_prefix(struct proxy *proxy, struct entry *entry); /* here or at a sibling, before it is sent */
+void proxy_find_prefix(struct proxy *proxy, struct entry *entry);  /* here or at a sibling, before it is sent */
+void proxy_guess_prefix(struct proxy *proxy, struct entry *entry); /* for the load and the rating, not for bills */
+void proxy_note_load(struct proxy *proxy);                         /* the server has published it */
 void proxy_note_first_ids(struct proxy *proxy, struct entry *entry);
 void proxy_note_last_id(struct proxy *proxy, const struct entry *entry);
 

@@ -60,6 +60,7 @@ struct proxy_stream {
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;
+    bool was_told_cached;      /* by the server */
     uint32_t image_tokens;     /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source; /* of its first call */
     uint64_t begun_us;

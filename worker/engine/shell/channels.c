@@ -80,6 +80,8 @@ static void forget_stream(struct shell *shell, struct shell_stream *stream)
 {
     CHECK(map_remove_u64(&shell->streams, stream->handle) == stream);
     gate_note(shell, stream, true);
+    shell->ended_us = loop_now_us(&shell->loop);
+    working_set_end(&shell->working_set, stream->conversation, stream->made, shell->ended_us);
     keep_end(&shell->keep, stream->handle, loop_now_us(&shell->loop));
     credits_end(&shell->credits, stream->router != NULL ? &stream->router->credits : NULL);
     mem_free(stream);
@@ -157,6 +159,9 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
         command->request.images = router->images;
         router->images = NULL;
     }
+    if (shell->info.vector_length == 0)
+        stream->conversation = working_set_begin(&shell->working_set, load_u32le(submit->cache_key.data), submit->ids,
+                                                 MIN_OF(submit->prompt_tokens, submit->ids_count), stream->came_us);
     log_submit(router, submit);
     keeps_begin(shell, submit, frame, stream->handle);
     CHECK(map_put_u64(&shell->streams, stream->handle, stream) == STATUS_OK); /* it holds more than there are places */
@@ -383,16 +388,15 @@ void shell_forget_routers(struct shell *shell)
 
 /* Reports. */
 
-/* The first of the router's submits that the load does not have in it: those are still on their way to the engine's
- * thread. */
-static uint64_t first_uncounted(const struct shell *shell, const struct shell_router *router)
+/* The first of the router's submits that came after the stream with this handle. */
+static uint64_t first_after(const struct shell *shell, const struct shell_router *router, uint64_t handle)
 {
     uint64_t uncounted = 0;
     size_t at = 0;
     void *value;
     while (map_next(&shell->streams, &at, NULL, &value)) {
         const struct shell_stream *stream = value;
-        uncounted += stream->router == router && stream->handle > shell->load_handle;
+        uncounted += stream->router == router && stream->handle > handle;
     }
     return router->credits.taken + 1 - MIN_OF(uncounted, router->credits.taken);
 }
@@ -409,6 +413,8 @@ static void send_load(struct shell *shell, struct shell_router *router)
         return;
     shell_send_held_events(shell, router);
     const struct pulls *pulls = shell->runner.pulls;
+    const bool has_rested = shell->streams.count == 0 && loop_now_us(&shell->loop) >= shell->ended_us + RATING_REST_US;
+    const struct cost_model *cost = has_rested ? &shell->load.rested : &shell->load.cost;
     const struct proto_load load = {.epoch = (uint64_t)shell->options.epoch,
                                     .incarnation = shell->incarnation,
                                     .step = shell->load.step,
@@ -418,9 +424,11 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                     .blocks_total = shell->load.batch.blocks_total,
                                     .blocks_used = shell->load.batch.blocks_used,
                                     .blocks_cached = shell->load.batch.blocks_cached,
-                                    .step_base_s = shell->load.cost.base_s,
-                                    .step_token_s = shell->load.cost.token_s,
-                                    .step_kv_token_s = shell->load.cost.kv_token_s,
+                                    .step_base_s = cost->base_s,
+                                    .step_token_s = cost->token_s,
+                                    .step_kv_token_s = cost->kv_token_s,
+                                    .decode_token_s = cost->decode_token_s,
+                                    .decode_kv_token_s = cost->decode_kv_token_s,
                                     .kv_sequence = router->kv_sequence,
                                     .draining = shell->phase != PROTO_ENGINE_READY,
                                     .failed = shell->phase == PROTO_ENGINE_FAILED,
@@ -431,7 +439,13 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                     .queued_kv_tokens = shell->load.batch.queued_kv_tokens,
                                     .decode_kv_tokens = shell->load.batch.decode_kv_tokens,
                                     .step_tokens = shell->load.prompt_room,
-                                    .submits_uncounted = first_uncounted(shell, router),
+                                    .submits_uncounted = first_after(shell, router, shell->load_handle),
+                                    .submits_unbegun = first_after(shell, router, shell->load.begun_handle),
+                                    .intake_tokens = shell->load.intake_tokens,
+                                    .conversations_room = shell->working.room_told,
+                                    .conversations_tenants = shell->working.tenants,
+                                    .conversations_tenants_count = shell->working.tenants_count,
+                                    .turn_tokens = shell->working.turn_tokens,
                                     .pull_token_s = shell->pull_token_s,
                                     .idle_ms = router->quiet.is_on ? QUIET_REPORT_MS : shell->idle_ms,
                                     .adapters = shell->load.adapters,

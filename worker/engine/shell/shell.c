@@ -326,6 +326,7 @@ static void on_load_due(struct loop_timer *timer)
     struct shell *shell = timer->context;
     shell_drop_late(shell);
     keep_pass(&shell->keep, loop_now_us(&shell->loop));
+    working_set_report(&shell->working_set, shell->info.pool_tokens, loop_now_us(&shell->loop), &shell->working);
     shell_end_timeline(shell);
     if (shell->idle_ms == 0 && may_idle(shell)) {
         shell->idle_ms = IDLE_LOAD_MS;
@@ -602,6 +603,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     map_init(&shell->routers, ROUTERS_MAX);
     map_init(&shell->streams, STREAMS_MAX);
     list_init(&shell->held);
+    working_set_init(&shell->working_set);
     keep_init(&shell->keep, KEEP_BYTES_MAX);
     credits_init(&shell->credits, (1 + WAITING_SHARE) * (uint32_t)options->streams);
     enum status status = read_files(shell, error);
@@ -660,6 +662,7 @@ void shell_close(struct shell *shell)
     bus_close(shell->bus);
     loop_close(&shell->loop);
     shell_forget_routers(shell);
+    working_set_free(&shell->working_set);
     keep_free(&shell->keep);
     mem_free(shell->tier_path);
     members_free(&shell->members);

@@ -25,13 +25,12 @@
 #include "sched/engine/credits.h"
 #include "sched/engine/keep.h"
 #include "sched/engine/quiet.h"
+#include "sched/engine/working_set.h"
 #include "worker/engine/compute/encoder/onnx_encoder.h"
 #include "worker/engine/proxy/images.h"
 #include "worker/engine/proxy/peers.h"
 #include "worker/engine/shell/runner.h"
 #include "worker/kinds/kind.h"
-
-enum { WAITING_SHARE = 4 }; /* streams that wait for the batch, for each that may run in it */
 
 struct shell_options {
     const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu,
@@ -74,12 +73,13 @@ struct shell_stream {
     struct shell_router *router; /* NULL: its channel has closed, nobody is told any more */
     uint64_t stream, attempt;    /* the router's names of it */
     uint64_t came_us;
-    bool cancelled;    /* nobody wants it, as far as the loop has heard */
-    bool alone;        /* a suspect: nothing else begins until it has made ALONE_TOKENS (gate.c) */
-    bool is_announced; /* … and its router has been told that its turn has come */
-    bool has_passed;   /* the gate */
-    uint32_t made;     /* tokens */
-    uint64_t until_us; /* nobody waits longer for the first one; 0: any time */
+    uint64_t conversation; /* in the working set */
+    bool cancelled;        /* nobody wants it, as far as the loop has heard */
+    bool alone;            /* a suspect: nothing else begins until it has made ALONE_TOKENS (gate.c) */
+    bool is_announced;     /* … and its router has been told that its turn has come */
+    bool has_passed;       /* the gate */
+    uint32_t made;         /* tokens */
+    uint64_t until_us;     /* nobody waits longer for the first one; 0: any time */
 };
 
 /* What the engine has computed since its start. */
@@ -140,11 +140,14 @@ struct shell {
     struct map streams;                   /* by handle */
     struct credits credits;               /* who may send how many more */
     struct keep keep;                     /* streams that another router may ask for */
-    uint64_t ready_us;                    /* since when */
-    bool has_siblings;                    /* other replicas of the model serve */
-    uint64_t alone;                       /* handle of the suspect that runs; 0: none */
-    struct list held;                     /* submits that wait for its end */
-    const struct model_desc *desc;        /* the engine's, like the next; NULL until ready */
+    struct working_set working_set;
+    struct working_set_report working; /* as of the last tick */
+    uint64_t ended_us;                 /* the last stream */
+    uint64_t ready_us;                 /* since when */
+    bool has_siblings;                 /* other replicas of the model serve */
+    uint64_t alone;                    /* handle of the suspect that runs; 0: none */
+    struct list held;                  /* submits that wait for its end */
+    const struct model_desc *desc;     /* the engine's, like the next; NULL until ready */
     struct grammar_maker *grammars;
     size_t binds;              /* under way */
     struct inflight compiling; /* while there are any */

@@ -56,6 +56,7 @@ static void a_slow_request_shows_its_waits_and_replicas_while_open_and_after(voi
     lab_pass(lab, 500000);
     lab_encode(lab);
     assert_int_equal(ASK(lab, .only_slow = true).requests_count, 0);
+    lab->engines[1 - lab_where(lab, request)].queued_tokens = 10000; /* or the stream would be taken there */
     lab_pass(lab, 3000000);
     assert_int_equal(ASK(lab, .only_slow = true).requests_count, 1);
     struct proto_request_record one = take(lab);

@@ -65,7 +65,7 @@ static struct model *model_new(struct prefix_kinds kinds, uint32_t blocks, uint3
                                           .end_ids_count = 1};
     model->batch = batch_new(&model->config);
     model->pool = mem_alloc_array(blocks, sizeof(*model->pool));
-    cost_init(&model->cost, (struct cost_model){0.001, 0.001, 1e-6});
+    cost_init(&model->cost, (struct cost_model){.base_s = 0.001, .token_s = 0.001, .kv_token_s = 1e-6});
     return model;
 }
 

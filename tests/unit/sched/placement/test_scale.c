@@ -150,6 +150,17 @@ static void replicas_that_do_less_than_they_promise_get_help(void **state)
     assert_int_equal(size_from(2), 1);
 }
 
+static void held_conversations_are_demand(void **state)
+{
+    (void)state;
+    struct scale_sample sample = {.requests = 5, .prefill_s = 1.2, .serving = {3}, .waiting = 20};
+    observe(60, sample);
+    assert_int_equal(size_from(3), 3);
+    sample.held = 20;
+    observe(3, sample);
+    assert_int_equal(size_from(3), 4);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -158,6 +169,7 @@ int main(void)
         cmocka_unit_test_setup(nothing_shrinks_before_a_whole_window_without_a_gap, begin),
         cmocka_unit_test_setup(queued_and_refused_requests_are_work, begin),
         cmocka_unit_test_setup(streams_keep_a_fifth_of_memory_and_slots_free, begin),
+        cmocka_unit_test_setup(held_conversations_are_demand, begin),
         cmocka_unit_test_setup(roles_are_sized_apart, begin),
         cmocka_unit_test_setup(headroom_follows_the_late_requests_within_its_bounds, begin),
         cmocka_unit_test_setup(replicas_that_do_less_than_they_promise_get_help, begin),

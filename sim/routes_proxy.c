@@ -1,0 +1,77 @@
+/* sim/routes_proxy: a simulated replica as another project's server behind worker/engine/proxy. Its sched/engine/intake gets only what
+ * a proxy sees: the prompts that it sends, the ids that come back, and the published length of the server's queue. */
+#include "sim/routes_state.h"
+
+#define ASK_EVERY_S    0.25
+#define WAITING_OF(at) LIST_ENTRY(at, struct sending, in_proxy)
+
+/* By the server's KV events. */
+static void find_prefix(const struct sim *sim, struct sending *sending)
+{
+    const struct route_prefix *held = &sim->replicas[sending->replica].held;
+    struct pending *pending = sim->requests[sending->index].pending;
+    const uint32_t tokens = sim->trace->requests[sending->index].prompt_tokens;
+    uint64_t cached = 0;
+    route_prefix_match(&held, 1, &pending->chain, pending->ids, tokens, sim_no_key, sim_no_key, &cached);
+    intake_find(&sending->intake, tokens, (uint32_t)cached);
+}
+
+void routes_proxy_take(struct sim *sim, struct sending *sending)
+{
+    struct replica *replica = &sim->replicas[sending->replica];
+    find_prefix(sim, sending);
+    sending->turn =
+        fair_enter(&replica->turns, sim->requests[sending->index].pending->hold.tenant, sending->intake.tokens);
+    struct list *at = &replica->in_proxy;
+    while (at->prev != &replica->in_proxy && WAITING_OF(at->prev)->turn > sending->turn) {
+        at = at->prev;
+    }
+    list_insert_before(at, &sending->in_proxy);
+    routes_proxy_send(sim, replica);
+}
+
+/* The other policies have no proxy that would keep a prompt back. */
+void routes_proxy_send(struct sim *sim, struct replica *replica)
+{
+    intake_tick(&replica->intake, sim_now_us(sim));
+    LIST_FOR_EACH (node, &replica->in_proxy) {
+        struct sending *sending = WAITING_OF(node);
+        if ((sim->policy == POLICY_SHOAL && !intake_wants(&replica->intake)) || !routes_submit(sim, sending)) {
+            return;
+        }
+        list_remove(node);
+        find_prefix(sim, sending);
+        routes_begun(sim, sending);
+        fair_serve(&replica->turns, sending->turn);
+        intake_sent(&replica->intake, &sending->intake, sim_now_us(sim));
+    }
+}
+
+/* `report` comes with the server's own numbers. */
+void routes_proxy_report(struct sim *sim, struct replica *replica, struct route_report *report)
+{
+    struct batch_load load = {0};
+    if (sim->now_s >= replica->asked_s + ASK_EVERY_S) {
+        replica->asked_s = sim->now_s;
+        intake_published(&replica->intake, (uint32_t)(report->streams - report->decode_streams), sim_now_us(sim));
+        LIST_FOR_EACH (node, &replica->intake.prompts) {
+            find_prefix(sim, LIST_ENTRY(node, struct sending, intake.node));
+        }
+    }
+    routes_proxy_send(sim, replica);
+    LIST_FOR_EACH (node, &replica->sendings) {
+        struct sending *sending = LIST_ENTRY(node, struct sending, node);
+        if (sending->intake.state == INTAKE_DECODING) {
+            load.running++;
+        } else if (!sending->is_cancelled) {
+            intake_count(&replica->intake, &sending->intake, &load);
+        }
+    }
+    *report = (struct route_report){.queued_tokens = load.queued_tokens,
+                                    .queued_kv_tokens = load.queued_kv_tokens,
+                                    .streams = replica->streams,
+                                    .decode_streams = load.running + !list_empty(&replica->intake.prompts),
+                                    .decode_kv_tokens = report->decode_kv_tokens,
+                                    .intake_tokens = intake_tokens(&replica->intake),
+                                    .cost = intake_cost(&replica->intake)};
+}

@@ -1,0 +1,194 @@
+/* Promises of holding: a replica gets what keeps it busy, the rest goes to whichever is free first, nobody fails for having waited here
+ * instead of there, and only the tenants of running conversations wait for the caches. */
+#include <stdio.h>
+
+#include "tests/unit/router/lab.h"
+
+#define LONG "0123456789012345678901234567890123456789"
+
+enum { SECOND_US = 1000000, BATCH = 2 };
+
+/* One prompt keeps each engine busy. */
+static struct lab *lab_that_holds(size_t engines)
+{
+    struct lab *lab = lab_new(engines);
+    for (size_t i = 0; i < engines; i++) {
+        lab_down(lab, i);
+        lab->engines[i].intake_tokens = 30;
+        lab->engines[i].batch_streams = BATCH;
+        lab->engines[i].running = 1;
+        lab_up(lab, i);
+    }
+    lab_pass(lab, 3 * (uint64_t)SECOND_US);
+    return lab;
+}
+
+static uint64_t ask(struct lab *lab, const char *key, const char *prompt)
+{
+    char body[300];
+    (void)snprintf(body, sizeof(body), "{\"model\":\"m\",\"prompt\":\"%s\",\"max_tokens\":1,\"stream\":true}", prompt);
+    return lab_request(lab, "POST", "/v1/completions", key, body);
+}
+
+static void answer(struct lab *lab, uint64_t request)
+{
+    const size_t engine = lab_where(lab, request);
+    assert_int_not_equal(engine, LAB_ENGINES);
+    lab_tokens(lab, engine, request, 0, "x");
+    lab_finished(lab, engine, request, PROTO_FINISH_LENGTH, 0);
+    assert_true(said(lab, request, "\"length\""));
+}
+
+static void held_streams_go_in_order_to_the_replica_that_is_free(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(2);
+    const uint64_t stuck = ask(lab, "sk-1", LONG), first = ask(lab, "sk-1", LONG);
+    for (int i = 0; i < 6; i++) {
+        assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
+    }
+    for (uint64_t request = first; request <= first + 6; request++) {
+        assert_int_equal(lab_where(lab, request), 1 - lab_where(lab, stuck));
+        assert_int_equal(lab_where(lab, request + 1), LAB_ENGINES);
+        answer(lab, request);
+    }
+    lab_free(lab);
+}
+
+static void another_tenant_and_a_shorter_prompt_are_not_held_behind_long_ones(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(1);
+    (void)ask(lab, "sk-1", LONG);
+    assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
+    assert_int_equal(lab_where(lab, ask(lab, "sk-2", LONG)), 0);
+    assert_int_equal(lab_where(lab, ask(lab, "sk-1", "ab")), 0);
+    lab_free(lab);
+}
+
+static void as_many_outlast_the_timeout_as_the_engine_has_places(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(1);
+    const uint64_t first = ask(lab, "sk-1", LONG), places = 5 * BATCH - 1; /* the last is left to other tenants */
+    for (int i = 0; i < 20; i++) {
+        (void)ask(lab, "sk-1", LONG);
+    }
+    lab_pass(lab, 100 * (uint64_t)SECOND_US);
+    assert_int_equal(lab->engines[0].submits_count, 1);
+    assert_int_equal(lab_of(lab, first + places)->status, 503);
+    for (uint64_t request = first; request < first + places; request++) {
+        assert_true(said(lab, request, ": keep-alive"));
+        answer(lab, request);
+    }
+    lab_free(lab);
+}
+
+static void a_held_stream_times_out_once_its_replicas_are_gone(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(1);
+    (void)ask(lab, "sk-1", LONG);
+    const uint64_t held = ask(lab, "sk-1", LONG);
+    lab_view(lab, 0, PROTO_REPLICA_READY);
+    lab_pass(lab, 31 * (uint64_t)SECOND_US);
+    assert_int_equal(lab_of(lab, held)->status, 503);
+    lab_free(lab);
+}
+
+static void a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(2);
+    lab->engines[0].submits_unbegun = lab->engines[1].submits_unbegun = 1;
+    const uint64_t request = ask(lab, "sk-1", LONG);
+    const size_t first = lab_where(lab, request);
+    lab_pass(lab, 800000);
+    assert_int_equal(lab_where(lab, request), 1 - first);
+    assert_int_equal(lab->engines[first].cancelled_stream, request);
+    lab_pass(lab, 20 * (uint64_t)SECOND_US);
+    assert_int_equal(lab_metric(lab, "shoal_streams_taken_back_total"), 3);
+    assert_int_equal(lab_metric(lab, "shoal_streams_restarted_total"), 0);
+    answer(lab, request);
+    lab_free(lab);
+}
+
+static void a_stream_that_may_hang_its_replica_is_not_taken_to_the_next(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(2);
+    const uint64_t request = ask(lab, "sk-1", LONG);
+    const size_t first = lab_where(lab, request);
+    lab->engines[first].stands_still = true;
+    lab_pass(lab, 5 * (uint64_t)SECOND_US);
+    assert_int_equal(lab_where(lab, request), first);
+    lab->engines[first].stands_still = false;
+    lab_pass(lab, SECOND_US);
+    assert_int_equal(lab_where(lab, request), 1 - first);
+    lab_free(lab);
+}
+
+/* The first tenant's conversations fill both replicas. One of them, on the first, began with LONG. */
+static struct lab *lab_with_full_caches(void)
+{
+    struct lab *lab = lab_that_holds(2);
+    answer(lab, ask(lab, "sk-1", LONG));
+    lab_stored(lab, 0, lab_last(lab, 0), 0, 2);
+    for (size_t i = 0; i < 2; i++) {
+        lab->engines[i].conversations_room = 1;
+        lab->engines[i].conversations_tenant = load_u32le(lab_last(lab, 0)->cache_key);
+        lab_load(lab, i, false);
+    }
+    return lab;
+}
+
+static void new_conversations_wait_for_room_and_take_it_one_by_one(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_full_caches();
+    const uint64_t first = ask(lab, "sk-1", "a" LONG), second = ask(lab, "sk-1", "b" LONG);
+    answer(lab, ask(lab, "sk-1", LONG LONG));
+    answer(lab, ask(lab, "sk-2", "a" LONG));
+    lab_pass(lab, 40 * (uint64_t)SECOND_US);
+    assert_int_equal(lab_where(lab, first), LAB_ENGINES);
+    lab->engines[1].conversations_room = 2;
+    lab_pass(lab, 200000);
+    assert_int_equal(lab_where(lab, first), 1);
+    assert_int_equal(lab_where(lab, second), LAB_ENGINES);
+    lab->engines[1].conversations_room = 1;
+    lab_load(lab, 1, false);
+    answer(lab, first);
+    lab_pass(lab, 19 * (uint64_t)SECOND_US);
+    assert_int_equal(lab_where(lab, second), LAB_ENGINES);
+    lab_pass(lab, SECOND_US);
+    answer(lab, second);
+    lab_free(lab);
+}
+
+static void a_client_with_a_timeout_is_held_for_half_of_it(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_full_caches();
+    lab->timeout_ms = "4000";
+    const uint64_t request = ask(lab, "sk-1", "a" LONG);
+    lab_pass(lab, 1900000);
+    assert_int_equal(lab_where(lab, request), LAB_ENGINES);
+    lab_pass(lab, 200000);
+    answer(lab, request);
+    lab_free(lab);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(held_streams_go_in_order_to_the_replica_that_is_free),
+        cmocka_unit_test(another_tenant_and_a_shorter_prompt_are_not_held_behind_long_ones),
+        cmocka_unit_test(as_many_outlast_the_timeout_as_the_engine_has_places),
+        cmocka_unit_test(a_held_stream_times_out_once_its_replicas_are_gone),
+        cmocka_unit_test(a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often),
+        cmocka_unit_test(a_stream_that_may_hang_its_replica_is_not_taken_to_the_next),
+        cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
+        cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

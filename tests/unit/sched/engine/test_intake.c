@@ -1,0 +1,96 @@
+/* Promises of judging a server from outside: one that always has a queue is measured, and one that works on many prompts at once is
+ * not starved. */
+#include "sched/engine/intake.h"
+#include "tests/unit/sched/support.h"
+
+enum { STREAMS = 256, TOKENS = 5000, TICK_US = 50000 };
+
+/* It computes up to `lanes` prompts side by side, and each answer is one token. */
+static struct server {
+    struct intake intake;
+    struct intake_stream streams[STREAMS];
+    double done[STREAMS];
+    unsigned first, end, lanes;
+    uint64_t now_us;
+} server;
+
+static void open_server(unsigned lanes)
+{
+    server = (struct server){.lanes = lanes, .now_us = 1};
+    intake_init(&server.intake);
+}
+
+/* It is sent what it wants, but has at least `queue` prompts. Returns how many it has answered. */
+static unsigned serve(unsigned seconds, double prompt_s, unsigned queue)
+{
+    const unsigned before = server.first;
+    for (unsigned tick = 0; tick < seconds * (1000000 / TICK_US); tick++) {
+        while (server.end - server.first < queue || intake_wants(&server.intake)) {
+            assert_true(server.end - server.first < STREAMS);
+            server.done[server.end % STREAMS] = 0;
+            intake_find(&server.streams[server.end % STREAMS], TOKENS, 0);
+            intake_sent(&server.intake, &server.streams[server.end++ % STREAMS], server.now_us);
+        }
+        intake_tick(&server.intake, server.now_us += TICK_US);
+        const unsigned begun_end = MIN_OF(server.end, server.first + server.lanes);
+        if (tick % 5 == 0) {
+            intake_published(&server.intake, server.end - begun_end, server.now_us);
+        }
+        for (unsigned i = server.first; i < begun_end; i++) {
+            if ((server.done[i % STREAMS] += TICK_US / 1e6 / prompt_s) > 0.999) {
+                intake_ids(&server.intake, &server.streams[i % STREAMS], TOKENS, 1, server.now_us);
+                intake_left(&server.intake, &server.streams[server.first++ % STREAMS], server.now_us);
+            }
+        }
+    }
+    return server.first - before;
+}
+
+static unsigned rated_ms(void)
+{
+    const struct cost_model cost = intake_cost(&server.intake);
+    return (unsigned)(1000 * cost_prefill_s(&cost, 0, TOKENS));
+}
+
+static void a_server_that_always_has_a_queue_is_measured(void **state)
+{
+    (void)state;
+    open_server(1);
+    (void)serve(10, 0.25, 50);
+    assert_in_range(rated_ms(), 200, 300);
+    (void)serve(10, 2.5, 50);
+    assert_in_range(rated_ms(), 2000, 3000);
+    (void)serve(10, 0.25, 50);
+    assert_in_range(rated_ms(), 200, 300);
+}
+
+static void a_server_that_finishes_nothing_is_rated_slow_meanwhile(void **state)
+{
+    (void)state;
+    open_server(1);
+    (void)serve(10, 0.5, 0);
+    assert_int_equal(serve(10, 500, 0), 0);
+    assert_true(rated_ms() > 3000);
+    assert_in_range(server.end - server.first, 1, 3);
+}
+
+static void a_server_gets_what_keeps_all_its_lanes_busy(void **state)
+{
+    (void)state;
+    for (unsigned lanes = 1; lanes <= 32; lanes *= 2) {
+        open_server(lanes);
+        (void)serve(5, 1, 0);
+        assert_in_range(100 * serve(100, 1, 0), 9800 * lanes, 10100 * lanes);
+        assert_in_range(server.end - server.first, 1, 3 * lanes);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_server_that_always_has_a_queue_is_measured),
+        cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
+        cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
