@@ -7,6 +7,8 @@
 #include "base/input/input.h"
 #include "base/options/nearest.h"
 
+#define NO_BREAK "\u00a0"
+
 static const char blanks[] = " \t";
 
 void opts_file_blame(const char *path, unsigned line, struct error *error)
@@ -22,6 +24,20 @@ static char *trim(char *text)
     return text + strspn(text, blanks);
 }
 
+/* One inside a value, a comment or quotes may be meant. */
+static bool has_false_space(const char *text)
+{
+    const size_t length = strlen(text);
+    return strncmp(text, NO_BREAK, 2) == 0 || (length >= 2 && strcmp(text + length - 2, NO_BREAK) == 0) ||
+           strstr(text, NO_BREAK "#") != NULL;
+}
+
+static enum status refuse_false_space(struct error *error)
+{
+    return error_set(error, STATUS_INVALID,
+                     "the line has a no-break space (U+00A0), as copied from a web page: replace it with a space");
+}
+
 /* Without the quotes around it and the comment behind it. */
 static enum status take_value(const char *key, char **value, struct error *error)
 {
@@ -31,6 +47,8 @@ static enum status take_value(const char *key, char **value, struct error *error
         if (end == NULL)
             return error_set(error, STATUS_INVALID, "the value of %s has no closing %c", key, *text);
         const char *rest = end + 1 + strspn(end + 1, blanks);
+        if (*rest != '#' && has_false_space(rest))
+            return refuse_false_space(error);
         if (*rest != '\0' && *rest != '#')
             return error_set(error, STATUS_INVALID, "the value of %s continues after its closing %c", key, *text);
         *end = '\0';
@@ -44,6 +62,8 @@ static enum status take_value(const char *key, char **value, struct error *error
         }
     }
     *value = trim(text);
+    if (has_false_space(*value))
+        return refuse_false_space(error);
     return **value != '\0' ? STATUS_OK
                            : error_set(error, STATUS_INVALID,
                                        "%s has no value: remove the line to use the default, or write \"\"", key);
@@ -71,11 +91,15 @@ static enum status take_line(const struct opts *opts, char *line, unsigned numbe
     if (*line == '\0' || *line == '#')
         return STATUS_OK;
     char *equals = strchr(line, '=');
+    if (equals == NULL && has_false_space(line))
+        return refuse_false_space(error);
     if (equals == NULL || equals == line)
         return error_set(error, STATUS_INVALID, "\"%.80s\" is not KEY = VALUE", line);
     *equals = '\0';
     char *value = equals + 1 + strspn(equals + 1, blanks);
     const char *key = trim(line);
+    if (has_false_space(key))
+        return refuse_false_space(error);
     size_t at = 0;
     while (at < keys_count(opts) && strcmp(opts->entries[at].name, key) != 0)
         at++;

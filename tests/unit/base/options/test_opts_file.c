@@ -16,6 +16,8 @@
 #include "base/file.h"
 #include "base/options/opts.h"
 
+#define NO_BREAK ":1: the line has a no-break space (U+00A0), as copied from a web page: replace it with a space"
+
 struct settings {
     const char *name, *listen;
     int64_t port;
@@ -137,6 +139,11 @@ static void mistakes_name_their_line(void **state)
         {"log-level = loud", ":1: log-level must be one of debug|info|warn, not \"loud\""},
         {"port = 1\nname = a\nport = 2", ":3: port is already set on line 1"},
         {"name = \"a", ":1: the value of name has no closing \""},
+        {"name =\u00a0x", NO_BREAK},
+        {"name\u00a0= x", NO_BREAK},
+        {"name = x\u00a0# why", NO_BREAK},
+        {"name = 'x'\u00a0", NO_BREAK},
+        {"\u00a0# why", NO_BREAK},
         {"name = 'a' b", ":1: the value of name continues after its closing '"},
         {"name = a\nlisten = nowhere", ":2: listen is nowhere"}, /* by the table's own check */
     };
