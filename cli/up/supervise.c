@@ -23,6 +23,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/os/host_memory.h"
+#include "base/os/log_file.h"
 #include "base/os/module.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
@@ -40,7 +41,8 @@ enum {
     CHILDREN_MAX = HOME_COORDINATORS_MAX + HOME_NODES_MAX + HOME_ROUTERS_MAX,
     CHILD_ARGS_MAX = 44 + 8 * HOME_LIST_MAX + HOSTS_WORDS_MAX,
     TICK_MS = 50,
-    TARGETS_EVERY_US = 1000000,
+    FILES_EVERY_US = 1000000,
+    UP_LOG_BYTES_MAX = 32 << 20,
     BACKOFF_FIRST_US = 100000,
     BACKOFF_MAX_US = 800000, /* an agent that dies twice running is back before its node counts as down */
     LISTENS_US = 2000000,    /* who lives for so long got its port */
@@ -86,7 +88,7 @@ struct supervisor {
     uint64_t stopping_since_us;
     struct ending ending; /* of what the children have left */
     uint64_t leftovers_since_us;
-    uint64_t targets_us;
+    uint64_t files_us;
 };
 
 struct supervise_options {
@@ -132,15 +134,35 @@ static void write_children(struct supervisor *supervisor)
 }
 
 /* Where their metrics are is known when they listen, and changes with every start. */
-static void write_targets(struct supervisor *supervisor, uint64_t now_us)
+static void write_targets(const struct supervisor *supervisor)
 {
     struct error error;
-    if (now_us - supervisor->targets_us < TARGETS_EVERY_US || folder_is_gone(supervisor)) {
-        return;
-    }
-    supervisor->targets_us = now_us;
     if (targets_save(supervisor->dir, &supervisor->up, &supervisor->hosts, &error) != STATUS_OK) {
         LOG_E("supervisor", "targets_unwritable", "detail=%s", log_quoted(error.text));
+    }
+}
+
+static void cut_log(const struct supervisor *supervisor, const char *name)
+{
+    char log_name[48];
+    snprintf(log_name, sizeof(log_name), "%s.log", name);
+    char *path = home_path(supervisor->dir, "logs", log_name);
+    if (!log_file_cut(path, UP_LOG_BYTES_MAX)) {
+        LOG_W("supervisor", "output_not_kept", "name=%s errno=\"%m\"", name);
+    }
+    mem_free(path);
+}
+
+static void tick_files(struct supervisor *supervisor, uint64_t now_us)
+{
+    if (now_us - supervisor->files_us < FILES_EVERY_US || folder_is_gone(supervisor)) {
+        return;
+    }
+    supervisor->files_us = now_us;
+    write_targets(supervisor);
+    cut_log(supervisor, "supervisor");
+    for (size_t i = 0; i < supervisor->children_count; i++) {
+        cut_log(supervisor, supervisor->children[i].name);
     }
 }
 
@@ -546,7 +568,7 @@ static void tick(struct loop_timer *timer)
     watch_folder(supervisor);
     if (!supervisor->stopping) {
         tick_running(supervisor, now_us);
-        write_targets(supervisor, now_us);
+        tick_files(supervisor, now_us);
     } else if (tick_stopping(supervisor, now_us) && end_leftovers(supervisor, now_us)) {
         loop_stop(&supervisor->loop);
     }

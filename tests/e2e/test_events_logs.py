@@ -104,6 +104,14 @@ def test_read_access_gets_events_but_no_logs(cluster, tmp_path):
         assert (refused.returncode, refused.stdout) == (1, "") and "this needs operate" in refused.stderr
 
 
+def test_shoal_up_cuts_a_programs_long_log(cluster):
+    output = cluster.folder / "logs/r1.log"
+    earlier = output.read_bytes()
+    with open(output, "ab") as router:
+        router.write((b"x" * 999 + b"\n") * 34000 + earlier)
+    wait_for("the cut", lambda: 1000000 < output.stat().st_size < 2 << 20 and earlier in output.read_bytes())
+
+
 def test_without_systemd_a_long_log_is_cut_to_its_end(cluster, dave):
     output = cluster.folder / "n1/jobs/chat_1/engine.log"
     with open(output, "ab") as server:

@@ -19,6 +19,7 @@
 #include "base/log.h"
 #include "base/log_tail.h"
 #include "base/mem.h"
+#include "base/os/log_file.h"
 #include "base/utc.h"
 #include "proto/relay.h"
 #include "worker/agent/shell/shell.h"
@@ -153,17 +154,12 @@ static bool forward(const struct shell *shell, const char *job)
 
 static void cut_if_long(const struct shell *shell, const char *job)
 {
-    const struct job_file log = open_file(shell, job, "engine.log", O_RDWR | O_APPEND);
-    if (log.end > ENGINE_LOG_BYTES_MAX) {
-        uint8_t *data = mem_alloc(LOG_TAIL_BYTES);
-        struct bytes tail = read_at(log, log.end - LOG_TAIL_BYTES, data, LOG_TAIL_BYTES);
-        (void)take_line(&tail);
-        if (ftruncate(log.fd, 0) == 0 && !file_write_all(log.fd, tail)) {
-            LOG_W("agent", "output_not_kept", "job=%s errno=\"%m\"", job);
-        }
-        mem_free(data);
+    char *folder = shell_job_folder(shell, job), *path = file_join(folder, "engine.log");
+    if (!log_file_cut(path, ENGINE_LOG_BYTES_MAX)) {
+        LOG_W("agent", "output_not_kept", "job=%s errno=\"%m\"", job);
     }
-    close_file(log);
+    mem_free(path);
+    mem_free(folder);
 }
 
 void shell_logs_tick(struct shell *shell)
