@@ -46,7 +46,7 @@ static enum status fail(struct error *error, const char *what, const char *path)
  * whatever isn't a regular file. */
 static int open_read(const char *path, bool regular, struct stat *info, enum status *status, struct error *error)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | (regular ? O_NONBLOCK : 0)); /* a FIFO would block */
     if (fd < 0) {
         *status = fail(error, "open", path);
         return -1;

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "model/ends.h"
 #include "model/features.h"
+#include "model/folder.h"
 #include "model/onnx.h"
 #include "model/owner.h"
 #include "model/scales.h"
@@ -129,7 +130,7 @@ enum status desc_map(struct model_desc *desc, const char *path, struct bytes *ou
     ARRAY_RESERVE(owner->maps, owner->maps_capacity, owner->maps_count + 1);
     owner->maps[owner->maps_count++] = map;
     *out = bytes_of(map.data, map.length);
-    return STATUS_OK;
+    return model_folder_check_lfs(path, *out, error);
 }
 
 const char *desc_text(struct model_desc *desc, struct bytes text)

@@ -13,6 +13,7 @@
 #include "base/input/input.h"
 #include "base/mem.h"
 #include "model/family.h"
+#include "model/folder.h"
 #include "model/formats/module_pattern.h"
 #include "model/formats/safetensors.h"
 #include "model/gguf.h"
@@ -343,7 +344,7 @@ static enum status read_folder(const char *path, struct buf *config, struct buf 
 {
     char *config_path = file_join(path, CONFIG_FILE), *weights_path = file_join(path, WEIGHTS_FILE);
     char *pickle_path = file_join(path, "adapter_model.bin");
-    enum status status = file_read(config_path, CONFIG_BYTES_MAX, config, error);
+    enum status status = model_folder_read(path, CONFIG_FILE, CONFIG_BYTES_MAX, config, error);
     if (status == STATUS_OK && config->length == 0) {
         status = error_set(error, STATUS_INVALID, "%s is empty", config_path);
     } else if (status == STATUS_OK && !file_exists(weights_path) && file_exists(pickle_path)) {

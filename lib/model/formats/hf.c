@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "model/builtin_templates.h"
 #include "model/ends.h"
+#include "model/folder.h"
 #include "model/formats/advice.h"
 #include "model/formats/config.h"
 #include "model/formats/pooling.h"
@@ -26,24 +27,29 @@
 
 enum { CONFIG_BYTES_MAX = 16 << 20, TEMPLATE_BYTES_MAX = 1 << 20 };
 
-/* The text of folder/name, decoded; *found is false when the file isn't there. */
-static enum status read_text(const char *folder, const char *name, size_t bytes_max, struct buf *out, bool *found,
-                             struct error *error)
-{
-    char *path = file_join(folder, name);
-    *found = file_exists(path);
-    enum status status = *found ? input_read(path, bytes_max, out, error) : STATUS_OK;
-    mem_free(path);
-    return status;
-}
-
+/* *found is false when the file isn't there. */
 static enum status read_binary(const char *folder, const char *name, size_t bytes_max, struct buf *out, bool *found,
                                struct error *error)
 {
     char *path = file_join(folder, name);
     *found = file_exists(path);
-    enum status status = *found ? file_read(path, bytes_max, out, error) : STATUS_OK;
+    enum status status = *found ? model_folder_read(folder, name, bytes_max, out, error) : STATUS_OK;
     mem_free(path);
+    return status;
+}
+
+/* The same, decoded. */
+static enum status read_text(const char *folder, const char *name, size_t bytes_max, struct buf *out, bool *found,
+                             struct error *error)
+{
+    enum status status = read_binary(folder, name, bytes_max, out, found, error);
+    if (status != STATUS_OK || !*found)
+        return status;
+    status = input_decode(out, error);
+    if (status == STATUS_OK)
+        status = input_check_utf8(buf_bytes(out), error);
+    if (status != STATUS_OK)
+        error_prefix(error, "%s/%s", folder, name);
     return status;
 }
 
@@ -69,7 +75,7 @@ static enum status read_value(const char *folder, const char *name, enum json_ki
     *out = NULL;
     buf_init(&text, bytes_max);
     if (file_exists(path)) {
-        status = file_read(path, bytes_max, &text, error);
+        status = model_folder_read(folder, name, bytes_max, &text, error);
         if (status == STATUS_OK)
             status = input_json(buf_bytes(&text), out, error);
         if (status == STATUS_OK && json_kind(*out) != kind)
@@ -167,19 +173,15 @@ static enum status read_template(const struct json *value, struct model_desc *de
 static enum status load_template_file(const char *folder, const char *file, enum template_name name,
                                       struct model_desc *desc, struct error *error)
 {
-    char *path = file_join(folder, file);
     struct buf text;
-    enum status status = STATUS_OK;
+    bool found;
     buf_init(&text, TEMPLATE_BYTES_MAX);
-    if (file_exists(path)) {
-        if (name == TEMPLATE_DEFAULT)
-            desc->tool_template = NULL; /* the field's others go with its default */
-        status = input_read(path, TEMPLATE_BYTES_MAX, &text, error);
-        if (status == STATUS_OK)
-            status = keep_template(name, buf_bytes(&text), desc, error);
-    }
+    enum status status = read_text(folder, file, TEMPLATE_BYTES_MAX, &text, &found, error);
+    if (found && name == TEMPLATE_DEFAULT)
+        desc->tool_template = NULL; /* the field's others go with its default */
+    if (found && status == STATUS_OK)
+        status = keep_template(name, buf_bytes(&text), desc, error);
     buf_free(&text);
-    mem_free(path);
     return status;
 }
 
@@ -302,11 +304,35 @@ static enum status load_rest(const char *folder, const struct model_options *opt
     return status == STATUS_OK ? desc_check_vocab(desc, error) : status;
 }
 
+/* A file was not found. The reason may be that the folder is models--OWNER--NAME of a Hugging Face cache. */
+static enum status name_snapshot(const char *folder, struct error *error)
+{
+    char *snapshots = file_join(folder, "snapshots"), *config = file_join(folder, "config.json");
+    struct file_names names = file_list(snapshots);
+    struct buf commit;
+    size_t chosen = 0;
+    buf_init(&commit, 64);
+    if (model_folder_read(folder, "refs/main", commit.max, &commit, NULL) == STATUS_OK) {
+        for (size_t i = 0; i < names.count; i++)
+            chosen = bytes_is(bytes_trim(buf_bytes(&commit), BYTES_BLANKS), names.items[i]) ? i : chosen;
+    }
+    enum status status = STATUS_NOT_FOUND;
+    if (names.count > 0 && !file_exists(config))
+        status = error_set(error, STATUS_INVALID, "this is a cache folder, not a model: give its snapshot, %s/%s",
+                           snapshots, names.items[chosen]);
+    buf_free(&commit);
+    file_names_free(&names);
+    mem_free(config);
+    mem_free(snapshots);
+    return status;
+}
+
 enum status hf_load(const char *folder, const struct model_options *options, struct model_desc *desc,
                     struct error *error)
 {
-    const enum status status = load_config(folder, options, desc, error);
-    return status == STATUS_OK ? load_rest(folder, options, desc, error) : status;
+    enum status status = load_config(folder, options, desc, error);
+    status = status == STATUS_OK ? load_rest(folder, options, desc, error) : status;
+    return status == STATUS_NOT_FOUND ? name_snapshot(folder, error) : status;
 }
 
 static enum status load_onnx_config(const char *folder, const struct model_options *options, struct model_desc *desc,

@@ -9,6 +9,7 @@
 #include "base/format.h"
 #include "base/input/input.h"
 #include "base/mem.h"
+#include "model/folder.h"
 #include "model/formats/safetensors.h"
 #include "model/owner.h"
 #include "model/sentence.h"
@@ -50,7 +51,7 @@ static enum status read_file(struct reader *reader, const char *name, enum json_
         struct json *value = NULL;
         struct buf text;
         buf_init(&text, CONFIG_BYTES_MAX);
-        status = file_read(path, CONFIG_BYTES_MAX, &text, error);
+        status = model_folder_read(reader->folder, name, CONFIG_BYTES_MAX, &text, error);
         status = status == STATUS_OK ? input_json(buf_bytes(&text), &value, error) : status;
         if (status == STATUS_OK)
             json_put(reader->files, bytes_of_text(name), value);

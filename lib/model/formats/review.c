@@ -5,10 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "model/folder.h"
 #include "model/formats/adapter.h"
 #include "model/formats/config.h"
 #include "model/onnx.h"
@@ -120,8 +122,37 @@ static void review_keys(const struct reviewer *reviewer, const struct review_row
     json_free(root);
 }
 
+/* The readers pass over some optional files that they may not open. */
+static bool warn_if_refused(const struct reviewer *reviewer, const char *name)
+{
+    struct error why;
+    int fd = -1;
+    const enum status status = model_folder_open(reviewer->folder, name, &fd, &why);
+    if (status == STATUS_OK)
+        close(fd);
+    else if (status == STATUS_INVALID)
+        WARN(reviewer, "a file is ignored: %s", why.text);
+    return status == STATUS_INVALID;
+}
+
+static void review_weights(const struct reviewer *reviewer)
+{
+    char *single = file_join(reviewer->folder, "model.safetensors");
+    struct json *index = file_exists(single) ? hf_peek(reviewer->folder, "model.safetensors.index.json") : NULL;
+    const struct json *file;
+    bool has_shards = false;
+    for (void *at = NULL; json_next(json_get(index, "weight_map"), &at, NULL, &file);)
+        has_shards |= !json_is_string(file, "model.safetensors");
+    if (has_shards)
+        WARN(reviewer, REVIEW_TWO_SETS_OF_WEIGHTS);
+    json_free(index);
+    mem_free(single);
+}
+
 static void review_file(const struct reviewer *reviewer, const char *name)
 {
+    if (is_listed("*.json", name) && warn_if_refused(reviewer, name))
+        return;
     const struct review_row *row = review_rows;
     while (row->files != NULL && !is_listed(row->files, name))
         row++;
@@ -234,6 +265,7 @@ void review_folder(const struct model_desc *desc, const char *adapter, bool is_f
         compare_with_base(&reviewer, config);
     if (desc != NULL && desc->vocab != NULL)
         review_tokens(&reviewer, config);
+    review_weights(&reviewer);
     review_steps(&reviewer);
     for (size_t i = 0; i < names.count; i++)
         review_file(&reviewer, names.items[i]);

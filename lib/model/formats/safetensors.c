@@ -10,6 +10,7 @@
 #include "base/input/input.h"
 #include "base/json/json.h"
 #include "base/mem.h"
+#include "model/folder.h"
 #include "model/formats/quantized.h"
 #include "model/owner.h"
 #include "model/text_part.h"
@@ -101,13 +102,25 @@ static enum status read_header(const struct json *header, struct bytes data, con
     return STATUS_OK;
 }
 
+static enum status check_end(const struct json *header, struct bytes data, struct error *error)
+{
+    const struct json *entry;
+    int64_t end = 0;
+    for (void *at = NULL; json_next(header, &at, NULL, &entry);)
+        end = MAX_OF(end, json_integer(json_at(json_get(entry, "data_offsets"), 1), 0));
+    return (uint64_t)end <= data.length
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID,
+                           "it has %zu of %lld bytes of weights: it is truncated, fetch it again", data.length,
+                           (long long)end);
+}
+
 enum status safetensors_read(struct bytes file, const char *name, struct tensors *into, struct error *error)
 {
     struct cursor cursor = cursor_of(file);
     uint64_t length = cursor_u64le(&cursor);
     if (!cursor.bad && length > SAFETENSORS_HEADER_MAX)
-        return error_set(error, STATUS_INVALID, "%s claims a header of %llu bytes: not a safetensors file", name,
-                         (unsigned long long)length);
+        return error_set(error, STATUS_INVALID, "%s is not a safetensors file: it has no valid header", name);
     struct bytes text = cursor_take(&cursor, length);
     if (cursor.bad)
         return error_set(error, STATUS_INVALID, "%s ends inside its header: it is truncated, fetch it again", name);
@@ -115,7 +128,7 @@ enum status safetensors_read(struct bytes file, const char *name, struct tensors
     enum status status = json_parse(text, &header, error);
     if (status == STATUS_OK) {
         struct bytes data = bytes_of(file.data + cursor.at, file.length - cursor.at);
-        status = read_header(header, data, name, into, error);
+        status = into != NULL ? read_header(header, data, name, into, error) : check_end(header, data, error);
     }
     if (status != STATUS_OK)
         error_prefix(error, "%s", name);
@@ -197,13 +210,13 @@ static enum status check_places(const struct json *map, const struct tensors *te
     return STATUS_OK;
 }
 
-static enum status load_index(const char *folder, const char *path, struct model_desc *desc, struct tensors *into,
-                              struct error *error)
+static enum status load_index(const char *folder, struct model_desc *desc, struct tensors *into, struct error *error)
 {
     struct buf text;
     struct json *index = NULL;
     buf_init(&text, SAFETENSORS_HEADER_MAX);
-    enum status status = file_read(path, SAFETENSORS_HEADER_MAX, &text, error);
+    enum status status =
+        model_folder_read(folder, "model.safetensors.index.json", SAFETENSORS_HEADER_MAX, &text, error);
     if (status == STATUS_OK)
         status = input_json(buf_bytes(&text), &index, error);
     const struct json *map = json_get(index, "weight_map");
@@ -228,7 +241,7 @@ enum status safetensors_load(const char *folder, struct model_desc *desc, struct
     if (file_exists(single))
         status = load_file(folder, "model.safetensors", desc, into, error);
     else if (file_exists(index))
-        status = load_index(folder, index, desc, into, error);
+        status = load_index(folder, desc, into, error);
     else
         status =
             error_set(error, STATUS_NOT_FOUND,

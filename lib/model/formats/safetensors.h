@@ -12,7 +12,8 @@
 
 enum { SAFETENSORS_HEADER_MAX = 100 << 20, SAFETENSORS_SHARDS_MAX = 1024 };
 
-/* name: of the file, for messages; must live as long as the tensors. */
+/* name: of the file, for messages; must live as long as the tensors. Without `into`, it only checks that the file is whole,
+ * whatever its types. */
 MUST_CHECK enum status safetensors_read(struct bytes file, const char *name, struct tensors *into, struct error *error);
 MUST_CHECK enum status safetensors_load(const char *folder, struct model_desc *desc, struct tensors *into,
                                         struct error *error);

@@ -1,6 +1,6 @@
 add_library(test_model_support STATIC support.c)
 shoal_cmocka()
 target_link_libraries(test_model_support PUBLIC shoal_model PkgConfig::CMOCKA)
-foreach(name desc encoder family gguf gguf_types gguf_vocab layouts onnx open pooling pretokenizers quantized safetensors tokenizer_json vocab_make vocab_text)
+foreach(name desc encoder family folder gguf gguf_types gguf_vocab layouts onnx open pooling pretokenizers quantized safetensors tokenizer_json vocab_make vocab_text)
     shoal_unit_test(model ${name} LIBS test_model_support TIMEOUT 120)
 endforeach()
