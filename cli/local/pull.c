@@ -14,6 +14,7 @@
 #include "cli/common/command.h"
 #include "cli/local/pull_watch.h"
 #include "hub/cache.h"
+#include "hub/choose.h"
 #include "hub/graphs.h"
 #include "hub/name.h"
 #include "hub/pull.h"
@@ -72,6 +73,18 @@ enum take_how {
     TAKE_FRESH    /* what is here is compared with the hub's */
 };
 
+/* The cache may have only a repository's draft head. */
+static bool find_present(const struct hub_settings *hub, const struct hub_name *name, char **path)
+{
+    if (hub_pull_find(hub, name, path, NULL) != STATUS_OK)
+        return false;
+    if (name->repo[0] == '\0' || hub_gguf_is_model(name->path) || !hub_gguf_is_named_as_head(*path))
+        return true;
+    mem_free(*path);
+    *path = NULL;
+    return false;
+}
+
 static enum status take(const char *command, const char *model, enum hub_use use, enum take_how how, bool quiet,
                         char **path, struct error *error)
 {
@@ -84,8 +97,8 @@ static enum status take(const char *command, const char *model, enum hub_use use
         return status;
     name.use = use;
     *path = listed_file(&hub, model);
-    if (*path == NULL && (how != TAKE_PRESENT || use == HUB_FOR_OTHERS || use == HUB_FOR_ONNX ||
-                          hub_pull_find(&hub, &name, path, error) != STATUS_OK))
+    if (*path == NULL &&
+        (how != TAKE_PRESENT || use == HUB_FOR_OTHERS || use == HUB_FOR_ONNX || !find_present(&hub, &name, path)))
         status = fetch(command, quiet, &hub, &name, path, error);
     hub_settings_free(&hub);
     return status;
@@ -211,6 +224,12 @@ static char *absolute(const char *path)
     return joined;
 }
 
+void pull_tell_choice(const char *command, const char *model, const char *path)
+{
+    if (strchr(model, '/') != NULL && strcasestr(model, ".gguf") == NULL && hub_gguf_is_model(path))
+        fprintf(stderr, "shoal %s: chose %s of %s\n", command, basename(path), model);
+}
+
 enum status pull_served_model(const char *command, const char *model, enum hub_use use, char **path,
                               struct error *error)
 {
@@ -224,6 +243,8 @@ enum status pull_served_model(const char *command, const char *model, enum hub_u
             error_prefix(error, "no model: pass --model, since the demo model can't be downloaded");
         return status;
     }
+    if (model != NULL)
+        pull_tell_choice(command, model, found);
     *path = absolute(found);
     mem_free(found);
     return *path != NULL ? STATUS_OK : error_set(error, STATUS_NOT_FOUND, "there is no %s", model);

@@ -27,5 +27,7 @@ enum pull_form { PULL_TABLE, PULL_JSON, PULL_NAMES };
 int pull_show_local(enum pull_form form);
 /* What a model's files are wanted for, by its engine; empty: shoal's own. */
 enum hub_use pull_use_of(struct bytes engine);
+/* Names the GGUF at `path` on stderr, if `model` has left the choice to shoal. */
+void pull_tell_choice(const char *command, const char *model, const char *path);
 
 #endif

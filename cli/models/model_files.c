@@ -170,6 +170,9 @@ enum status model_files_locate(const struct manage *manage, const struct proto_v
     const enum status status = model_files_are_for_nodes(manage->dir, said)
                                    ? fetch_on_node(&on_node, said, TRYING_HERE, path, list, error)
                                    : STATUS_AGAIN;
+    if (status == STATUS_OK) {
+        pull_tell_choice(manage->command, said, *path);
+    }
     return status == STATUS_AGAIN ? pull_served_model(manage->command, said, model_files_use(record), path, error)
                                   : status;
 }
@@ -246,6 +249,10 @@ enum status model_files_complete(const struct manage *manage, struct proto_view_
     const bool is_adapter = settings_are_of_adapter(record); /* it is known by its files */
     if (status == STATUS_OK && !is_adapter) {
         status = reviewing_check_path(path, NULL, model_files_use(record) != HUB_FOR_SHOAL, error);
+    }
+    if (status == STATUS_OK && model_files_use(record) == HUB_FOR_OTHERS && record->files.length == 0 &&
+        file_exists(path)) {
+        status = hub_survey_check(path, error);
     }
     const bool is_unlisted = status == STATUS_OK && record->files.length == 0;
     const bool needs_list =

@@ -14,6 +14,7 @@
 #include "cli/local/reviewing.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
+#include "hub/survey.h"
 #include "model/desc.h"
 #include "worker/engine/compute/device.h"
 #include "worker/engine/engine.h"
@@ -166,7 +167,11 @@ enum status up_check_fit(struct up *up, struct error *error)
                                                         : NULL;
         if (!is_known) { /* a model keeps its name when it gets new weights */
             snprintf(up->asked.model_name, sizeof(up->asked.model_name), "%s", desc->id);
-            const enum status reviewed = reviewing_check(desc, NULL, how.vocab_only, error);
+            enum status reviewed = reviewing_check(desc, NULL, how.vocab_only, error);
+            const bool is_attached = up->options->served.values[served_row("url")].list.count > 0;
+            if (reviewed == STATUS_OK && how.vocab_only && !how.takes_onnx && !is_attached) {
+                reviewed = hub_survey_check(up->asked.model_path, error);
+            }
             status = up->asked.is_logged ? STATUS_OK : reviewed; /* a cluster that has served it starts again */
         }
         status = how.vocab_only || status != STATUS_OK ? status : check_model(up, desc, error);

@@ -6,6 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/amounts.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/file.h"
@@ -73,12 +74,10 @@ enum status hub_address_room(const char *folder, uint64_t bytes, uint64_t spare,
     const uint64_t available = known ? (uint64_t)info.f_bavail * info.f_frsize : UINT64_MAX;
     if (bytes == 0 || (bytes < available && available - bytes > spare))
         return STATUS_OK;
-    if (spare > HUB_SPARE_BYTES)
-        return error_set(error, STATUS_FULL,
-                         "%.1f GB to download, but the disk of %s has %.1f GB free, of which %.1f must stay free",
-                         (double)bytes / 1e9, folder, (double)available / 1e9, (double)spare / 1e9);
-    return error_set(error, STATUS_FULL, "%.1f GB to download, but the disk of %s has %.1f GB free",
-                     (double)bytes / 1e9, folder, (double)available / 1e9);
+    char texts[3][32];
+    return error_set(error, STATUS_FULL, "%s to download, but the disk of %s has %s free, of which %s must stay free",
+                     amounts_bytes(bytes, texts[0]), folder, amounts_bytes(available, texts[1]),
+                     amounts_bytes(spare, texts[2]));
 }
 
 /* One part, or the file. */

@@ -3,17 +3,21 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
 
 enum { PATH_BYTES_MAX = 8192, DEPTH_MAX = 8, LOCK_STEP_MS = 100 };
+enum { WALK_LINKS_MAX = 1024, WALK_ENTRIES_MAX = 2 * HUB_FILES_MAX };
 
 /* format's text as a path of its own. */
 static char *path_of(const char *format, ...) PRINTF_LIKE(1, 2);
@@ -108,30 +112,65 @@ enum status hub_cache_link(const char *folder, const char *commit, const char *p
     return status;
 }
 
-static void list_below(const char *folder, const char *below, unsigned depth, struct hub_files *out)
+/* A folder's tree, and then those that its links lead to. */
+struct walk {
+    const char *top;
+    struct file_names links;   /* to folders, by their names below the top, with a slash */
+    struct file_names targets; /* of each */
+    size_t entries;            /* seen so far */
+    struct hub_files *out;
+};
+
+/* Each folder is reached through one link at most, and none through a link that is inside it. */
+static void note_link(struct walk *walk, const char *folder, const char *path, const char *name)
 {
+    char here[PATH_MAX], target[PATH_MAX];
+    if (walk->links.count == WALK_LINKS_MAX || realpath(folder, here) == NULL || realpath(path, target) == NULL)
+        return;
+    const size_t length = strlen(target);
+    bool is_seen = length == 1 || (strncmp(here, target, length) == 0 && (here[length] == '/' || here[length] == '\0'));
+    for (size_t i = 0; i < walk->targets.count && !is_seen; i++)
+        is_seen = strcmp(walk->targets.items[i], target) == 0;
+    if (!is_seen) {
+        *ARRAY_PUSH(&walk->links) = mem_strdup(name);
+        *ARRAY_PUSH(&walk->targets) = mem_strdup(target);
+    }
+}
+
+static void list_below(struct walk *walk, const char *below, unsigned depth)
+{
+    char *folder = file_join(walk->top, below);
     struct file_names names = file_list(folder);
-    for (size_t i = 0; i < names.count; i++) {
+    for (size_t i = 0; i < names.count && walk->entries++ < WALK_ENTRIES_MAX; i++) {
         struct stat info;
         if (names.items[i][0] == '.')
             continue;
         char *path = file_join(folder, names.items[i]), *name = path_of("%s%s", below, names.items[i]);
         if (stat(path, &info) == 0 && S_ISREG(info.st_mode)) {
-            (void)hub_files_add(out, name, (uint64_t)info.st_size, "");
-        } else if (depth < DEPTH_MAX && file_is_dir(path)) {
+            (void)hub_files_add(walk->out, name, (uint64_t)info.st_size, "");
+        } else if (depth < DEPTH_MAX && file_is_dir(path) && lstat(path, &info) == 0) {
             char *next = path_of("%s/", name);
-            list_below(path, next, depth + 1, out);
+            if (S_ISLNK(info.st_mode))
+                note_link(walk, folder, path, next);
+            else
+                list_below(walk, next, depth + 1);
             mem_free(next);
         }
         mem_free(path);
         mem_free(name);
     }
     file_names_free(&names);
+    mem_free(folder);
 }
 
 void hub_cache_list(const char *snapshot, struct hub_files *out)
 {
-    list_below(snapshot, "", 0, out);
+    struct walk walk = {.top = snapshot, .out = out};
+    list_below(&walk, "", 0);
+    for (size_t i = 0; i < walk.links.count; i++)
+        list_below(&walk, walk.links.items[i], 1);
+    file_names_free(&walk.links);
+    file_names_free(&walk.targets);
 }
 
 /* Whether the lock is on the file that has the name now: another program may remove it when it is done. */

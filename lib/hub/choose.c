@@ -2,7 +2,9 @@
 #include "hub/choose.h"
 
 #include <ctype.h>
+#include <fnmatch.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -143,9 +145,27 @@ static bool has_word(const char *path, const char *word)
 bool hub_gguf_is_model(const char *path)
 {
     unsigned part;
+    char type[HUB_TAG_MAX];
+    if (!is_gguf(path) || (parts_of(path, &part) > 0 && part > 1))
+        return false;
+    hub_gguf_type(basename(path), type);
     /* Beside models lie what encodes their images, and the statistics by which they were quantised. */
-    return is_gguf(path) && !has_word(path, "mmproj") && !has_word(path, "imatrix") &&
-           (parts_of(path, &part) == 0 || part == 1);
+    return !has_word(path, "mmproj") && (!has_word(path, "imatrix") || type[0] != '\0');
+}
+
+bool hub_gguf_is_named_as_head(const char *path)
+{
+    static const char *const words[] = {"mtp", "dflash", "eagle3", "draft"};
+    const char *name = basename(path), *folder = name - (name > path);
+    while (folder > path && folder[-1] != '/')
+        folder--;
+    for (size_t i = 0; i < COUNT_OF(words); i++) {
+        const size_t length = strlen(words[i]);
+        if ((strncasecmp(name, words[i], length) == 0 && !isalnum((unsigned char)name[length])) ||
+            (strncasecmp(folder, words[i], length) == 0 && folder[length] == '/'))
+            return true;
+    }
+    return false;
 }
 
 static bool begins_type(const char *text)
@@ -287,20 +307,104 @@ static enum status take_gguf(const struct hub_files *files, const struct hub_fil
     return status;
 }
 
+/* With all of its parts; 0: unknown. */
+static double bytes_of_gguf(const struct hub_files *files, const struct hub_file *file)
+{
+    char path[HUB_PATH_MAX];
+    double bytes = 0;
+    for (unsigned part = 2; file != NULL && file->size != HUB_SIZE_UNKNOWN; part++) {
+        bytes += (double)file->size;
+        if (!hub_gguf_part(file->path, part, path))
+            return bytes;
+        file = hub_files_find(files, path);
+    }
+    return 0;
+}
+
+/* What a GGUF's name and size tell. */
+struct candidate {
+    char title[HUB_PATH_MAX]; /* its name before the type */
+    double bytes, bits;       /* of all, and roughly of one weight; 0: unknown */
+    bool is_doubtful;         /* it is named like a draft head or a calibration file */
+};
+
+static struct candidate candidate_of(const struct hub_files *files, const struct hub_file *file)
+{
+    char type[HUB_TAG_MAX];
+    const char *name = basename(file->path);
+    hub_gguf_type(file->path, type);
+    const char *at = type[0] != '\0' ? strcasestr(name, type) : NULL;
+    struct candidate out = {.bytes = bytes_of_gguf(files, file),
+                            .bits = (double)strtoul(type + strcspn(type, "0123456789"), NULL, 10),
+                            .is_doubtful = hub_gguf_is_named_as_head(file->path) || has_word(name, "imatrix")};
+    const size_t length = at != NULL ? (size_t)(at - name) : stem_of(name);
+    (void)bytes_to_text(out.title, sizeof out.title, bytes_trim_end(bytes_of(name, length), "-._"));
+    return out;
+}
+
+/* Whether it only goes with the largest GGUF: it has under half as many weights, and is not named like a model of its own. */
+static bool is_companion(const struct candidate *one, const struct candidate *largest)
+{
+    const double weights = one->bytes / (one->bits > 0 ? one->bits : 4);
+    const bool is_small = one->bytes > 0 && 2 * weights < largest->bytes / (largest->bits > 0 ? largest->bits : 16);
+    const bool has_its_title = largest->title[0] != '\0' && strcasestr(one->title, largest->title) != NULL;
+    /* Bytes count as well, since a type may apply to only a few tensors. */
+    return is_small && (one->is_doubtful || (has_its_title && 2 * one->bytes < largest->bytes));
+}
+
+/* The folder's GGUFs without their companions: all of them, and those whose names raise no doubt. */
+static void find_models(const struct hub_files *files, const char *folder, struct hub_files *all,
+                        struct hub_files *sure)
+{
+    struct candidate largest = {0};
+    for (size_t i = 0; i < files->count; i++) {
+        const struct hub_file *file = &files->list[i];
+        if (hub_gguf_is_model(file->path) && is_below(file->path, folder) && bytes_of_gguf(files, file) > largest.bytes)
+            largest = candidate_of(files, file);
+    }
+    for (size_t i = 0; i < files->count; i++) {
+        const struct hub_file *file = &files->list[i];
+        if (!hub_gguf_is_model(file->path) || !is_below(file->path, folder))
+            continue;
+        const struct candidate one = candidate_of(files, file);
+        if (is_companion(&one, &largest))
+            continue;
+        (void)hub_files_add(all, file->path, file->size, file->digest);
+        if (!one.is_doubtful)
+            (void)hub_files_add(sure, file->path, file->size, file->digest);
+    }
+}
+
+static const struct hub_file *usual_gguf(const struct hub_files *files, const char *folder, enum hub_use use)
+{
+    const struct hub_file *found = NULL;
+    char type[HUB_TAG_MAX];
+    for (size_t i = 0; i < COUNT_OF(preferred) && found == NULL; i++)
+        found = best_gguf(files, folder, preferred[i]);
+    if (found != NULL || (found = best_gguf(files, folder, NULL)) == NULL)
+        return found;
+    hub_gguf_type(found->path, type);
+    return use != HUB_FOR_SHOAL || hub_gguf_runs(type) ? found : NULL;
+}
+
 static enum status choose_gguf(const struct hub_files *files, const struct hub_name *name, const char *folder,
                                struct hub_choice *out, struct error *error)
 {
-    const struct hub_file *found = NULL, *any = best_gguf(files, folder, NULL);
-    char type[HUB_TAG_MAX];
-    if (name->tag[0] != '\0')
-        found = best_gguf(files, folder, name->tag);
-    for (size_t i = 0; i < COUNT_OF(preferred) && name->tag[0] == '\0' && found == NULL; i++)
-        found = best_gguf(files, folder, preferred[i]);
-    if (found == NULL && name->tag[0] == '\0' && any != NULL) {
-        hub_gguf_type(any->path, type);
-        found = name->use != HUB_FOR_SHOAL || hub_gguf_runs(type) ? any : NULL;
-    }
-    return found != NULL ? take_gguf(files, found, name->use, out, error) : no_gguf(files, name, folder, error);
+    struct hub_files models = {0}, sure = {0};
+    const bool is_tagged = name->tag[0] != '\0';
+    /* An adapter is a companion, and a tag that is more than a type may name one. */
+    if (name->use != HUB_FOR_ADAPTER && (!is_tagged || begins_type(name->tag)))
+        find_models(files, folder, &models, &sure);
+    const struct hub_files *among = models.count > 0 ? &models : files;
+    if (best_gguf(&sure, folder, is_tagged ? name->tag : NULL) != NULL)
+        among = &sure;
+    const struct hub_file *found =
+        is_tagged ? best_gguf(among, folder, name->tag) : usual_gguf(among, folder, name->use);
+    const enum status status =
+        found != NULL ? take_gguf(files, found, name->use, out, error) : no_gguf(among, name, folder, error);
+    hub_files_free(&models);
+    hub_files_free(&sure);
+    return status;
 }
 
 void hub_choice_path(const struct hub_choice *choice, const char *name, char out[HUB_PATH_MAX])
@@ -324,6 +428,18 @@ static bool is_for_others(const struct hub_choice *choice, const char *path)
     return i < COUNT_OF(endings_of_others);
 }
 
+static bool has_shards(const struct hub_files *files, const struct hub_choice *choice)
+{
+    char index[HUB_PATH_MAX], prefix[HUB_PATH_MAX];
+    bool found = false;
+    hub_choice_path(choice, "model.safetensors.index.json", index);
+    hub_choice_path(choice, "", prefix);
+    for (size_t i = 0; i < files->count && !found; i++)
+        found = is_below(files->list[i].path, choice->opens) &&
+                fnmatch("*-of-*.safetensors", files->list[i].path + strlen(prefix), FNM_PATHNAME) == 0;
+    return found && hub_files_find(files, index) != NULL;
+}
+
 static enum status choose_folder(const struct hub_files *files, enum hub_use use, struct hub_choice *out,
                                  struct error *error)
 {
@@ -331,6 +447,7 @@ static enum status choose_folder(const struct hub_files *files, enum hub_use use
     enum status status = STATUS_OK;
     hub_choice_path(out, "model.safetensors", path);
     out->sharded = use != HUB_FOR_TOKENIZER && hub_files_find(files, path) == NULL;
+    out->ignores_shards = use != HUB_FOR_TOKENIZER && !out->sharded && has_shards(files, out);
     for (size_t i = 0; i < known_count(use) && status == STATUS_OK; i++) {
         hub_choice_path(out, known[i], path);
         const struct hub_file *file = hub_files_find(files, path);

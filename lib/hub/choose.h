@@ -19,6 +19,7 @@ struct hub_choice {
     struct hub_files files;   /* what is needed */
     char opens[HUB_PATH_MAX]; /* a .gguf or .onnx file, or a folder; "": the root */
     bool sharded;             /* the weights are those that the index names: hub_choose_shards */
+    bool ignores_shards;      /* model.safetensors was chosen, though there are shards with an index, too */
 };
 
 /* NOT_FOUND and UNSUPPORTED say what is there instead. */
@@ -40,7 +41,9 @@ void hub_gguf_type(const char *path, char out[HUB_TAG_MAX]);
 bool hub_gguf_runs(const char *type);
 /* The name of part `part` of a GGUF that is split; false: it isn't, or has fewer. */
 bool hub_gguf_part(const char *path, unsigned part, char out[HUB_PATH_MAX]);
-/* A GGUF that is a model, or its first part. */
+/* A GGUF that may be a model by its name, or its first part. */
 bool hub_gguf_is_model(const char *path);
+/* As publishers name the draft heads for speculative decoding that they put beside a model. */
+bool hub_gguf_is_named_as_head(const char *path);
 
 #endif

@@ -7,6 +7,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -111,9 +112,18 @@ static enum status open_partial(struct fetch *fetch)
     return status;
 }
 
+/* Not every store heeds If-Match. */
+static bool is_other_version(const struct hub_source *source, const struct hub_head *head)
+{
+    const bool has_etag = head->code / 100 == 2 && head->etag[0] != '\0';
+    return source->version != NULL && (head->code == 412 || (has_etag && strcasecmp(head->etag, source->version) != 0));
+}
+
 static bool begun(void *context, const struct hub_head *head)
 {
     struct fetch *fetch = context;
+    if (is_other_version(fetch->source, head))
+        return false;
     const enum hub_download_body body = hub_download_answer(&fetch->download, head);
     if (body != HUB_BODY_APPEND)
         fetch->status = empty(fetch);
@@ -149,12 +159,15 @@ static enum status transfer(struct hub_http *http, struct fetch *fetch)
                                     .from = fetch->download.have,
                                     .until = hub_download_until(&fetch->download),
                                     .only_if = source->etag,
+                                    .if_match = source->version,
                                     .context = fetch,
                                     .begun = begun,
                                     .received = received};
         enum status status = hub_http_ask(http, &ask, &head, fetch->error);
         if (fetch->status != STATUS_OK)
             return fetch->status;
+        if (is_other_version(source, &head))
+            return error_set(fetch->error, STATUS_CONFLICT, "%.300s " HUB_CHANGED, source->url);
         const uint64_t had = fetch->download.have;
         const enum hub_download_next next = hub_download_over(&fetch->download, status, &head, &wait_ms);
         if (next == HUB_DOWNLOAD_DONE)
@@ -255,9 +268,9 @@ enum status hub_fetch(struct hub_http *http, const struct hub_source *source, co
         .source = source, .watch = watch, .partial = partial, .error = error != NULL ? error : &unused};
     enum status status = open_partial(&fetch);
     if (status == STATUS_OK && fetch.download.have != fetch.download.size)
-        status = source->stream != NULL  ? follow(&fetch)
-                 : source->url[0] == '/' ? copy(&fetch)
-                                         : transfer(http, &fetch);
+        status = source->stream != NULL                  ? follow(&fetch)
+                 : http == NULL || source->url[0] == '/' ? copy(&fetch)
+                                                         : transfer(http, &fetch);
     if (status == STATUS_OK)
         status = finish(&fetch, path);
     tell(&fetch);

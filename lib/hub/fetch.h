@@ -10,6 +10,8 @@
 #include "base/status.h"
 #include "hub/http.h"
 
+#define HUB_CHANGED "changed during the download; try again when the upload has finished"
+
 /* Progress callbacks; each may be NULL. */
 struct hub_watch {
     void *context;
@@ -41,6 +43,7 @@ struct hub_source {
     const char *url, *token;         /* the path of a file on this machine will do, too: its size must be known then */
     const struct hub_stream *stream; /* it has the file, by `name`, and url is not asked; NULL: there is none */
     const char *etag;                /* of its bytes, where the server goes by that; NULL: unsaid */
+    const char *version;             /* the ETag that every answer must have, else CONFLICT; NULL: any */
     const char *digest;              /* hexadecimal; "": none is known, and its size must do */
     char *found;          /* [HUB_DIGEST_TEXT_MAX], gets its digest: a SHA-256 if none is known; may be NULL */
     const char *begin;    /* its first bytes, "GGUF"; NULL: any */

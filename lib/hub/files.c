@@ -9,8 +9,10 @@
 
 void hub_files_free(struct hub_files *files)
 {
-    for (size_t i = 0; i < files->count; i++)
+    for (size_t i = 0; i < files->count; i++) {
         mem_free(files->list[i].path);
+        mem_free(files->list[i].etag);
+    }
     mem_free(files->list);
     *files = (struct hub_files){0};
 }

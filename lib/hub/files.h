@@ -19,6 +19,7 @@ struct hub_file {
     char *path;
     uint64_t size;                    /* or HUB_SIZE_UNKNOWN */
     char digest[HUB_DIGEST_TEXT_MAX]; /* by which the hub names it; "": unknown */
+    char *etag;                       /* of an object in a bucket, without quotes; NULL: unknown */
 };
 
 struct hub_files {

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "hub/cache.h"
 #include "hub/graphs.h"
+#include "model/folder.h"
 #include "model/onnx.h"
 
 enum { INDEX_BYTES_MAX = 64 << 20 };
@@ -29,16 +30,14 @@ enum status hub_found_shards(const char *snapshot, const struct hub_files *files
     struct buf text;
     struct json *index = NULL;
     hub_choice_path(choice, "model.safetensors.index.json", name);
-    char *path = file_join(snapshot, name);
     buf_init(&text, INDEX_BYTES_MAX);
-    enum status status = file_read(path, INDEX_BYTES_MAX, &text, error);
+    enum status status = model_folder_read(snapshot, name, INDEX_BYTES_MAX, &text, error);
     if (status == STATUS_OK)
         status = json_parse(buf_bytes(&text), &index, error);
     if (status == STATUS_OK)
         status = hub_choose_shards(index, files, partial, choice, error);
     json_free(index);
     buf_free(&text);
-    mem_free(path);
     return status;
 }
 

@@ -251,6 +251,11 @@ static struct curl_slist *head_lines(const struct hub_ask *ask, bool with_token)
         lines = lib.curl_slist_append(lines, buf_text(&line));
         buf_clear(&line);
     }
+    if (ask->if_match != NULL) {
+        buf_printf(&line, "If-Match: \"%s\"", ask->if_match);
+        lines = lib.curl_slist_append(lines, buf_text(&line));
+        buf_clear(&line);
+    }
     if (ask->from > 0 && ask->only_if != NULL) {
         buf_printf(&line, "If-Range: \"%s\"", ask->only_if);
         lines = lib.curl_slist_append(lines, buf_text(&line));

@@ -160,9 +160,11 @@ static enum status fetch_file(void *context, size_t i, struct hub_http *http, co
         buf_printf(&url, "%s/%s/resolve/%s/", import->repo.settings->endpoint, import->name.repo, import->repo.commit);
     }
     hub_http_append_path(&url, name, false);
+    const struct hub_file *listed = hub_files_find(&import->repo.files, name);
     const struct hub_source source = {.name = name,
                                       .url = buf_text(&url),
                                       .token = import->repo.settings->token,
+                                      .version = listed != NULL ? listed->etag : NULL,
                                       .digest = import->name.sha256 != NULL ? import->name.sha256 : expected.digest,
                                       .found = import->facts[i].digest,
                                       .size = expected.size};
@@ -226,9 +228,7 @@ static enum status check_unchanged(struct hub_import *import, struct error *erro
     for (size_t i = 0; i < import->choice.files.count && status == STATUS_OK; i++) {
         const struct hub_file *was = &import->choice.files.list[i], *is = hub_files_find(&now, was->path);
         if (is == NULL || is->size != was->size || strcmp(is->digest, was->digest) != 0) {
-            status = error_set(error, STATUS_CONFLICT,
-                               "%s/%.200s changed during the download; try again when the upload has finished",
-                               import->name.repo, was->path);
+            status = error_set(error, STATUS_CONFLICT, "%s/%.200s " HUB_CHANGED, import->name.repo, was->path);
         }
     }
     hub_files_free(&now);

@@ -1,6 +1,7 @@
 /* hub/import: the first download of a model from the hub or a bucket, when the cluster has no list of its files yet.
  *
- * All files are of one revision: the hub is asked for one commit, and a bucket is listed again afterwards. Blocking. */
+ * All files are of one revision: the hub is asked for one commit, and a bucket for the ETags that it has listed. It is
+ * listed again afterwards. Blocking. */
 #ifndef SHOAL_HUB_IMPORT_H
 #define SHOAL_HUB_IMPORT_H
 

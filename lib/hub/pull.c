@@ -19,6 +19,7 @@
 #include "hub/parallel.h"
 #include "hub/repo.h"
 #include "model/desc.h"
+#include "model/formats/review.h"
 #include "model/onnx.h"
 
 /* A model on its way: the files of `choice`, with what the hub says about each. */
@@ -229,6 +230,8 @@ static enum status pull_repo(struct pull *pull, char **path, struct error *error
     const struct hub_name *name = pull->repo.name;
     char *blobs = file_join(pull->folder, "blobs");
     enum status status = hub_choose(&pull->repo.files, name, &pull->choice, error);
+    if (status == STATUS_OK && pull->choice.ignores_shards)
+        hub_watch_say(pull->watch, "%s: " REVIEW_TWO_SETS_OF_WEIGHTS, name->repo);
     if (status == STATUS_OK)
         status = file_make_dirs(blobs, 0755, error);
     if (status == STATUS_OK)

@@ -9,6 +9,7 @@
 #include "base/format.h"
 #include "base/hash.h"
 #include "base/input/url.h"
+#include "base/mem.h"
 #include "base/utc.h"
 
 #define WORD_BYTES   "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -189,6 +190,19 @@ static void unescape(struct bytes text, struct buf *out)
     }
 }
 
+/* NULL: it has none that a header could carry. */
+static char *etag_of(struct bytes listed)
+{
+    struct buf text;
+    buf_init(&text, HUB_ETAG_MAX);
+    unescape(listed, &text);
+    const struct bytes bare = bytes_trim(buf_bytes(&text), "\"");
+    const bool is_plain = !text.overflow && bare.length > 0 && bytes_trim(bare, WORD_BYTES ":+/=").length == 0;
+    char *etag = is_plain ? mem_strndup((const char *)bare.data, bare.length) : NULL;
+    buf_free(&text);
+    return etag;
+}
+
 /* Skips a key that can't be a file's path, such as the marker of a folder. */
 static enum status read_object(struct bytes object, struct hub_files *files, struct error *error)
 {
@@ -203,9 +217,13 @@ static enum status read_object(struct bytes object, struct hub_files *files, str
                       hash_xx64(etag.data, etag.length, hash_xx64(time.data, time.length, 0)));
     buf_init(&key, HUB_PATH_MAX);
     unescape(element(object, "Key"), &key);
+    const size_t at = files->count;
     const bool fits =
         !hub_path_is_safe(buf_text(&key)) ||
         hub_files_add(files, buf_text(&key), strtoull(bytes_to_text(digits, sizeof(digits), size), NULL, 10), stamp);
+    if (files->count > at) {
+        files->list[at].etag = etag_of(etag);
+    }
     buf_free(&key);
     return fits ? STATUS_OK
                 : error_set(error, STATUS_LIMIT, "there are more than %d objects; name the model's own folder",

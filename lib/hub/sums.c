@@ -176,11 +176,20 @@ enum status hub_sums_of(struct hub_sums *sums, const char *file, const struct hu
                         const struct hub_watch *watch, char digest[HUB_DIGEST_TEXT_MAX], uint64_t *bytes,
                         struct error *error)
 {
-    struct stat before, after;
-    struct hub_sum sum = {0};
-    const int fd = open(file, O_RDONLY | O_CLOEXEC);
+    const int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0)
         return refused(file, error);
+    const enum status status = hub_sums_of_open(sums, fd, file, place, watch, digest, bytes, error);
+    close(fd);
+    return status;
+}
+
+enum status hub_sums_of_open(struct hub_sums *sums, int fd, const char *file, const struct hub_sums_place *place,
+                             const struct hub_watch *watch, char digest[HUB_DIGEST_TEXT_MAX], uint64_t *bytes,
+                             struct error *error)
+{
+    struct stat before, after;
+    struct hub_sum sum = {0};
     enum status status = fstat(fd, &before) == 0 ? STATUS_OK : refused(file, error);
     if (status == STATUS_OK && !S_ISREG(before.st_mode))
         status = error_set(error, STATUS_INVALID, "%s is not a file", file);
@@ -200,19 +209,7 @@ enum status hub_sums_of(struct hub_sums *sums, const char *file, const struct hu
             remember(sums, &sum);
     }
     *bytes = sum.facts[0];
-    close(fd);
     return status;
-}
-
-bool hub_sums_know(const struct hub_sums *sums, int fd, const char *digest)
-{
-    struct stat info;
-    uint64_t facts[FACTS];
-    if (fstat(fd, &info) != 0)
-        return false;
-    facts_of(&info, facts);
-    const struct hub_sum *known = find(sums, facts);
-    return known != NULL && strcmp(known->digest, digest) == 0;
 }
 
 void hub_sums_note(struct hub_sums *sums, const char *file, const char *digest)

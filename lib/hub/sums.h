@@ -1,7 +1,7 @@
 /* hub/sums: SHA-256 of files on this disk, remembered for as long as a file stays as it is: the same inode, size and times.
  *
  * What is remembered lies in a file of lines, which processes and threads may share: each adds its own, and the last one
- * about a file counts. A damaged line costs a look at its file. */
+ * about a file counts. A full file loses its older half. A lost or damaged line costs a look at its file. */
 #ifndef SHOAL_HUB_SUMS_H
 #define SHOAL_HUB_SUMS_H
 
@@ -34,8 +34,10 @@ struct hub_sums_place {
 MUST_CHECK enum status hub_sums_of(struct hub_sums *sums, const char *file, const struct hub_sums_place *place,
                                    const struct hub_watch *watch, char digest[HUB_DIGEST_TEXT_MAX], uint64_t *bytes,
                                    struct error *error);
-/* Whether an open file is as it was when it had that digest. Reads nothing of it. */
-bool hub_sums_know(const struct hub_sums *sums, int fd, const char *digest);
+/* The same for a file that has just been opened. */
+MUST_CHECK enum status hub_sums_of_open(struct hub_sums *sums, int fd, const char *file,
+                                        const struct hub_sums_place *place, const struct hub_watch *watch,
+                                        char digest[HUB_DIGEST_TEXT_MAX], uint64_t *bytes, struct error *error);
 /* A file of ours was just checked as it was written. */
 void hub_sums_note(struct hub_sums *sums, const char *file, const char *digest);
 /* Of its first `bytes` only, and never remembered. */

@@ -1,5 +1,5 @@
-/* supply: see supply.h. Two looks: at the model's path, and, where something is amiss there, at our folder, which gets links
- * to what is right at the path, and the rest from the source. */
+/* supply: see supply.h. Two looks: at the model's path, and, where something is amiss there, at our folder, which gets
+ * what is right at the path, and the rest from the source. */
 #include "hub/supply.h"
 
 #include <errno.h>
@@ -97,18 +97,6 @@ static enum status look_at_path(struct supply *supply, struct error *error)
 
 /* ---- our folder -------------------------------------------------------------------------------------------------- */
 
-/* A link to the piece at the model's path, in place of whatever there was. */
-static enum status link_piece(const struct supply *supply, const struct hub_piece *piece, struct error *error)
-{
-    char *there = file_join(supply->base, piece->name), *path = file_join(supply->wanted->folder, piece->name);
-    enum status status = STATUS_OK;
-    if ((unlink(path) != 0 && errno != ENOENT) || symlink(there, path) != 0)
-        status = error_set_errno(error, STATUS_IO, errno, "can't create the link %s", path);
-    mem_free(there);
-    mem_free(path);
-    return status;
-}
-
 static enum status make_folder(const struct supply *supply, const struct hub_piece *piece, struct error *error)
 {
     char *path = file_join(supply->wanted->folder, piece->name), *folder = folder_of(path);
@@ -126,6 +114,25 @@ static char *partial_of(const char *path)
     char *text = mem_strdup(buf_text(&partial));
     buf_free(&partial);
     return text;
+}
+
+/* The piece at the model's path, in place of whatever there was. Only weights are linked, since a link to a text that others
+ * can't read would be refused (model/folder.h). */
+static enum status take_from_path(const struct supply *supply, const struct hub_piece *piece, struct error *error)
+{
+    char *there = file_join(supply->base, piece->name), *path = file_join(supply->wanted->folder, piece->name);
+    char *partial = partial_of(path);
+    enum status status = STATUS_OK;
+    if (piece->bytes == piece->whole && !hub_listing_is_weights(supply->listing->list[0].name, piece->name)) {
+        const struct hub_source source = {.name = there, .url = there, .digest = piece->digest, .size = piece->bytes};
+        status = hub_fetch(NULL, &source, partial, path, &(struct hub_watch){0}, error);
+    } else if ((unlink(path) != 0 && errno != ENOENT) || symlink(there, path) != 0) {
+        status = error_set_errno(error, STATUS_IO, errno, "can't create the link %s", path);
+    }
+    mem_free(partial);
+    mem_free(there);
+    mem_free(path);
+    return status;
 }
 
 static uint64_t size_of(const char *path)
@@ -452,8 +459,8 @@ static enum status complete(struct supply *supply, const struct error *why, stru
     for (size_t i = 0; i < listing->count && status == STATUS_OK; i++) {
         status = make_folder(supply, &listing->list[i], error);
         if (status == STATUS_OK)
-            status =
-                supply->has[i] ? link_piece(supply, &listing->list[i], error) : look_here(supply, i, &missing, error);
+            status = supply->has[i] ? take_from_path(supply, &listing->list[i], error)
+                                    : look_here(supply, i, &missing, error);
         any = any || supply->lacks[i];
     }
     if (status != STATUS_OK || !any)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/file.h"
@@ -14,6 +15,8 @@
 #include "hub/graphs.h"
 #include "hub/listing.h"
 #include "model/desc.h"
+#include "model/folder.h"
+#include "model/formats/whole.h"
 #include "model/onnx.h"
 
 static enum status add_file(const char *folder, const char *name, struct hub_files *files, struct error *error)
@@ -109,7 +112,12 @@ static enum status list(const char *folder, const struct hub_files *files, bool 
         char digest[HUB_DIGEST_TEXT_MAX] = "", *path = file_join(folder, files->list[i].path);
         uint64_t bytes = 0;
         place.name = files->list[i].path;
-        status = hub_sums_of(sums, path, &place, watch, digest, &bytes, error);
+        int fd = -1;
+        status = model_folder_open(folder, place.name, &fd, error);
+        if (status == STATUS_OK) {
+            status = hub_sums_of_open(sums, fd, path, &place, watch, digest, &bytes, error);
+            close(fd);
+        }
         if (status == STATUS_OK)
             hub_listing_add(out, "file", digest, bytes, place.name);
         if (status == STATUS_OK && is_file && i == 0)
@@ -120,6 +128,33 @@ static enum status list(const char *folder, const struct hub_files *files, bool 
     if (status == STATUS_OK && out->overflow)
         status = error_set(error, STATUS_LIMIT, "the model has too many files (%zu) for the cluster's file list",
                            files->count);
+    return status;
+}
+
+static enum status check_weights(const char *folder, const struct hub_files *files, struct error *error)
+{
+    enum status status = STATUS_OK;
+    for (size_t i = 0; i < files->count && status == STATUS_OK; i++) {
+        if (strchr(files->list[i].path, '/') == NULL && hub_listing_is_weights("", files->list[i].path))
+            status = whole_check(folder, files->list[i].path, error);
+    }
+    return status;
+}
+
+enum status hub_survey_check(const char *path, struct error *error)
+{
+    struct hub_choice choice = {0};
+    char *folder = NULL;
+    enum status status = file_is_dir(path) ? find_folder(path, HUB_FOR_OTHERS, &choice, error)
+                                           : find_gguf(path, &folder, &choice.files, error);
+    if (folder == NULL && choice.files.count == 0) { /* the server may know a layout that we don't */
+        hub_cache_list(path, &choice.files);
+        status = STATUS_OK;
+    }
+    if (status == STATUS_OK)
+        status = check_weights(folder != NULL ? folder : path, &choice.files, error);
+    mem_free(folder);
+    hub_choice_free(&choice);
     return status;
 }
 
@@ -135,6 +170,8 @@ enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums
     struct hub_files listed = choice.files;
     while (use == HUB_FOR_ADAPTER && listed.count > 0 && hub_known_file(listed.count - 1, use) == NULL)
         listed.count--; /* nodes get only the files of its digest */
+    if (status == STATUS_OK && use == HUB_FOR_OTHERS)
+        status = check_weights(is_folder ? path : folder, &listed, error);
     if (status == STATUS_OK)
         status = list(is_folder ? path : folder, &listed, !is_folder, sums, watch, out, error);
     mem_free(folder);

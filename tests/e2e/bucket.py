@@ -29,6 +29,8 @@ def set_environment(monkeypatch, **variables):
 
 
 class Handler(source.Handler):
+    etag = None
+
     def answer(self, code, text):
         self.send_response(code)
         self.send_header("Content-Length", str(len(text.encode())))
@@ -59,13 +61,26 @@ class Handler(source.Handler):
         elif query:
             self.send_page(bucket, query["prefix"], query.get("continuation-token", ""))
         else:
+            self.send_object(self.server.folder / path[1:])
+
+    def send_object(self, file):
+        self.etag = f'"{self.server.passing_version or file.stat().st_mtime_ns}"' if file.is_file() else None
+        if self.etag and self.server.heeds_if_match and self.headers.get("If-Match", self.etag) != self.etag:
+            self.answer(412, "<Error><Code>PreconditionFailed</Code></Error>")
+        else:
             super().do_GET()
+        self.etag = None
+
+    def end_headers(self):
+        if self.etag:
+            self.send_header("ETag", self.etag)
+        super().end_headers()
 
     def send_page(self, bucket, prefix, after):
         files = {str(file.relative_to(bucket)): file.stat() for file in bucket.rglob("*") if file.is_file()}
         keys = sorted(key for key in files if key.startswith(prefix) and key > after)
         page = "".join(f"<Contents><Key>{escape(key)}</Key><Size>{files[key].st_size}</Size>"
-                       f"<ETag>{files[key].st_mtime_ns}</ETag></Contents>" for key in keys[:PAGE])
+                       f"<ETag>&quot;{files[key].st_mtime_ns}&quot;</ETag></Contents>" for key in keys[:PAGE])
         if len(keys) > PAGE:
             page += f"<IsTruncated>true</IsTruncated><NextContinuationToken>{escape(keys[PAGE - 1])}</NextContinuationToken>"
         self.answer(200, f"<ListBucketResult>{page}</ListBucketResult>")
@@ -76,6 +91,8 @@ class Store(source.Source):
         super().__init__(folder)
         self.RequestHandlerClass = Handler
         self.secret = KEYS["AWS_SECRET_ACCESS_KEY"]
+        self.passing_version = None  # an ETag that objects have whenever they are read, but never in a list
+        self.heeds_if_match = True
 
 
 def start_server(stack, log, words, port, address="127.0.0.1"):

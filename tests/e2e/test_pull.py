@@ -208,7 +208,7 @@ def test_damaged_bytes_never_get_a_name(hub, user, gguf):
 def test_a_full_disk_is_told_before_anything_comes(hub, user, gguf):
     hub.repos["some/tiny"] = {"tiny-Q8_0.gguf": gguf}
     hub.sizes = {"tiny-Q8_0.gguf": 10**16}
-    user.refused("pull", "some/tiny", says=["10000000.0 GB to download", str(user.cache)])
+    user.refused("pull", "some/tiny", says=["10000 TB to download", str(user.cache)])
     assert hub.fetched() == []
 
 

@@ -252,4 +252,4 @@ def test_models_that_nobody_uses_make_room(fleet, source, tiny_model, tmp_path):
     fleet.worker.start()
     refused = operator.shoal("model add", f"{NOWHERE}/far.gguf", "--from", source.url, "--timeout", 60, check=False)
     assert refused.returncode == 6
-    assert "of which 1048576.0 must stay free" in refused.stderr, refused.stderr
+    assert "of which 1049 TB must stay free" in refused.stderr, refused.stderr

@@ -221,12 +221,54 @@ static void another_server_gets_any_type_and_all_configuration(void **state)
     expect(ggufs, "", "", "IQ2_XS", status_name(STATUS_UNSUPPORTED));
 }
 
+static void companions_are_not_taken_for_the_model(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *tag, *paths[3];
+        uint64_t sizes[3];
+        int chosen; /* -1: none */
+    } cases[] = {
+        {"", {"R-Q8_0.gguf", "R-BF16.gguf", "mtp-R-Q4_0.gguf"}, {800, 1600, 20}, 0},
+        {"Q4_0", {"R-Q8_0.gguf", "mtp-R-Q4_0.gguf"}, {800, 20}, -1},
+        {"mtp", {"R-Q8_0.gguf", "mtp-R-Q4_0.gguf"}, {800, 20}, 1},
+        {"", {"R-MXFP4_MOE.gguf", "mtp-R-BF16.gguf"}, {400, 300}, 0},
+        {"",
+         {"R-Q8_0.gguf", "MTP/R-Q4_0.gguf", "eagle3-Q4_1.gguf"},
+         {HUB_SIZE_UNKNOWN, HUB_SIZE_UNKNOWN, HUB_SIZE_UNKNOWN},
+         0},
+        {"", {"R-Q8_0.gguf", "newkind-R-Q4_0.gguf", "R-MTP-Q4_1.gguf"}, {800, 20, 20}, 0},
+        {"", {"R-Q8_0.gguf", "R-Q4_0-mtp.gguf", "heads/R-Q4_1.gguf"}, {800, 20, 20}, 0},
+        {"", {"R-Q8_0-00001-of-00002.gguf", "R-Q8_0-00002-of-00002.gguf", "R-MTP-Q4_0.gguf"}, {1, 800, 20}, 0},
+        {"", {"R-MTP-Q8_0.gguf", "R-BF16.gguf"}, {820, 1600}, 0},
+        {"", {"R-UD-Q2_K.gguf", "R-F32.gguf", "R-UD-Q4_K_XL.gguf"}, {260, 3200, 450}, 2},
+        {"", {"R-1B-Q4_0.gguf", "R-70B-Q4_0.gguf"}, {10, 700}, 0},
+        {"", {"mtp-R-Q4_0.gguf"}, {20}, 0},
+        {"", {"R-Q8_0-imatrix.gguf", "imatrix-R-Q4_0.gguf"}, {800, 1}, 0},
+        {"Q4_0", {"R-Q4_0-imatrix.gguf", "R-F16.gguf"}, {450, 1600}, 0},
+        {"", {"R.imatrix.gguf"}, {1}, -1},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct hub_name name = {.repo = "a/b"};
+        struct hub_files files = {0};
+        struct hub_choice choice;
+        snprintf(name.tag, sizeof name.tag, "%s", cases[i].tag);
+        for (size_t f = 0; f < 3 && cases[i].paths[f] != NULL; f++)
+            assert_true(hub_files_add(&files, cases[i].paths[f], cases[i].sizes[f], ""));
+        assert_string_equal(hub_choose(&files, &name, &choice, NULL) == STATUS_OK ? choice.opens : "",
+                            cases[i].chosen >= 0 ? cases[i].paths[cases[i].chosen] : "");
+        hub_choice_free(&choice);
+        hub_files_free(&files);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(folders_of_safetensors),
         cmocka_unit_test(onnx_graphs),
         cmocka_unit_test(ggufs),
+        cmocka_unit_test(companions_are_not_taken_for_the_model),
         cmocka_unit_test(types_in_names),
         cmocka_unit_test(shards),
         cmocka_unit_test(lists_of_the_hub),

@@ -1,7 +1,6 @@
 /* worker/agent/shell/give.c: peer-to-peer distribution of model files (hub/swarm). The node seeds the files that it has
  * verified, and asks the leader for seeders of those that it lacks. It accepts no connection until it has something to
  * seed. */
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -12,6 +11,7 @@
 #include "base/mem.h"
 #include "hub/listing.h"
 #include "hub/sums.h"
+#include "model/folder.h"
 #include "worker/agent/shell/shell.h"
 
 enum { FOLDER_BYTES_MAX = 8192 };
@@ -29,22 +29,33 @@ static enum status read_small(const struct shell *shell, const char *id, const c
     return status;
 }
 
-/* The file of the list, as long as nothing has touched it since it was compared with its digest. */
+/* The file, if it is the list's. It is read for that only if it has changed, or if hub/sums has dropped its line. */
 static int open_checked(const struct shell *shell, const char *folder, const struct hub_piece *piece)
 {
     struct hub_sums sums;
+    struct stat info;
+    struct error error = {0};
     char *path = file_join(folder, piece->name), *remembered = file_join(shell->models, "sums");
-    int file = open(path, O_RDONLY | O_CLOEXEC);
+    char digest[HUB_DIGEST_TEXT_MAX] = "";
+    int file = -1;
     hub_sums_open(remembered, &sums);
-    if (file >= 0 && !hub_sums_know(&sums, file, piece->digest)) {
-        LOG_W("agent", "file_not_given", "path=%s detail=\"it has changed since it was checked\"", log_quoted(path));
+    enum status status = model_folder_open(folder, piece->name, &file, &error);
+    if (status == STATUS_OK && fstat(file, &info) == 0 && (uint64_t)info.st_size == piece->whole) {
+        status = hub_sums_of_open(&sums, file, path, NULL, NULL, digest, &(uint64_t){0}, &error);
+    }
+    if (status == STATUS_OK && strcmp(digest, piece->digest) != 0) {
+        status = error_set(&error, STATUS_CORRUPT, "it has changed since it was checked");
+    }
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        LOG_W("agent", "file_not_given", "path=%s detail=%s", log_quoted(path), log_quoted(error.text));
+    }
+    if (status != STATUS_OK && file >= 0) {
         close(file);
-        file = -1;
     }
     hub_sums_close(&sums);
     mem_free(remembered);
     mem_free(path);
-    return file;
+    return status == STATUS_OK ? file : -1;
 }
 
 static int open_file(void *context, const uint8_t list[SWARM_ID_BYTES], const char *name, uint64_t *bytes)
