@@ -187,15 +187,6 @@ void shell_adapter_supplied(struct shell *shell, const char *files, const char *
 
 void shell_adapters_sweep(struct shell *shell)
 {
-    struct file_names names = file_list(shell->adapters.folder);
-    for (size_t i = 0; i < names.count; i++) {
-        char *link = file_join(shell->adapters.folder, names.items[i]);
-        if (!file_exists(link)) {
-            (void)unlink(link);
-        }
-        mem_free(link);
-    }
-    file_names_free(&names);
     for (size_t i = 0; i < shell->adapters.count; i++) {
         struct shell_adapter *adapter = &shell->adapters.list[i];
         char *link = link_of(shell, adapter);

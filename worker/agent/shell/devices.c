@@ -164,6 +164,7 @@ static void seek(struct shell *shell)
     snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), devices->file);
     const char *const argv[] = {shell->options.engine, "devices", path, NULL};
     const struct proc_config config = {.argv = argv, .log_path = log_is_journal() ? NULL : log};
+    (void)unlink(log); /* only the last run is kept */
     devices->proc = (struct proc){.context = shell, .exited = found};
     devices->begun_us = devices->ended_us = loop_now_us(&shell->loop);
     if (devices->file < 0 || proc_start(&shell->loop, &config, &devices->proc, &error) != STATUS_OK) {

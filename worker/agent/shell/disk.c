@@ -47,6 +47,15 @@ bool shell_write_in_models(struct shell *shell, const char *path, struct bytes d
     return is_written;
 }
 
+bool shell_probe_models(struct shell *shell)
+{
+    char *path = file_join(shell->models, "probe");
+    const bool is_written = shell_write_in_models(shell, path, BYTES_LITERAL("probe"));
+    (void)unlink(path);
+    mem_free(path);
+    return is_written;
+}
+
 void shell_disk_tick(struct shell *shell)
 {
     const uint64_t now_us = loop_now_us(&shell->loop);
@@ -57,14 +66,9 @@ void shell_disk_tick(struct shell *shell)
     if (shell->disk.state.status != STATUS_OK) {
         shell_persist(shell);
     }
-    if (shell->disk.models.status != STATUS_OK) {
-        char *path = file_join(shell->models, "probe");
-        if (shell_write_in_models(shell, path, BYTES_LITERAL("probe"))) {
-            (void)unlink(path);
-            note(shell, &shell->disk.models, NULL);
-            shell->agent.assigned = false; /* the leader then sends the lists of files again */
-        }
-        mem_free(path);
+    if (shell->disk.models.status != STATUS_OK && shell_probe_models(shell)) {
+        note(shell, &shell->disk.models, NULL);
+        shell->agent.assigned = false; /* the leader then sends the lists of files again */
     }
 }
 
@@ -78,8 +82,11 @@ void shell_disk_tell(const struct shell *shell, struct proto_check *checks, stru
         check.found = bytes_of_text(error->text);
         check.found.length = utf8_valid_prefix(
             bytes_of(error->text, MIN_OF(check.found.length, sizeof(((struct exam_check *)0)->found) - 1)));
-        check.advice = BYTES_LITERAL("free space on that disk or, if it is read-only, add the folder to "
-                                     "ReadWritePaths= of shoal-worker.service");
+        check.advice =
+            error->status != STATUS_IO
+                ? BYTES_LITERAL("make it a folder that the agent's user may write, or change --models or --state")
+                : BYTES_LITERAL("free space on that disk or, if it is read-only, add the folder to "
+                                "ReadWritePaths= of shoal-worker.service");
     }
     if (shell->disk.has_failed && shell->examination.tell) {
         inventory->checks_count = MIN_OF(inventory->checks_count + 1, (size_t)EXAM_CHECKS_MAX);

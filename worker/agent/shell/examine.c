@@ -62,6 +62,7 @@ static void start(struct shell *shell)
     char *log = file_join(shell->options.state, "preflight.log");
     struct error error = {0};
     struct proc_config config = {.argv = argv, .log_path = log, .nice = 5};
+    (void)unlink(log); /* only the last run is kept */
     examination->proc = (struct proc){.context = shell, .exited = examined};
     examination->begun_us = loop_now_us(&shell->loop);
     if (proc_start(&shell->loop, &config, &examination->proc, &error) != STATUS_OK) {

@@ -104,17 +104,23 @@ bool shell_job_is_over(struct shell *shell, struct shell_engine *job)
     return over;
 }
 
-/* The job's scope, and the launcher's own files, which it leaves behind when it is killed. */
+/* The job's scope; the launcher's own files, which it leaves behind when it is killed; and the link to the model for KV transfer,
+ * whose name changes with the weights. */
 void shell_job_clean(struct shell *shell, const char *name)
 {
     char *job = shell_job_folder(shell, name);
-    char *launcher = file_join(job, "mpi");
+    struct file_names names = file_list(job);
     scope_close(job);
-    struct error error = {0};
-    if (file_exists(launcher) && file_remove_tree(launcher, &error) != STATUS_OK) {
-        LOG_W("agent", "job_folder_not_cleaned", "detail=%s", log_quoted(error.text));
+    for (size_t i = 0; i < names.count; i++) {
+        struct error error = {0};
+        char *path = file_join(job, names.items[i]);
+        const bool is_left = strcmp(names.items[i], "mpi") == 0 || strncmp(names.items[i], "model-", 6) == 0;
+        if (is_left && file_remove_tree(path, &error) != STATUS_OK) {
+            LOG_W("agent", "job_folder_not_cleaned", "detail=%s", log_quoted(error.text));
+        }
+        mem_free(path);
     }
-    mem_free(launcher);
+    file_names_free(&names);
     mem_free(job);
 }
 

@@ -1,9 +1,14 @@
 /* shoal-worker: a node's agent: starts, stops and fences the engines that the coordinators assign to it. */
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -14,6 +19,8 @@
 #include "worker/agent/shell/launch.h"
 #include "worker/agent/shell/shell.h"
 #include "worker/kinds/kind.h"
+
+enum { CLOSE_PATIENCE_S = 3 };
 
 static const struct opts_entry entries[] = {
     SERVICE_FIRST_ENTRIES(struct shell_options, "node"),
@@ -109,6 +116,30 @@ static const struct opts options_table = {
     .check = check,
 };
 
+static void *exit_when_late(void *closed)
+{
+    struct timespec deadline;
+    (void)clock_gettime(CLOCK_REALTIME, &deadline);
+    deadline.tv_sec += CLOSE_PATIENCE_S;
+    while (sem_timedwait(closed, &deadline) != 0) {
+        if (errno == ETIMEDOUT) {
+            LOG_W("agent", "threads_abandoned", "detail=\"one is blocked, perhaps on a dead mount\"");
+            _exit(0);
+        }
+    }
+    return NULL;
+}
+
+/* Any thread that reads a model may block for good. What must last has been written by now. */
+static void close_in_time(struct shell *shell)
+{
+    sem_t closed;
+    pthread_t thread;
+    CHECK(sem_init(&closed, 0, 0) == 0 && pthread_create(&thread, NULL, exit_when_late, &closed) == 0);
+    shell_close(shell);
+    CHECK(sem_post(&closed) == 0 && pthread_join(thread, NULL) == 0 && sem_destroy(&closed) == 0);
+}
+
 int main(int argc, char **argv)
 {
     struct shell_options options = {0};
@@ -138,7 +169,7 @@ int main(int argc, char **argv)
         return 1;
     }
     shell_run(shell);
-    shell_close(shell);
+    close_in_time(shell);
     mem_free(shell);
     mem_free(engine);
     mem_free(shoal);

@@ -268,6 +268,9 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     loop_signals_init(&shell->loop, &shell->signals, shell, on_stop);
     service_open(&shell->service, &shell->loop, &options->origin);
     shell_open_supplies(shell);
+    if (options->models != NULL && !options->stop_engines) {
+        (void)shell_probe_models(shell);
+    }
     shell_open_metrics(shell);
     shell_examine(shell);
     shell_seek_devices(shell);

@@ -44,6 +44,7 @@ enum {
     SHELL_DEVICES_MAX = 16,
     SHELL_KINDS_MAX = 8 + POLICY_BUILDS_MAX,
     SHELL_SURVEYS_MAX = 8,
+    SHELL_LISTS_MAX = 64,
     SHELL_ADAPTER_FETCHES_MAX = 4,
     SHELL_ADAPTER_FAULTS_MAX = 16,
     SHELL_ADAPTER_MISFITS_MAX = 64
@@ -173,11 +174,11 @@ struct shell_supply;
 
 /* Lists of models' files, 16 bytes for each: the last ones. */
 struct shell_lists {
-    uint8_t ids[1024];
+    uint8_t ids[16 * SHELL_LISTS_MAX];
     size_t bytes;
 };
 
-/* The LoRA adapters that are assigned. */
+/* The LoRA adapters that are assigned. Each assignment replaces this list and the next. */
 struct shell_adapters {
     char *folder; /* where engines find them by their digests */
     struct shell_adapter *list;
@@ -216,12 +217,12 @@ struct shell {
     bool refused;         /* the coordinators do not know our key */
     char *guests_path;    /* whom engines let in, as the coordinators told; NULL: they did not */
     struct bytes guests;  /* engine_guests, encoded; owned; empty: this process was not told yet */
-    struct shell_engine engines[AGENT_ENGINES_MAX];
-    struct shell_pool pools[AGENT_ENGINES_MAX];
+    struct shell_engine engines[AGENT_ENGINES_MAX]; /* a new job takes the slot of one without processes */
+    struct shell_pool pools[AGENT_ENGINES_MAX];     /* these two go with their jobs */
     struct shell_weights weights[AGENT_ENGINES_MAX];
-    char *models; /* owned */
-    struct shell_supply *supplies[AGENT_ENGINES_MAX + SHELL_ADAPTER_FETCHES_MAX];
-    struct shell_survey *surveys[SHELL_SURVEYS_MAX];
+    char *models;                                                                 /* owned */
+    struct shell_supply *supplies[AGENT_ENGINES_MAX + SHELL_ADAPTER_FETCHES_MAX]; /* until their threads end */
+    struct shell_survey *surveys[SHELL_SURVEYS_MAX];                              /* likewise, and until nobody asks */
     struct shell_adapters adapters;
     struct shell_fits fits;
     struct loop_wake supplied;
@@ -317,7 +318,6 @@ bool shell_supply_make_room(struct shell *shell); /* false: there are no unused 
 MUST_CHECK enum status shell_surveys_answer(struct shell *shell, const struct proto_survey_ask *ask, struct buf *answer,
                                             struct error *error);
 void shell_surveys_tick(struct shell *shell);
-bool shell_surveys_run(const struct shell *shell);
 void shell_surveys_end(struct shell *shell);
 
 /* adapters.c: the LoRA adapters of the models that run here. */
@@ -421,6 +421,7 @@ void shell_take_siblings(struct shell *shell, const struct proto_assign *assign)
 /* disk.c */
 void shell_persist(struct shell *shell);
 bool shell_write_in_models(struct shell *shell, const char *path, struct bytes data);
+bool shell_probe_models(struct shell *shell); /* whether their folder can be written */
 void shell_disk_tick(struct shell *shell);
 void shell_disk_tell(const struct shell *shell, struct proto_check *checks, struct proto_inventory *inventory);
 

@@ -9,35 +9,31 @@
  *   seeded     `shoal model seed` has added a list, and waits for the agent to remove this file
  *   sums       digests of files that have not changed since (hub/sums)
  *
- * What no engine here has used for a while is removed, and at once where a fetch lacks the room. The files of models that
- * may rest are archived instead: they go only if that was not enough, one model at a time, the least recently used first. */
+ * sweep.h says what removes them. */
 #include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "hub/supply.h"
+#include "model/folder.h"
 #include "worker/agent/shell/shell.h"
-#include "worker/agent/shell/survey.h"
+#include "worker/agent/shell/sweep.h"
 
 #define OTHER_FILES_US UINT64_C(600000000) /* so that a source with different files is not downloaded again and again */
 
 #define MISSING_US UINT64_C(600000000)
 
 enum { SWEEP_S = 60, ID_LENGTH = PROTO_FILES_ID_BYTES - 1, NICE = 5 };
-
-static const char GONE[] = ".gone-";
 
 /* One engine's files on their way, or an adapter's. The loop's thread reads the atomics, and the rest when it is over. */
 struct shell_supply {
@@ -395,6 +391,8 @@ void shell_open_supplies(struct shell *shell)
 {
     shell->models =
         shell->options.models != NULL ? mem_strdup(shell->options.models) : file_join(shell->options.state, "models");
+    model_folder_protect(shell->options.state);
+    model_folder_protect(shell->models);
     shell->swarm = swarm_new(shell->options.links == LINKS_PLAIN);
     loop_wake_init(&shell->loop, &shell->supplied, shell, woken);
     shell_open_adapters(shell);
@@ -422,87 +420,54 @@ void shell_close_supplies(struct shell *shell)
 
 /* ---- what nobody uses any more ----------------------------------------------------------------------------------- */
 
-static bool is_id(const char *name)
+static bool uses_files(void *context, const char *id)
 {
-    return strlen(name) == ID_LENGTH && strspn(name, "0123456789abcdef") == ID_LENGTH;
-}
-
-static bool is_used(const struct shell *shell, const char *id)
-{
+    const struct shell *shell = context;
     bool used = shell_adapter_is_assigned(shell, id);
     for (size_t i = 0; i < shell->agent.engines_count && !used; i++) {
         const struct agent_engine *engine = shell->agent.engines[i];
         used = strcmp(engine->job.files, id) == 0 || (engine->pid != 0 && strcmp(engine->running.files, id) == 0);
     }
+    for (size_t i = 0; i < COUNT_OF(shell->supplies) && !used; i++) { /* one that is cancelled may still write */
+        used = shell->supplies[i] != NULL && strcmp(shell->supplies[i]->files, id) == 0;
+    }
     return used;
 }
 
-/* Off the loop, since a disk may take its time for large files. */
-static void *remove_gone(void *context)
+static bool has_job(void *context, const char *name)
 {
-    char *models = context;
-    struct file_names names = file_list(models);
-    for (size_t i = 0; i < names.count; i++) {
-        struct error error = {0};
-        char *path = file_join(models, names.items[i]);
-        if (strncmp(names.items[i], GONE, sizeof(GONE) - 1) == 0 && file_remove_tree(path, &error) != STATUS_OK) {
-            LOG_W("agent", "model_not_removed", "detail=%s", log_quoted(error.text));
-        }
-        mem_free(path);
+    const struct shell *shell = context;
+    bool has = false;
+    for (size_t i = 0; i < shell->agent.engines_count && !has; i++) {
+        char *folder = shell_job_folder(shell, shell->agent.engines[i]->job.name);
+        has = strcmp(basename(folder), name) == 0;
+        mem_free(folder);
     }
-    file_names_free(&names);
-    mem_free(models);
+    return has;
+}
+
+static void is_here(void *context, const char *id)
+{
+    struct shell *shell = context;
+    note_list(&shell->models_here, &shell->models_missing, id);
+}
+
+static void *finish_sweep(void *folder)
+{
+    sweep_finish(folder);
+    mem_free(folder);
     return NULL;
 }
 
-/* Renames the files before they are removed, so that a new fetch of them starts clean. */
-static void let_go(struct shell *shell, const char *id)
+static void finish_off_loop(const char *path)
 {
-    static const char *const endings[] = {".files", ".lock", ".here"};
-    char name[sizeof(GONE) + PROTO_FILES_ID_BYTES], *from = place_of(shell, id, "");
-    snprintf(name, sizeof(name), "%s%.32s", GONE, id);
-    char *to = file_join(shell->models, name);
-    if (rename(from, to) == 0) {
-        LOG_I("agent", "model_removed", "folder=%s", log_quoted(from));
+    char *folder = mem_strdup(path);
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, finish_sweep, folder) == 0) {
+        CHECK(pthread_detach(thread) == 0);
+    } else {
+        mem_free(folder);
     }
-    for (size_t i = 0; i < COUNT_OF(endings); i++) {
-        char *path = place_of(shell, id, endings[i]);
-        (void)unlink(path);
-        mem_free(path);
-    }
-    mem_free(to);
-    mem_free(from);
-}
-
-/* Of the archived lists whose files take room here. */
-struct oldest {
-    char id[PROTO_FILES_ID_BYTES]; /* "": there is none */
-    int64_t used_ns;
-};
-
-/* One list that is there: it is in use, is archived, or goes when its time has come. */
-static void look_at_list(struct shell *shell, const char *id, uint64_t keep_s, struct oldest *oldest)
-{
-    struct stat info = {0};
-    const bool is_first = shell->swept_us == 0; /* time without an agent makes nothing older */
-    char *list = place_of(shell, id, ".files"), *mark = place_of(shell, id, ".here"), *folder = place_of(shell, id, "");
-    if (is_first || is_used(shell, id) || stat(list, &info) != 0) {
-        (void)utimensat(AT_FDCWD, list, NULL, 0); /* its age is that of its last use */
-    } else if (proto_files_listed(buf_bytes(&shell->archived), id)) {
-        const int64_t used_ns = (int64_t)info.st_mtim.tv_sec * 1000000000 + info.st_mtim.tv_nsec;
-        if (file_exists(folder) && (oldest->id[0] == '\0' || used_ns < oldest->used_ns)) {
-            memcpy(oldest->id, id, sizeof(oldest->id));
-            oldest->used_ns = used_ns;
-        }
-    } else if ((uint64_t)time(NULL) >= (uint64_t)info.st_mtime + keep_s) {
-        let_go(shell, id);
-    }
-    mem_free(folder);
-    if (file_exists(mark)) {
-        note_list(&shell->models_here, &shell->models_missing, id);
-    }
-    mem_free(mark);
-    mem_free(list);
 }
 
 static void measure_disk(struct shell *shell)
@@ -514,50 +479,29 @@ static void measure_disk(struct shell *shell)
     shell->models_free_bytes = free_bytes > spare ? free_bytes - spare : 0;
 }
 
-static bool is_abandoned_import(const struct shell *shell, const char *name)
-{
-    struct stat info;
-    char *path = file_join(shell->models, name);
-    const bool is = bytes_starts_with(bytes_of_text(name), BYTES_LITERAL(SURVEY_IMPORT)) &&
-                    strlen(name) == strlen(SURVEY_IMPORT) + 16 && !shell_surveys_run(shell) && stat(path, &info) == 0 &&
-                    time(NULL) >= info.st_mtime + MAX_OF(shell->options.models_keep_s, (int64_t)1);
-    mem_free(path);
-    return is;
-}
-
-/* True: some files are being removed. */
+/* True: some models' files are being removed. */
 static bool sweep(struct shell *shell, bool lacks_room)
 {
-    struct oldest oldest = {0};
-    bool any_gone = false;
+    const struct sweep how = {.state = shell->options.state,
+                              .models = shell->models,
+                              .now_us = clock_wall_us(),
+                              .keep_s = (uint64_t)shell->options.models_keep_s,
+                              .archived = buf_bytes(&shell->archived),
+                              .is_first = shell->swept_us == 0,
+                              .lacks_room = lacks_room,
+                              .context = shell,
+                              .uses_files = uses_files,
+                              .has_job = has_job,
+                              .is_here = is_here};
     shell->models_here.bytes = 0;
-    struct file_names names = file_list(shell->models);
-    for (size_t i = 0; i < names.count; i++) {
-        char id[PROTO_FILES_ID_BYTES] = "";
-        if (strlen(names.items[i]) == ID_LENGTH + sizeof(".files") - 1) {
-            memcpy(id, names.items[i], ID_LENGTH);
-        }
-        if (is_id(id) && strcmp(names.items[i] + ID_LENGTH, ".files") == 0) {
-            look_at_list(shell, id, lacks_room ? 0 : (uint64_t)shell->options.models_keep_s, &oldest);
-        } else if (is_abandoned_import(shell, names.items[i])) {
-            let_go(shell, names.items[i]);
-        }
-    }
-    file_names_free(&names);
-    names = file_list(shell->models); /* with what has just been let go */
-    for (size_t i = 0; i < names.count; i++) {
-        any_gone = any_gone || strncmp(names.items[i], GONE, sizeof(GONE) - 1) == 0;
-    }
-    file_names_free(&names);
-    if (lacks_room && !any_gone && oldest.id[0] != '\0') {
-        let_go(shell, oldest.id);
-        any_gone = true;
-    }
+    const bool any_gone = sweep_models(&how);
     shell_adapters_sweep(shell);
     measure_disk(shell);
-    pthread_t thread;
-    if (any_gone && pthread_create(&thread, NULL, remove_gone, mem_strdup(shell->models)) == 0) {
-        CHECK(pthread_detach(thread) == 0);
+    if (any_gone) {
+        finish_off_loop(shell->models);
+    }
+    if (sweep_state(&how)) {
+        finish_off_loop(shell->options.state);
     }
     return any_gone;
 }

@@ -126,26 +126,34 @@ static enum status keep(struct survey *survey, const char *opens, const char *st
     return status;
 }
 
+/* Whether another try could use what has been downloaded. */
+static bool may_resume(enum status status)
+{
+    return status != STATUS_OK && status != STATUS_CONFLICT && status != STATUS_INVALID && status != STATUS_UNSUPPORTED;
+}
+
 static enum status download(struct survey *survey, struct hub_import *import, struct hub_sums *sums,
                             struct error *error)
 {
     char folder[PATH_MAX];
-    int lock = -1;
     (void)format_into(folder, sizeof(folder), "%s/" SURVEY_IMPORT "%.16s", survey->models, import->stamp);
-    char *lock_path = file_join(folder, ".lock"), *opens = file_join(folder, import->choice.opens);
-    enum status status = hub_cache_lock(lock_path, &survey->watch, &lock, error);
+    char *lock_path = file_join(folder, SURVEY_LOCK), *opens = file_join(folder, import->choice.opens);
+    enum status status = hub_cache_lock(lock_path, &survey->watch, &survey->lock, error);
     if (status == STATUS_OK && find_earlier(survey, import->stamp, sums)) {
         status = check_model(survey, survey->opens, error);
+        if (status == STATUS_OK && survey->use == HUB_FOR_OTHERS) { /* 0.5.0 has kept them unchecked */
+            status = hub_survey_check(survey->opens, error);
+        }
     } else if (status == STATUS_OK) {
         status = hub_import_fetch(import, folder, survey->spare_bytes, sums, error);
         status = status == STATUS_OK ? list_path(survey, opens, sums, error) : status;
         status = status == STATUS_OK ? keep(survey, opens, import->stamp, sums, error) : status;
     }
-    if ((status != STATUS_OK && status != STATUS_CONFLICT) || file_remove_tree(folder, NULL) != STATUS_OK) {
+    if (may_resume(status) || file_remove_tree(folder, NULL) != STATUS_OK) {
         (void)utimensat(AT_FDCWD, folder, NULL, 0); /* it stays for a while from now, for another try */
     }
-    if (lock >= 0) {
-        close(lock);
+    if (status != STATUS_FULL) {
+        survey_unlock(survey);
     }
     mem_free(opens);
     mem_free(lock_path);
@@ -174,6 +182,9 @@ static enum status list_remote(struct survey *survey, struct hub_sums *sums, str
         status = status == STATUS_OK ? download(survey, &import, sums, error) : status;
         status =
             status == STATUS_OK ? hub_import_path(&import, buf_bytes(&survey->files), &survey->path, error) : status;
+        if (import.choice.ignores_shards) {
+            buf_append_text(&survey->warnings, REVIEW_TWO_SETS_OF_WEIGHTS "\n");
+        }
         hub_import_close(&import);
     }
     hub_settings_free(&settings);
@@ -184,6 +195,7 @@ enum status survey_run(struct survey *survey, struct error *error)
 {
     struct hub_sums sums;
     char *remembered = file_join(survey->models, "sums");
+    survey->lock = -1;
     buf_init(&survey->path, PATH_MAX);
     buf_init(&survey->files, HUB_LISTING_BYTES_MAX);
     buf_init(&survey->warnings, WARNINGS_BYTES_MAX);
@@ -201,8 +213,17 @@ enum status survey_run(struct survey *survey, struct error *error)
     return status;
 }
 
+void survey_unlock(struct survey *survey)
+{
+    if (survey->lock >= 0) {
+        close(survey->lock);
+    }
+    survey->lock = -1;
+}
+
 void survey_free(struct survey *survey)
 {
+    survey_unlock(survey);
     buf_free(&survey->path);
     buf_free(&survey->files);
     buf_free(&survey->warnings);

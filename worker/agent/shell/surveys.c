@@ -88,6 +88,8 @@ static void finish(struct shell *shell, struct shell_survey *one)
               log_quoted(one->error.text));
         if (one->error.status == STATUS_FULL && shell_supply_make_room(shell)) {
             one->again_us = loop_now_us(&shell->loop) + REMOVAL_US;
+        } else {
+            survey_unlock(&one->survey);
         }
         return;
     }
@@ -97,15 +99,6 @@ static void finish(struct shell *shell, struct shell_survey *one)
         shell_give_tick(shell);
         shell_send_heartbeat(shell); /* the leader must know the seeder before the command adds the model */
     }
-}
-
-bool shell_surveys_run(const struct shell *shell)
-{
-    bool any = false;
-    for (size_t i = 0; i < COUNT_OF(shell->surveys); i++) {
-        any = any || (shell->surveys[i] != NULL && shell->surveys[i]->runs);
-    }
-    return any;
 }
 
 void shell_surveys_tick(struct shell *shell)
