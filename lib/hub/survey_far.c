@@ -1,5 +1,6 @@
-/* survey_far: the list of a model's files that an http address has: every byte is read once, and none is kept but a GGUF's
- * head and the index of shards. See survey.h. */
+/* survey_far: the list of a model's files that an http address has: every byte is read once, and none is kept but the
+ * weights' headers and the index of shards. See survey.h. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -14,6 +15,7 @@
 #include "hub/listing.h"
 #include "hub/survey.h"
 #include "model/desc.h"
+#include "model/formats/safetensors.h"
 #include "model/onnx.h"
 
 enum { URL_BYTES_MAX = 16 << 10, KEPT_BYTES_MAX = 256 << 20 };
@@ -63,7 +65,8 @@ static enum status read_file(struct far *far, const char *name, bool keeps, stru
     const struct hub_ask ask = {
         .url = buf_text(&url), .token = far->token, .context = far, .begun = begun, .received = received};
     far->name = name;
-    far->keeps = keeps;
+    const bool is_safetensors = fnmatch("*.safetensors", name, 0) == 0;
+    far->keeps = keeps || is_safetensors;
     far->bytes = 0;
     buf_clear(&far->kept);
     crypto_sha256_init(&far->sha);
@@ -72,6 +75,8 @@ static enum status read_file(struct far *far, const char *name, bool keeps, stru
         status = hub_head_refusal(&head, buf_text(&url), far->token != NULL, error);
     crypto_sha256_final(&far->sha, hash);
     crypto_hex(digest, hash, sizeof hash);
+    if (status == STATUS_OK && is_safetensors)
+        status = safetensors_check_size(buf_bytes(&far->kept), far->bytes, name, error);
     if (status == STATUS_OK)
         hub_listing_add(far->out, "file", digest, far->bytes, name);
     buf_free(&url);

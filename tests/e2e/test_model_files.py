@@ -12,6 +12,7 @@ from tests.e2e import confined
 from tests.e2e.bucket import KEYS, SESSION, Store, set_environment
 from tests.e2e.cluster import BIN, wait_for
 from tests.e2e.hub import Hub
+from tests.e2e.source import Source
 from tests.e2e.swarm import Nodes, answer
 from tests.support import scripted_server
 from tests.support.tiny_model import TinyModel
@@ -143,6 +144,8 @@ def test_broken_weights_are_refused_for_any_engine(site, why):
         for engine in ("vllm", "shoal"):
             said = refusal(site, source, "--engine", engine)
             assert why in said and shard.name in said
+    with contextlib.closing(Source(folder)) as server:
+        assert why in refusal(site, "/nowhere/broken", "--from", server.url, "--engine", "vllm")
     assert not list(site.folder.glob("n1/models/import-*")), "a refused download takes no room"
 
 

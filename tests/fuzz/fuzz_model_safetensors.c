@@ -19,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tensors_init(&tensors, &arena);
     enum status status = safetensors_read(bytes_of(data, size), "fuzz", &tensors, &error);
     CHECK(status == STATUS_OK || error.text[0] != '\0');
-    CHECK(safetensors_read(bytes_of(data, size), "fuzz", NULL, &error) == STATUS_OK || error.text[0] != '\0');
+    CHECK(safetensors_check_size(bytes_of(data, size), size, "fuzz", &error) == STATUS_OK || error.text[0] != '\0');
     for (const struct tensors_entry *entry = tensors.first; entry != NULL; entry = entry->next) {
         CHECK(entry->tensor.data >= data && entry->tensor.data + entry->bytes <= data + size);
         CHECK(model_tensor_bytes(&entry->tensor) == entry->bytes);

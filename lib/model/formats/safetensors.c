@@ -102,38 +102,52 @@ static enum status read_header(const struct json *header, struct bytes data, con
     return STATUS_OK;
 }
 
-static enum status check_end(const struct json *header, struct bytes data, struct error *error)
-{
-    const struct json *entry;
-    int64_t end = 0;
-    for (void *at = NULL; json_next(header, &at, NULL, &entry);)
-        end = MAX_OF(end, json_integer(json_at(json_get(entry, "data_offsets"), 1), 0));
-    return (uint64_t)end <= data.length
-               ? STATUS_OK
-               : error_set(error, STATUS_INVALID,
-                           "it has %zu of %lld bytes of weights: it is truncated, fetch it again", data.length,
-                           (long long)end);
-}
-
-enum status safetensors_read(struct bytes file, const char *name, struct tensors *into, struct error *error)
+/* *header: json_free. The weights begin at *data_at. */
+static enum status parse_header(struct bytes file, const char *name, struct json **header, size_t *data_at,
+                                struct error *error)
 {
     struct cursor cursor = cursor_of(file);
     uint64_t length = cursor_u64le(&cursor);
+    if (model_folder_check_lfs(name, file, error) != STATUS_OK)
+        return STATUS_INVALID;
     if (!cursor.bad && length > SAFETENSORS_HEADER_MAX)
         return error_set(error, STATUS_INVALID, "%s is not a safetensors file: it has no valid header", name);
     struct bytes text = cursor_take(&cursor, length);
     if (cursor.bad)
         return error_set(error, STATUS_INVALID, "%s ends inside its header: it is truncated, fetch it again", name);
-    struct json *header = NULL;
-    enum status status = json_parse(text, &header, error);
-    if (status == STATUS_OK) {
-        struct bytes data = bytes_of(file.data + cursor.at, file.length - cursor.at);
-        status = into != NULL ? read_header(header, data, name, into, error) : check_end(header, data, error);
-    }
+    *data_at = cursor.at;
+    const enum status status = json_parse(text, header, error);
     if (status != STATUS_OK)
+        error_prefix(error, "%s", name);
+    return status;
+}
+
+enum status safetensors_read(struct bytes file, const char *name, struct tensors *into, struct error *error)
+{
+    struct json *header = NULL;
+    size_t at = 0;
+    enum status status = parse_header(file, name, &header, &at, error);
+    if (status == STATUS_OK &&
+        (status = read_header(header, bytes_of(file.data + at, file.length - at), name, into, error)) != STATUS_OK)
         error_prefix(error, "%s", name);
     json_free(header);
     return status;
+}
+
+enum status safetensors_check_size(struct bytes begin, uint64_t size, const char *name, struct error *error)
+{
+    struct json *header = NULL;
+    const struct json *entry;
+    size_t data_at = 0;
+    int64_t end = 0;
+    const enum status status = parse_header(begin, name, &header, &data_at, error);
+    for (void *at = NULL; json_next(header, &at, NULL, &entry);)
+        end = MAX_OF(end, json_integer(json_at(json_get(entry, "data_offsets"), 1), 0));
+    json_free(header);
+    if (status != STATUS_OK || (uint64_t)end + data_at <= size)
+        return status;
+    return error_set(error, STATUS_INVALID, "%s has %llu of %llu bytes: it is truncated, fetch it again", name,
+                     (unsigned long long)size, (unsigned long long)end + data_at);
 }
 
 static enum status load_file(const char *folder, const char *name, struct model_desc *desc, struct tensors *into,

@@ -12,9 +12,10 @@
 
 enum { SAFETENSORS_HEADER_MAX = 100 << 20, SAFETENSORS_SHARDS_MAX = 1024 };
 
-/* name: of the file, for messages; must live as long as the tensors. Without `into`, it only checks that the file is whole,
- * whatever its types. */
+/* name: of the file, for messages; must live as long as the tensors. */
 MUST_CHECK enum status safetensors_read(struct bytes file, const char *name, struct tensors *into, struct error *error);
+/* Only whether a file of `size` bytes that begins so is whole, whatever its types. */
+MUST_CHECK enum status safetensors_check_size(struct bytes begin, uint64_t size, const char *name, struct error *error);
 MUST_CHECK enum status safetensors_load(const char *folder, struct model_desc *desc, struct tensors *into,
                                         struct error *error);
 

@@ -21,7 +21,7 @@ enum status whole_check(const char *folder, const char *name, struct error *erro
         }
         gguf_free(&gguf);
     } else if (status == STATUS_OK) {
-        status = safetensors_read(file, path, NULL, error);
+        status = safetensors_check_size(file, file.length, path, error);
     }
     model_close(owner);
     mem_free(path);
