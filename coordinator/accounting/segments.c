@@ -232,33 +232,44 @@ static void forget_checked(struct segments_one *one, bool is_foreign)
     *one = (struct segments_one){.is_foreign = is_foreign, .is_unsynced = one->is_unsynced};
 }
 
+/* Verifies a file until more than `offset` of its bytes are right, or all. False: what follows is missing or damaged. */
+static bool check_file(struct segments *segments, const struct fsm *fsm, uint64_t number, uint64_t offset)
+{
+    const struct fsm_segment *segment = &fsm->segments[number - 1];
+    struct segments_one *one = &segments->list[number - 1];
+    struct buf room;
+    bool is_right = true;
+    buf_init(&room, USAGE_BLOCK_BYTES_MAX);
+    while (is_right && one->checked <= offset && one->checked < segment->bytes) {
+        buf_clear(&room);
+        read_at(segments, number, one->checked, USAGE_BLOCK_BYTES_MAX, &room);
+        is_right = check_blocks(one, segment->bytes, buf_bytes(&room));
+        segments->verified_bytes += room.length;
+    }
+    buf_free(&room);
+    if (one->checked < segment->bytes) {
+        return is_right;
+    }
+    if (memcmp(one->hash, segment->hash, sizeof(one->hash)) != 0) { /* valid blocks, but of another file */
+        forget_checked(one, true);
+        return false;
+    }
+    one->is_complained = one->is_foreign = false;
+    return true;
+}
+
 enum status segments_check(struct segments *segments, const struct fsm *fsm, size_t bytes_max, struct segments_gap *gap,
                            struct error *error)
 {
-    struct buf room;
-    enum status status = STATUS_OK;
-    size_t done = 0;
-    buf_init(&room, USAGE_BLOCK_BYTES_MAX);
-    while (segments->first_unchecked < fsm->segments_count && done < bytes_max && status == STATUS_OK) {
-        const uint64_t number = segments->first_unchecked + 1;
-        const struct fsm_segment *segment = &fsm->segments[number - 1];
-        struct segments_one *one = &segments->list[number - 1];
-        if (one->checked < segment->bytes) {
-            buf_clear(&room);
-            read_at(segments, number, one->checked, USAGE_BLOCK_BYTES_MAX, &room);
-            if (!check_blocks(one, segment->bytes, buf_bytes(&room))) {
-                status = tell_gap(segments, number, segment->bytes, gap, error);
-            }
-            done += room.length;
-        } else if (memcmp(one->hash, segment->hash, sizeof(one->hash)) != 0) { /* valid blocks, but of another file */
-            forget_checked(one, true);
-        } else {
-            one->is_complained = one->is_foreign = false;
-            segments->first_unchecked++;
+    const uint64_t before = segments->verified_bytes;
+    while (segments->first_unchecked < fsm->segments_count && segments->verified_bytes - before < bytes_max) {
+        const size_t at = segments->first_unchecked;
+        if (!check_file(segments, fsm, at + 1, segments->list[at].checked)) {
+            return tell_gap(segments, at + 1, fsm->segments[at].bytes, gap, error);
         }
+        segments->first_unchecked += segments->list[at].checked >= fsm->segments[at].bytes;
     }
-    buf_free(&room);
-    return status;
+    return STATUS_OK;
 }
 
 bool segments_are_checked(const struct segments *segments, const struct fsm *fsm)
@@ -299,12 +310,23 @@ enum status segments_put(struct segments *segments, const struct fsm *fsm, uint6
     return status;
 }
 
-enum status segments_block(struct segments *segments, uint64_t number, uint64_t offset, uint64_t from_hour,
-                           uint64_t until_hour, struct buf *out, struct usage_block *block, struct error *error)
+bool segments_has_block(const struct segments *segments, uint64_t number, uint64_t offset)
 {
-    if (offset >= segments->list[number - 1].checked) {
-        return complain(segments, number, STATUS_NOT_FOUND, "not verified yet, or damaged; try again in a moment",
-                        error);
+    struct buf head;
+    struct usage_block block;
+    buf_init(&head, USAGE_BLOCK_HEAD_BYTES);
+    read_at(segments, number, offset, USAGE_BLOCK_HEAD_BYTES, &head);
+    const bool has = usage_block_head(buf_bytes(&head), &block) == STATUS_OK;
+    buf_free(&head);
+    return has;
+}
+
+enum status segments_block(struct segments *segments, const struct fsm *fsm, uint64_t number, uint64_t offset,
+                           uint64_t from_hour, uint64_t until_hour, struct buf *out, struct usage_block *block,
+                           struct error *error)
+{
+    if (!check_file(segments, fsm, number, offset)) {
+        return complain(segments, number, STATUS_NOT_FOUND, "missing or damaged", error);
     }
     const size_t start = out->length;
     read_at(segments, number, offset, USAGE_BLOCK_HEAD_BYTES, out);

@@ -3,10 +3,11 @@
  *
  * The state machine has each file's length and hash (fsm_hours.c). So the files are identical on all coordinators, and
  * can be rewritten from the log or fetched from a peer at any time. Only verified bytes are read: segments_check
- * verifies a little at a time, and stops at missing or damaged bytes until segments_put has supplied them.
+ * verifies a little at a time, and stops at missing or damaged bytes until segments_put has supplied them. A query
+ * does not wait for that: segments_block verifies its file as far as the query has come.
  *
  * Bytes that can't be written wait in memory. No snapshot may be taken meanwhile, so the log keeps them. Runs on the
- * loop's thread: each call reads or writes a few hundred KiB at most. */
+ * loop's thread: each call reads or writes a few hundred KiB at most, or one file if a query began at another leader. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
 #define SHOAL_COORDINATOR_ACCOUNTING_SEGMENTS_H
 
@@ -38,6 +39,7 @@ struct segments {
     char *folder;
     struct segments_one *list; /* FSM_SEGMENTS_MAX, by number - 1 */
     size_t first_unchecked;    /* all before it are right */
+    uint64_t verified_bytes;   /* read for verification so far; callers bound their work by it */
     struct segments_piece *waiting;
     size_t waiting_bytes;
 };
@@ -77,11 +79,13 @@ MUST_CHECK enum status segments_put(struct segments *segments, const struct fsm 
  * the bytes lost. Only for a state that no log continues. */
 uint64_t segments_give_up(const struct segments *segments, struct fsm *fsm, uint64_t number);
 
+/* Whether a block's header is at that place. It verifies nothing. */
+bool segments_has_block(const struct segments *segments, uint64_t number, uint64_t offset);
 /* The block at that place, whole and checked; only its head where none of its hours is from `from_hour` to before
- * `until_hour`. CORRUPT: it is damaged, and segments_check will find what the file lacks; NOT_FOUND: not checked yet, or
- * missing. The error names the file. */
-MUST_CHECK enum status segments_block(struct segments *segments, uint64_t number, uint64_t offset, uint64_t from_hour,
-                                      uint64_t until_hour, struct buf *out, struct usage_block *block,
-                                      struct error *error);
+ * `until_hour`. CORRUPT: it is damaged, and segments_check will find what the file lacks; NOT_FOUND: the file can't be
+ * verified that far. The error names the file. */
+MUST_CHECK enum status segments_block(struct segments *segments, const struct fsm *fsm, uint64_t number,
+                                      uint64_t offset, uint64_t from_hour, uint64_t until_hour, struct buf *out,
+                                      struct usage_block *block, struct error *error);
 
 #endif

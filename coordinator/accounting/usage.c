@@ -2,6 +2,7 @@
 #include "coordinator/accounting/usage.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/arena.h"
 #include "base/check.h"
@@ -11,6 +12,7 @@
 enum {
     PAGE_BYTES_MAX = 512 << 10, /* read from segments for one page, */
     PAGE_BLOCKS_MAX = 512,      /* in so many blocks */
+    PAGE_VERIFIED_BYTES_MAX = 1 << 20,
     PAGE_ARENA_BYTES = 16 << 20
 };
 
@@ -18,8 +20,9 @@ enum {
 struct page {
     const struct fsm *fsm;
     const struct proto_usage_ask *ask;
-    uint64_t position; /* in all segments together */
-    uint64_t serial;   /* from there on, and in the state, only rows behind this one are new; 0: all are */
+    uint64_t position;        /* in all segments together */
+    uint64_t serial;          /* from there on, and in the state, only rows behind this one are new; 0: all are */
+    uint64_t verified_before; /* the segments' verified_bytes when the page began */
     struct proto_usage answer;
     struct buf bytes; /* what the rows of segments point into */
     struct arena arena;
@@ -57,6 +60,10 @@ static void add_block(struct page *page, struct bytes block)
 {
     struct proto_message message;
     struct error error;
+    const struct bytes key = page->ask->key;
+    if (key.length > 0 && memmem(block.data, block.length, key.data, key.length) == NULL) {
+        return; /* searching is much cheaper than decoding */
+    }
     const enum status status = proto_decode(usage_block_frame(block), &page->arena, &message, &error);
     CHECK(status == STATUS_OK && message.opcode == PROTO_USAGE_BLOCK); /* it hashes to what the state says */
     for (size_t i = 0; i < message.any.usage_block.rows_count; i++) {
@@ -67,10 +74,11 @@ static void add_block(struct page *page, struct bytes block)
     }
 }
 
-static bool is_full(const struct page *page, unsigned blocks)
+static bool is_full(const struct page *page, const struct segments *segments, unsigned blocks)
 {
     return page->answer.rows_count + USAGE_BLOCK_ROWS_MAX > USAGE_PAGE_ROWS_MAX || blocks >= PAGE_BLOCKS_MAX ||
-           page->bytes.length + USAGE_BLOCK_BYTES_MAX > PAGE_BYTES_MAX;
+           page->bytes.length + USAGE_BLOCK_BYTES_MAX > PAGE_BYTES_MAX ||
+           segments->verified_bytes - page->verified_before >= PAGE_VERIFIED_BYTES_MAX;
 }
 
 /* From page->position to the end of that segment, which begins at `start`. False: the page is full before. */
@@ -80,15 +88,21 @@ static bool add_segment(struct page *page, struct segments *segments, size_t at,
     const uint64_t end = start + segment->bytes;
     if (segment->last_hour < page->ask->from_hour || segment->first_hour >= until_hour(page)) {
         page->position = end;
+    } else if (page->position > start && !segments_has_block(segments, at + 1, page->position - start)) {
+        /* Any client can send any cursor, so this is no evidence against the file. */
+        (void)error_set(&page->missing, STATUS_INVALID, "usage-%04zu: no rows begin at the query's cursor", at + 1);
+        page->position = end;
     }
     while (page->position < end) {
-        if (is_full(page, (*blocks)++)) {
+        /* A page ends only before a header, so that a damaged one is never taken for a wrong cursor. */
+        if (is_full(page, segments, (*blocks)++) && segments_has_block(segments, at + 1, page->position - start)) {
             return false;
         }
         struct usage_block block;
         const size_t before = page->bytes.length;
-        const enum status status = segments_block(segments, at + 1, page->position - start, page->ask->from_hour,
-                                                  until_hour(page), &page->bytes, &block, &page->missing);
+        const enum status status =
+            segments_block(segments, page->fsm, at + 1, page->position - start, page->ask->from_hour, until_hour(page),
+                           &page->bytes, &block, &page->missing);
         if (status != STATUS_OK) { /* the answer reports it; the rest of this file is unreadable */
             page->position = end;
             break;
@@ -150,6 +164,7 @@ enum status usage_answer(const struct fsm *fsm, struct segments *segments, const
 {
     struct page page = {.fsm = fsm,
                         .ask = ask,
+                        .verified_before = segments->verified_bytes,
                         .position = ask->after / USAGE_SERIALS * USAGE_BLOCK_ALIGN,
                         .serial = ask->after % USAGE_SERIALS,
                         .answer = {.request = ask->request, .index = fsm->index}};

@@ -2,7 +2,7 @@
  *
  * A page ends with a cursor: the position in the segments, and the serial of the last row sent from the state. So a row
  * that moves to a segment between two pages is sent once, and new rows come on a later page. A page reads a few hundred
- * KiB at most, and may have no rows. */
+ * KiB at most, verifies about a MiB, and may have no rows. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_USAGE_H
 #define SHOAL_COORDINATOR_ACCOUNTING_USAGE_H
 

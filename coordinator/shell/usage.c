@@ -66,9 +66,6 @@ void shell_answer_usage(struct shell *shell, uint64_t channel, const struct prot
     struct buf frame;
     struct error error;
     buf_init(&frame, ANSWER_BYTES_MAX);
-    if (!segments_are_checked(&shell->segments, &shell->fsm)) { /* an hour has just ended */
-        shell_step_usage(shell);
-    }
     enum status status = usage_answer(&shell->fsm, &shell->segments, ask, &frame, &error);
     if (status != STATUS_OK) {
         LOG_E("shell", "usage_unencodable", "detail=%s", log_quoted(error.text));

@@ -308,6 +308,9 @@ static void test_another_history_is_replaced(void **state)
     buf_init(&snapshot, ROOM);
     assert_int_equal(fsm_snapshot(&one.fsm, &snapshot, &error), STATUS_OK);
     restore(&other, &snapshot);
+    char missing[ERROR_TEXT_MAX] = "";
+    (void)ask_all(&other, (struct proto_usage_ask){0}, missing, NULL);
+    assert_non_null(strstr(missing, "usage-0001"));
     mend(&other, &one);
     assert_same_files(&one, &other);
     buf_free(&snapshot);
@@ -366,6 +369,39 @@ static void test_what_the_disk_refuses_waits(void **state)
     remove_keeper(&keeper);
 }
 
+static void test_a_query_verifies_only_its_own_files(void **state)
+{
+    (void)state;
+    struct keeper keeper;
+    char missing[ERROR_TEXT_MAX] = "";
+    uint64_t hour = HOUR;
+    make_keeper(&keeper);
+    while (keeper.fsm.segments_count < 2) {
+        live(&keeper, hour++, 1);
+    }
+    live(&keeper, hour, 10);
+    damage(&keeper, 100, true); /* nobody can mend the older file */
+    segments_follow(&keeper.segments, &keeper.fsm);
+    assert_int_equal(ask_all(&keeper, (struct proto_usage_ask){.from_hour = hour}, missing, NULL), 10 * KEYS);
+    assert_string_equal(missing, "");
+    assert_in_range(keeper.segments.verified_bytes, 1, 1 << 20);
+    remove_keeper(&keeper);
+}
+
+static void test_a_wrong_cursor_is_no_damage(void **state)
+{
+    (void)state;
+    struct keeper keeper;
+    char missing[ERROR_TEXT_MAX] = "";
+    make_keeper(&keeper);
+    live(&keeper, HOUR, 3);
+    assert_whole(&keeper);
+    (void)ask_all(&keeper, (struct proto_usage_ask){.after = USAGE_SERIALS}, missing, NULL);
+    assert_non_null(strstr(missing, "cursor"));
+    assert_true(segments_are_checked(&keeper.segments, &keeper.fsm));
+    remove_keeper(&keeper);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -375,6 +411,8 @@ int main(void)
         cmocka_unit_test(test_another_history_is_replaced),
         cmocka_unit_test(test_pages_hold_while_hours_end),
         cmocka_unit_test(test_what_the_disk_refuses_waits),
+        cmocka_unit_test(test_a_query_verifies_only_its_own_files),
+        cmocka_unit_test(test_a_wrong_cursor_is_no_damage),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
