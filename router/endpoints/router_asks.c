@@ -5,6 +5,7 @@
 #include "base/format.h"
 #include "base/input/money.h"
 #include "base/json/writer.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "proto/json.h"
@@ -14,6 +15,7 @@
 #include "router/core/router_recent.h"
 #include "router/core/router_replies.h"
 
+enum { COMPLAIN_US = 60000000 };
 enum { ASKS_MAX = 64, ASK_AGAIN_US = 500000, ASK_LIMIT_US = 3000000, HOUR_S = 3600, DEFAULT_HOURS = 30 * 24 };
 
 enum {
@@ -24,6 +26,9 @@ enum {
     PEERS_AT_ONCE = 8, /* the link to the leader has a short queue */
     OWN_ASKS_MAX = 8   /* of one ordinary key's console */
 };
+
+/* A response of usage ends with the leader's page that reaches one of these. */
+enum { FOLLOW_US = 2000000, FOLLOW_ROWS = 2048, FOLLOW_PAGES = 1024 };
 
 struct peer {
     char name[65];
@@ -42,8 +47,11 @@ struct ask {
     char name[129], tenant[65], model[97];
     uint64_t since_us, asked_us;
     struct buf body;
-    /* Of requests: */
     struct json_writer json;
+    /* Of usage. On the wire it has number × FOLLOW_PAGES + pages, so that a page that comes twice counts once. */
+    size_t pages, rows;
+    struct console_costs costs;
+    /* Of requests: */
     struct peer *peers;
     size_t peers_count, peer_next, peers_answered;
 };
@@ -51,6 +59,7 @@ struct ask {
 struct asks {
     struct list list; /* struct ask */
     size_t count;
+    uint64_t quiet_until_us; /* of the log, about missing usage */
 };
 
 void asks_open(struct router *router)
@@ -64,6 +73,7 @@ static void forget(struct router *router, struct ask *ask)
     list_remove(&ask->node);
     router->asks->count--;
     buf_free(&ask->body);
+    console_costs_free(&ask->costs);
     mem_free(ask->peers);
     mem_free(ask);
 }
@@ -130,7 +140,7 @@ static bool read_question(const struct router_event *event, const struct api_cal
     if (until_s != 0 && until_s <= from_s) {
         return openai_fail(error, 400, "invalid_value", "end_time", "Invalid 'end_time': it must be after start_time.");
     }
-    *out = (struct proto_usage_ask){.request = event->target,
+    *out = (struct proto_usage_ask){.request = event->target * FOLLOW_PAGES,
                                     .from_hour = MIN_OF(from_s / HOUR_S, (uint64_t)UINT32_MAX),
                                     .until_hour = MIN_OF((until_s + HOUR_S - 1) / HOUR_S, (uint64_t)UINT32_MAX),
                                     .after = after};
@@ -151,6 +161,7 @@ static bool read_filters(const struct api_call *call, struct ask *ask, uint64_t 
         read_text(call, "name", ask->name, sizeof(ask->name), error) &&
         read_text(call, "tenant", ask->tenant, sizeof(ask->tenant), error) &&
         read_text(call, "model", ask->model, sizeof(ask->model), error) &&
+        api_number(call->query, "daily_until", 0, &ask->costs.daily_until_s, error) &&
         api_number(call->query, ask->question.opcode == PROTO_USAGE_ASK ? "nodes" : "only", 0, only, error);
     if (ask->key[0] != '\0') {
         (void)bytes_to_text(ask->tenant, sizeof(ask->tenant), call->caller.tenant->name);
@@ -271,21 +282,18 @@ static void write_row(struct json_writer *json, const struct proto_usage_row *ro
     json_end(json);
 }
 
-static void write_usage(const struct proto_usage *usage, struct buf *out)
+static void write_rows(struct ask *ask, const struct proto_usage *usage)
 {
-    struct json_writer json = json_writer_of(out, JSON_COMPACT);
-    json_begin_object(&json, NULL);
-    json_add_text(&json, "object", "list");
-    json_begin_array(&json, "data");
+    if (ask->pages == 0) {
+        ask->json = json_writer_of(&ask->body, JSON_COMPACT);
+        json_begin_object(&ask->json, NULL);
+        json_add_text(&ask->json, "object", "list");
+        json_begin_array(&ask->json, "data");
+    }
     for (size_t i = 0; i < usage->rows_count; i++) {
-        write_row(&json, &usage->rows[i]);
+        write_row(&ask->json, &usage->rows[i]);
     }
-    json_end(&json);
-    json_add_bool(&json, "has_more", usage->next != 0);
-    if (usage->next != 0) {
-        json_add_count(&json, "next", usage->next);
-    }
-    json_end(&json);
+    ask->rows += usage->rows_count;
 }
 
 static void end(struct router *router, struct ask *ask, unsigned http_status)
@@ -316,18 +324,70 @@ static struct ask *find_asking(const struct router *router, uint64_t number, enu
     return ask != NULL && ask->question.opcode == opcode ? ask : NULL;
 }
 
-void asks_answered(struct router *router, const struct proto_usage *usage)
+static void send_unavailable(struct router *router, struct ask *ask, const char *why)
 {
-    struct ask *ask = find_asking(router, usage->request, PROTO_USAGE_ASK);
-    if (ask == NULL) {
-        return;
+    struct openai_error error;
+    openai_unavailable(&error, 2, "%s is unavailable: %s.", ask->question.opcode == PROTO_USAGE_ASK ? "Usage" : "This",
+                       why);
+    error.code = "usage_unavailable";
+    const unsigned status = ask->dialect->status(&error);
+    replies_write_error(router, ask->number, ask->dialect, ask->access.id, &error);
+    end(router, ask, status);
+}
+
+/* The file's path is for operators only. */
+static void send_missing(struct router *router, struct ask *ask, struct bytes missing)
+{
+    char detail[ERROR_TEXT_MAX + 1];
+    if (router->now_us >= router->asks->quiet_until_us) {
+        router->asks->quiet_until_us = router->now_us + COMPLAIN_US;
+        LOG_W("router", "usage_missing", "detail=%s", log_quoted(bytes_to_text(detail, sizeof(detail), missing)));
     }
+    send_unavailable(router, ask,
+                     "the coordinators can't read some rows of that time. Try again from the first page; "
+                     "if this lasts, ask an operator to run `shoal cost`");
+}
+
+static void send_usage(struct router *router, struct ask *ask)
+{
+    const uint64_t next = ask->question.any.usage_ask.after;
     if (ask->is_console) {
-        console_costs_write(usage, ask->tenant, &ask->body);
+        console_costs_write(&ask->costs, next, &ask->body);
     } else {
-        write_usage(usage, &ask->body);
+        json_end(&ask->json);
+        json_add_bool(&ask->json, "has_more", next != 0);
+        if (next != 0) {
+            json_add_count(&ask->json, "next", next);
+        }
+        json_end(&ask->json);
     }
     send_body(router, ask);
+}
+
+void asks_answered(struct router *router, const struct proto_usage *usage)
+{
+    struct ask *ask = find_asking(router, usage->request / FOLLOW_PAGES, PROTO_USAGE_ASK);
+    if (ask == NULL || usage->request % FOLLOW_PAGES != ask->pages) {
+        return;
+    }
+    if (ask->is_console) { /* it shows what there is, below a warning */
+        console_costs_add(&ask->costs, usage, ask->tenant);
+        ask->rows = ask->costs.sums.count;
+    } else if (usage->missing.length > 0) {
+        send_missing(router, ask, usage->missing);
+        return;
+    } else {
+        write_rows(ask, usage);
+    }
+    ask->pages++;
+    ask->question.any.usage_ask.request++;
+    ask->question.any.usage_ask.after = usage->next;
+    if (usage->next == 0 || ask->rows >= FOLLOW_ROWS || ask->pages == FOLLOW_PAGES ||
+        router->now_us - ask->since_us >= FOLLOW_US) {
+        send_usage(router, ask);
+    } else {
+        send_question(router, ask);
+    }
 }
 
 static void take_budgets(struct router *router, struct ask *ask, struct proto_budgets *answer)
@@ -452,14 +512,10 @@ void asks_tick(struct router *router)
         const bool is_late = router->now_us - ask->since_us >= ASK_LIMIT_US;
         if (is_late && ask->peers_answered > 0) {
             send_requests(router, ask);
+        } else if (is_late && ask->pages > 0) {
+            send_usage(router, ask);
         } else if (is_late) {
-            struct openai_error error;
-            openai_unavailable(&error, 2, "%s is unavailable: the coordinators' leader does not respond.",
-                               ask->question.opcode == PROTO_USAGE_ASK ? "Usage" : "This");
-            error.code = "usage_unavailable";
-            const unsigned status = ask->dialect->status(&error);
-            replies_write_error(router, ask->number, ask->dialect, ask->access.id, &error);
-            end(router, ask, status);
+            send_unavailable(router, ask, "the coordinators' leader does not respond");
         } else if (router->now_us - ask->asked_us >= ASK_AGAIN_US) {
             send_question(router, ask);
         }

@@ -3,6 +3,7 @@
  *
  * The question goes out, and again every half second, since leaders change; after ASK_LIMIT_US without an answer the client
  * gets a 503, or the requests of those routers that have answered. ASKS_MAX may be open at once; above that, 503 at once.
+ * The leader's pages of usage are small, so the router follows their cursor until it has enough rows, or for FOLLOW_US.
  * A key without the scope view gets only its own requests, and its own and its tenant's budgets. */
 #ifndef SHOAL_ROUTER_ENDPOINTS_ROUTER_ASKS_H
 #define SHOAL_ROUTER_ENDPOINTS_ROUTER_ASKS_H

@@ -3,6 +3,7 @@
 import json
 
 import openai
+import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
 
@@ -53,5 +54,10 @@ def test_closed_hours_lie_in_equal_files(tmp_path, tiny_model, monkeypatch):
 
         wait_for("the damage", found)
         wait_for("a mended file", lambda: used() == told and leaders_file().read_bytes().startswith(whole))
+        assert sum(row["requests"] for row in client.get("/usage", cast_to=object)["data"]) == 3
+        for path in held.values():
+            path.write_bytes(b"")
+        with pytest.raises(openai.InternalServerError, match="can't read some rows"):
+            client.get("/usage", cast_to=object)
     finally:
         cluster.shoal("down", check=False)

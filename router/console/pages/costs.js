@@ -47,10 +47,12 @@ function budgetsCard(budgets) {
     : table(["Owner", "Budget", "#Spent", "#Limit", "Used", ...(seesFleet() ? ["Change it"] : [])], budgets.toSorted(byUse).map(row)));
 }
 
+const costsBanner = ({ error, data }) => banner(error || (data?.missing && `Some usage can't be read: ${data.missing}`));
+
 function costsPage(fleet) {
   const source = useCosts(hoursShown()), costs = source.data;
   if (!costs) return waiting(source);
-  const { tenants: used, nodes, missing } = costs, measure = cost(used) > 0 ? cost : tokens;
+  const { tenants: used, nodes } = costs, measure = cost(used) > 0 ? cost : tokens;
   const field = seesFleet() ? "tenant" : "model", groups = ranked(used, (row) => row[field], measure);
   const lines = groups.slice(0, 5).map(([name, rows], i) => [name || "(others)", rows, i]);
   if (groups.length > 5) lines.push([`${count(groups.length - 5)} more`, groups.slice(5).flatMap(([, rows]) => rows), 5]);
@@ -60,7 +62,7 @@ function costsPage(fleet) {
   if (!seesFleet()) return [banner(source.error), stats(...common), spending, usageCard("Models", "model", groups)];
   const idle = nodes.filter((row) => !row.model), busy = nodes.filter((row) => row.model);
   return [
-    banner(source.error || (missing && `Some usage can't be read: ${missing}`)),
+    costsBanner(source),
     stats(...common, ["Cost of nodes", money(cost(nodes)), `${short(nodeHours(nodes))} node hours`],
       ["Idle cost", money(cost(idle)), nodes.length ? `idle ${percent(nodeHours(idle) / nodeHours(nodes))} of the time` : "no node has reported yet"]),
     h(".columns", spending, costChart(costs, ["Node hours, busy and idle", "Cost of nodes, busy and idle"], [["busy", busy, 0], ["idle", idle, 5]], nodeHours)),
@@ -70,18 +72,19 @@ function costsPage(fleet) {
     commands("shoal cost --by node", "shoal node set NODE --price 2.10", "shoal node set NODE --power auto")];
 }
 
-// After the first time, only the last hours are read again.
+// After the first time, only the last hours are read again, unless rows were missing. The router adds up the others by bar.
 async function loadCosts(hours, tenant, last) {
   const size = barHours(hours), hour = Math.floor(now() / 3600);
-  const from = (Math.floor(hour / size) + 1) * size - hours, old = last?.hours === hours ? last : null;
+  const from = (Math.floor(hour / size) + 1) * size - hours, old = last?.hours === hours && !last.missing ? last : null;
   const since = old ? Math.max(from, old.hour - 1) : from, query = { start_time: since * 3600, tenant: seesFleet() && tenant };
   const merged = (kind, rows) => [...(old?.[kind] ?? []).filter((row) => row.hour >= from && row.hour < since), ...rows];
   const costs = { hours, from, hour };
   if (seesFleet()) {
+    query.daily_until = size > 1 && (hour - 1) * 3600;
     const [tenants, nodes] = await Promise.all([getAll("ui/costs", query), tenant ? [] : getAll("ui/costs", { ...query, nodes: 1 })]);
     costs.tenants = merged("tenants", tenants.flatMap((page) => page.rows));
     costs.nodes = merged("nodes", nodes.flatMap((page) => page.rows));
-    costs.missing = [...tenants, ...nodes].find((page) => page.missing)?.missing ?? old?.missing;
+    costs.missing = [...tenants, ...nodes].find((page) => page.missing)?.missing;
   } else {
     const rows = (await getAll("v1/usage", query)).flatMap((page) => page.data);
     costs.tenants = merged("tenants", rows.map((row) => ({ ...row, hour: row.start_time / 3600, amount: row.cost * MONEY_UNIT })));

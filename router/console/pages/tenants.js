@@ -41,12 +41,12 @@ function tenantsPage(fleet) {
 
 function tenantPage(fleet, name) {
   const slowly = { every: SLOW_POLL_MS }, source = use("ui/tenants", { name }, slowly), tenant = source.data?.tenants[0];
-  const budgets = use("ui/budgets", { tenant: name }, slowly), costs = useCosts(24, name).data, used = costs?.tenants ?? [];
+  const budgets = use("ui/budgets", { tenant: name }, slowly), usage = useCosts(24, name), costs = usage.data, used = costs?.tenants ?? [];
   if (!tenant) return source.data ? h(".card", empty("There is no such tenant.")) : waiting(source);
   const ofKeys = seesFleet() ? fleet?.budgets.filter((budget) => source.data.keys.some((key) => ownerOf(budget) === `key/${key.id}`))
     : use("ui/budgets", { only: 1 }, { ...slowly, name: "own budgets" }).data;
   const counts = fleet?.counts.filter((one) => one.tenant === name), day = seesFleet() ? "in 24 hours" : "by this key in 24 hours";
-  return [stats(...(counts ? requestStats(counts, { tenant: name }) : []), ["Tokens", costs ? short(tokens(used)) : "–", day], ["Spent", costs ? money(cost(used)) : "–", day]),
+  return [!budgets.error && costsBanner(usage), stats(...(counts ? requestStats(counts, { tenant: name }) : []), ["Tokens", costs ? short(tokens(used)) : "–", day], ["Spent", costs ? money(cost(used)) : "–", day]),
     counts && problemsCard(failureProblems(fleet, counts)),
     budgets.data && !budgets.error ? budgetsCard([...budgets.data, ...(ofKeys ?? [])]) : waiting(budgets),
     keysCard(source.data, Map.groupBy(used, (row) => (seesFleet() ? row.key : state.me.id))),

@@ -1,6 +1,7 @@
 /* What is counted equals the usage of the answers, whatever becomes of them, and reaches the coordinators. */
 #include "base/arena.h"
 #include "proto/prepaid.h"
+#include "router/console/console_costs.h"
 #include "tests/unit/router/lab.h"
 
 enum { CHOICE_SHIFT = 48 };
@@ -280,6 +281,7 @@ static void a_key_learns_what_it_used(void **state)
         .any.usage = {.request = asked.any.usage_ask.request, .rows = &row, .rows_count = 1, .next = 9}};
     lab_leader_says(lab, &usage);
     lab_leader_says(lab, &usage); /* once more, as it was asked twice */
+    lab_pass(lab, 3100000);       /* the next page does not come */
     assert_over(lab, request, 200);
     assert_true(said(lab, request,
                      "\"start_time\":7200,\"end_time\":10800,\"model\":\"m\",\"requests\":1,\"input_tokens\":5,"
@@ -379,6 +381,63 @@ static void another_router_knows_what_is_paid_even_under_a_new_leader(void **sta
     lab_free(second);
 }
 
+/* Answers the last question, which must be for the page at `after`. */
+static void send_page(struct lab *lab, uint64_t after, struct proto_usage page)
+{
+    struct arena arena;
+    struct proto_message asked;
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(proto_decode(buf_bytes(&lab->question), &arena, &asked, NULL), STATUS_OK);
+    assert_int_equal(asked.any.usage_ask.after, after);
+    page.request = asked.any.usage_ask.request;
+    for (int copies = 0; copies < 2; copies++) {
+        lab_leader_says(lab, &(struct proto_message){.opcode = PROTO_USAGE, .any.usage = page});
+    }
+    arena_free(&arena);
+}
+
+static void the_router_follows_the_cursor(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    struct proto_usage_row row = {.hour = 2, .requests = 1};
+    const uint64_t request = lab_request(lab, "GET", "/v1/usage", "sk-1", "");
+    for (uint64_t i = 0; i < 200; i++) {
+        send_page(lab, i, (struct proto_usage){.rows = &row, .rows_count = i == 100, .next = (i + 1) % 200});
+    }
+    assert_over(lab, request, 200);
+    assert_true(said(lab, request, "}],\"has_more\":false}") && !said(lab, request, "},{"));
+    lab_free(lab);
+}
+
+static void missing_rows_are_an_error(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    const uint64_t request = lab_request(lab, "GET", "/v1/usage", "sk-1", "");
+    send_page(lab, 0, (struct proto_usage){.next = 1});
+    send_page(lab, 1, (struct proto_usage){.missing = BYTES_LITERAL("/state/usage-0001: damaged")});
+    assert_over(lab, request, 503);
+    assert_true(said(lab, request, "usage_unavailable") && !said(lab, request, "/state"));
+    lab_free(lab);
+}
+
+static void the_console_gets_sums_by_day(void **state)
+{
+    (void)state;
+    struct console_costs costs = {.daily_until_s = 47 * 3600};
+    struct buf out;
+    for (uint64_t hour = 24; hour < 48; hour++) {
+        struct proto_usage_row row = {.hour = hour, .requests = 1};
+        console_costs_add(&costs, &(struct proto_usage){.rows = &row, .rows_count = 1}, "");
+    }
+    buf_init(&out, 4096);
+    console_costs_write(&costs, 0, &out);
+    assert_non_null(strstr(buf_text(&out), "[{\"hour\":24,\"requests\":23},{\"hour\":47,\"requests\":1}]"));
+    buf_free(&out);
+    console_costs_free(&costs);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -398,6 +457,9 @@ int main(void)
         cmocka_unit_test(a_key_learns_what_it_used),
         cmocka_unit_test(without_a_leader_nobody_knows),
         cmocka_unit_test(metrics_add_up_by_tenant_and_model),
+        cmocka_unit_test(the_router_follows_the_cursor),
+        cmocka_unit_test(missing_rows_are_an_error),
+        cmocka_unit_test(the_console_gets_sums_by_day),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
