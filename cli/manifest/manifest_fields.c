@@ -11,6 +11,7 @@
 #include "base/input/value.h"
 #include "base/utc.h"
 #include "cli/common/json_output.h"
+#include "cli/manifest/manifest_defaults.h"
 #include "cli/models/served.h"
 #include "hub/supply.h"
 #include "proto/tenant_settings.h"
@@ -317,7 +318,10 @@ static enum status read_object(const struct setting *field, const struct yaml *m
     struct buf text;
     buf_init(&text, field->most);
     struct json_writer json = json_writer_of(&text, JSON_SPACED);
-    yaml_write_json(&json, NULL, map);
+    if (manifest_defaults_write(&json, map, error) != STATUS_OK) {
+        buf_free(&text);
+        return STATUS_INVALID;
+    }
     struct yaml written = *map;
     written.text = bytes_of(text.overflow ? NULL : arena_strndup(arena, buf_text(&text), text.length), text.length);
     buf_free(&text);

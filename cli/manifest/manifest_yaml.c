@@ -8,7 +8,6 @@
 #include <yaml.h>
 
 #include "base/check.h"
-#include "base/json/json.h"
 #include "base/map.h"
 #include "base/utf8.h"
 
@@ -342,25 +341,6 @@ static bool needs_escape(uint32_t code)
 {
     return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x2028 || code == 0x2029 || code == 0xfeff ||
            code == 0xfffe || code == 0xffff;
-}
-
-void yaml_write_json(struct json_writer *json, const char *name, const struct yaml *value)
-{
-    struct json *plain = NULL;
-    if (value->kind == YAML_LIST || value->kind == YAML_MAP) {
-        (value->kind == YAML_MAP ? json_begin_object : json_begin_array)(json, name);
-        for (const struct yaml *child = value->children; child != NULL; child = child->next) {
-            yaml_write_json(json, child->key != NULL ? (const char *)child->key->text.data : NULL, child);
-        }
-        json_end(json);
-    } else if (value->kind == YAML_NULL) {
-        json_add_null(json, name);
-    } else if (value->is_plain && json_parse(value->text, &plain, &(struct error){0}) == STATUS_OK) {
-        buf_append_bytes(json_add_raw(json, name), value->text);
-        json_free(plain);
-    } else {
-        json_add_bytes(json, name, value->text);
-    }
 }
 
 void yaml_write_text(struct buf *out, struct bytes text)

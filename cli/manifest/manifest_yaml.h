@@ -40,7 +40,5 @@ struct yaml *yaml_split(const struct yaml *text, const char *separators, struct 
 enum status yaml_fault(const struct yaml *at, struct error *error, const char *format, ...) PRINTF_LIKE(3, 4);
 /* As it is where every reader of YAML takes it for a text, else in quotes. Valid UTF-8 only. */
 void yaml_write_text(struct buf *out, struct bytes text);
-/* An unquoted text that JSON reads as a number, true or false becomes that. */
-void yaml_write_json(struct json_writer *json, const char *name, const struct yaml *value);
 
 #endif
