@@ -21,7 +21,7 @@ enum {
     ABSENT_US = 2000000,   /* a new leader has heard of every router by then that is in contact */
     AGREED_US = 4000000,
     COMMAND_ARENA_BYTES = 64 << 20,
-    NAMES_BYTES = 400,
+    QUOTED_BYTES_MAX = ERROR_TEXT_MAX / 2, /* of a list in an error; a longer one is printed before it */
     NAME_BYTES = 129
 };
 
@@ -136,7 +136,12 @@ enum status manage_confirm(struct manage *manage, const char *what_goes, struct 
         return STATUS_OK;
     }
     if (!isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
-        (void)error_set(error, STATUS_CANCELLED, "%s Nothing was done: pass --yes to confirm", what_goes);
+        if (strlen(what_goes) > QUOTED_BYTES_MAX || strchr(what_goes, '\n') != NULL) {
+            fprintf(stderr, "%s\n", what_goes);
+            (void)error_set(error, STATUS_CANCELLED, "Nothing was done: pass --yes to confirm");
+        } else {
+            (void)error_set(error, STATUS_CANCELLED, "%s Nothing was done: pass --yes to confirm", what_goes);
+        }
         return manage_unconfirmed(manage, error);
     }
     char *cluster = context_label(manage->dir);
@@ -164,14 +169,13 @@ static const struct proto_status_row *router_row(const struct proto_status *stat
 /* Routers without the view of `index`, by whether they are in contact with the leader. */
 struct untold {
     size_t late, absent;
-    char names[NAMES_BYTES]; /* "r2, r3 (out of contact)" */
+    struct buf names; /* "r2, r3 (out of contact)" */
 };
 
 static void add_untold(struct untold *untold, const char *name, bool is_absent)
 {
-    const size_t used = strlen(untold->names);
-    snprintf(untold->names + used, sizeof(untold->names) - used, "%s%s%s", used > 0 ? ", " : "", name,
-             is_absent ? " (out of contact)" : "");
+    buf_printf(&untold->names, "%s%s%s", untold->names.length > 0 ? ", " : "", name,
+               is_absent ? " (out of contact)" : "");
     *(is_absent ? &untold->absent : &untold->late) += 1;
 }
 
@@ -188,6 +192,7 @@ static struct untold find_untold(const struct manage *manage, const struct proto
 {
     const struct members *members = operator_members(manage->channel);
     struct untold untold = {0};
+    buf_init(&untold.names, PROTO_STATE_BYTES_MAX);
     for (size_t i = 0; i < status->routers_count; i++) {
         char name[NAME_BYTES];
         snprintf(name, sizeof(name), "%.*s", (int)status->routers[i].name.length,
@@ -202,6 +207,18 @@ static struct untold find_untold(const struct manage *manage, const struct proto
     return untold;
 }
 
+static enum status report_untold(const struct untold *untold, struct error *error)
+{
+    const char *names = buf_text(&untold->names);
+    if (untold->names.length > QUOTED_BYTES_MAX) {
+        fprintf(stderr, "Routers without the change: %s\n", names);
+        names = "see the list above";
+    }
+    return untold->late + untold->absent == 0
+               ? STATUS_OK
+               : error_set(error, STATUS_TIMEOUT, "done, but these routers have not confirmed it yet: %s", names);
+}
+
 enum status manage_tell_routers(struct manage *manage, struct error *error)
 {
     const uint64_t index = operator_index(manage->channel), begin_us = clock_mono_us();
@@ -213,20 +230,20 @@ enum status manage_tell_routers(struct manage *manage, struct error *error)
             return STATUS_TIMEOUT;
         }
         /* A command that changed nothing makes no new view. */
-        const struct untold untold =
+        struct untold untold =
             find_untold(manage, answer, answer->view_index != 0 ? MIN_OF(index, answer->view_index) : index);
         const uint64_t waited_us = clock_mono_us() - begin_us;
-        if (untold.late + untold.absent == 0) {
-            return STATUS_OK;
-        }
-        if (manage_is_late(manage) || (untold.late == 0 && waited_us >= ABSENT_US)) {
-            return error_set(error, STATUS_TIMEOUT, "done, but these routers have not confirmed it yet: %s",
-                             untold.names);
+        const bool gives_up = manage_is_late(manage) || (untold.late == 0 && waited_us >= ABSENT_US);
+        if (untold.late + untold.absent == 0 || gives_up) {
+            const enum status told = report_untold(&untold, error);
+            buf_free(&untold.names);
+            return told;
         }
         if (!is_said && waited_us >= PROGRESS_US) {
-            fprintf(stderr, "shoal %s: waiting for %s\n", manage->command, untold.names);
+            fprintf(stderr, "shoal %s: waiting for %s\n", manage->command, buf_text(&untold.names));
             is_said = true;
         }
+        buf_free(&untold.names);
         manage_pause(manage);
     }
 }

@@ -75,6 +75,8 @@ MUST_CHECK enum status manage_propose(struct manage *manage, enum proto_opcode o
 MUST_CHECK enum status manage_unconfirmed(const struct manage *manage, struct error *error);
 /* Says what goes in which cluster, and asks whether to go on, unless --yes was given. CANCELLED: no, or nobody is there to ask. */
 MUST_CHECK enum status manage_confirm(struct manage *manage, const char *what_goes, struct error *error);
+#define MANAGE_QUESTION_BYTES_MAX                                                                                      \
+    (SIZE_MAX / 4) /* of `what_goes`: it is never cut, and the cluster's tables bound it */
 
 /* Until every router has a view with the last command in it. TIMEOUT: some are out of contact, or late; the error names
  * them. */

@@ -31,7 +31,7 @@ enum status manifest_ask_progress(struct manage *manage, struct arena *arena, st
 void manifest_tell_absent(const struct manifest *present, const struct manifest *wanted, bool prune)
 {
     struct forecast only_warnings = {0};
-    arena_init(&only_warnings.arena, 1 << 20);
+    arena_init(&only_warnings.arena, 256 << 20);
     manifest_warn_of_absent(present, wanted, prune, &only_warnings);
     manifest_view_warnings(&only_warnings, stderr);
     forecast_free(&only_warnings);

@@ -10,25 +10,27 @@
 #include "cli/manifest/manifest_view.h"
 #include "cli/tenants/owner.h"
 
-enum { HOUR_S = 3600, WHAT_BYTES = 440, REMOVED_BYTES = 240 };
+enum { HOUR_S = 3600 };
 
 struct guard_budget {
     char owner[OWNER_BYTES];
     uint64_t kind, used; /* spent, and held by routers */
 };
 
-static enum status find_spent(struct manage *manage, struct cost_sum *spent, struct error *error)
+static enum status find_spent(struct manage *manage, struct manifest_guard *guard, struct error *error)
 {
     struct proto_usage_ask question = {.from_hour = cost_begin(COST_MONTH, clock_wall_us() / 1000000) / HOUR_S};
     const struct proto_usage *answer;
     do {
         enum status status = OPERATOR_ASK(manage->channel, &question, manage_ms_left(manage), &answer, error);
         for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
-            status = answer->rows[i].node.length == 0 ? cost_sum_add(spent, &answer->rows[i], error) : STATUS_OK;
+            status =
+                answer->rows[i].node.length == 0 ? cost_sum_add(&guard->spent, &answer->rows[i], error) : STATUS_OK;
         }
         if (status != STATUS_OK) {
             return status;
         }
+        guard->lacks_usage |= answer->missing.length > 0;
         question.after = answer->next != question.after ? answer->next : 0;
     } while (question.after != 0);
     return STATUS_OK;
@@ -47,7 +49,7 @@ enum status manifest_guard_open(struct manage *manage, bool prune, struct manife
     const struct proto_budgets *answer;
     *out = (struct manifest_guard){0};
     cost_sum_init(&out->spent, &by);
-    enum status status = prune ? find_spent(manage, &out->spent, error) : STATUS_OK;
+    enum status status = prune ? find_spent(manage, out, error) : STATUS_OK;
     if (status == STATUS_OK) {
         status = operator_budgets(manage->channel, "", manage_ms_left(manage), &answer, error);
     }
@@ -84,6 +86,13 @@ static enum status check_spent(const struct manifest_guard *guard, const struct 
     for (size_t i = 0; i < changes->count && status == STATUS_OK; i++) {
         const struct manifest_change *change = &changes->list[i];
         const bool goes = change->action == MANIFEST_REMOVE && change->present->kind == MANIFEST_TENANT;
+        if (goes && guard->lacks_usage) {
+            status =
+                error_set(error, STATUS_DENIED,
+                          "tenant %s would be removed, but some of this month's usage can't be read, so it may have "
+                          "spent money. Nothing was done: see `shoal cost`, or use `shoal tenant remove`",
+                          (const char *)change->present->name.data);
+        }
         for (size_t j = 0; goes && j < count; j++) {
             const char *name = (const char *)change->present->name.data;
             if (rows[j]->sum.amount > 0 && bytes_equal(rows[j]->names[COST_TENANT], change->present->name)) {
@@ -99,7 +108,7 @@ static enum status check_spent(const struct manifest_guard *guard, const struct 
 }
 
 /* What routers hold can't be taken from them by a lower limit. */
-static void add_lower(const struct manifest_guard *guard, const struct manifest_change *change, char what[WHAT_BYTES])
+static void add_lower(const struct manifest_guard *guard, const struct manifest_change *change, struct buf *what)
 {
     const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
     struct guard_budget sought;
@@ -117,57 +126,56 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
                 : NULL;
         char phrase[2 * MONEY_BYTES], used[MONEY_BYTES];
         if (budget != NULL && limit - 1 < budget->used) {
-            const size_t length = strlen(what);
-            snprintf(what + length, WHAT_BYTES - length,
-                     "%sFor %s, %s is already spent or leased to routers, which may still spend it: %s is less.",
-                     length > 0 ? " " : "", owner, budget_amount(budget->kind, budget->used, used),
-                     budget_phrase(budget->kind, limit - 1, phrase));
+            buf_printf(what,
+                       "%sFor %s, %s is already spent or leased to routers, which may still spend it: %s is less.",
+                       what->length > 0 ? "\n" : "", owner, budget_amount(budget->kind, budget->used, used),
+                       budget_phrase(budget->kind, limit - 1, phrase));
         }
     }
 }
 
 /* A line that went missing from a file must not let a tenant's prompts out. */
-static void add_unconfined(const struct manifest_change *change, char what[WHAT_BYTES])
+static void add_unconfined(const struct manifest_change *change, struct buf *what)
 {
     const struct bytes before =
         change->action == MANIFEST_CHANGE ? change->present->record.tenant.within : (struct bytes){0};
     if (before.length > 0 && !bytes_equal(before, change->record.tenant.within)) {
-        const size_t length = strlen(what);
-        snprintf(what + length, WHAT_BYTES - length, "%sTenant %s will no longer stay within %.*s.",
-                 length > 0 ? " " : "", (const char *)change->present->name.data, (int)before.length,
-                 (const char *)before.data);
+        buf_printf(what, "%sTenant %s will no longer stay within %.*s.", what->length > 0 ? "\n" : "",
+                   (const char *)change->present->name.data, (int)before.length, (const char *)before.data);
     }
 }
 
 /* Likewise an adapter's owner: it may have been trained on that tenant's prompts. */
-static void add_disowned(const struct manifest_change *change, char what[WHAT_BYTES])
+static void add_disowned(const struct manifest_change *change, struct buf *what)
 {
     const struct bytes before =
         change->action == MANIFEST_CHANGE ? change->present->record.model.tenant : (struct bytes){0};
     if (before.length > 0 && !bytes_equal(before, change->record.model.tenant)) {
-        const size_t length = strlen(what);
-        snprintf(what + length, WHAT_BYTES - length, "%sAdapter %s will no longer be private to %.*s.",
-                 length > 0 ? " " : "", (const char *)change->present->name.data, (int)before.length,
-                 (const char *)before.data);
+        buf_printf(what, "%sAdapter %s will no longer be private to %.*s.", what->length > 0 ? "\n" : "",
+                   (const char *)change->present->name.data, (int)before.length, (const char *)before.data);
     }
 }
 
 enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                const struct manifest_changes *changes, struct error *error)
 {
-    char what[WHAT_BYTES] = "", removed[REMOVED_BYTES];
-    const enum status status = check_spent(guard, changes, error);
+    enum status status = check_spent(guard, changes, error);
     if (status != STATUS_OK) {
         return status;
     }
+    struct buf what;
+    buf_init(&what, MANAGE_QUESTION_BYTES_MAX);
     if (changes->removing > 0) {
-        snprintf(what, sizeof(what), "These will be permanently removed: %s.",
-                 manifest_view_removed(changes, removed, sizeof(removed)));
+        buf_append_text(&what, "These will be permanently removed: ");
+        manifest_view_removed(changes, &what);
+        buf_append_u8(&what, '.');
     }
     for (size_t i = 0; i < changes->count; i++) {
-        add_unconfined(&changes->list[i], what);
-        add_disowned(&changes->list[i], what);
-        add_lower(guard, &changes->list[i], what);
+        add_unconfined(&changes->list[i], &what);
+        add_disowned(&changes->list[i], &what);
+        add_lower(guard, &changes->list[i], &what);
     }
-    return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;
+    status = what.length > 0 ? manage_confirm(manage, buf_text(&what), error) : STATUS_OK;
+    buf_free(&what);
+    return status;
 }

@@ -9,6 +9,7 @@
 
 struct manifest_guard {
     struct cost_sum spent; /* this month, by tenant */
+    bool lacks_usage;      /* some of its rows can't be read */
     struct guard_budget *budgets;
     size_t budgets_count;
     struct forecast_disks disks;

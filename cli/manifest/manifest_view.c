@@ -220,26 +220,14 @@ void manifest_view_warnings(const struct forecast *forecast, FILE *to)
     }
 }
 
-const char *manifest_view_removed(const struct manifest_changes *changes, char *out, size_t size)
+void manifest_view_removed(const struct manifest_changes *changes, struct buf *out)
 {
-    size_t used = 0, more = 0;
-    out[0] = '\0';
-    for (size_t i = 0; i < changes->count; i++) {
+    for (size_t i = 0, count = 0; i < changes->count; i++) {
         char name[NAME_BYTES];
-        if (changes->list[i].action != MANIFEST_REMOVE) {
-            continue;
+        if (changes->list[i].action == MANIFEST_REMOVE) {
+            buf_printf(out, "%s%s", count++ > 0 ? ", " : "", describe(&changes->list[i], name));
         }
-        describe(&changes->list[i], name);
-        if (used + strlen(name) + sizeof(" and 4294967295 more") > size) {
-            more++;
-            continue;
-        }
-        used += (size_t)snprintf(out + used, size - used, "%s%s", used > 0 ? ", " : "", name);
     }
-    if (more > 0) {
-        snprintf(out + used, size - used, " and %zu more", more);
-    }
-    return out;
 }
 
 /* ---- for programs ------------------------------------------------------------------------------------------------ */

@@ -18,7 +18,7 @@ void manifest_view_warnings(const struct forecast *forecast, FILE *to); /* only 
 /* All of it as one object. */
 void manifest_view_json(const struct manifest_changes *changes, const struct forecast *forecast, uint64_t index,
                         FILE *to);
-/* "Model a and 2 keys": what goes; returns `out`. */
-const char *manifest_view_removed(const struct manifest_changes *changes, char *out, size_t size);
+/* Appends all that goes: "model a, tenant b". */
+void manifest_view_removed(const struct manifest_changes *changes, struct buf *out);
 
 #endif

@@ -147,7 +147,7 @@ static enum status check_set(const struct manage *manage, struct budget_options 
 static enum status confirm_lower(struct manage *manage, const struct budget_options *options, const char *owner,
                                  const struct proto_budget_report now[BUDGET_KINDS], struct error *error)
 {
-    char what[WHAT_BYTES] = "";
+    char what[BUDGET_KINDS * (OWNER_BYTES + WHAT_BYTES)] = "";
     for (size_t kind = 0, used = 0; kind < BUDGET_KINDS; kind++) {
         char limit[2 * MONEY_BYTES], spent[MONEY_BYTES], held[MONEY_BYTES];
         if (options->limits[kind] == NULL || !is_there(&now[kind]) ||
@@ -417,7 +417,7 @@ static enum status remove_budgets(struct manage *manage, struct error *error)
     const struct budget_options *options = (const void *)manage->options;
     struct owner whose;
     const char *const owner = whose.name;
-    char what[WHAT_BYTES];
+    char what[OWNER_BYTES + BUDGET_KINDS * WHAT_BYTES];
     struct proto_budget_report now[BUDGET_KINDS];
     size_t used = 0;
     enum status status = find_owner(manage, &whose, error);

@@ -138,3 +138,16 @@ def test_an_older_file_restores_a_pruned_key_but_no_ended_secret(cluster, tmp_pa
     assert not works(pruned)
     assert ends_with(0, cluster, "apply", older).stderr.count("is skipped") == 2
     assert [works(key) for key in (revoked, rotated, pruned)] == [False, False, True]
+
+
+def test_a_long_question_is_shown_whole(cluster, tmp_path):
+    file, names = tmp_path / "fleet.yaml", [f"confined-{i}" for i in range(70)]
+    before = ends_with(0, cluster, "export").stdout
+    file.write_text(json.dumps({"tenants": {name: {"within": "region=eu"} for name in names}}))
+    ends_with(0, cluster, "apply", file, "--yes")
+    file.write_text(json.dumps({"tenants": {name: {"within": None} for name in names}}))
+    said = ends_with(1, cluster, "apply", file).stderr
+    assert all(f"Tenant {name} will no longer stay within region=eu." in said for name in names) and "pass --yes" in said
+    file.write_text(before)
+    assert ends_with(1, cluster, "apply", file, "--prune").stderr.partition("permanently removed")[2].count("confined-") == len(names)
+    ends_with(0, cluster, "apply", file, "--prune", "--yes")
