@@ -149,6 +149,7 @@ void router_free(struct router *router)
     console_close(router);
     signals_close(router);
     regions_close(router);
+    counts_close(router);
     history_free(&router->history);
     tally_free(&router->tally);
     ARRAY_FREE(&router->quarantine);
@@ -335,6 +336,7 @@ static void on_view(struct router *router, const struct router_event *event)
     moves_follow_view(router);
     copies_follow_view(router);
     batches_follow_view(router);
+    stored_follow_view(router);
     wallet_hear(&router->wallet, view->incarnation);
     money_view_changed(router);
     limits_view_changed(router);
@@ -612,6 +614,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     paid_pins_tick(router, event->wall_s);
     asks_tick(router);
     console_tick(router);
+    counts_tick(router);
     watch_contact(router);
     tokenizers_tick(router);
 }

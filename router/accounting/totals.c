@@ -9,6 +9,8 @@
 #include "base/json/json.h"
 #include "base/mem.h"
 
+enum { KEY_BYTES = sizeof(((struct total *)0)->tenant) + sizeof(((struct total *)0)->model) };
+
 static const double AMOUNTS_PER_UNIT = 1e10;
 
 void totals_init(struct totals *totals)
@@ -26,31 +28,67 @@ void totals_free(struct totals *totals)
     mem_free(totals->list);
 }
 
+static struct bytes key_of(const char *tenant, const char *model, char out[KEY_BYTES])
+{
+    const int length = format_into(out, KEY_BYTES, "%s\n%s", tenant, model);
+    CHECK(length > 0 && length < KEY_BYTES);
+    return bytes_of(out, (size_t)length);
+}
+
+static void clear(struct totals *totals, struct total *total)
+{
+    char key[KEY_BYTES];
+    CHECK(total->state == TOTAL_RETIRED);
+    (void)map_remove(&totals->by_name, key_of(total->tenant, total->model, key));
+    *total = (struct total){0};
+}
+
+/* A free place, or else the one that was retired first. */
+static struct total *take_place(struct totals *totals)
+{
+    struct total *oldest = NULL;
+    for (struct total *total = totals->list; total < totals->list + TOTALS_MAX; total++) {
+        if (total->state == TOTAL_FREE) {
+            return total;
+        }
+        if (total->state == TOTAL_RETIRED && (oldest == NULL || total->retired_us < oldest->retired_us)) {
+            oldest = total;
+        }
+    }
+    CHECK(oldest != NULL);
+    clear(totals, oldest);
+    return oldest;
+}
+
 struct total *totals_of(struct totals *totals, const char *tenant, const char *model)
 {
-    char name[sizeof(((struct total *)0)->tenant) + sizeof(((struct total *)0)->model)];
-    const int length = format_into(name, sizeof(name), "%s\n%s", tenant, model);
-    CHECK(length > 0 && (size_t)length < sizeof(name));
-    const struct bytes key = bytes_of(name, (size_t)length);
+    char name[KEY_BYTES];
+    const struct bytes key = key_of(tenant, model, name);
     struct total *total = map_get(&totals->by_name, key);
-    if (total != NULL) {
-        total->is_hidden = false;
-        return total;
-    }
-    if (totals->count == TOTALS_MAX) {
+    if (total == NULL && totals->count == TOTALS_MAX) {
         return &totals->list[TOTALS_MAX];
     }
-    total = &totals->list[totals->count++];
-    (void)format_into(total->tenant, sizeof(total->tenant), "%s", tenant);
-    (void)format_into(total->model, sizeof(total->model), "%s", model);
-    CHECK(map_put(&totals->by_name, key, total) == STATUS_OK);
+    if (total == NULL) {
+        total = take_place(totals);
+        (void)format_into(total->tenant, sizeof(total->tenant), "%s", tenant);
+        (void)format_into(total->model, sizeof(total->model), "%s", model);
+        CHECK(map_put(&totals->by_name, key, total) == STATUS_OK);
+    }
+    totals->count += total->state != TOTAL_LIVE;
+    totals->was_full |= totals->count == TOTALS_MAX;
+    total->state = TOTAL_LIVE;
     return total;
 }
 
-void totals_hide_unused(struct totals *totals, const char *model)
+void totals_retire(struct totals *totals, struct total *total, uint64_t now_us)
 {
-    for (size_t i = 0; i < totals->count; i++) {
-        totals->list[i].is_hidden = totals->list[i].is_hidden || strcmp(totals->list[i].model, model) == 0;
+    if (total->state == TOTAL_LIVE) {
+        total->state = TOTAL_RETIRED;
+        total->retired_us = now_us;
+        totals->count--;
+    }
+    if (total->input + total->output == 0 || now_us - total->retired_us >= TOTALS_RETIRED_US) {
+        clear(totals, total);
     }
 }
 
@@ -89,9 +127,7 @@ static void print_tokens(struct buf *out, const struct total *total, const char 
 /* The last one, of all others, once there may be such. */
 static bool is_shown(const struct totals *totals, size_t i)
 {
-    const struct total *total = &totals->list[i];
-    return i < totals->count ? !total->is_hidden || total->input + total->output > 0
-                             : i == TOTALS_MAX && totals->count == TOTALS_MAX;
+    return i < TOTALS_MAX ? totals->list[i].state != TOTAL_FREE : totals->was_full;
 }
 
 void totals_print(const struct totals *totals, struct buf *out)

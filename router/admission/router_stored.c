@@ -16,9 +16,17 @@ struct wait {
     bool is_late; /* its request has gone on without it */
 };
 
+struct retention {
+    char tenant[65];
+    uint64_t keep_s;
+};
+
 struct stored {
     stored_done *done;
-    struct list waits; /* the oldest first */
+    struct list waits;                  /* the oldest first */
+    struct list expiries;               /* struct wait, without a request */
+    ARRAY(struct retention) retentions; /* of the last view's tenants that store any */
+    uint64_t wall_s;                    /* 0: the time is not known yet */
     struct store_job sweep;
     uint64_t sweep_s;
     char failure[200]; /* the last one */
@@ -157,10 +165,43 @@ void stored_answered(struct router *router, struct store_job *job)
     }
     if (job != &stored->sweep) {
         struct wait *wait = CONTAINER_OF(job, struct wait, job);
-        if (!wait->is_late) {
+        if (!wait->is_late && job->op != STORE_EXPIRE_RESPONSES) {
             stored->done(router, wait->request, buf_bytes(&job->data), job->status != STATUS_OK ? &error : NULL);
         }
         wait_free(wait);
+    }
+}
+
+static void expire(struct router *router, const struct proto_view_tenant *tenant)
+{
+    struct wait *wait = mem_new(struct wait);
+    list_push_back(&router->stored->expiries, &wait->node);
+    store_job_init(&wait->job);
+    batches_tenant_folder(tenant, wait->job.tenant);
+    wait->job.op = STORE_EXPIRE_RESPONSES;
+    wait->job.keep_s = tenant->store_responses_s;
+    wait->job.wall_s = router->stored->wall_s;
+    ask(router, &wait->job);
+}
+
+void stored_follow_view(struct router *router)
+{
+    struct stored *stored = router->stored;
+    for (size_t i = 0; i < stored->retentions.count; i++) {
+        const struct retention *before = &stored->retentions.items[i];
+        const struct proto_view_tenant *tenant = map_get(&router->view.tenants, bytes_of_text(before->tenant));
+        if (tenant != NULL && tenant->store_responses_s < before->keep_s) {
+            expire(router, tenant);
+        }
+    }
+    stored->retentions.count = 0;
+    for (size_t i = 0; router->config.stores_responses && i < router->view.now.tenants_count; i++) {
+        const struct proto_view_tenant *tenant = &router->view.now.tenants[i];
+        if (tenant->store_responses_s > 0) {
+            struct retention *now = ARRAY_PUSH(&stored->retentions);
+            (void)bytes_to_text(now->tenant, sizeof(now->tenant), tenant->name);
+            now->keep_s = tenant->store_responses_s;
+        }
     }
 }
 
@@ -198,6 +239,8 @@ void stored_tick(struct router *router, uint64_t wall_s, bool awaits_time)
             stored->done(router, wait->request, (struct bytes){0}, &error);
         }
     }
+    stored->wall_s = awaits_time ? 0 : wall_s;
+    stored->sweep_s = MIN_OF(stored->sweep_s, wall_s + SWEEP_S); /* the time may have been set back */
     if (router->config.stores_responses && !stored->sweep.is_out && !awaits_time && router->view.now.index != 0) {
         sweep(router, wall_s);
     }
@@ -225,6 +268,7 @@ void stored_open(struct router *router, stored_done *done)
     struct stored *stored = router->stored = mem_new(struct stored);
     stored->done = done;
     list_init(&stored->waits);
+    list_init(&stored->expiries);
     store_job_init(&stored->sweep);
     stored->sweep.op = STORE_SWEEP_RESPONSES;
     stored->saved = metrics_counter(metrics, "shoal_responses_stored_total",
@@ -241,6 +285,10 @@ void stored_close(struct router *router)
     LIST_FOR_EACH (node, &router->stored->waits) {
         wait_free(LIST_ENTRY(node, struct wait, node));
     }
+    LIST_FOR_EACH (node, &router->stored->expiries) {
+        wait_free(LIST_ENTRY(node, struct wait, node));
+    }
+    ARRAY_FREE(&router->stored->retentions);
     store_job_free(&router->stored->sweep);
     mem_free(router->stored);
 }

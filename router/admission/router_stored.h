@@ -2,7 +2,10 @@
  *
  * A request waits for the responses that it refers to before it enters the gates. Its own response is saved before its client hears
  * the end, so that the next request finds it on any router. If saving fails or takes too long, the client still gets the response,
- * which then says that it is not stored. */
+ * which then says that it is not stored.
+ *
+ * Expired responses are deleted every hour. When a view shortens a tenant's time, they are deleted before its next job, so that
+ * a longer time can't bring them back. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_STORED_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_STORED_H
 
@@ -24,6 +27,7 @@ bool stored_save(struct router *router, struct request *request);
 void stored_answered(struct router *router, struct store_job *job);
 /* The client's error for a job that did not succeed. A failure of the folder is reported to operators, too. */
 void stored_explain(struct router *router, const struct store_job *job, struct openai_error *error);
+void stored_follow_view(struct router *router);
 void stored_tick(struct router *router, uint64_t wall_s, bool awaits_time);
 void stored_warn(const struct router *router, char *out, size_t out_size); /* leaves `out` alone if all is well */
 

@@ -14,8 +14,9 @@ enum {
     BATCH_WINDOW_S = 86400,
     BATCH_ERRORS_MAX = 100,
     BATCH_MODELS_MAX = 64,
-    BATCHES_OPEN_MAX = 256,     /* of a tenant */
-    TENANT_OBJECTS_MAX = 10000, /* files and batches together */
+    BATCHES_OPEN_MAX = 256,      /* of a tenant */
+    TENANT_OBJECTS_MAX = 10000,  /* files and batches together */
+    FINISHED_BATCHES_MIN = 1000, /* a tenant's newest never make room: their clients may not have seen them end */
 };
 
 /* IDs sort by time, and tell which router made them. */

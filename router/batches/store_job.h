@@ -40,6 +40,7 @@ enum store_op {
     /* `record` is openai_stored's `wanted`. `data` comes back with at most `bytes`, as a JSON object. Its "chain" has the output and
      * the input of the previous response, then of the one before that, and so on. Its "outputs" has the output of the others. */
     STORE_LOAD_RESPONSES,
+    STORE_EXPIRE_RESPONSES, /* deletes those that are older than `keep_s`; 0: all. It keeps its place among the clients' jobs */
     STORE_SWEEP_RESPONSES /* as STORE_SWEEP. `data` has store_rules of the tenants that keep any */
 };
 

@@ -114,6 +114,7 @@ void tokenizers_follow_view(struct router *router)
             drop_model(router, model);
         }
     }
+    counts_sweep(router);
     LIST_FOR_EACH (node, &router->models) { /* last: a series that several share may have gone with one of them */
         counts_model(router, LIST_ENTRY(node, struct router_model, node));
     }

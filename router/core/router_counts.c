@@ -1,13 +1,14 @@
 /* router_counts: see router_counts.h. */
 #include "router/core/router_counts.h"
 
+#include "base/check.h"
 #include "base/format.h"
 
 static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
                                            "removed",      "stalled",         "silent",    "forgotten", "draining",
                                            "refused",      "cancelled",       "fault",     "gap"};
 
-enum { MANY_MODELS = 256 };
+enum { MANY_MODELS = 256, SWEEP_US = 1000000, SWEPT_TENANTS_MAX = 8 /* each takes a pass over all series */ };
 static const unsigned failures[] = {503, 529, 500, 504}; /* the most likely first; 529 is 503 in Messages */
 
 static struct metric *moves(const struct router *router, const char *why)
@@ -132,8 +133,77 @@ void counts_too_early(const struct router *router, const char *model)
 
 void counts_model_gone(struct router *router, const char *model)
 {
-    totals_hide_unused(&router->meter.totals, model);
     metrics_remove(router->config.metrics, "model", model);
+    metrics_remove(router->config.metrics, "fallback", model);
+}
+
+void counts_tenant(struct router *router, const char *tenant, bool is_in_time)
+{
+    CHECK(map_put(&router->metrics.tenants, bytes_of_text(tenant), router) == STATUS_OK);
+    metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_total",
+                               "requests of a tenant with a TTFT target, except those refused with 4xx", "tenant",
+                               tenant),
+               1);
+    metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_in_time_total",
+                               "those requests that got their first token within the target", "tenant", tenant),
+               is_in_time);
+}
+
+static void sweep_tenants(struct router *router)
+{
+    char gone[SWEPT_TENANTS_MAX][sizeof(router->meter.unseen.tenant)];
+    size_t count = 0;
+    struct bytes name;
+    void *value;
+    for (size_t at = 0; count < SWEPT_TENANTS_MAX && map_next(&router->metrics.tenants, &at, &name, &value);) {
+        if (map_get(&router->view.tenants, name) == NULL) {
+            (void)bytes_to_text(gone[count++], sizeof(*gone), name);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        (void)map_remove(&router->metrics.tenants, bytes_of_text(gone[i]));
+        metrics_remove(router->config.metrics, "tenant", gone[i]);
+    }
+}
+
+/* A request may outlive its tenant or model, and must not count for the pair that gets the place next. */
+static bool is_counted_in(const struct router *router, const struct total *total)
+{
+    LIST_FOR_EACH (node, &router->requests) {
+        if (LIST_ENTRY(node, struct request, node)->account.total == total) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void counts_sweep(struct router *router)
+{
+    struct totals *totals = &router->meter.totals;
+    for (struct total *total = totals->list; total < totals->list + TOTALS_MAX; total++) {
+        if (total->state == TOTAL_FREE) {
+            continue;
+        }
+        const bool is_gone = map_get(&router->view.tenants, bytes_of_text(total->tenant)) == NULL ||
+                             router_model(router, total->model) == NULL;
+        if (total->state == TOTAL_RETIRED || (is_gone && !is_counted_in(router, total))) {
+            totals_retire(totals, total, router->now_us);
+        }
+    }
+    sweep_tenants(router);
+    router->metrics.swept_us = router->now_us;
+}
+
+void counts_tick(struct router *router)
+{
+    if (router->now_us - router->metrics.swept_us >= SWEEP_US) {
+        counts_sweep(router);
+    }
+}
+
+void counts_close(struct router *router)
+{
+    map_free(&router->metrics.tenants);
 }
 
 void counts_call(const struct router *router, const char *model, unsigned http_status)
@@ -273,4 +343,5 @@ void counts_register(struct router *router)
                                   "time to first token (TTFT), from the request's arrival", NULL, NULL),
         .itl = metrics_histogram(metrics, "shoal_itl_seconds", "inter-token latency (ITL)", NULL, NULL),
     };
+    map_init(&router->metrics.tenants, SIZE_MAX); /* the view's tenants bound it */
 }

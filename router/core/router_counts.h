@@ -25,5 +25,11 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count);
 void counts_drafts(const struct router *router, struct stream *stream, const struct proto_draft_verdicts *verdicts);
 
 void counts_register(struct router *router); /* the series of router->metrics */
+/* A request of a tenant with a TTFT target has ended. */
+void counts_tenant(struct router *router, const char *tenant, bool is_in_time);
+/* Removes the series of tenants and models that have left the view. counts_tick does so every second. */
+void counts_sweep(struct router *router);
+void counts_tick(struct router *router);
+void counts_close(struct router *router);
 
 #endif

@@ -65,6 +65,8 @@ struct router_metrics {
     struct metric *taken_back, *held[HOLD_REASONS];
     struct metric *quarantined, *quarantine_refusals, *local_limits;
     struct metric *served; /* requests with status 200; NULL until the first */
+    struct map tenants;    /* the names that have series of their own; the values mean nothing */
+    uint64_t swept_us;     /* when the series of what is gone were last removed */
 };
 
 struct router {

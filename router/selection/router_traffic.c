@@ -2,6 +2,7 @@
 #include "router/selection/router_traffic.h"
 
 #include "base/check.h"
+#include "router/core/router_counts.h"
 
 #define FADE           0.99 /* of the share of cached tokens, with each prompt */
 #define ANSWERS_MEMORY 32   /* that the mean length of an answer is taken over */
@@ -75,20 +76,14 @@ static void count_fallback(const struct router *router, const struct request *re
     }
 }
 
-static void count_for_tenant(const struct router *router, const struct request *request, unsigned http_status)
+static void count_for_tenant(struct router *router, const struct request *request, unsigned http_status)
 {
     const bool has_begun = request->access.first_us != 0, is_answered = has_begun || http_status == 200;
     const uint64_t waited_us = (has_begun ? request->access.first_us : router->now_us) - request->arrived_us;
     const bool is_in_time = waited_us <= request->admission.tenant_ttft_us;
     const char *tenant = request->account.whose.tenant;
     if (is_answered || http_status >= 500 || (http_status == 499 && !is_in_time)) {
-        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_total",
-                                   "requests of a tenant with a TTFT target, except those refused with 4xx", "tenant",
-                                   tenant),
-                   1);
-        metric_add(metrics_counter(router->config.metrics, "shoal_tenant_requests_in_time_total",
-                                   "those requests that got their first token within the target", "tenant", tenant),
-                   is_answered && is_in_time);
+        counts_tenant(router, tenant, is_answered && is_in_time);
     }
 }
 
@@ -113,7 +108,7 @@ void traffic_shed(const struct router *router, const struct request *request)
     }
 }
 
-void traffic_end(const struct router *router, const struct request *request, unsigned http_status)
+void traffic_end(struct router *router, const struct request *request, unsigned http_status)
 {
     const bool is_refused = http_status == 503 || http_status == 529 || http_status == 504;
     struct router_model *model = request->is_started ? model_of(router, request) : NULL;

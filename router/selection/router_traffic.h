@@ -12,7 +12,7 @@
 
 void traffic_start(const struct router *router, const struct request *request); /* it has passed the gates */
 void traffic_shed(const struct router *router, const struct request *request);  /* its model has no capacity for it */
-void traffic_end(const struct router *router, const struct request *request, unsigned http_status);
+void traffic_end(struct router *router, const struct request *request, unsigned http_status);
 /* One record for each model that has had a request. Returns how many; their texts are the router's. */
 size_t traffic_report(const struct router *router, struct proto_model_traffic *out, size_t count_max);
 

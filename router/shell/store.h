@@ -7,6 +7,9 @@
  *   open/TENANT.ID.cancel        a client has cancelled it
  *   responses/                   store_responses.h; they have a thread of their own, so that no request waits for a batch
  *
+ * Sweeps delete what has expired or lacks a record, and then a tenant's empty folder. When a tenant has TENANT_OBJECTS_MAX records,
+ * its oldest finished batches make room.
+ *
  * The folder is the only state, so any number of processes may share it: a router and its successor, or all routers of a
  * cluster. A lock ends with its process, and then the next poll of any of them claims the batch.
  *

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/file.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
@@ -17,7 +18,8 @@
 
 enum {
     PROBE_BYTES_MIN = 64 << 10,
-    ABANDONED_S = 3600, /* what has no record and was not written to for so long is left over from a crash */
+    ABANDONED_S = 3600,  /* what has no record and was not written to for so long is left over from a crash */
+    EVICTED_AHEAD = 100, /* finished batches, so that not every upload has to read all records */
     NAME_BYTES = STORE_TENANT_BYTES + OBJECT_ID_BYTES + 16
 };
 
@@ -231,13 +233,57 @@ static enum status sweep_tenant(const struct store_folder *folder, struct store_
     return status;
 }
 
-/* As store_space_find, but what has expired does not count. */
+struct finished {
+    uint64_t ended_s;
+    char id[OBJECT_ID_BYTES];
+};
+
+static int by_end(const void *left, const void *right)
+{
+    const struct finished *a = left, *b = right;
+    return a->ended_s != b->ended_s ? array_compare_u64(&a->ended_s, &b->ended_s) : strcmp(a->id, b->id);
+}
+
+/* Deletes the records of up to `count` batches, since no client can. The files of their results stay. */
+static enum status evict_finished(const struct store_folder *folder, struct store_job *job, struct record *record,
+                                  uint64_t count)
+{
+    const struct proto_kept_batch *batch = &record->message.any.kept_batch;
+    ARRAY(struct finished) all = {0};
+    struct file_names names;
+    const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
+    for (size_t i = 0; i < names.count; i++) {
+        struct finished one;
+        const char *suffix = split_name(names.items[i], one.id);
+        const bool is_batch = suffix != NULL && one.id[0] == 'b' && strcmp(suffix, ".record") == 0;
+        if (is_batch && record_read(folder, job, one.id, record) == STATUS_OK && batch->state == PROTO_JOB_OVER) {
+            one.ended_s = batch->ended_s;
+            *ARRAY_PUSH(&all) = one;
+        }
+    }
+    if (all.count > FINISHED_BATCHES_MIN) {
+        qsort(all.items, all.count, sizeof(*all.items), by_end);
+        for (size_t i = 0; i < MIN_OF(count, all.count - FINISHED_BATCHES_MIN); i++) {
+            drop(path_in(folder, job->tenant, all.items[i].id, ".record"));
+        }
+    }
+    ARRAY_FREE(&all);
+    file_names_free(&names);
+    return status;
+}
+
+/* As store_space_find, but what has expired does not count, and finished batches make room. */
 static enum status find_room(struct store_folder *folder, struct store_job *job, struct record *record, uint64_t least,
                              uint64_t *room)
 {
     enum status status = file_make_dirs(path_in(folder, job->tenant, "", "").text, 0700, &job->error);
     if (status == STATUS_OK && (status = store_space_find(&folder->space, job, least, room)) == STATUS_FULL &&
         (status = sweep_tenant(folder, job, record)) == STATUS_OK) {
+        status = store_space_find(&folder->space, job, least, room);
+    }
+    const uint64_t objects = store_space_objects(&folder->space, job);
+    if (status == STATUS_FULL && objects >= TENANT_OBJECTS_MAX &&
+        (status = evict_finished(folder, job, record, objects - TENANT_OBJECTS_MAX + EVICTED_AHEAD)) == STATUS_OK) {
         status = store_space_find(&folder->space, job, least, room);
     }
     return status;
@@ -254,19 +300,34 @@ static enum status sweep(struct store_folder *folder, struct store_job *job, str
     }
     (void)snprintf(job->tenant, sizeof(job->tenant), "%.32s", i < names.count ? names.items[i] : "");
     file_names_free(&names);
-    return job->tenant[0] != '\0' ? sweep_tenant(folder, job, record) : status;
+    if (job->tenant[0] == '\0') {
+        store_space_forget_counts(&folder->space);
+        return status;
+    }
+    const enum status swept = sweep_tenant(folder, job, record);
+    (void)rmdir(path_in(folder, job->tenant, "", "").text); /* if it is empty */
+    return swept;
 }
 
 /* ---- for clients */
 
 /* The file has its whole length from the start, so that uploads at the same time can't exceed the limit together. */
-static enum status reserve(struct store_folder *folder, struct store_job *job, struct record *record)
+static enum status try_reserve(struct store_folder *folder, struct store_job *job, struct record *record)
 {
     uint64_t room = job->bytes != 0 ? job->bytes : job->offset;
-    const enum status status = find_room(folder, job, record, MAX_OF(job->bytes, 1U), &room);
-    job->bytes = room;
-    store_space_add(&folder->space, job, status == STATUS_OK ? (int64_t)room : 0);
-    return status == STATUS_OK ? touch(job, path_of(folder, job, ".data"), job->bytes) : status;
+    enum status status = find_room(folder, job, record, MAX_OF(job->bytes, 1U), &room);
+    if (status == STATUS_OK && (status = touch(job, path_of(folder, job, ".data"), room)) == STATUS_OK) {
+        job->bytes = room;
+        store_space_add(&folder->space, job, (int64_t)room);
+    }
+    return status;
+}
+
+/* Until the file is there, another router's sweep may remove the tenant's empty folder. */
+static enum status reserve(struct store_folder *folder, struct store_job *job, struct record *record)
+{
+    const enum status status = try_reserve(folder, job, record);
+    return status == STATUS_IO ? try_reserve(folder, job, record) : status;
 }
 
 static enum status write_upload(struct store_folder *folder, struct store_job *job, struct record *record)

@@ -171,7 +171,7 @@ static enum status trim(const struct store_responses *store, struct store_job *j
     char path[PATH_MAX];
     struct file_names names = file_list(path_of(store, job, "", path));
     errno = names.failure;
-    enum status status = errno == 0 ? STATUS_OK : fail(job, "list", path);
+    enum status status = errno == 0 || errno == ENOENT ? STATUS_OK : fail(job, "list", path);
     struct entry *entries = mem_new_array(struct entry, names.count + 1);
     uint64_t count = 0, bytes = 0;
     for (size_t i = 0; i < names.count; i++) {
@@ -200,6 +200,17 @@ static enum status trim(const struct store_responses *store, struct store_job *j
     return status;
 }
 
+static void forget_allowances(struct store_responses *store)
+{
+    struct bytes tenant;
+    void *allowance;
+    for (size_t at = 0; map_next(&store->allowances, &at, &tenant, &allowance);) {
+        mem_free(allowance);
+    }
+    map_free(&store->allowances);
+    map_init(&store->allowances, SIZE_MAX);
+}
+
 static enum status sweep(struct store_responses *store, struct store_job *job)
 {
     struct file_names names = file_list(store->path);
@@ -211,9 +222,16 @@ static enum status sweep(struct store_responses *store, struct store_job *job)
     (void)format_into(job->tenant, sizeof(job->tenant), "%s", i < names.count ? names.items[i] : "");
     file_names_free(&names);
     const struct store_rule *rule = store_job_rule(job);
-    mem_free(map_remove(&store->allowances, bytes_of_text(job->tenant))); /* so that removed tenants leave the map */
-    return job->tenant[0] != '\0' ? trim(store, job, SWEEP_GRACE_S + (rule != NULL ? rule->keep_s : 0), UINT64_MAX)
-                                  : STATUS_OK;
+    if (job->tenant[0] == '\0') {
+        forget_allowances(store); /* so that removed tenants leave the map, whichever router removed their folders */
+        return STATUS_OK;
+    }
+    const enum status status = trim(store, job, SWEEP_GRACE_S + (rule != NULL ? rule->keep_s : 0), UINT64_MAX);
+    if (rule == NULL) {
+        char path[PATH_MAX];
+        (void)rmdir(path_of(store, job, "", path)); /* if it is empty */
+    }
+    return status;
 }
 
 /* ---- writing */
@@ -286,22 +304,31 @@ void store_responses_open(struct store_responses *store, const char *folder, uin
     map_init(&store->allowances, SIZE_MAX); /* the view's tenants bound it */
 }
 
+static enum status do_job(struct store_responses *store, struct store_job *job)
+{
+    switch (job->op) {
+    case STORE_GET_RESPONSE:
+        return read_section(store, job, SECTION_RESPONSE);
+    case STORE_DELETE_RESPONSE:
+        return delete_one(store, job);
+    case STORE_SAVE_RESPONSE:
+        return save(store, job);
+    case STORE_LOAD_RESPONSES:
+        return load(store, job);
+    case STORE_EXPIRE_RESPONSES:
+        return trim(store, job, job->keep_s, job->keep_s > 0 ? UINT64_MAX : 0);
+    default:
+        return sweep(store, job);
+    }
+}
+
 void store_responses_do(struct store_responses *store, struct store_job *job)
 {
-    job->status = job->op == STORE_GET_RESPONSE      ? read_section(store, job, SECTION_RESPONSE)
-                  : job->op == STORE_DELETE_RESPONSE ? delete_one(store, job)
-                  : job->op == STORE_SAVE_RESPONSE   ? save(store, job)
-                  : job->op == STORE_LOAD_RESPONSES  ? load(store, job)
-                                                     : sweep(store, job);
+    job->status = do_job(store, job);
 }
 
 void store_responses_close(struct store_responses *store)
 {
-    struct bytes tenant;
-    void *allowance;
-    for (size_t at = 0; map_next(&store->allowances, &at, &tenant, &allowance);) {
-        mem_free(allowance);
-    }
-    map_free(&store->allowances);
+    forget_allowances(store);
     mem_free(store->path);
 }

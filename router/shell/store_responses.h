@@ -2,6 +2,7 @@
  *
  * A response is one file, responses/TENANT/ID, which is written once. It has only its own turn's items and the ID of the turn before,
  * so a conversation takes linear space. Files are not synced: one that a power failure cuts short counts as missing.
+ * Sweeps delete expired files, and the folders of tenants that store none.
  *
  * To keep the quota, the oldest files are deleted until a sixteenth of it is free, and the folder is counted again when this process
  * has used that up. So each further router that shares the folder may exceed the quota by a sixteenth. Blocking; for one thread. */

@@ -121,6 +121,18 @@ enum status store_space_find(struct store_space *space, struct store_job *job, u
     return STATUS_OK;
 }
 
+uint64_t store_space_objects(struct store_space *space, const struct store_job *job)
+{
+    const struct count *count = entry_of(&space->counts, job->tenant, sizeof(*count));
+    return count->objects;
+}
+
+void store_space_forget_counts(struct store_space *space)
+{
+    free_entries(&space->counts);
+    map_init(&space->counts, ENTRIES_MAX);
+}
+
 void store_space_add(struct store_space *space, const struct store_job *job, int64_t bytes)
 {
     struct count *count = entry_of(&space->counts, job->tenant, sizeof(*count));

@@ -14,7 +14,7 @@ enum { DISK_BYTES_MIN = 256 << 20 }; /* stay free for the rest of the router's s
 struct store_space {
     const char *path;
     uint64_t tenant_bytes_max;
-    struct map counts;  /* by tenant */
+    struct map counts;  /* by tenant; emptied after each sweep */
     uint64_t examined;  /* files, in all counts so far */
     struct map paused;  /* a batch's ID → its enum object_pause */
     struct error cause; /* of the last pause */
@@ -27,7 +27,10 @@ void store_space_close(struct store_space *space);
  * which is what the caller would like, is lowered to what the tenant has left. */
 MUST_CHECK enum status store_space_find(struct store_space *space, struct store_job *job, uint64_t least,
                                         uint64_t *room);
+uint64_t store_space_objects(struct store_space *space,
+                             const struct store_job *job); /* of its tenant, as last counted */
 void store_space_add(struct store_space *space, const struct store_job *job, int64_t bytes); /* to its tenant's */
+void store_space_forget_counts(struct store_space *space);
 
 void store_space_pause(struct store_space *space, const struct store_job *job); /* its batch, for its error */
 void store_space_forget_pauses(struct store_space *space);

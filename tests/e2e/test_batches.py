@@ -225,3 +225,22 @@ def test_a_full_disk_pauses_batches_and_everybody_is_told(tmp_path, tiny_model):
             assert len(tenant.results(batch.output_file_id)) + len(tenant.results(batch.error_file_id)) == 8000
         finally:
             cluster.down()
+
+
+def test_the_oldest_finished_batches_make_room(cluster):
+    tenant = Tenant(cluster, "aged")
+    batch = tenant.finish(tenant.start([{"model": cluster.model_name, "prompt": "a", "max_tokens": 1}], "/v1/completions"))
+    record = next((cluster.folder / "batches").glob(f"*/{batch.id}.record"))
+    older = [record.with_name(f"batch_{i:032x}.record") for i in range(10000)]
+    for path in older:
+        path.hardlink_to(record)
+    tenant.upload(b"{}")
+    assert not older[0].exists() and older[200].exists()
+    assert tenant.results(tenant.client.batches.retrieve(batch.id).output_file_id)
+    for path in older[500:]:
+        path.unlink()
+    for i in range(9700):
+        record.with_name(f"file-{i:032x}.record").hardlink_to(record.with_name(f"{batch.input_file_id}.record"))
+    with pytest.raises(openai.BadRequestError, match="delete some files"):
+        tenant.clients[1].files.create(file=("requests.jsonl", b"{}"), purpose="batch")
+    assert older[200].exists()

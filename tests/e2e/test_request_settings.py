@@ -40,6 +40,12 @@ def test_request_defaults_restart_nothing(cluster, tmp_path):
         cluster.shoal("apply", file)
         wait_for("the fleet file's default", lambda count=count: tokens() == count)
         assert "request_defaults" not in cluster.shoal("plan", file).stdout
+    changed["models"][name]["request_defaults"] = "SPELLED"
+    spelled = "{max_tokens: 4k, temperature: .6, chat_template_kwargs: {enable_thinking: False}}"
+    file.write_text(yaml.safe_dump(changed).replace("SPELLED", spelled))
+    cluster.shoal("apply", file)
+    assert json.loads(yaml.safe_load(cluster.shoal("export").stdout)["models"][name]["request_defaults"]) == {
+        "max_tokens": 4000, "temperature": 0.6, "chat_template_kwargs": {"enable_thinking": False}}
     cluster.shoal("model set", name, "--request-defaults", "")
     assert cluster.engine("n1") == engine and "request_defaults" not in cluster.shoal("export").stdout
 
@@ -60,6 +66,17 @@ def test_a_conversation_continues_on_another_router(cluster):
     other.delete(first.id)
     with pytest.raises(openai.NotFoundError, match="shared --batches folder"):
         one.create(previous_response_id=first.id, input=HELLO, **asked)
+
+
+def test_switching_off_deletes_responses_for_good(cluster):
+    cluster.shoal("tenant set", "default", "--store-responses", "30d")
+    stored = cluster.clients[0].responses.create(model=cluster.model_name, input=HELLO, max_output_tokens=1)
+    assert cluster.clients[1].responses.retrieve(stored.id).id == stored.id
+    for time in ("off", "30d"):
+        cluster.shoal("tenant set", "default", "--store-responses", time)
+    for client in cluster.clients:
+        with pytest.raises(openai.NotFoundError):
+            client.responses.retrieve(stored.id)
 
 
 def test_end_users_are_named_only_where_the_operator_wants(cluster, tmp_path):

@@ -609,10 +609,13 @@ static uint64_t request(struct lab *lab, enum router_event_kind kind, const char
         .request_id = BYTES_LITERAL("req_1"),
         .trace = lab->trace,
         .head_us = lab->now_us,
-        .head_wall_us = 1700000000000000,
+        .head_wall_us = (1700000000 + lab->later_s) * 1000000,
     };
-    struct router_event event = {
-        .kind = kind, .target = ++lab->request_last, .http = &http, .wall_s = 1700000000, .random = {1, 2, 33}};
+    struct router_event event = {.kind = kind,
+                                 .target = ++lab->request_last,
+                                 .http = &http,
+                                 .wall_s = 1700000000 + lab->later_s,
+                                 .random = {1, 2, 33}};
     assert_true(lab->request_last < LAB_REQUESTS);
     buf_clear(&lab->body);
     buf_append_text(&lab->body, body);

@@ -94,6 +94,7 @@ struct lab {
     struct metrics *metrics;
     struct router_actions actions;
     uint64_t now_us;
+    uint64_t later_s; /* added to the wall clock of requests */
     uint64_t view_index;
     struct lab_engine engines[LAB_ENGINES];
     struct lab_client clients[LAB_REQUESTS]; /* by request number */

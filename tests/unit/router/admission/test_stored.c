@@ -260,6 +260,29 @@ static void a_hanging_folder_holds_nobody_for_long(void **state)
     turn("'input':'a'", NULL, "A");
 }
 
+static void keep_for(uint64_t keep_s)
+{
+    pair.tenants[0].store_responses_s = keep_s;
+    pair_view(&pair);
+    do_jobs();
+}
+
+static void a_longer_time_brings_nothing_back(void **state)
+{
+    (void)state;
+    turn("'input':'a'", NULL, "A");
+    turn("'input':'a'", NULL, "A");
+    set_age(1, 20);
+    sweep_at(NOW_S);
+    keep_for(10);
+    keep_for(KEEP_S);
+    expect(call("GET", URL(1), "sk-1"), 404, "");
+    expect(call("GET", URL(2), "sk-1"), 200, "");
+    keep_for(0);
+    keep_for(KEEP_S);
+    expect(call("GET", URL(2), "sk-1"), 404, "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -271,6 +294,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(responses_expire_and_go_when_switched_off, begin, end),
         cmocka_unit_test_setup_teardown(a_failing_folder_costs_no_response, begin, end),
         cmocka_unit_test_setup_teardown(a_hanging_folder_holds_nobody_for_long, begin, end),
+        cmocka_unit_test_setup_teardown(a_longer_time_brings_nothing_back, begin, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
