@@ -98,6 +98,8 @@ static void take_field(struct hub_head *head, const char *name, const char *valu
         take_text(value, head->error, sizeof head->error);
     } else if (strcasecmp(name, "x-error-message") == 0) {
         take_text(value, head->reason, sizeof head->reason);
+    } else if (strcasecmp(name, "x-amz-bucket-region") == 0) {
+        take_text(value, head->region, sizeof head->region);
     } else if (strcasecmp(name, "link") == 0) {
         take_link(value, head);
     } else if (strcasecmp(name, "ratelimit") == 0 && head->code == 429) { /* other responses have it, too */

@@ -21,6 +21,7 @@ struct hub_head {
     char linked[HUB_ETAG_MAX];  /* X-Linked-Etag */
     char commit[41];            /* X-Repo-Commit */
     char error[32];             /* X-Error-Code */
+    char region[64];            /* X-Amz-Bucket-Region */
     char reason[160];           /* X-Error-Message */
     char next[HUB_ADDRESS_MAX]; /* Link: rel="next" */
     uint64_t length, linked_size;

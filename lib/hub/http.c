@@ -18,7 +18,7 @@
 #include "base/mem.h"
 #include "hub/s3.h"
 
-enum { REDIRECTS_MAX = 10, CONNECT_S = 20, REFUSAL_BYTES = 1024 };
+enum { REDIRECTS_MAX = 10, CONNECT_S = 20, REFUSAL_BYTES = 1024, S3_DETOURS_MAX = 2 };
 
 /* libcurl brings forty libraries, and is loaded when it is needed first: other commands start without it. */
 #define CALLS(X)                                                                                                       \
@@ -43,7 +43,8 @@ struct hub_http {
     CURL *curl;
     struct hub_http_config config;
     char said[CURL_ERROR_SIZE];
-    struct buf refusal; /* the start of the last body that was not wanted */
+    struct buf refusal;        /* the start of the last body that was not wanted */
+    struct hub_s3_route route; /* a handle reads one model, and so one bucket */
 };
 
 /* One request on its way. */
@@ -366,9 +367,9 @@ static enum status follow(struct hub_http *http, const struct hub_ask *ask, stru
 }
 
 /* Codes after which another try may succeed are left to the caller. */
-static enum status ask_s3(struct hub_http *http, const struct hub_ask *ask, struct hub_head *head, struct error *error)
+static enum status ask_s3_once(struct hub_http *http, const struct hub_s3_settings *settings, const struct hub_ask *ask,
+                               struct hub_head *head, struct error *error)
 {
-    const struct hub_s3_settings *settings = http->config.s3;
     const char *const certificates = http->config.certificates;
     struct hub_s3_request request;
     struct hub_ask sent = *ask;
@@ -385,6 +386,17 @@ static enum status ask_s3(struct hub_http *http, const struct hub_ask *ask, stru
         status = hub_s3_refusal(settings, sent.url, head->code, buf_bytes(&http->refusal), error);
     hub_s3_request_free(&request);
     return status;
+}
+
+static enum status ask_s3(struct hub_http *http, const struct hub_ask *ask, struct hub_head *head, struct error *error)
+{
+    for (unsigned detours = 0;; detours++) {
+        const struct hub_s3_settings settings = hub_s3_follow(http->config.s3, &http->route);
+        const enum status status = ask_s3_once(http, &settings, ask, head, error);
+        if (status != STATUS_DENIED || detours == S3_DETOURS_MAX ||
+            !hub_s3_learn(&http->route, &settings, head, buf_bytes(&http->refusal)))
+            return status;
+    }
 }
 
 enum status hub_http_ask(struct hub_http *http, const struct hub_ask *ask, struct hub_head *head, struct error *error)

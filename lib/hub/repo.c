@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/input/url.h"
 #include "base/json/json.h"
 #include "base/mem.h"
 #include "hub/choose.h"
@@ -54,8 +55,8 @@ enum status hub_repo_ask(struct hub_repo *repo, const struct hub_ask *what, stru
         if (status == STATUS_UNREACHABLE || !hub_download_patience(status, head, tries, &wait_ms))
             return status;
         if (wait_ms >= 1000)
-            hub_watch_say(repo->watch, "%s is rate limiting requests; retrying in %" PRIu64 " s",
-                          repo->settings->endpoint, (wait_ms + 999) / 1000);
+            hub_watch_say(repo->watch, "%.*s is rate limiting requests; retrying in %" PRIu64 " s",
+                          (int)url_host_length(what->url), what->url, (wait_ms + 999) / 1000);
         if (!hub_watch_wait(repo->watch, wait_ms))
             return error_set(error, STATUS_CANCELLED, "interrupted");
         if (body != NULL)

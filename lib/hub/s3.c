@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/check.h"
 #include "base/format.h"
@@ -53,8 +54,16 @@ static bool fits_header(const char *text)
     return text == NULL || (text[length] == '\0' && length <= SETTING_BYTES_MAX);
 }
 
+static bool has_style(const struct hub_s3_settings *settings, const char *style)
+{
+    return strcasecmp(settings->style != NULL ? settings->style : "auto", style) == 0;
+}
+
 static const char *settings_fault(const struct hub_s3_settings *settings)
 {
+    if (!has_style(settings, "auto") && !has_style(settings, "virtual") && !has_style(settings, "path")) {
+        return "AWS_S3_ADDRESSING_STYLE must be virtual, path or auto";
+    }
     if (settings->endpoint != NULL && (url_fault(bytes_of_text(settings->endpoint)) != NULL ||
                                        !fits_header(settings->endpoint) || strpbrk(settings->endpoint, "?#") != NULL)) {
         return "AWS_ENDPOINT_URL must be an http or https URL without a password or a query";
@@ -70,14 +79,26 @@ static const char *settings_fault(const struct hub_s3_settings *settings)
                : "an AWS key or session token has a space or an invalid character";
 }
 
+/* False for a numeric address, which no bucket can be put before. */
+static bool has_host_name(const char *endpoint)
+{
+    const char *host = strchr(endpoint, ':') + 3;
+    return host[0] != '[' && strspn(host, "0123456789.") < strcspn(host, ":/");
+}
+
 /* A bucket with a dot does not match the certificate for *.s3.REGION.amazonaws.com, so it goes into the path. */
 static void write_url(const struct hub_s3_settings *settings, const char *bucket, struct buf *out)
 {
     const size_t length = strcspn(bucket, "/");
-    if (settings->endpoint != NULL) {
+    if (settings->endpoint != NULL && has_style(settings, "virtual") && has_host_name(settings->endpoint)) {
+        const char *host = strchr(settings->endpoint, ':') + 3;
+        buf_printf(out, "%.*s%.*s.", (int)(host - settings->endpoint), settings->endpoint, (int)length, bucket);
+        buf_append_bytes(out, bytes_trim_end(bytes_of_text(host), "/"));
+        buf_append_text(out, bucket + length);
+    } else if (settings->endpoint != NULL) {
         buf_append_bytes(out, bytes_trim_end(bytes_of_text(settings->endpoint), "/"));
         buf_printf(out, "/%s", bucket);
-    } else if (memchr(bucket, '.', length) != NULL) {
+    } else if (memchr(bucket, '.', length) != NULL || has_style(settings, "path")) {
         buf_printf(out, "https://s3.%s.amazonaws.com/%s", settings->region, bucket);
     } else {
         buf_printf(out, "https://%.*s.s3.%s.amazonaws.com%s", (int)length, bucket, settings->region, bucket + length);
@@ -245,6 +266,47 @@ enum status hub_s3_read_page(struct bytes xml, struct hub_files *files, struct b
     return status;
 }
 
+struct hub_s3_settings hub_s3_follow(const struct hub_s3_settings *settings, const struct hub_s3_route *route)
+{
+    struct hub_s3_settings out = *settings;
+    out.region = route->region[0] != '\0' ? route->region : out.region;
+    out.style = route->is_virtual ? "virtual" : out.style;
+    return out;
+}
+
+static bool wants_bucket_in_host(struct bytes xml)
+{
+    const struct bytes code = element(xml, "Code");
+    return bytes_is(code, "PathStyleRequestNotAllowed") || bytes_is(code, "SecondLevelDomainForbidden");
+}
+
+bool hub_s3_learn(struct hub_s3_route *route, const struct hub_s3_settings *used, const struct hub_head *head,
+                  struct bytes xml)
+{
+    if (wants_bucket_in_host(xml) && has_style(used, "auto")) {
+        route->is_virtual = true;
+        return true;
+    }
+    const struct bytes region = head->region[0] != '\0' ? bytes_of_text(head->region) : element(xml, "Region");
+    const bool is_new = region.length > 0 && region.length < sizeof(route->region) && !bytes_is(region, used->region) &&
+                        bytes_trim(region, WORD_BYTES).length == 0 && !bytes_contains(region, ".");
+    if (is_new) {
+        (void)bytes_to_text(route->region, sizeof(route->region), region);
+    }
+    return is_new;
+}
+
+/* Only the action is quoted from "… is not authorized to perform: kms:Decrypt on resource …". False: it names none. */
+static bool name_missing_right(struct bytes xml, char *out, size_t out_size)
+{
+    static const char before[] = "to perform: ";
+    char text[1024];
+    const char *at = strstr(bytes_to_text(text, sizeof(text), xml), before);
+    const char *action = at != NULL ? at + strlen(before) : "";
+    (void)format_into(out, out_size, "the key needs %.*s", (int)strspn(action, WORD_BYTES ":"), action);
+    return strncmp(action, "s3:", 3) == 0 || strncmp(action, "kms:", 4) == 0;
+}
+
 enum status hub_s3_refusal(const struct hub_s3_settings *settings, const char *url, unsigned code, struct bytes xml,
                            struct error *error)
 {
@@ -252,11 +314,18 @@ enum status hub_s3_refusal(const struct hub_s3_settings *settings, const char *u
                                               {"NoSuchKey", "put the file back, or give the model a new --path"},
                                               {"InvalidAccessKeyId", "check AWS_ACCESS_KEY_ID"},
                                               {"SignatureDoesNotMatch", "check AWS_SECRET_ACCESS_KEY"},
+                                              {"InvalidObjectState", "the object is archived: restore it first"},
                                               {"ExpiredToken", "renew AWS_SESSION_TOKEN"},
                                               {"RequestTimeTooSkewed", "set the host's clock"}};
     const char *remedy = code != 401 && code != 403 ? "check AWS_REGION and AWS_ENDPOINT_URL"
                          : settings->key_id == NULL ? "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
                                                     : "the key needs s3:ListBucket and s3:GetObject";
+    char right[64];
+    if (wants_bucket_in_host(xml)) {
+        remedy = "set AWS_S3_ADDRESSING_STYLE=virtual, and the store's host name in AWS_ENDPOINT_URL";
+    } else if (settings->key_id != NULL && name_missing_right(xml, right, sizeof(right))) {
+        remedy = right;
+    }
     char word[48]; /* the rest of the body may quote the request's credentials */
     word[strspn(bytes_to_text(word, sizeof(word), element(xml, "Code")), WORD_BYTES)] = '\0';
     for (size_t i = 0; i < COUNT_OF(remedies); i++) {

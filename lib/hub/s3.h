@@ -25,6 +25,12 @@ struct hub_s3_request {
     const char *headers[HUB_S3_HEADERS_MAX + 1]; /* as struct hub_ask takes them */
 };
 
+/* What a store's refusals have told about the way to a bucket. */
+struct hub_s3_route {
+    char region[64]; /* "": that of the settings */
+    bool is_virtual; /* the bucket belongs in the host name */
+};
+
 bool hub_is_s3(const char *text);
 MUST_CHECK enum status hub_s3_parse(const char *text, struct hub_s3_place *out, struct error *error);
 
@@ -38,6 +44,12 @@ void hub_s3_request_free(struct hub_s3_request *request);
  * `next` becomes the continuation token, or empty after the last page. */
 MUST_CHECK enum status hub_s3_read_page(struct bytes xml, struct hub_files *files, struct buf *next,
                                         struct error *error);
+/* The settings with what the route knows better; they borrow from it. */
+struct hub_s3_settings hub_s3_follow(const struct hub_s3_settings *settings, const struct hub_s3_route *route);
+/* Takes the refusal of a request with the `used` settings. True: the route has changed, so ask again. The host stays the
+ * endpoint's or Amazon's. */
+bool hub_s3_learn(struct hub_s3_route *route, const struct hub_s3_settings *used, const struct hub_head *head,
+                  struct bytes xml);
 /* What the store means by that HTTP code and body. */
 enum status hub_s3_refusal(const struct hub_s3_settings *settings, const char *url, unsigned code, struct bytes xml,
                            struct error *error);

@@ -122,6 +122,7 @@ static struct hub_s3_settings read_s3(hub_variable *variable)
 {
     const char *region = FIRST_OF(variable, "AWS_REGION", "AWS_DEFAULT_REGION");
     return (struct hub_s3_settings){.endpoint = FIRST_OF(variable, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+                                    .style = FIRST_OF(variable, "AWS_S3_ADDRESSING_STYLE"),
                                     .key_id = FIRST_OF(variable, "AWS_ACCESS_KEY_ID"),
                                     .secret = FIRST_OF(variable, "AWS_SECRET_ACCESS_KEY"),
                                     .session = FIRST_OF(variable, "AWS_SESSION_TOKEN"),

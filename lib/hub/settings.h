@@ -11,6 +11,7 @@
 /* The AWS_ variables, borrowed from the environment; NULL: unset. hub/s3 checks them when they are needed. */
 struct hub_s3_settings {
     const char *endpoint, *key_id, *secret, *session, *certificates;
+    const char *style;  /* where the bucket goes: "virtual" (into the host name), "path" or "auto" */
     const char *region; /* never NULL */
 };
 

@@ -53,8 +53,15 @@ class Handler(source.Handler):
     def do_GET(self):
         url = urllib.parse.urlsplit(self.path)
         path, query = urllib.parse.unquote(url.path), dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
+        is_signed, region = self.is_signed(path, query), self.server.region
+        if in_host := re.match(r"(.+)\.localhost:", self.headers["Host"]):
+            path, self.path = f"/{in_host[1]}{path}", f"/{in_host[1]}{self.path}"
         bucket = self.server.folder / path.split("/")[1]
-        if not self.is_signed(path, query):
+        if self.server.is_virtual and not in_host:
+            self.answer(400, "<Error><Code>PathStyleRequestNotAllowed</Code></Error>")
+        elif region and f"/{region}/" not in self.headers.get("Authorization", ""):
+            self.answer(400, f"<Error><Code>AuthorizationHeaderMalformed</Code><Region>{region}</Region></Error>")
+        elif not is_signed:
             self.answer(403, f"<Error><Code>SignatureDoesNotMatch</Code><Message>{SESSION}</Message></Error>")
         elif not bucket.is_dir():
             self.answer(404, "<Error><Code>NoSuchBucket</Code></Error>")
@@ -93,6 +100,7 @@ class Store(source.Source):
         self.secret = KEYS["AWS_SECRET_ACCESS_KEY"]
         self.passing_version = None  # an ETag that objects have whenever they are read, but never in a list
         self.heeds_if_match = True
+        self.is_virtual, self.region = False, None  # it insists on BUCKET.localhost, and on signatures for that region
 
 
 def start_server(stack, log, words, port, address="127.0.0.1"):

@@ -27,7 +27,8 @@ def site(tmp_path_factory):
     (folder / "store/models").mkdir(parents=True)
     hub, store = Hub(), Store(folder / "store")
     with pytest.MonkeyPatch.context() as monkeypatch:
-        set_environment(monkeypatch, HF_ENDPOINT=hub.url, AWS_ENDPOINT_URL=store.url, HOME=folder / "laptop")
+        set_environment(monkeypatch, HF_ENDPOINT=hub.url, HOME=folder / "laptop",
+                        AWS_ENDPOINT_URL=store.url.replace("127.0.0.1", "localhost"))
         nodes = Nodes(folder, AWS_SESSION_TOKEN=SESSION, **KEYS)
         nodes.hub, nodes.store, nodes.bucket, nodes.shoal = hub, store, folder / "store/models", nodes.operator.shoal
         nodes.share, nodes.agent = folder / "home-n1", nodes.workers["n1"]
@@ -156,6 +157,13 @@ def test_another_version_of_an_object_is_refused(site, monkeypatch, heeds):
     monkeypatch.setattr(site.store, "heeds_if_match", heeds)
     assert "changed during the download" in refusal(site, f"s3://models/undone-{heeds}.gguf")
     assert site.store.whole(f"models/undone-{heeds}.gguf") == (not heeds)
+
+
+def test_a_store_that_wants_the_bucket_in_the_host_and_another_region_gets_both(site, monkeypatch):
+    TinyModel(13).write(site.bucket / "abroad", "F32", shards=2)
+    monkeypatch.setattr(site.store, "is_virtual", True)
+    monkeypatch.setattr(site.store, "region", "eu-north-1")
+    add(site, "s3://models/abroad")
 
 
 def test_old_job_folders_go_but_not_those_of_running_engines(site):

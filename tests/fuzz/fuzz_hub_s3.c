@@ -1,4 +1,6 @@
 /* What an object store answers, and the URLs of remote models. */
+#include <string.h>
+
 #include "base/check.h"
 #include "hub/remote.h"
 #include "hub/s3.h"
@@ -18,7 +20,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             CHECK(hub_path_is_safe(files.list[i].path));
         }
     }
-    CHECK(hub_s3_refusal(&(struct hub_s3_settings){0}, "s3://b", 403, input, &error) == STATUS_DENIED);
+    const struct hub_s3_settings settings = {.region = "r", .key_id = "k"};
+    struct hub_s3_route route = {0};
+    CHECK(!hub_s3_learn(&route, &settings, &(struct hub_head){0}, input) || strpbrk(route.region, "./@") == NULL);
+    CHECK(hub_s3_refusal(&settings, "s3://b", 403, input, &error) == STATUS_DENIED);
     (void)bytes_to_text(text, sizeof(text), input);
     (void)hub_remote_matches(text, text);
     buf_free(&next);
