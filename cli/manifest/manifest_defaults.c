@@ -41,7 +41,7 @@ static bool is_json(struct bytes text)
     return true;
 }
 
-/* YAML's .6, 1., +1 and 1_000 in JSON's spelling. False: it is no decimal number; 007 may be a name. */
+/* YAML's .6, 1., +1 and 1_000 in JSON's spelling. False: it is not a decimal number; 007 may be a name. */
 static bool respell_number(const char *text, char out[NUMBER_BYTES])
 {
     const char *digits = text + (text[0] == '+' || text[0] == '-');

@@ -89,7 +89,7 @@ static bool add_segment(struct page *page, struct segments *segments, size_t at,
     if (segment->last_hour < page->ask->from_hour || segment->first_hour >= until_hour(page)) {
         page->position = end;
     } else if (page->position > start && !segments_has_block(segments, at + 1, page->position - start)) {
-        /* Any client can send any cursor, so this is no evidence against the file. */
+        /* Any client can send any cursor, so this is not evidence against the file. */
         (void)error_set(&page->missing, STATUS_INVALID, "usage-%04zu: no rows begin at the query's cursor", at + 1);
         page->position = end;
     }
