@@ -46,7 +46,8 @@ static void judge_cpu(struct report *report, const struct preflight_facts *facts
               facts->cores_online, facts->numa_nodes, facts->numa_nodes == 1 ? "" : "s");
     if (facts->cores_usable < facts->cores_online) {
         row->level = PREFLIGHT_WARN;
-        advise(row, "this process may not use all cores: check its CPU set (taskset -p, systemd's AllowedCPUs)");
+        advise(row, "this process may not use all cores: check its CPU set and quota (taskset -p, systemd's "
+                    "AllowedCPUs and CPUQuota)");
     }
 }
 

@@ -22,6 +22,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/cgroup.h"
 #include "base/os/host_memory.h"
 #include "base/os/log_file.h"
 #include "base/os/module.h"
@@ -264,7 +265,7 @@ static size_t add_shares(const struct child *child, const char *address, struct 
 {
     const struct supervisor *supervisor = child->supervisor;
     char number[24];
-    int64_t cores = sysconf(_SC_NPROCESSORS_ONLN) / supervisor->up.nodes;
+    int64_t cores = (int64_t)cgroup_cores("", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN)) / supervisor->up.nodes;
     snprintf(number, sizeof(number), "%" PRId64, MAX_OF(cores, (int64_t)1));
     command->argv[at++] = "--cores";
     command->argv[at++] = own(command, mem_strdup(number));

@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/cgroup.h"
 #include "proto/files.h"
 #include "router/core/footprint.h"
 #include "router/core/whole.h"
@@ -322,7 +323,7 @@ struct words *words_open(struct shell *shell)
 {
     struct words *words = mem_new(struct words);
     words->shell = shell;
-    const long cores = sysconf(_SC_NPROCESSORS_ONLN);
+    const long cores = (long)cgroup_cores("", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
     text_jobs_init(&words->jobs, (size_t)MIN_OF(MAX_OF(cores, THREADS_MIN), THREADS_MAX));
     list_init(&words->done);
     CHECK(sem_init(&words->opening, 0, (unsigned)words->jobs.threads) == 0);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/os/cgroup.h"
 #include "base/os/host_memory.h"
 #include "base/os/instructions.h"
 
@@ -53,7 +54,7 @@ void inventory_read_memory(struct inventory *inventory)
 void inventory_read(struct inventory *inventory)
 {
     memset(inventory, 0, sizeof(*inventory));
-    inventory->cores = usable_cores();
+    inventory->cores = cgroup_cores("", usable_cores());
     read_cpu(inventory);
     inventory_read_memory(inventory);
 }

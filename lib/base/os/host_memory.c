@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/os/cgroup.h"
 
 enum { PATH_BYTES_MAX = 4096 };
 
@@ -31,19 +32,19 @@ static bool read_number(const char *path, const char *key, uint64_t *out)
 }
 
 struct version {
-    const char *controller; /* in /proc/self/cgroup's second field */
-    const char *folder;
     const char *limit, *used, *cache; /* files, and the pages of files in memory.stat */
 };
 
 static const struct version versions[] = {
-    {"", "/sys/fs/cgroup", "memory.max", "memory.current", "inactive_file "},
-    {"memory", "/sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file "},
+    [2] = {"memory.max", "memory.current", "inactive_file "},
+    [1] = {"memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file "},
 };
 
 /* One cgroup's limit, if it has one. */
-static void apply(const char *folder, const struct version *version, struct host_memory *memory)
+static void apply(void *context, const char *folder, int number)
 {
+    struct host_memory *memory = context;
+    const struct version *version = &versions[number];
     char path[PATH_BYTES_MAX + 64];
     uint64_t limit, used = 0, cache = 0;
     (void)snprintf(path, sizeof(path), "%s/%s", folder, version->limit);
@@ -58,50 +59,13 @@ static void apply(const char *folder, const struct version *version, struct host
     memory->available = MIN_OF(memory->available, limit - MIN_OF(used, limit));
 }
 
-/* The process's cgroup and all above it: each may have a limit. */
-static void apply_all(const char *root, const struct version *version, const char *group, struct host_memory *memory)
-{
-    char folder[PATH_BYTES_MAX];
-    const size_t length =
-        (size_t)snprintf(folder, sizeof(folder), "%s%s%s", root, version->folder, strcmp(group, "/") == 0 ? "" : group);
-    const size_t top = strlen(root) + strlen(version->folder);
-    if (length >= sizeof(folder))
-        return;
-    for (;;) {
-        apply(folder, version, memory);
-        char *slash = strrchr(folder, '/');
-        if ((size_t)(slash - folder) < top)
-            return;
-        *slash = 0;
-    }
-}
-
-/* number:controllers:group */
-static void apply_line(const char *root, char *line, struct host_memory *memory)
-{
-    char *controllers = strchr(line, ':'), *group = controllers != NULL ? strchr(controllers + 1, ':') : NULL;
-    if (group == NULL)
-        return;
-    *group++ = 0;
-    group[strcspn(group, "\n")] = 0;
-    for (size_t i = 0; i < COUNT_OF(versions); i++) {
-        if (strcmp(controllers + 1, versions[i].controller) == 0)
-            apply_all(root, &versions[i], group, memory);
-    }
-}
-
 void host_memory_read(const char *root, struct host_memory *out)
 {
-    char path[PATH_BYTES_MAX], line[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
     uint64_t total = 0, available = 0;
     (void)snprintf(path, sizeof(path), "%s/proc/meminfo", root);
     (void)read_number(path, "MemTotal:", &total);
     (void)read_number(path, "MemAvailable:", &available);
     *out = (struct host_memory){.total = total << 10, .available = available << 10};
-    (void)snprintf(path, sizeof(path), "%s/proc/self/cgroup", root);
-    FILE *file = fopen(path, "re");
-    while (file != NULL && fgets(line, sizeof(line), file) != NULL)
-        apply_line(root, line, out);
-    if (file != NULL)
-        (void)fclose(file);
+    cgroup_walk(root, "memory", apply, out);
 }

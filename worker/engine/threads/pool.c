@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/os/cgroup.h"
 #include "worker/engine/threads/float_mode.h"
 
 enum { SPINS = 2000 };
@@ -92,7 +93,7 @@ unsigned pool_cores(void)
     if (sched_getaffinity(0, sizeof set, &set) != 0)
         return 1;
     int count = CPU_COUNT(&set);
-    return count > 0 ? (unsigned)count : 1;
+    return count > 0 ? (unsigned)cgroup_cores("", (uint64_t)count) : 1;
 }
 
 /* Ends the workers of a pool that has fewer than its barrier counts on: opens the barrier once all of them wait. */

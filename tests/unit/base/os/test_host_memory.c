@@ -1,4 +1,4 @@
-/* Memory limits of machines and cgroups, from files as kernels write them. */
+/* Memory and CPU limits of machines and cgroups, from files as kernels write them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/file.h"
+#include "base/os/cgroup.h"
 #include "base/os/host_memory.h"
 
 static char root[] = "/tmp/shoal-memory-XXXXXX";
@@ -62,6 +63,23 @@ static void the_first_version_has_other_names(void **state)
     expect(400000, 0);
 }
 
+static void a_cpu_quota_is_rounded_down_to_at_least_one_core(void **state)
+{
+    (void)state;
+    put("/proc/self/cgroup", "3:cpuset:/d\n0::/a/b\n");
+    put("/sys/fs/cgroup/a/b/cpu.max", "max 100000\n");
+    put("/sys/fs/cgroup/cpu/d/cpu.cfs_quota_us", "50000\n");
+    put("/sys/fs/cgroup/cpu/d/cpu.cfs_period_us", "100000\n");
+    assert_int_equal(cgroup_cores(root, 8), 8);
+    put("/sys/fs/cgroup/cpu.max", "390000 100000\n");
+    assert_int_equal(cgroup_cores(root, 8), 3);
+    assert_int_equal(cgroup_cores(root, 2), 2);
+    put("/proc/self/cgroup", "2:cpu,cpuacct:/d\n");
+    assert_int_equal(cgroup_cores(root, 8), 1);
+    put("/sys/fs/cgroup/cpu/d/cpu.cfs_quota_us", "-1\n");
+    assert_int_equal(cgroup_cores(root, 8), 8);
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -80,6 +98,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(limits_of_all_groups_count),
         cmocka_unit_test(the_first_version_has_other_names),
+        cmocka_unit_test(a_cpu_quota_is_rounded_down_to_at_least_one_core),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
