@@ -30,17 +30,20 @@ static enum status confirm(struct manage *manage, const struct forecast_disks *d
     }
     const struct forecast_wish wish = {.models = models, .models_count = state->models_count, .nodes = nodes};
     struct forecast forecast;
-    char what[2 * sizeof(forecast.cuts_off)];
+    struct buf what;
+    buf_init(&what, MANAGE_QUESTION_BYTES_MAX);
     forecast_make(state, disks, &wish, &forecast);
-    snprintf(what, sizeof(what), "%s%s%s", also, also[0] != '\0' && forecast.cuts_off[0] != '\0' ? " " : "",
-             forecast.cuts_off);
-    if (manage->options->yes && forecast.cuts_off[0] != '\0') {
-        fprintf(stderr, "Warning: %s\n", forecast.cuts_off);
+    buf_printf(&what, "%s%s%s", also, also[0] != '\0' && forecast.cuts_off.length > 0 ? " " : "",
+               buf_text(&forecast.cuts_off));
+    if (manage->options->yes && forecast.cuts_off.length > 0) {
+        fprintf(stderr, "Warning: %s\n", buf_text(&forecast.cuts_off));
     }
     forecast_free(&forecast);
     mem_free(models);
     mem_free(nodes);
-    return what[0] != '\0' ? manage_confirm(manage, what, error) : STATUS_OK;
+    const enum status confirmed = what.length > 0 ? manage_confirm(manage, buf_text(&what), error) : STATUS_OK;
+    buf_free(&what);
+    return confirmed;
 }
 
 enum status cutoff_confirm_labels(struct manage *manage, const struct proto_cmd_node_labels *labels, const char *also,

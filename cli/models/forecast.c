@@ -472,7 +472,7 @@ static void refuse_if_pending(struct world *world, const struct place_model *mod
             count++;
         }
     }
-    if (pending != NULL && world->out->warnings_count < FORECAST_WARNINGS_MAX) {
+    if (pending != NULL) {
         forecast_warn(
             world->out,
             "the rollout of %s has no room: it needs %u new replica%s beside the old ones, and %u would fit; %s: %s",
@@ -633,6 +633,7 @@ void forecast_make(const struct proto_fleet *state, const struct forecast_disks 
 {
     *out = (struct forecast){0};
     arena_init(&out->arena, ARENA_BYTES);
+    buf_init(&out->cuts_off, ARENA_BYTES);
     struct world world = {
         .out = out, .arena = &out->arena, .disks = disks, .courses = mem_new_array(struct course, RECORDS_MAX)};
     world.level = state->level;

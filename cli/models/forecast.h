@@ -10,8 +10,6 @@
 #include "sched/placement/place.h"
 #include "worker/kinds/allowed.h"
 
-enum { FORECAST_WARNINGS_MAX = 64 };
-
 enum forecast_fate { FORECAST_STARTS, FORECAST_MOVES, FORECAST_RESTARTS, FORECAST_STOPS, FORECAST_WAITS };
 
 /* What the leader knows of the nodes' disks: models' files that they have, room for others, and inference servers. */
@@ -68,12 +66,12 @@ struct forecast {
     struct forecast_node *nodes;
     size_t nodes_count;
     const char *lacks_spare; /* whose loss the other nodes would then have no room for; "": nobody's */
-    const char *warnings[FORECAST_WARNINGS_MAX]; /* the first ones */
-    size_t warnings_count;
+    const char **warnings;
+    size_t warnings_count, warnings_capacity;
     const char *refusal; /* a rollout has no room, or no node allows a model's flags; NULL: neither */
     const char *refused; /* the model whose rollout has no room; NULL: none */
     bool interrupts;     /* a model that serves would stop for a while */
-    char cuts_off[330]; /* sentences on the first confined tenants that would lose their last replica; "": none would */
+    struct buf cuts_off; /* a line for each confined tenant that would lose its last replica */
     struct arena arena;
 };
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/os/terminal.h"
 #include "cli/models/forecast.h"
@@ -15,15 +16,16 @@ void forecast_warn(struct forecast *forecast, const char *format, ...)
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
     terminal_clean_line(text); /* it may quote a fleet file */
-    if (forecast->warnings_count < FORECAST_WARNINGS_MAX) {
-        const char *copied = arena_strndup(&forecast->arena, text, strlen(text));
-        CHECK(copied != NULL);
-        forecast->warnings[forecast->warnings_count++] = copied;
-    }
+    const char *copied = arena_strndup(&forecast->arena, text, strlen(text));
+    CHECK(copied != NULL);
+    ARRAY_RESERVE(forecast->warnings, forecast->warnings_capacity, forecast->warnings_count + 1);
+    forecast->warnings[forecast->warnings_count++] = copied;
 }
 
 void forecast_free(struct forecast *forecast)
 {
+    mem_free(forecast->warnings);
+    buf_free(&forecast->cuts_off);
     arena_free(&forecast->arena);
     *forecast = (struct forecast){0};
 }

@@ -104,18 +104,14 @@ void forecast_tenants_look(struct forecast_tenants *tenants, const struct place_
     mem_free(reaches);
 }
 
-/* Every one is a warning, and the question has as many as fit. */
+/* Every one is a warning, and a line of the question. */
 static void cut_off(struct forecast *out, const char *tenant, const char *within, const char *model, const char *until)
 {
-    char text[sizeof(out->cuts_off) - 1];
-    const size_t used = strlen(out->cuts_off);
+    char text[ERROR_TEXT_MAX];
     snprintf(text, sizeof(text), "%.64s would have no %s%.96s within %.96s%s", tenant,
              model[0] != '\0' ? "replica of " : "node", model, within, until);
     forecast_warn(out, "tenant %s", text);
-    const size_t left = sizeof(out->cuts_off) - used;
-    if ((size_t)snprintf(out->cuts_off + used, left, "%sTenant %s.", used > 0 ? " " : "", text) >= left) {
-        out->cuts_off[used] = '\0';
-    }
+    buf_printf(&out->cuts_off, "%sTenant %s.", out->cuts_off.length > 0 ? "\n" : "", text);
 }
 
 static void judge_need(struct forecast_tenants *tenants, const struct forecast_demand *demand, const struct need *need,

@@ -42,8 +42,8 @@ enum status rolling_confirm(struct manage *manage, const struct forecast *foreca
     for (size_t i = 0; i < forecast->warnings_count; i++) {
         fprintf(stderr, "Warning: %s\n", forecast->warnings[i]);
     }
-    if (forecast->cuts_off[0] != '\0') {
-        return manage_confirm(manage, forecast->cuts_off, error);
+    if (forecast->cuts_off.length > 0) {
+        return manage_confirm(manage, buf_text(&forecast->cuts_off), error);
     }
     return forecast->interrupts ? rolling_confirm_pause(manage, error) : STATUS_OK;
 }

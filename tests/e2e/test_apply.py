@@ -151,3 +151,12 @@ def test_a_long_question_is_shown_whole(cluster, tmp_path):
     file.write_text(before)
     assert ends_with(1, cluster, "apply", file, "--prune").stderr.partition("permanently removed")[2].count("confined-") == len(names)
     ends_with(0, cluster, "apply", file, "--prune", "--yes")
+
+
+def test_every_tenant_that_would_be_cut_off_is_named(cluster, tmp_path):
+    file, names = tmp_path / "fleet.yaml", [f"stranded-{i}" for i in range(70)]
+    file.write_text(json.dumps({"nodes": {"n1": {"labels": ["region=eu"]}}, "tenants": {name: {"within": "region=eu"} for name in names}}))
+    ends_with(0, cluster, "apply", file, "--yes")
+    file.write_text(json.dumps({"nodes": {"n1": {"labels": ["region=us"]}}}))
+    said = ends_with(1, cluster, "apply", file).stderr
+    assert said.count("Warning: tenant stranded-") == said.count("Tenant stranded-") == len(names)

@@ -217,7 +217,8 @@ static void test_a_tenant_that_would_be_cut_off_is_named(void **state)
         const struct forecast_wish wish = {.nodes = &bare, .released = &tenant.name, .released_count = released};
         struct forecast forecast;
         forecast_make(&fleet, &(struct forecast_disks){0}, &wish, &forecast);
-        assert_string_equal(forecast.cuts_off, released > 0 ? "" : "Tenant bank would have no node within region=us.");
+        assert_string_equal(buf_text(&forecast.cuts_off),
+                            released > 0 ? "" : "Tenant bank would have no node within region=us.");
         forecast_free(&forecast);
     }
 }
