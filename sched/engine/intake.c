@@ -8,7 +8,8 @@
 #define HASTE     1.15 /* progress is overestimated, since an early prompt costs less than an idle server */
 #define OVERDUE_S 5.0
 
-enum { STEP_SPREAD_US = 5000 /* the ids of one step arrive within this time */ };
+/* The ids of one step arrive within this time, or on a slow server within this share of the sample. */
+enum { STEP_SPREAD_US = 5000, STEP_SPREAD_SHARE = 16 };
 
 #define STREAM_OF(at) LIST_ENTRY(at, struct intake_stream, node)
 
@@ -46,7 +47,10 @@ void intake_tick(struct intake *intake, uint64_t now_us)
         intake->first->spent_s += (double)(now_us - intake->now_us) / 1e6;
     }
     intake->now_us = now_us;
-    if (intake->sample.whole_us != 0 && now_us >= intake->sample.whole_us + STEP_SPREAD_US) {
+    const struct intake_sample *sample = &intake->sample;
+    const uint64_t spread_us =
+        MAX_OF((sample->whole_us - sample->since_us) / STEP_SPREAD_SHARE, (uint64_t)STEP_SPREAD_US);
+    if (sample->whole_us != 0 && now_us >= sample->whole_us + spread_us) {
         end_sample(intake);
     }
 }
