@@ -21,6 +21,7 @@
 enum {
     ROUTER_SILENT_AFTER_US = 2000000,
     ANSWER_ARENA_BYTES = 64 << 20,
+    TOKEN_NOTICE_S = 14 * 86400,
     DETAIL_BYTES = 64,
     STAGE_NAME_BYTES = 128,
     STATE_BYTES = 32
@@ -89,6 +90,7 @@ static void add_routers(struct proto_status *status, const struct fsm *fsm, cons
         row->has_load = !silent;
         row->view_index = router->view_index;
         row->disk = router->disk;
+        row->undelivered_s = silent ? 0 : router->undelivered_s;
         row->labels = labels_told(&router->labels, arena, &row->labels_count);
         row->reason = bytes_of_text(router->level < 2 && fsm_needs_pages(fsm)
                                         ? "too old for this many keys, so it gets no updates: upgrade it"
@@ -530,6 +532,32 @@ static void add_awaited(const struct fsm *fsm, struct arena *arena, struct proto
     }
 }
 
+static void add_full_tables(const struct fsm *fsm, struct arena *arena, struct proto_status *status)
+{
+    status->tables = room_for(arena, FSM_FILLS_MAX, sizeof(*status->tables));
+    const size_t count = status->tables != NULL ? fsm_fills(fsm, status->tables) : 0;
+    for (size_t i = 0; i < count; i++) {
+        if (status->tables[i].used * 100 >= status->tables[i].capacity * FSM_FILL_WARNS_PERCENT) {
+            status->tables[status->tables_count++] = status->tables[i];
+        }
+    }
+}
+
+static void add_ending_tokens(const struct fsm *fsm, struct arena *arena, struct proto_status *status)
+{
+    if ((status->ending_tokens = room_for(arena, fsm->tokens.count, sizeof(*status->ending_tokens))) == NULL) {
+        return;
+    }
+    fsm_tokens_told(fsm, status->ending_tokens);
+    for (size_t i = 0; i < fsm->tokens.count; i++) {
+        const struct fsm_token *token = FSM_AT(fsm->tokens, fsm_token, i);
+        if (fsm_token_is_in_use(token) && token->expires_s <= status->wall_s + TOKEN_NOTICE_S &&
+            status->wall_s <= token->expires_s + TOKEN_NOTICE_S) {
+            status->ending_tokens[status->ending_tokens_count++] = status->ending_tokens[i];
+        }
+    }
+}
+
 static struct tally sum_requests(const struct control *control, uint64_t now_us)
 {
     struct tally sum = {0};
@@ -590,6 +618,8 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     control_tell_adapters(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
+    add_full_tables(fsm, &arena, &answer);
+    add_ending_tokens(fsm, &arena, &answer);
     struct proto_awaited_ledger holders[PURSES_HOLDERS_MAX];
     answer.silent_holders = holders;
     answer.silent_holders_count =

@@ -116,6 +116,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .start_limit_s = start_limit_s(fsm, replica),
             .url = bytes_of_text(replica->url),
             .served_name = model->spec->served_name,
+            .listed_name = bytes_of_text(fsm_listed_name(fsm, replica)),
             .peers = stages_of(replica, arena),
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;

@@ -165,6 +165,30 @@ static void tell_rollouts(const struct fsm *fsm, struct metrics *out)
     }
 }
 
+static void tell_tables(const struct fsm *fsm, struct metrics *out)
+{
+    struct proto_table_fill tables[FSM_FILLS_MAX];
+    for (size_t i = 0, count = fsm_fills(fsm, tables); i < count; i++) {
+        metric_set(metrics_gauge(out, "shoal_state_table_fill_ratio",
+                                 "how full a table of the replicated state is, from 0 to 1", "table",
+                                 (const char *)tables[i].name.data),
+                   (double)tables[i].used / (double)tables[i].capacity);
+    }
+}
+
+static void tell_tokens(const struct fsm *fsm, struct metrics *out)
+{
+    for (size_t i = 0; i < fsm->tokens.count; i++) {
+        const struct fsm_token *token = FSM_AT(fsm->tokens, fsm_token, i);
+        if (fsm_token_is_in_use(token)) {
+            metric_set(metrics_gauge(out, "shoal_join_token_expires_seconds",
+                                     "when a reusable join token that is in use expires, in seconds since 1970",
+                                     "token", token->name),
+                       (double)token->expires_s);
+        }
+    }
+}
+
 void facts_of_cluster(const struct fsm *fsm, const struct control *control, struct metrics *out)
 {
     count_nodes(fsm, out);
@@ -189,6 +213,8 @@ void facts_of_cluster(const struct fsm *fsm, const struct control *control, stru
     tell_idle(fsm, out);
     tell_prices(fsm, out);
     tell_budgets(fsm, out);
+    tell_tables(fsm, out);
+    tell_tokens(fsm, out);
 }
 
 /* What one stage of the model takes of the largest node that may run it: with everything else that runs there, and where

@@ -41,6 +41,15 @@ void givers_free(struct givers *givers)
     fsm_table_free(&givers->fetchers);
 }
 
+void givers_forget(struct givers *givers, const char *node)
+{
+    struct giver *giver = fsm_table_unlink(&givers->nodes, node);
+    if (giver != NULL) {
+        mem_free(giver->lists);
+        mem_free(giver);
+    }
+}
+
 void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat, uint64_t now_us)
 {
     char name[FSM_NAME_MAX + 1];
@@ -49,8 +58,7 @@ void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat
     fsm_text_set(name, sizeof(name), heartbeat->node);
     struct giver *giver = fsm_table_put(&givers->nodes, name, sizeof(*giver));
     if (report->link.length == 0 || report->token.length != sizeof(giver->token)) {
-        mem_free(giver->lists);
-        fsm_table_remove(&givers->nodes, name);
+        givers_forget(givers, name);
         return;
     }
     FSM_SET(giver->link, report->link);

@@ -29,14 +29,15 @@ struct givers_offer {
 };
 
 struct givers {
-    struct fsm_table nodes;
-    struct fsm_table fetchers; /* who has the turn at the source, by file list */
+    struct fsm_table nodes;    /* until they stop seeding, or givers_forget */
+    struct fsm_table fetchers; /* who has the turn at the source, by file list; until they fall silent */
     size_t turn;               /* where the next search begins */
     struct givers_offer offers[GIVERS_OFFERS_MAX];
     size_t offers_count;
 };
 
 void givers_free(struct givers *givers);
+void givers_forget(struct givers *givers, const char *node); /* it is no member any more */
 void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat, uint64_t now_us);
 /* `asker`: a node, which is not told of itself; NULL: a router. The answer's texts are the question's and the givers'. */
 struct proto_giver givers_answer(struct givers *givers, const char *asker, const struct proto_giver_ask *ask,

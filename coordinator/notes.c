@@ -326,6 +326,12 @@ static void describe_cluster(struct note *note, const struct proto_cmd_cluster *
     note->action = "restore";
 }
 
+static void describe_secrets_keep(struct note *note, const struct proto_cmd_secrets_keep *command)
+{
+    note->action = "key.skip";
+    add_number(note, "secrets", command->secrets_count);
+}
+
 static void describe_hour_reset(struct note *note, const struct proto_cmd_hour_reset *command)
 {
     note->action = "coordinator.reset-time";

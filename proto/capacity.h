@@ -16,7 +16,8 @@ enum {
     CAPACITY_TENANTS = 4096,
     CAPACITY_KEYS = 131072,       /* a key that is being rotated counts once for each hash */
     CAPACITY_KEY_MODELS = 262144, /* model names in all keys together */
-    CAPACITY_REVOKED = 65536,     /* secrets of keys; beyond that, the oldest is forgotten */
+    CAPACITY_REVOKED = 262144,    /* secrets of keys; beyond that, the oldest is forgotten */
+    CAPACITY_ROTATED = 65536,     /* likewise; up to format level 4, with the revoked ones */
     CAPACITY_BUDGETS = 262144,
     CAPACITY_ALLOWANCES = 2048, /* pairs of a tenant or a key, and a model that it has limits or budgets for */
     CAPACITY_ALERTS = 512

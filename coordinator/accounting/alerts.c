@@ -9,7 +9,7 @@
 #include "base/json/writer.h"
 #include "coordinator/state/fsm_table.h"
 
-enum { SECOND_US = 1000000, PAUSE_MAX_US = 600 * SECOND_US, TOLD_AGAIN_US = 5 * SECOND_US };
+enum { SECOND_US = 1000000, PAUSE_MAX_US = 600 * SECOND_US, TOLD_AGAIN_US = 5 * SECOND_US, TRY_KEPT_S = 86400 };
 
 struct alerts_try {
     char name[FSM_NAME_MAX + 1]; /* the window's, and the mark */
@@ -60,6 +60,17 @@ static bool choose(const struct alerts *alerts, const struct fsm *fsm, uint64_t 
     return found;
 }
 
+/* An attempt that has been due for a day is of an alert that was sent, or whose window has gone. */
+static void forget_old_tries(struct alerts *alerts, uint64_t now_us)
+{
+    for (size_t i = alerts->tries.count; i-- > 0;) {
+        const struct alerts_try *tried = FSM_AT(alerts->tries, alerts_try, i);
+        if (tried->next_us + (uint64_t)TRY_KEPT_S * SECOND_US < now_us) {
+            fsm_table_remove(&alerts->tries, tried->name);
+        }
+    }
+}
+
 bool alerts_next(struct alerts *alerts, const struct fsm *fsm, uint64_t now_us, struct alerts_event *out)
 {
     const struct fsm_window *window = NULL;
@@ -73,6 +84,7 @@ bool alerts_next(struct alerts *alerts, const struct fsm *fsm, uint64_t now_us, 
         return false;
     }
     if (!choose(alerts, fsm, now_us, &window, &mark, &tried)) {
+        forget_old_tries(alerts, now_us);
         alerts->look_us = now_us + ALERTS_LOOK_US;
         return false;
     }

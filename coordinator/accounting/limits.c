@@ -8,11 +8,12 @@
 #include "coordinator/state/fsm_table.h"
 #include "sched/quota/deal.h"
 
-enum { PASS_EVERY_US = 1000000, LIVES = 4 };
+enum { PASS_EVERY_US = 1000000, LIVES = 4, ROUTER_KEPT_S = 3600 };
 
 struct limits_router {
     char name[FSM_NAME_MAX + 1];
     uint64_t number; /* for the deals */
+    uint64_t heard_us;
     struct limits_life {
         uint64_t session, sequence, heard_us;
     } lives[LIVES]; /* its processes, heard last: one that was reloaded still ends its answers */
@@ -71,14 +72,14 @@ static struct limits_router *hear(struct limits *limits, const struct proto_limi
     struct limits_router *router = fsm_table_find(&limits->routers, name);
     if (router == NULL) {
         router = fsm_table_put(&limits->routers, name, sizeof(*router));
-        router->number = limits->routers.count;
+        router->number = ++limits->routers_numbered;
     }
     struct limits_life *life = life_of(router, ask->session);
     if (ask->sequence <= life->sequence) {
         return NULL;
     }
     life->sequence = ask->sequence;
-    life->heard_us = now_us;
+    life->heard_us = router->heard_us = now_us;
     limits->routers_heard += !router->is_heard && ask->term == limits->term;
     router->is_heard |= ask->term == limits->term;
     return router;
@@ -108,6 +109,12 @@ static void pass(struct limits *limits, uint64_t now_us)
         return;
     }
     limits->pass_us = now_us + PASS_EVERY_US;
+    for (size_t i = limits->routers.count; i-- > 0;) {
+        const struct limits_router *router = FSM_AT(limits->routers, limits_router, i);
+        if ((now_us - router->heard_us) / 1000000 > ROUTER_KEPT_S) {
+            fsm_table_remove(&limits->routers, router->name);
+        }
+    }
     for (size_t i = limits->deals.count; i-- > 0;) {
         struct limits_deal *deal = deal_at(limits, i);
         if (deal_pass(&deal->deal, now_us)) {

@@ -27,7 +27,9 @@ struct limits {
     size_t routers_expected; /* that the cluster has, */
     size_t routers_heard;    /* and that know this leader */
     uint64_t pass_us;        /* when to look for limits that nobody uses any more */
-    struct fsm_table routers, deals;
+    uint64_t routers_numbered;
+    struct fsm_table routers,
+        deals; /* a router leaves after an hour of silence, a deal when nobody has a share of it */
 };
 
 /* Call when leadership is gained or lost. A zeroed struct is not leading. */

@@ -15,6 +15,7 @@ enum {
     LEDGER_BYTES = 16,
     ROWS_MAX = 2048, /* of a command: half a MiB at most */
     STATED_MAX = 256,
+    WISHES_KEPT_US = 60000000,
     STATES_MAX = 2048,  /* of an answer */
     RECALLS_MAX = 1024, /* of those */
     AHEAD_PARTS = 8     /* less than this part of what would last for a while is not worth a command */
@@ -41,7 +42,7 @@ struct purses_ledger {
     bool is_asked;             /* since the last look */
     bool is_proposed;          /* a command is under way that changes a purse of it */
     bool is_due;               /* for an answer */
-    bool is_closed;            /* in the log, as of the last look */
+    bool is_closed;            /* in the log, as of the last look at its wishes */
     struct purses_wish *wishes;
     size_t wishes_count;
     ARRAY(struct purses_wish) recalls; /* purses that it did not name and shall give back, as of the last look */
@@ -480,12 +481,20 @@ static size_t look(struct purses *purses, const struct fsm *fsm, uint64_t now_us
 {
     size_t count = 0, at = 0;
     for (size_t i = 0; i < purses->ledgers.count; i++) {
-        count += ledger_at(purses, i)->wishes_count;
+        struct purses_ledger *ledger = ledger_at(purses, i);
+        if (!ledger->is_asked &&
+            now_us - ledger->heard_us > WISHES_KEPT_US) { /* or each look would sort those of all past routers */
+            mem_free(ledger->wishes);
+            ledger->wishes = NULL;
+            ledger->wishes_count = 0;
+        }
+        count += ledger->wishes_count;
     }
     struct choice *all = mem_new_array(struct choice, MAX_OF(count, (size_t)1));
     for (size_t i = 0; i < purses->ledgers.count; i++) {
         struct purses_ledger *ledger = ledger_at(purses, i);
-        const struct fsm_ledger *known = fsm_ledger(fsm, bytes_of(ledger->id, LEDGER_BYTES));
+        const struct fsm_ledger *known =
+            ledger->wishes_count > 0 ? fsm_ledger(fsm, bytes_of(ledger->id, LEDGER_BYTES)) : NULL;
         ledger->is_closed = known != NULL && known->closed;
         ledger->recalls.count = 0;
         for (size_t j = 0; j < ledger->wishes_count; j++) {
@@ -515,7 +524,7 @@ static size_t look(struct purses *purses, const struct fsm *fsm, uint64_t now_us
 static bool has_room(struct purses *purses, const struct fsm *fsm, const struct choice *choice)
 {
     if (choice->purse != NULL || (fsm->purses_count < fsm_purses_max(fsm) &&
-                                  (fsm->ledgers.count < FSM_LEDGERS_MAX ||
+                                  (fsm->ledgers.count < fsm_ledgers_max(fsm) ||
                                    fsm_ledger(fsm, bytes_of(choice->ledger->id, LEDGER_BYTES)) != NULL))) {
         return true;
     }
@@ -673,6 +682,8 @@ bool purses_answer(struct purses *purses, const struct fsm *fsm, uint64_t *chann
                                         .hour = fsm->hour,
                                         .sequence = ledger->looked,
                                         .is_closed = known != NULL && known->closed,
+                                        .is_folded = known != NULL && known->folded,
+                                        .index = fsm->index,
                                         .is_awaited = known != NULL && known->awaited,
                                         .listed = ledger->sequence,
                                         .standing_max = standing_max(purses, fsm),

@@ -177,11 +177,12 @@ size_t purses_silent_holders(const struct purses *purses, const struct fsm *fsm,
 {
     struct map silent;
     size_t count = 0;
-    map_init(&silent, FSM_LEDGERS_MAX);
+    map_init(&silent, SIZE_MAX);
     for (size_t i = 0; now_us - purses->leading_since_us > PURSES_LOST_AFTER_US && i < fsm->ledgers.count; i++) {
         struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
         const struct bytes id = bytes_of(ledger->id, LEDGER_BYTES);
-        if (ledger->purses > 0 && !ledger->awaited && purses_silent_us(purses, id, now_us) > PURSES_LOST_AFTER_US) {
+        if (ledger->purses > 0 && !ledger->awaited && !ledger->closed &&
+            purses_silent_us(purses, id, now_us) > PURSES_LOST_AFTER_US) {
             CHECK(map_put(&silent, id, ledger) == STATUS_OK);
         }
     }

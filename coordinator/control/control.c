@@ -17,7 +17,7 @@
 #include "worker/kinds/kind.h"
 
 enum { TWIN_AFTER_US = 3000000, TWIN_SILENT_US = 5000000, MANY_REPLICAS = 256, LOOK_AGAIN_US = 5000000 };
-enum { DOUBT_US = 300000000 };
+enum { DOUBT_US = 300000000, TIDY_EVERY_US = 10000000 };
 
 void control_init(struct control *control, const struct health_config *health)
 {
@@ -53,6 +53,7 @@ void control_forget_router(struct control *control, const char *name)
         mem_free(router->rollouts);
         mem_free(router->unreached);
         tally_free(&router->tally);
+        control_rest_forget_router(control, name);
         fsm_table_remove(&control->routers, name);
     }
 }
@@ -113,6 +114,7 @@ static void take_engine(struct control_engine *engine, const struct proto_engine
     FSM_SET(engine->kernels, report->kernels);
     FSM_SET(engine->fabric, report->fabric);
     FSM_SET(engine->pull_trouble, report->pull_trouble);
+    FSM_SET(engine->listed_name, report->listed_name);
     engine->pulled_tokens = report->pulled_tokens;
     FSM_SET(engine->files_from, report->files_from);
     engine->fault = (enum proto_engine_fault)report->fault;
@@ -297,6 +299,7 @@ enum status control_router_report(struct control *control, const struct proto_ro
     router->requests = report->requests;
     router->level = report->level;
     router->disk = report->disk;
+    router->undelivered_s = report->undelivered_s;
     FSM_SET(router->warning, report->warning);
     router->labels = (struct labels){0};
     for (size_t i = 0; i < report->labels_count; i++) {
@@ -620,8 +623,12 @@ static void step_replicas(struct control *control, const struct fsm *fsm, struct
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *known = FSM_AT(fsm->replicas, fsm_replica, i);
         struct finding finding;
-        if (!control_nodes_are_there(fsm, known) || !find_out(control, known, &finding) ||
-            !replica_differs(known, &finding)) {
+        if (!control_nodes_are_there(fsm, known) || !find_out(control, known, &finding)) {
+            continue;
+        }
+        const struct bytes listed_name = bytes_of_text(finding.head->listed_name);
+        const bool has_new_name = fsm_wants_listed_name(fsm, known, listed_name);
+        if (!has_new_name && !replica_differs(known, &finding)) {
             continue;
         }
         if (known->leaving && finding.state != PROTO_REPLICA_DRAINING) {
@@ -649,6 +656,7 @@ static void step_replicas(struct control *control, const struct fsm *fsm, struct
             .incarnation = finding.head->incarnation,
             .stages = command->stages,
             .stages_count = known->stages_count,
+            .listed_name = has_new_name ? listed_name : (struct bytes){0},
         };
     }
 }
@@ -667,12 +675,26 @@ static void step_rests(const struct control *control, const struct fsm *fsm, str
     }
 }
 
+/* Removes the items whose names `known` no longer has. */
+static void forget_gone(struct fsm_table *table, const struct fsm_table *known)
+{
+    for (size_t i = table->count; i-- > 0;) {
+        if (fsm_table_find(known, table->items[i]) == NULL) {
+            fsm_table_remove(table, table->items[i]);
+        }
+    }
+}
+
 void control_step(struct control *control, const struct fsm *fsm, uint64_t now_us, struct control_commands *commands)
 {
     commands->count = 0;
     commands->scratch = NULL;
     if (!control->leading) {
         return;
+    }
+    if (now_us / TIDY_EVERY_US != control->stepped_us / TIDY_EVERY_US) {
+        forget_gone(&control->warming, &fsm->replicas);
+        forget_gone(&control->trials, &fsm->models);
     }
     control->stepped_us = now_us;
     control_demand_step(control, fsm, now_us);

@@ -23,7 +23,8 @@
  * A rolling change goes by the log and by what routers and engines report now (control_versions), so any leader can go on
  * with it.
  *
- * Which nodes flap and which lost replicas are loading elsewhere is soft state, too: a new leader begins both counts again. */
+ * Which nodes flap and which lost replicas are loading elsewhere is soft state, too: a new leader begins both counts again.
+ * An item of these tables leaves with its member, model or replica at the latest. */
 #ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_H
 #define SHOAL_COORDINATOR_CONTROL_CONTROL_H
 
@@ -60,6 +61,7 @@ struct control_engine {
     char fabric[401];
     uint64_t pulled_tokens;
     char pull_trouble[241];
+    char listed_name[256];
     char reason[481];
     enum proto_engine_fault fault;
     char link[129];
@@ -204,6 +206,7 @@ struct control_router {
     uint64_t heard_us;
     struct proto_disk disk;
     char warning[321];
+    uint64_t undelivered_s;
     struct control_channel channel;
     struct labels labels;
     bool tells_unreached;

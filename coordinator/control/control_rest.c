@@ -55,6 +55,13 @@ void control_rest_free(struct control *control)
     fsm_table_free(&control->rests);
 }
 
+void control_rest_forget_router(struct control *control, const char *router)
+{
+    for (size_t i = 0; i < control->rests.count; i++) {
+        fsm_table_remove(&FSM_AT(control->rests, control_rest, i)->uses, router);
+    }
+}
+
 void control_rest_report(struct control *control, const char *router, const struct proto_router_report *report,
                          uint64_t now_us)
 {

@@ -10,6 +10,7 @@ void control_tell_restings(const struct control *control, const struct fsm *fsm,
                            struct proto_status *status);
 
 /* Between the parts of the control loop. */
+void control_rest_forget_router(struct control *control, const char *router);
 void control_rest_free(struct control *control);
 void control_rest_report(struct control *control, const char *router, const struct proto_router_report *report,
                          uint64_t now_us);

@@ -71,6 +71,7 @@ static void let_go(struct shell *shell, const struct member *member)
     LOG_I("shell", "member_gone", "role=%s name=%s", member_role_name(member->role), log_quoted(member->name));
     if (member->role == MEMBER_NODE) {
         control_forget_node(&shell->control, member->name);
+        givers_forget(&shell->givers, member->name);
     } else if (member->role == MEMBER_ROUTER) {
         control_forget_router(&shell->control, member->name);
     }

@@ -21,6 +21,7 @@ void fsm_free(struct fsm *fsm)
     fsm_table_free(&fsm->nodes);
     fsm_models_free(fsm);
     fsm_table_free(&fsm->replicas);
+    fsm_table_free(&fsm->servers);
     fsm_groups_free(fsm);
     fsm_tenants_free(fsm);
     fsm_keys_free(&fsm->keys);
@@ -112,6 +113,8 @@ void fsm_apply_level(struct fsm *fsm, const struct proto_cmd_level *command, str
     fsm->level = (unsigned)command->level;
     FSM_SET(fsm->level_version, command->version);
     fsm_touch(fsm);
+    fsm_ledgers_tidy(fsm);
+    fsm_alerts_tidy(fsm);
 }
 
 /* Only the event around it is kept. */
@@ -184,5 +187,8 @@ void fsm_apply(struct fsm *fsm, uint64_t index, struct bytes command, struct fsm
     struct arena arena;
     arena_init(&arena, FSM_COMMAND_ARENA_BYTES);
     fsm_apply_frame(fsm, command, &(struct fsm_entry){.arena = &arena, .who = ""}, outcome);
+    if (fsm->wanted_index == index) { /* only now, since a cmd_apply may be rolled back */
+        fsm_servers_tidy(fsm);
+    }
     arena_free(&arena);
 }

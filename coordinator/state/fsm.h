@@ -5,7 +5,8 @@
  * outcome. An operator's command that the log has twice is applied once (fsm_once.c), and nothing is applied that is above
  * the state's format level (proto/levels.h). A state that was taken from another coordinator may be ahead of the own log:
  * what it has already is skipped. Tables are sorted by name; snapshots of equal states are equal bytes (fsm_hash
- * compares them). Every table has a maximum, chosen so that the largest VIEW still fits one frame. Owns its tables. */
+ * compares them). Every table has a maximum, chosen so that the largest VIEW still fits one frame; fsm_fill.c says
+ * what leaves each. Owns its tables. */
 #ifndef SHOAL_COORDINATOR_STATE_FSM_H
 #define SHOAL_COORDINATOR_STATE_FSM_H
 
@@ -49,8 +50,9 @@ enum {
 enum { FSM_PURSES_MAX = 524288, FSM_PURSES_LEVEL_1_MAX = 32768, FSM_ALERTS_MAX = CAPACITY_ALERTS, FSM_OWNER_MAX = 80 };
 
 /* By role: enum proto_member_role. Coordinators are none of these. */
-enum { FSM_ROUTERS_MAX = 256, FSM_OPERATORS_MAX = 64, FSM_REMOVED_KEYS_MAX = 4096, FSM_CURVE_KEY_BYTES = 32 };
-enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 }; /* those that are over go first */
+enum { FSM_ROUTERS_MAX = 256, FSM_OPERATORS_MAX = 64, FSM_CURVE_KEY_BYTES = 32 };
+enum { FSM_REMOVED_KEYS_MAX = 65536, FSM_ROTATED_KEYS_MAX = 4096 }; /* of members: fsm_revoked.h */
+enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 };              /* those that are over go first */
 
 /* The last changes of what is wanted, with what was before: the oldest go when there are too many, or too many bytes. */
 enum { FSM_HISTORY_MAX = 256, FSM_HISTORY_BYTES_MAX = 2 << 20, FSM_PAST_BYTES_MAX = 256 << 10 };
@@ -211,7 +213,7 @@ struct fsm_recorded {
     char *detail; /* NULL: nothing more to say */
 };
 
-/* A router's ledger, whose numbered batches count once each. */
+/* A router's or a node's ledger, whose numbered batches count once each (fsm_ledgers.c). */
 struct fsm_ledger {
     char name[FSM_NAME_MAX + 1]; /* its id in hex */
     uint8_t id[16];
@@ -219,6 +221,8 @@ struct fsm_ledger {
     uint64_t number; /* of the last batch */
     uint64_t missed; /* batches that the ledger had lost before they came */
     uint64_t hour;   /* of the cluster, when the log heard of it last */
+    uint64_t index;  /* of that command, from format level 5 */
+    bool folded;     /* closed, and its leases were replaced by their sums */
     bool closed;     /* what its purses held was released: it gets none any more */
     bool awaited;    /* it has not said yet what it holds since the state was restored */
     size_t purses;   /* that it has */
@@ -332,8 +336,10 @@ struct fsm_token {
     uint64_t ephemeral_s;     /* that its members get */
 };
 
-struct fsm_removed_key {
-    uint8_t key[FSM_CURVE_KEY_BYTES];
+/* What the server at one of a model's URLs calls that model (fsm_servers.c). */
+struct fsm_server {
+    char name[FSM_NAME_MAX + 1]; /* a hash of the next two */
+    char model[97], url[129], listed_name[256];
 };
 
 struct fsm_audit {
@@ -366,11 +372,13 @@ struct fsm {
     struct fsm_revoked revoked;
     struct fsm_table formers;      /* struct fsm_model */
     struct fsm_table rollouts;     /* struct fsm_rollout */
+    struct fsm_table servers;      /* struct fsm_server */
     struct fsm_recorded *outcomes; /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */
     size_t outcomes_first, outcomes_count;
     uint64_t forgotten_index; /* of the newest command whose outcome is forgotten */
     uint64_t hour;            /* since 1970, as a majority of the clocks had it; 0: not said yet */
     struct fsm_table ledgers;
+    size_t scale_down; /* tests halve the maximums of journals, leases and secrets so many times; not in snapshots */
     struct fsm_usage **usage;
     size_t usage_count, usage_capacity;
     uint64_t usage_serial; /* of the newest row */
@@ -386,8 +394,7 @@ struct fsm {
     size_t history_count, history_bytes;
     uint64_t history_from; /* all changes behind this index are known */
     struct fsm_table members, tokens;
-    struct fsm_removed_key *removed_keys; /* [FSM_REMOVED_KEYS_MAX], oldest first; NULL: none so far */
-    size_t removed_keys_count;
+    struct fsm_revoked removed_keys;
     uint64_t members_index; /* of the last command that changed who may speak; not in snapshots */
     struct fsm_audit audit;
     struct proto_event *events; /* [FSM_EVENTS_MAX], oldest first; NULL: none so far */
@@ -473,6 +480,10 @@ struct proto_rollout_result fsm_result_told(const struct fsm_result *result);
 bool fsm_session_token(const struct fsm_replica *replica, uint8_t out[32]);
 /* What it is for: it keeps that while it moves, and whoever takes its place gets it. */
 enum proto_replica_role fsm_replica_role(const struct fsm *fsm, const struct fsm_replica *replica);
+/* The name that the replica's attached server must list; "": none is known. */
+const char *fsm_listed_name(const struct fsm *fsm, const struct fsm_replica *replica);
+/* Whether the log would take that name in its place. */
+bool fsm_wants_listed_name(const struct fsm *fsm, const struct fsm_replica *replica, struct bytes name);
 /* The head's node, "" while pending. */
 static inline const char *fsm_replica_node(const struct fsm_replica *replica)
 {
@@ -501,6 +512,8 @@ const struct fsm_budget *fsm_budget(const struct fsm *fsm, struct bytes owner, e
 const struct fsm_allowance *fsm_allowance(const struct fsm *fsm, const char *name); /* NULL: that owner is not one */
 uint64_t fsm_grace(const struct fsm *fsm, const char *owner, enum purse_kind kind);
 size_t fsm_purses_max(const struct fsm *fsm);
+size_t fsm_ledgers_max(const struct fsm *fsm);
+struct fsm_revoked_room fsm_secrets_room(const struct fsm *fsm); /* of API keys */
 /* Of "tenant/NAME", "key/ID" or an allowance; 0: there is none. */
 uint64_t fsm_limit(const struct fsm *fsm, struct bytes owner, enum limit_kind kind);
 /* NULL: nobody has spent or held anything of it. */
@@ -536,6 +549,8 @@ bool fsm_wants_rotation(const struct fsm *fsm, const struct proto_cmd_member_rot
                         struct fsm_outcome *outcome);
 /* As messages have them, [fsm->tokens.count]; the texts are the state's own. */
 void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out);
+/* Whether members have joined with the token, and more are expected to. */
+bool fsm_token_is_in_use(const struct fsm_token *token);
 /* Whether cmd_member_put would change who may speak. */
 bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *member);
 
@@ -552,6 +567,10 @@ MUST_CHECK enum status fsm_audit_page(const struct fsm *fsm, const struct proto_
 
 /* The events that are asked for. Their texts are the state's own; mem_free the list. */
 struct proto_events fsm_events(const struct fsm *fsm, const struct proto_events_ask *ask);
+
+/* How full each table is, except the rings that drop their oldest by design. Returns how many; the texts are constants. */
+enum { FSM_FILLS_MAX = 32, FSM_FILL_WARNS_PERCENT = 80 };
+size_t fsm_fills(const struct fsm *fsm, struct proto_table_fill out[FSM_FILLS_MAX]);
 
 /* Whether an operator says by it what is wanted: then it is one that cmd_apply takes. */
 bool fsm_is_wish(enum proto_opcode opcode);

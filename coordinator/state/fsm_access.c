@@ -24,7 +24,7 @@ static void put_key(struct fsm *fsm, const struct fsm_key *key)
 static void remove_key(struct fsm *fsm, const struct fsm_key *key)
 {
     char id[FSM_KEY_ID_MAX + 1];
-    const bool has_budgets = key->budgets != 0;
+    const bool has_budgets = key->budgets != 0 || fsm->level >= FSM_TIDY_LEVEL; /* or only their alerts' address */
     memcpy(id, key->id, sizeof(id));
     fsm_keys_remove(&fsm->keys, key, fsm->index);
     if (has_budgets && fsm_keys_of_id(&fsm->keys, id, 0) == NULL) {
@@ -36,12 +36,19 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
     fsm_touch(fsm);
 }
 
+struct fsm_revoked_room fsm_secrets_room(const struct fsm *fsm)
+{
+    return fsm_revoked_room(fsm->level, (size_t)CAPACITY_REVOKED >> fsm->scale_down,
+                            (size_t)CAPACITY_ROTATED >> fsm->scale_down);
+}
+
 /* Remembers that this secret may never return. A part of a cmd_apply does not count: a key that `apply --prune` has removed
  * returns with its file. The list therefore needs no rollback when a cmd_apply is refused. */
-static void revoke_secret(struct fsm *fsm, const struct fsm_key *key, const struct fsm_entry *entry)
+static void revoke_secret(struct fsm *fsm, const struct fsm_key *key, enum fsm_secret_end end,
+                          const struct fsm_entry *entry)
 {
     if (entry->who != NULL && fsm->level >= PROTO_FIELD_LEVEL(snapshot_part, revoked)) {
-        fsm_revoked_add(&fsm->revoked, key->hash);
+        fsm_revoked_add(&fsm->revoked, key->hash, end, fsm_secrets_room(fsm));
     }
 }
 
@@ -246,7 +253,7 @@ void fsm_apply_key_remove(struct fsm *fsm, const struct proto_cmd_key_remove *co
         fsm_refuse(outcome, STATUS_CONFLICT, "key %s ends at another time", key->id);
     } else {
         if (key->replaced) { /* it may have been rotated at an earlier format level */
-            revoke_secret(fsm, key, entry);
+            revoke_secret(fsm, key, FSM_ROTATED, entry);
         }
         remove_key(fsm, key);
     }
@@ -292,7 +299,7 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
     }
     if (models_fit(fsm, NULL, present->models, present->models_count, outcome) &&
         key_fits(fsm, command->hash, outcome)) {
-        revoke_secret(fsm, present, entry);
+        revoke_secret(fsm, present, FSM_ROTATED, entry);
         struct fsm_key key = *present;
         memcpy(key.hash, command->hash.data, HASH_BYTES);
         key.created_s = entry->wall_s;
@@ -311,8 +318,16 @@ void fsm_apply_key_revoke(struct fsm *fsm, const struct proto_cmd_key_revoke *co
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
     }
     for (; key != NULL; key = fsm_keys_of_id(&fsm->keys, id, 0)) {
-        revoke_secret(fsm, key, entry);
+        revoke_secret(fsm, key, FSM_REVOKED, entry);
         remove_key(fsm, key);
+    }
+}
+
+void fsm_apply_secrets_keep(struct fsm *fsm, const struct proto_cmd_secrets_keep *command, struct fsm_outcome *outcome)
+{
+    (void)outcome;
+    for (size_t i = 0; i < command->secrets_count; i++) {
+        fsm_revoked_make_newest(&fsm->revoked, command->secrets[i].hash);
     }
 }
 

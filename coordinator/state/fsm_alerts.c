@@ -105,9 +105,31 @@ void fsm_apply_alert_put(struct fsm *fsm, const struct proto_cmd_alert_put *comm
     }
 }
 
+/* Up to format level 4, a key without a budget left its address behind. */
+static bool is_of_removed_key(const struct fsm *fsm, const char *owner)
+{
+    return strncmp(owner, "key/", 4) == 0 && fsm_keys_of_id(&fsm->keys, owner + 4, 0) == NULL;
+}
+
+void fsm_alerts_tidy(struct fsm *fsm)
+{
+    for (size_t i = fsm->alerts.count; fsm->level >= FSM_TIDY_LEVEL && i-- > 0;) {
+        const char *owner = FSM_AT(fsm->alerts, fsm_alert, i)->name;
+        if (is_of_removed_key(fsm, owner)) {
+            fsm_table_remove(&fsm->alerts, owner);
+        }
+    }
+}
+
 bool fsm_alert_take(struct fsm *fsm, const struct proto_budget_alert *from)
 {
     struct fsm_outcome outcome = {.status = STATUS_OK};
+    struct fsm_owner owner;
+    FSM_SET(owner.text, from->owner);
+    if (fsm->level < FSM_TIDY_LEVEL && is_of_removed_key(fsm, owner.text)) {
+        struct fsm_alert *alert = fsm_put(&fsm->alerts, owner.text, sizeof(*alert), FSM_ALERTS_MAX, &outcome);
+        return alert != NULL && FSM_TAKE_TEXT(alert->url, from->url);
+    }
     (void)put_alert(fsm, from, &outcome);
     return outcome.status == STATUS_OK;
 }

@@ -257,16 +257,8 @@ struct proto_purse fsm_purse_told(const struct fsm_window *window, const struct 
                                 .ceiling = purse->ceiling};
 }
 
-/* Adds a new lease to its window and to the window's sums. The caller has checked that there is room. */
-static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *of, struct fsm_ledger *ledger,
-                                    struct purse purse)
+static void insert_purse(struct fsm *fsm, struct fsm_window *window, struct fsm_ledger *ledger, struct purse purse)
 {
-    char name[FSM_NAME_MAX + 1];
-    name_window(name, of->owner, (enum purse_kind)of->kind, of->window);
-    struct fsm_window *window = fsm_table_put(&fsm->windows, name, sizeof(*window));
-    FSM_SET(window->owner, of->owner);
-    window->kind = (enum purse_kind)of->kind;
-    window->window = of->window;
     /* lint: allow own-array: there is a window for each budget, and most have one or two purses */
     window->purses = mem_realloc_array(window->purses, window->purses_count + 1, sizeof(*window->purses));
     const size_t at = lower_bound(window, bytes_of(ledger->id, LEDGER_BYTES));
@@ -278,6 +270,19 @@ static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *o
     window->spent += purse.spent;
     ledger->purses++;
     fsm->purses_count++;
+}
+
+/* Adds a new lease to its window and to the window's sums. The caller has checked that there is room. */
+static struct fsm_window *add_purse(struct fsm *fsm, const struct proto_purse *of, struct fsm_ledger *ledger,
+                                    struct purse purse)
+{
+    char name[FSM_NAME_MAX + 1];
+    name_window(name, of->owner, (enum purse_kind)of->kind, of->window);
+    struct fsm_window *window = fsm_table_put(&fsm->windows, name, sizeof(*window));
+    FSM_SET(window->owner, of->owner);
+    window->kind = (enum purse_kind)of->kind;
+    window->window = of->window;
+    insert_purse(fsm, window, ledger, purse);
     return window;
 }
 
@@ -292,6 +297,45 @@ static void free_window(struct fsm *fsm, struct fsm_window *window)
     fsm_set_untold(fsm, window, 0);
     mem_free(window->purses);
     mem_free(window);
+}
+
+/* Removes the leases of those journals, closes the journals, and returns what they had spent. */
+static uint64_t remove_purses(struct fsm *fsm, struct fsm_window *window, const struct map *ledgers)
+{
+    uint64_t spent = 0;
+    size_t kept = 0;
+    for (const struct fsm_purse *one = window->purses; one < window->purses + window->purses_count; one++) {
+        struct fsm_ledger *ledger = map_get(ledgers, bytes_of(one->ledger, LEDGER_BYTES));
+        if (ledger == NULL) {
+            window->purses[kept++] = *one;
+            continue;
+        }
+        CHECK(one->purse.ceiling == one->purse.spent);
+        spent += one->purse.spent;
+        ledger->closed = ledger->folded = true;
+        ledger->purses--;
+        fsm->purses_count--;
+    }
+    window->purses_count = kept;
+    return spent;
+}
+
+void fsm_purses_fold(struct fsm *fsm, const struct map *ledgers, struct fsm_ledger *sums)
+{
+    const struct bytes id = bytes_of(sums->id, LEDGER_BYTES);
+    for (size_t i = 0; i < fsm->windows.count; i++) {
+        struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        const uint64_t spent = remove_purses(fsm, window, ledgers);
+        if (spent == 0 && window->purses_count > 0) {
+            continue;
+        }
+        if (find_purse(window, id) == NULL) {
+            insert_purse(fsm, window, sums, (struct purse){0});
+        }
+        struct purse *sum = find_purse(window, id);
+        sum->spent += spent;
+        sum->ceiling += spent;
+    }
 }
 
 /* In one pass: at midnight half of the table may go. */
@@ -327,7 +371,7 @@ void fsm_budgets_free(struct fsm *fsm)
 
 size_t fsm_purses_max(const struct fsm *fsm)
 {
-    return fsm->level >= 2 ? (size_t)FSM_PURSES_MAX : (size_t)FSM_PURSES_LEVEL_1_MAX;
+    return fsm->level >= 2 ? (size_t)FSM_PURSES_MAX >> fsm->scale_down : (size_t)FSM_PURSES_LEVEL_1_MAX;
 }
 
 static struct purse purse_of(const struct proto_purse *from)
@@ -445,6 +489,7 @@ void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, s
         fsm_refuse(outcome, STATUS_BUSY, "the cluster does not know the hour yet");
         return;
     }
+    const size_t ledgers = fsm->ledgers.count;
     for (size_t i = 0; i < command->rows_count; i++) {
         const struct proto_purse_row *row = &command->rows[i];
         const enum purse_kind kind = (enum purse_kind)row->purse.kind;
@@ -459,6 +504,9 @@ void fsm_apply_purses(struct fsm *fsm, const struct proto_cmd_purses *command, s
     }
     for (size_t i = 0; i < command->stated_count && command->incarnation == fsm->incarnation; i++) {
         fsm_ledger_stated(fsm, command->stated[i].ledger);
+    }
+    if (fsm->ledgers.count > ledgers) {
+        fsm_ledgers_tidy(fsm);
     }
 }
 
@@ -543,4 +591,5 @@ void fsm_apply_ledger_release(struct fsm *fsm, const struct proto_cmd_ledger_rel
     }
     ledger->closed = true;
     fsm_await_no_more(fsm, ledger);
+    fsm_ledgers_tidy(fsm);
 }

@@ -180,7 +180,7 @@ void fsm_apply_coordinator_remove(struct fsm *fsm, const struct proto_cmd_coordi
     }
     uint8_t key[FSM_CURVE_KEY_BYTES];
     if (crypto_z85_decode(key, one->key) == STATUS_OK) {
-        fsm_remember_removed(fsm, key);
+        fsm_remember_removed(fsm, key, FSM_REVOKED);
     }
     const size_t at = (size_t)(one - fsm->coordinators);
     fsm->coordinators_count--;

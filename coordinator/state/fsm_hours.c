@@ -82,6 +82,7 @@ void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struc
         close_rows(fsm, over);
     }
     fsm_budgets_turn(fsm);
+    fsm_ledgers_tidy(fsm);
 }
 
 void fsm_apply_hour_reset(struct fsm *fsm, const struct proto_cmd_hour_reset *command, struct fsm_outcome *outcome)

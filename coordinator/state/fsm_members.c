@@ -13,7 +13,6 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
-#include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 
@@ -62,7 +61,7 @@ const struct fsm_member *fsm_member_of_key(const struct fsm *fsm, const uint8_t 
     return NULL;
 }
 
-static size_t count_role(const struct fsm *fsm, enum proto_member_role role)
+size_t fsm_count_role(const struct fsm *fsm, enum proto_member_role role)
 {
     size_t count = 0;
     for (size_t i = 0; i < fsm->members.count; i++) {
@@ -73,46 +72,29 @@ static size_t count_role(const struct fsm *fsm, enum proto_member_role role)
 
 /* ---- keys that were taken away ----------------------------------------------------------------------------------- */
 
-/* The key's position among the removed keys, or removed_keys_count if it is not there. */
-static size_t find_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
-{
-    size_t at = 0;
-    while (at < fsm->removed_keys_count && !has_key(fsm->removed_keys[at].key, key)) {
-        at++;
-    }
-    return at;
-}
+_Static_assert((int)FSM_CURVE_KEY_BYTES == (int)FSM_KEY_HASH_BYTES, "both are kept in a struct fsm_revoked");
 
 bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
 {
-    return find_removed(fsm, key) < fsm->removed_keys_count;
+    return fsm_revoked_has(&fsm->removed_keys, bytes_of(key, FSM_CURVE_KEY_BYTES));
 }
 
-static void forget_removed(struct fsm *fsm, size_t at)
+struct fsm_revoked_room fsm_removed_keys_room(const struct fsm *fsm)
 {
-    if (at < fsm->removed_keys_count) {
-        memmove(&fsm->removed_keys[at], &fsm->removed_keys[at + 1],
-                (--fsm->removed_keys_count - at) * sizeof(*fsm->removed_keys));
-    }
+    return fsm_revoked_room(fsm->level, FSM_REMOVED_KEYS_MAX, FSM_ROTATED_KEYS_MAX);
 }
 
-void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
+void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES], enum fsm_secret_end end)
 {
-    if (fsm->removed_keys == NULL) {
-        fsm->removed_keys = mem_new_array(struct fsm_removed_key, FSM_REMOVED_KEYS_MAX);
-    }
-    forget_removed(fsm, find_removed(fsm, key));
-    if (fsm->removed_keys_count == FSM_REMOVED_KEYS_MAX) {
-        forget_removed(fsm, 0);
-    }
-    memcpy(fsm->removed_keys[fsm->removed_keys_count++].key, key, FSM_CURVE_KEY_BYTES);
+    fsm_revoked_make_newest(&fsm->removed_keys, bytes_of(key, FSM_CURVE_KEY_BYTES));
+    fsm_revoked_add(&fsm->removed_keys, key, end, fsm_removed_keys_room(fsm));
 }
 
 static void remember_keys(struct fsm *fsm, const struct fsm_member *member)
 {
-    fsm_remember_removed(fsm, member->key);
+    fsm_remember_removed(fsm, member->key, FSM_REVOKED);
     if (member->is_rotated) {
-        fsm_remember_removed(fsm, member->former_key);
+        fsm_remember_removed(fsm, member->former_key, FSM_REVOKED);
     }
 }
 
@@ -148,7 +130,7 @@ bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, 
                !is_host_name(name + strlen("node/"))) {
         fsm_refuse(outcome, STATUS_INVALID,
                    "a node's name must be a host name, such as gpu-1.example: give one with --name");
-    } else if (known == NULL && count_role(fsm, (enum proto_member_role)from->role) >= count_max) {
+    } else if (known == NULL && fsm_count_role(fsm, (enum proto_member_role)from->role) >= count_max) {
         fsm_refuse(outcome, STATUS_LIMIT, "no room for %s: %zu are the most", name, count_max);
     } else {
         return true;
@@ -192,7 +174,7 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool repla
         remember_keys(fsm, member);
         member->is_rotated = false;
     }
-    forget_removed(fsm, find_removed(fsm, from->key.data));
+    fsm_revoked_remove(&fsm->removed_keys, from->key);
     memcpy(member->key, from->key.data, sizeof(member->key));
     touch_members(fsm, member->role);
 }
@@ -246,7 +228,7 @@ static bool may_remove(const struct fsm *fsm, const struct fsm_member *member, c
             return false;
         }
     }
-    if (member->role == PROTO_MEMBER_OPERATOR && count_role(fsm, PROTO_MEMBER_OPERATOR) == 1) {
+    if (member->role == PROTO_MEMBER_OPERATOR && fsm_count_role(fsm, PROTO_MEMBER_OPERATOR) == 1) {
         fsm_refuse(outcome, STATUS_DENIED, "%s is the last operator: nobody could change anything any more", name);
         return false;
     }
@@ -284,7 +266,7 @@ void fsm_apply_member_remove(struct fsm *fsm, const struct proto_cmd_member_remo
     touch_members(fsm, role);
 }
 
-/* A router's ledgers stay, with their usage and their leases: only an operator knows that it spends no more. */
+/* What a router's ledgers hold stays held: only an operator knows that it spends no more. */
 void fsm_apply_member_expire(struct fsm *fsm, const struct proto_cmd_member_expire *command,
                              struct fsm_outcome *outcome)
 {
@@ -344,7 +326,7 @@ void fsm_apply_member_rotate(struct fsm *fsm, const struct proto_cmd_member_rota
     }
     struct fsm_member *member = fsm_table_find(&fsm->members, fsm_member_of_key(fsm, command->from.data)->name);
     if (member->is_rotated) {
-        fsm_remember_removed(fsm, member->key);
+        fsm_remember_removed(fsm, member->key, FSM_ROTATED);
     } else {
         memcpy(member->former_key, member->key, sizeof(member->former_key));
         member->is_rotated = true;
@@ -364,7 +346,7 @@ void fsm_apply_member_settle(struct fsm *fsm, const struct proto_cmd_member_sett
     }
     struct fsm_member *member = fsm_table_find(&fsm->members, found->name);
     member->is_rotated = false;
-    fsm_remember_removed(fsm, member->former_key);
+    fsm_remember_removed(fsm, member->former_key, FSM_ROTATED);
     touch_members(fsm, member->role);
 }
 
@@ -375,7 +357,7 @@ bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
     char name[FSM_NAME_MAX + 1];
     if (from->key.length != FSM_CURVE_KEY_BYTES || !name_of(from->role, from->name, name) ||
         fsm_table_find(&fsm->members, name) != NULL ||
-        count_role(fsm, (enum proto_member_role)from->role) >= roles[from->role].count_max) {
+        fsm_count_role(fsm, (enum proto_member_role)from->role) >= roles[from->role].count_max) {
         return false;
     }
     struct fsm_member *member = fsm_table_put(&fsm->members, name, sizeof(*member));
@@ -393,10 +375,10 @@ bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
 
 bool fsm_removed_key_take(struct fsm *fsm, const struct proto_removed_key *from)
 {
-    if (from->key.length != FSM_CURVE_KEY_BYTES || fsm->removed_keys_count == FSM_REMOVED_KEYS_MAX) {
+    if (from->key.length != FSM_CURVE_KEY_BYTES) {
         return false;
     }
-    fsm_remember_removed(fsm, from->key.data);
+    fsm_remember_removed(fsm, from->key.data, from->was_rotated ? FSM_ROTATED : FSM_REVOKED);
     return true;
 }
 
@@ -419,9 +401,10 @@ struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena
 
 struct proto_removed_key *fsm_removed_keys_told(const struct fsm *fsm, struct arena *arena)
 {
-    struct proto_removed_key *list = fsm_view_room(arena, fsm->removed_keys_count, sizeof(*list));
-    for (size_t i = 0; i < fsm->removed_keys_count; i++) {
-        list[i].key = bytes_of(fsm->removed_keys[i].key, sizeof(fsm->removed_keys[i].key));
+    const struct proto_revoked_secret *keys = fsm_revoked_told(&fsm->removed_keys, NULL, arena);
+    struct proto_removed_key *list = fsm_view_room(arena, fsm->removed_keys.hashes.count, sizeof(*list));
+    for (size_t i = 0; i < fsm->removed_keys.hashes.count; i++) {
+        list[i] = (struct proto_removed_key){.key = keys[i].hash, .was_rotated = keys[i].was_rotated};
     }
     return list;
 }
@@ -430,7 +413,5 @@ void fsm_members_free(struct fsm *fsm)
 {
     fsm_table_free(&fsm->members);
     fsm_table_free(&fsm->tokens);
-    mem_free(fsm->removed_keys);
-    fsm->removed_keys = NULL;
-    fsm->removed_keys_count = 0;
+    fsm_revoked_free(&fsm->removed_keys);
 }

@@ -29,6 +29,18 @@ static size_t texts_bytes(const struct proto_view_model *spec)
            settings_variables_bytes(spec) + spec->request_defaults.length;
 }
 
+size_t fsm_model_texts_bytes(const struct fsm *fsm)
+{
+    size_t sum = 0;
+    for (size_t i = 0; i < fsm->formers.count; i++) {
+        sum += texts_bytes(FSM_AT(fsm->formers, fsm_model, i)->spec);
+    }
+    for (size_t i = 0; i < fsm->models.count; i++) {
+        sum += texts_bytes(FSM_AT(fsm->models, fsm_model, i)->spec);
+    }
+    return sum;
+}
+
 /* Nothing is known of the stages' processes any more. */
 static void forget_processes(struct fsm_replica *replica)
 {
@@ -132,16 +144,9 @@ static bool texts_fit(const struct fsm *fsm, const char *name, const struct prot
                    FSM_FORMERS_MAX);
         return false;
     }
-    size_t sum = texts_bytes(from);
-    for (size_t i = 0; i < fsm->formers.count; i++) {
-        sum += texts_bytes(FSM_AT(fsm->formers, fsm_model, i)->spec);
-    }
-    for (size_t i = 0; i < fsm->models.count; i++) {
-        const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
-        if (rolls || strcmp(model->name, name) != 0) {
-            sum += texts_bytes(model->spec);
-        }
-    }
+    const struct fsm_model *replaced = rolls ? NULL : fsm_model(fsm, name);
+    const size_t sum =
+        fsm_model_texts_bytes(fsm) + texts_bytes(from) - (replaced != NULL ? texts_bytes(replaced->spec) : 0);
     if (sum > capacity_fleet(fsm->level).model_texts) {
         fsm_refuse(outcome, STATUS_LIMIT, "the models' lists of files would take more than %zu KiB together",
                    capacity_fleet(fsm->level).model_texts >> 10);

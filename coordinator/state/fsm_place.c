@@ -473,6 +473,11 @@ void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_sta
     if (!may_report(fsm, replica, command, outcome)) {
         return;
     }
+    if (fsm_wants_listed_name(fsm, replica, command->listed_name)) {
+        fsm_server_put(fsm, &(struct proto_attached_server){bytes_of_text(replica->model), bytes_of_text(replica->url),
+                                                            command->listed_name});
+        fsm_reassign(fsm, fsm->index, replica->model);
+    }
     const enum proto_replica_state was = replica->state;
     replica->state = (enum proto_replica_state)command->state;
     replica->life.was_ready |= fsm->level >= PROTO_FIELD_LEVEL(view_replica, life) && was == PROTO_REPLICA_READY;

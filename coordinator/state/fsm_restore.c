@@ -232,6 +232,8 @@ static bool take_ledgers(struct fsm *fsm, const struct proto_usage_ledger *list,
         ledger->number = from->number;
         ledger->missed = from->missed;
         ledger->hour = from->hour;
+        ledger->index = from->index;
+        ledger->folded = from->folded;
         ledger->closed = from->closed;
         ledger->awaited = from->awaited;
         fsm->awaited_count += from->awaited;
@@ -293,7 +295,8 @@ static bool is_within_limits(const struct fsm *fsm)
     return fsm->nodes.count <= FSM_NODES_MAX && fsm->models.count <= capacity_fleet(fsm->level).models &&
            fsm->replicas.count <= capacity_fleet(fsm->level).replicas && stages <= capacity_fleet(fsm->level).stages &&
            fsm->tenants.count <= FSM_TENANTS_MAX && fsm->keys.count <= capacity_keys(fsm->level) &&
-           fsm->keys.models <= capacity_key_models(fsm->level) && fsm->ledgers.count <= FSM_LEDGERS_MAX;
+           fsm->keys.models <= capacity_key_models(fsm->level) &&
+           fsm->ledgers.count <= FSM_LEDGERS_MAX + 1; /* with that of the sums */
 }
 
 static bool take_history(struct fsm *fsm, const struct proto_kept_change *list, size_t count)
@@ -334,7 +337,11 @@ static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
         if (part->revoked[i].hash.length != FSM_KEY_HASH_BYTES) {
             return false;
         }
-        fsm_revoked_add(&fsm->revoked, part->revoked[i].hash.data);
+        fsm_revoked_add(&fsm->revoked, part->revoked[i].hash.data,
+                        part->revoked[i].was_rotated ? FSM_ROTATED : FSM_REVOKED, fsm_secrets_room(fsm));
+    }
+    for (size_t i = 0; i < part->servers_count; i++) {
+        fsm_server_put(fsm, &part->servers[i]);
     }
     return take_nodes(fsm, part->nodes, part->nodes_count) && take_models(fsm, part->models, part->models_count) &&
            take_formers(fsm, part->formers, part->formers_count) &&

@@ -10,6 +10,8 @@
 #include "coordinator/state/fsm.h"
 #include "coordinator/state/fsm_table.h"
 
+enum { FSM_TIDY_LEVEL = 5 }; /* from which journals, leases and alerts of those who have gone are removed */
+
 void fsm_refuse(struct fsm_outcome *outcome, enum status status, const char *format, ...) PRINTF_LIKE(3, 4);
 /* A name as a zero-terminated string; the codec bounds its length. False when it is empty. */
 bool fsm_name_of(struct bytes text, char name[FSM_NAME_MAX + 1]);
@@ -131,6 +133,11 @@ void fsm_end_stop(struct fsm *fsm, struct fsm_node *node);
 bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from);
 struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage); /* its texts are the row's own */
 void fsm_usage_free(struct fsm *fsm);
+
+/* fsm_ledgers.c */
+/* Removes finished journals and their leases. Pointers to journals and leases are not valid afterwards. */
+void fsm_ledgers_tidy(struct fsm *fsm);
+bool fsm_ledgers_are_crowded(const struct fsm *fsm);
 struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
 /* Finds or adds the journal with that 16-byte id, and marks it as just heard of. NULL: the command is refused. */
 struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome);
@@ -148,6 +155,8 @@ uint64_t fsm_budgets_of(const struct fsm *fsm, struct fsm_owner owner); /* as vi
 void fsm_budgets_remove(struct fsm *fsm, struct fsm_owner owner);       /* after the owner's removal */
 void fsm_budgets_turn(struct fsm *fsm);                                 /* expires windows when the hour has changed */
 void fsm_purses_forgotten(struct fsm *fsm, struct bytes ledger);        /* frees leases that were not reported */
+/* Replaces the leases of those journals (by id), which hold nothing, by one of `sums` in each window. No window's amounts change. */
+void fsm_purses_fold(struct fsm *fsm, const struct map *ledgers, struct fsm_ledger *sums);
 /* Load items from a snapshot, after its tenants, keys and journals. False: the item is invalid. */
 bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from);
 bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from);
@@ -178,6 +187,7 @@ bool fsm_ends_former_key(const struct fsm *fsm, const struct proto_message *comm
 void fsm_mark(struct fsm *fsm, struct fsm_window *window, uint64_t limit, bool is_used_up);
 void fsm_set_untold(struct fsm *fsm, struct fsm_window *window, unsigned marks);
 bool fsm_alert_remove(struct fsm *fsm, const char *owner);                   /* false: there was none */
+void fsm_alerts_tidy(struct fsm *fsm);                                       /* removes those of keys that are gone */
 bool fsm_alert_take(struct fsm *fsm, const struct proto_budget_alert *from); /* from a snapshot, as above */
 
 /* fsm_history.c */
@@ -195,7 +205,9 @@ void fsm_history_free(struct fsm *fsm);
 bool fsm_may_put_member(const struct fsm *fsm, const struct proto_member *from, bool replaces,
                         struct fsm_outcome *outcome);
 void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool replaces, struct fsm_outcome *outcome);
-void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
+size_t fsm_count_role(const struct fsm *fsm, enum proto_member_role role);
+struct fsm_revoked_room fsm_removed_keys_room(const struct fsm *fsm);
+void fsm_remember_removed(struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES], enum fsm_secret_end end);
 bool fsm_key_was_removed(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES]);
 /* Load items from a snapshot. False: the item is invalid. */
 bool fsm_member_take(struct fsm *fsm, const struct proto_member *from);
@@ -210,7 +222,13 @@ bool fsm_may_put_coordinator(const struct fsm *fsm, const struct proto_cmd_coord
 bool fsm_take_coordinators(struct fsm *fsm, const struct proto_view_coordinator *list,
                            size_t count); /* false: too many */
 
+/* fsm_servers.c */
+void fsm_server_put(struct fsm *fsm, const struct proto_attached_server *from);
+struct proto_attached_server *fsm_servers_told(const struct fsm *fsm, struct arena *arena);
+void fsm_servers_tidy(struct fsm *fsm); /* removes those that their models no longer name */
+
 /* fsm_tokens.c */
+size_t fsm_tokens_valid(const struct fsm *fsm);
 bool fsm_token_take(struct fsm *fsm, const struct proto_token *from); /* from a snapshot, as above */
 
 /* fsm_hours.c */
@@ -218,6 +236,7 @@ struct fsm_segment *fsm_segment_add(struct fsm *fsm); /* the next one, empty; be
 void fsm_hours_free(struct fsm *fsm);
 
 /* fsm_models.c */
+size_t fsm_model_texts_bytes(const struct fsm *fsm);
 bool fsm_names_are_free(const struct fsm *fsm, const char *name, const struct proto_view_model *from,
                         struct fsm_outcome *outcome);
 

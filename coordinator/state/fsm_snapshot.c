@@ -15,7 +15,7 @@
     LIST(allowances, CAPACITY_ALLOWANCES) LIST(outcomes, 1024) LIST(ledgers, 4096) LIST(usage, 2048) LIST(segments, 4096) \
     LIST(budgets, 4096) LIST(purses, 4096) LIST(alerts, 512) LIST(history, 3) LIST(members, 4096) \
     LIST(removed_keys, 4096) LIST(tokens, 256) LIST(formers, 15) LIST(rollouts, 64) LIST(audit, 320) \
-    LIST(events, 320) LIST(revoked, 16384)
+    LIST(events, 320) LIST(revoked, 16384) LIST(servers, 1024)
 #define KIND(list, most) KIND_##list,
 #define MOST(list, most) most,
 #define COUNT(list, most) all->list##_count,
@@ -35,6 +35,8 @@ static void fill_usage(const struct fsm *fsm, struct proto_usage_ledger *ledgers
                                                  .number = from->number,
                                                  .missed = from->missed,
                                                  .hour = from->hour,
+                                                 .index = from->index,
+                                                 .folded = from->folded,
                                                  .closed = from->closed,
                                                  .awaited = from->awaited};
     }
@@ -127,12 +129,12 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .members = fsm_members_told(fsm, arena),
                                         .members_count = fsm->members.count,
                                         .removed_keys = fsm_removed_keys_told(fsm, arena),
-                                        .removed_keys_count = fsm->removed_keys_count,
+                                        .removed_keys_count = fsm->removed_keys.hashes.count,
                                         .audit = fsm_audit_told(fsm, arena),
                                         .audit_count = fsm->audit.count,
                                         .events = fsm->events,
                                         .events_count = fsm->events_count,
-                                        .revoked = fsm_revoked_told(&fsm->revoked, arena),
+                                        .revoked = fsm_revoked_told(&fsm->revoked, NULL, arena),
                                         .revoked_count = fsm->revoked.hashes.count,
                                         .tokens = tokens,
                                         .tokens_count = fsm->tokens.count};
@@ -230,6 +232,8 @@ enum status fsm_snapshot(const struct fsm *fsm, struct buf *out, struct error *e
             view.replicas[i].life = fsm_life_told(&FSM_AT(fsm->replicas, fsm_replica, i)->life);
         }
         fill_all(fsm, &view, &arena, &all);
+        all.servers = fsm_servers_told(fsm, &arena);
+        all.servers_count = fsm->servers.count;
         status = append_all(fsm, &view, &all, out, error);
     }
     arena_free(&arena);

@@ -9,7 +9,7 @@
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
 
-enum { KEPT_S = 86400 };
+enum { KEPT_S = 86400, STANDING_S = 86400 };
 
 const struct fsm_token *fsm_token_of_key(const struct fsm *fsm, const uint8_t key[FSM_CURVE_KEY_BYTES])
 {
@@ -29,6 +29,22 @@ static bool is_spent(const struct fsm_token *token)
 static uint64_t end_of(const struct fsm_token *token)
 {
     return is_spent(token) ? token->used_s : token->expires_s;
+}
+
+size_t fsm_tokens_valid(const struct fsm *fsm)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < fsm->tokens.count; i++) {
+        const struct fsm_token *token = FSM_AT(fsm->tokens, fsm_token, i);
+        count += !is_spent(token) && token->expires_s / 3600 >= fsm->hour;
+    }
+    return count;
+}
+
+/* A token that was made for less than a day is for one installation, and is meant to run out. */
+bool fsm_token_is_in_use(const struct fsm_token *token)
+{
+    return token->uses > 0 && !is_spent(token) && token->expires_s - token->created_s >= STANDING_S;
 }
 
 static void forget_old(struct fsm *fsm, uint64_t wall_s)

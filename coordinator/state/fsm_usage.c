@@ -11,15 +11,11 @@
 
 #include "base/array.h"
 #include "base/check.h"
-#include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/usage_block.h"
 
-enum {
-    LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id),
-    LEDGER_IDLE_H = 31 * 24, /* a journal that is silent this long has no batch left to send */
-};
+enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id) };
 static const uint64_t HOUR_US = 3600000000;
 
 /* ---- rows -------------------------------------------------------------------------------------------------------- */
@@ -200,60 +196,7 @@ void fsm_usage_free(struct fsm *fsm)
     fsm->usage_count = fsm->usage_capacity = 0;
 }
 
-/* ---- ledgers ----------------------------------------------------------------------------------------------------- */
-
-struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id)
-{
-    char name[2 * LEDGER_BYTES + 1];
-    if (id.length != LEDGER_BYTES) {
-        return NULL;
-    }
-    crypto_hex(name, id.data, id.length);
-    return fsm_table_find(&fsm->ledgers, name);
-}
-
-const struct fsm_ledger *fsm_ledger(const struct fsm *fsm, struct bytes ledger)
-{
-    return fsm_ledger_find(fsm, ledger);
-}
-
-uint64_t fsm_usage_number(const struct fsm *fsm, struct bytes ledger)
-{
-    const struct fsm_ledger *known = fsm_ledger(fsm, ledger);
-    return known != NULL ? known->number : 0;
-}
-
-/* Drops the journal that has been silent longest, if it has no lease and is too old to resend a batch. */
-static void forget_idle_ledger(struct fsm *fsm)
-{
-    const struct fsm_ledger *idlest = NULL;
-    for (size_t i = 0; i < fsm->ledgers.count; i++) {
-        const struct fsm_ledger *ledger = FSM_AT(fsm->ledgers, fsm_ledger, i);
-        if (ledger->purses == 0 && !ledger->awaited && (idlest == NULL || ledger->hour < idlest->hour)) {
-            idlest = ledger;
-        }
-    }
-    if (idlest != NULL && fsm->hour - idlest->hour >= LEDGER_IDLE_H) {
-        fsm_table_remove(&fsm->ledgers, idlest->name);
-    }
-}
-
-struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome)
-{
-    char name[2 * LEDGER_BYTES + 1];
-    CHECK(id.length == LEDGER_BYTES);
-    crypto_hex(name, id.data, id.length);
-    if (fsm->ledgers.count >= FSM_LEDGERS_MAX && fsm_table_find(&fsm->ledgers, name) == NULL) {
-        forget_idle_ledger(fsm);
-    }
-    struct fsm_ledger *ledger = fsm_put(&fsm->ledgers, name, sizeof(*ledger), FSM_LEDGERS_MAX, outcome);
-    if (ledger != NULL) {
-        memcpy(ledger->id, id.data, sizeof(ledger->id));
-        FSM_SET(ledger->router, router);
-        ledger->hour = fsm->hour;
-    }
-    return ledger;
-}
+/* ---- batches ----------------------------------------------------------------------------------------------------- */
 
 void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome)
 {
@@ -283,6 +226,9 @@ void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, str
     ledger->number = command->number;
     for (size_t i = 0; i < command->rows_count; i++) {
         count(fsm, &command->rows[i]);
+    }
+    if (last == 0 && fsm_ledgers_are_crowded(fsm)) {
+        fsm_ledgers_tidy(fsm);
     }
 }
 

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/levels.h"
 #include "proto/settings.h"
 
 enum { VIEW_ARENA_BYTES = 256 << 20, KEYS_MESSAGE_ITEMS = 8192 /* keys and their models: a few milliseconds */ };
@@ -372,6 +373,10 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
     }
     struct proto_budget_alert *alerts = fsm_view_room(&arena, fsm->alerts.count, sizeof(*alerts));
     fsm_alerts_told(fsm, alerts);
+    const struct fsm_revoked_room room = fsm_secrets_room(fsm);
+    struct proto_revoked_secret *revoked =
+        fsm_revoked_told(&fsm->revoked, fsm->level >= PROTO_COMMAND_LEVEL(cmd_secrets_keep) ? &room : NULL, &arena);
+    const size_t revoked_count = MIN_OF(fsm->revoked.hashes.count, (size_t)CAPACITY_ROTATED); /* all that 0.5.0 takes */
     struct proto_fleet fleet = {.request = ask->request,
                                 .incarnation = fsm->incarnation,
                                 .index = fsm->index,
@@ -394,8 +399,10 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
                                 .keys_count = view.keys_count,
                                 .budgets = budgets,
                                 .budgets_count = budgets_count,
-                                .revoked = fsm_revoked_told(&fsm->revoked, &arena),
-                                .revoked_count = fsm->revoked.hashes.count,
+                                .revoked = revoked,
+                                .revoked_count = revoked_count,
+                                .more_revoked = revoked + revoked_count,
+                                .more_revoked_count = fsm->revoked.hashes.count - revoked_count,
                                 .alerts = alerts,
                                 .alerts_count = fsm->alerts.count,
                                 .history_from = fsm->history_from,

@@ -14,10 +14,10 @@
 #include "base/utc.h"
 #include "problems/disk_space.h"
 #include "problems/status_models.h"
-#include "proto/capacity.h"
 #include "proto/clocks.h"
 
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
+enum { UNDELIVERED_S = 10, TOKEN_ID_BYTES = 6 };
 enum { CRITICAL_ONE_IN = 10 }; /* a tenant or a model with more failed requests is failing */
 
 #define TEXT(bytes)  bytes_to_text((char[TEXT_BYTES]){0}, TEXT_BYTES, bytes)
@@ -37,6 +37,9 @@ enum kind {
     LATE,
     PULL,
     MODEL,
+    USAGE,
+    TABLE,
+    JOIN_TOKEN,
     CLUSTER
 };
 
@@ -54,6 +57,9 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [LATE] = {"late_requests", "Model", false},
                                             [PULL] = {"kv_transfer", "Replica", true},
                                             [MODEL] = {"model", "Model", false},
+                                            [USAGE] = {"undelivered_usage", "Router", true},
+                                            [TABLE] = {"table", NULL, false},
+                                            [JOIN_TOKEN] = {"join_token", NULL, false},
                                             [CLUSTER] = {"cluster", NULL, false}};
 
 struct search {
@@ -138,6 +144,12 @@ static void check_member(struct search *search, const struct proto_status_row *r
         add(search, ABOUT(kind, row->name, "doctor --all", "clock", .is_critical = true),
             "the clock shows %s, but the cluster's time is %s; check the time servers",
             utc_text(row->wrong_clock_s, (char[UTC_BYTES]){0}), utc_text(search->status->wall_s, (char[UTC_BYTES]){0}));
+    }
+    if (row->undelivered_s >= UNDELIVERED_S) {
+        add(search, ABOUT(USAGE, row->name, "logs -n 50 @", "", .is_critical = true),
+            "its usage has not been counted for %s s, so `shoal cost` lacks it. Keep the router's state folder until "
+            "it is; the leader logs the cause as usage_not_counted",
+            COUNT(row->undelivered_s));
     }
     if (space.level >= DISK_SPACE_LOW) {
         add(search, ABOUT(kind, row->name, "doctor", .is_critical = space.level == DISK_SPACE_FULL), "%s; %s",
@@ -332,7 +344,7 @@ static void check_refusals(struct search *search, const struct proto_status *sta
     }
 }
 
-static void check_cluster(struct search *search, const struct proto_status *status, size_t replicas)
+static void check_cluster(struct search *search, const struct proto_status *status)
 {
     for (size_t i = 0; i < status->awaited_count; i++) {
         add(search, ABOUT(ROUTER, status->awaited[i].name, "budget show", NULL, UINT32_MAX, true),
@@ -353,11 +365,6 @@ static void check_cluster(struct search *search, const struct proto_status *stat
             "The cluster has followed its clocks to %s, but they have gone back since. No budget renews before then",
             utc_text(status->hour * 3600, (char[UTC_BYTES]){0}));
     }
-    if (replicas >= CAPACITY_REPLICAS) {
-        add(search, ABOUT(CLUSTER, .next = "model ls"),
-            "The cluster is at its limit of %d replicas. No model grows or changes until another shrinks",
-            CAPACITY_REPLICAS);
-    }
     if (status->lacks_spare.length > 0) {
         add(search, ABOUT(CLUSTER, .next = "node ls"), "The other nodes have no spare capacity for the loss of %s",
             TEXT(status->lacks_spare));
@@ -366,6 +373,26 @@ static void check_cluster(struct search *search, const struct proto_status *stat
         add(search, ABOUT(CLUSTER, .next = "member ls"),
             "The upgrade is not finished, so the format level stays at %" PRIu64 ": %s", status->level,
             TEXT(status->level_held_by));
+    }
+}
+
+static void check_ageing(struct search *search, const struct proto_status *status)
+{
+    for (size_t i = 0; i < status->tables_count; i++) {
+        const struct proto_table_fill *one = &status->tables[i];
+        add(search, ABOUT(TABLE, one->name, TEXT(one->next), .is_critical = one->used >= one->capacity),
+            "The cluster has %s of at most %s %s. %s", COUNT(one->used), COUNT(one->capacity), TEXT(one->what),
+            TEXT(one->remedy));
+    }
+    for (size_t i = 0; i < status->ending_tokens_count; i++) {
+        const struct proto_token *one = &status->ending_tokens[i];
+        char id[2 * TOKEN_ID_BYTES + 1];
+        crypto_hex(id, one->key.data, MIN_OF(one->key.length, (size_t)TOKEN_ID_BYTES));
+        add(search, ABOUT(JOIN_TOKEN, .next = "token ls"),
+            "Join token %s, last used by %s, %s at %s. Give its hosts a new one from `shoal token create`, then run "
+            "`shoal token remove %s`",
+            id, TEXT(one->used_by), one->expires_s <= status->wall_s ? "expired" : "expires",
+            utc_text(one->expires_s, (char[UTC_BYTES]){0}), id);
     }
 }
 
@@ -408,13 +435,11 @@ struct status_problems status_problems_of(const struct proto_status *status, str
 {
     struct search search = {.status = status, .models = status_models_of(status), .rules = rules};
     search.found.is_row_named = mem_new_array(bool, status->rows_count + 1);
-    size_t replicas = 0;
     map_init(&search.groups, UINT32_MAX); /* the status's own limits bound it */
     for (size_t i = 0; i < status->rows_count; i++) {
         const size_t findings = search.findings;
         if (bytes_is(status->rows[i].role, "replica")) {
             check_replica(&search, &status->rows[i]);
-            replicas++;
         } else if (!bytes_is(status->rows[i].role, "stage")) {
             check_member(&search, &status->rows[i]);
         }
@@ -423,7 +448,8 @@ struct status_problems status_problems_of(const struct proto_status *status, str
     check_requests(&search);
     check_models(&search, status);
     check_refusals(&search, status);
-    check_cluster(&search, status, replicas);
+    check_cluster(&search, status);
+    check_ageing(&search, status);
     for (size_t i = 0; i < search.found.count; i++) {
         finish(search.found.items[i], rules.flags != NULL ? rules.flags : "");
     }

@@ -224,6 +224,30 @@ groups:
           runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoalcertificateends'
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
 
+      - alert: ShoalJoinTokenEnds
+        expr: abs(max by (token) (shoal_join_token_expires_seconds) - time()) < 14 * 86400
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoaljointokenends'
+          summary: "join token {{ $labels.token }} expires within 14 days, or has expired"
+
+      - alert: ShoalTableFills
+        expr: max by (table) (shoal_state_table_fill_ratio) >= 0.8
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoaltablefills'
+          summary: "the cluster's table of {{ $labels.table }} is {{ $value | humanizePercentage }} full"
+
+      - alert: ShoalUsageUndelivered
+        expr: shoal_usage_undelivered_seconds > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoalusageundelivered'
+          summary: "the usage of {{ $labels.instance }} has not been counted for {{ $value | humanizeDuration }}"
+
   - name: shoal-quality
     rules:
       # Against the model's own last day, over all of its versions.

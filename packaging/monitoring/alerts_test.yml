@@ -441,6 +441,48 @@ tests:
               summary: "the certificate of r1 expires in 13d 23h 46m 40s"
               runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoalcertificateends
 
+  - name: ShoalJoinTokenEnds
+    interval: 1m
+    input_series:
+      - {series: 'shoal_join_token_expires_seconds{instance="c1", token="ab"}', values: '1210000x30'}
+    alert_rule_test:
+      - {alertname: ShoalJoinTokenEnds, eval_time: 6m}
+      - alertname: ShoalJoinTokenEnds
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, token: ab}
+            exp_annotations:
+              summary: "join token ab expires within 14 days, or has expired"
+              runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoaljointokenends
+
+  - name: ShoalTableFills
+    interval: 1m
+    input_series:
+      - {series: 'shoal_state_table_fill_ratio{instance="c1", table="leases"}', values: '0.75x10 0.9x20'}
+    alert_rule_test:
+      - {alertname: ShoalTableFills, eval_time: 6m}
+      - alertname: ShoalTableFills
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, table: leases}
+            exp_annotations:
+              summary: "the cluster's table of leases is 90% full"
+              runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoaltablefills
+
+  - name: ShoalUsageUndelivered
+    interval: 1m
+    input_series:
+      - {series: 'shoal_usage_undelivered_seconds{instance="r1"}', values: '1x9 0+60x20'}
+    alert_rule_test:
+      - {alertname: ShoalUsageUndelivered, eval_time: 6m}
+      - alertname: ShoalUsageUndelivered
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: r1}
+            exp_annotations:
+              summary: "the usage of r1 has not been counted for 10m 0s"
+              runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoalusageundelivered
+
   - name: ShoalAnswersWorse, for a new version; a signal that has always been common stays silent
     interval: 1m
     input_series:

@@ -11,6 +11,7 @@
 #include "router/accounting/wallet_page.h"
 
 enum { GRACE_AFTER_US = 1000000 }; /* without an answer: longer than an election takes */
+enum { UNUSED_US = 60000000 };
 
 /* ---- purses */
 
@@ -149,6 +150,7 @@ static bool has_enough(struct wallet *wallet, struct wallet_hold *hold, struct w
 
 static void overdraw(struct wallet *wallet, struct wallet_purse *purse, uint64_t amount)
 {
+    wallet->page->has_overdrawn = true;
     purse->overdrawn += amount;
     in_this_order();
     set_top(purse, top_of(purse)->version, top_of(purse)->ceiling + amount);
@@ -438,13 +440,32 @@ static void take_purse(struct wallet *wallet, const struct proto_purse_state *st
     }
 }
 
+/* Whether the log has dropped the total budget of a lease that the answer omits. A deposed leader may not have seen the lease
+ * yet, and a restored log may still be given its budget. */
+static bool is_dropped(const struct wallet *wallet, const struct wallet_purse *purse,
+                       const struct proto_purse_answer *answer)
+{
+    if (purse->top == 0 || purse->name.window != 0 || answer->is_closed || wallet_stands(wallet, purse)) {
+        return false;
+    }
+    const struct wallet_mind *mind = mind_of(wallet, purse);
+    const struct purse_top *top = top_of(purse);
+    const bool is_unused = mind->reserved == 0 && MAX_OF(mind->used_us, mind->wished) + UNUSED_US <= answer->sequence;
+    return is_unused && (top->version.index != 0 ? top->version.index <= answer->index : top->ceiling == 0);
+}
+
 /* Marks the leases that the ask named and the answer omits. */
 static void mark_unknown(struct wallet *wallet, const struct proto_purse_answer *answer)
 {
     const uint64_t listed = answer->listed != 0 ? answer->listed : answer->sequence;
     for (size_t i = 0; listed == answer->sequence && i < wallet->awake_count; i++) {
         struct wallet_mind *mind = &wallet->minds[wallet->awake[i]];
-        mind->is_unknown = mind->is_unknown || (mind->told == listed && mind->heard < listed);
+        struct wallet_purse *purse = &wallet->page->purses[wallet->awake[i]];
+        const bool is_omitted = mind->told == listed && mind->heard < listed;
+        mind->is_unknown = mind->is_unknown || is_omitted;
+        if (is_omitted && is_dropped(wallet, purse, answer)) {
+            wallet_drop(wallet, purse);
+        }
     }
 }
 
@@ -454,7 +475,10 @@ static void close_purses(struct wallet *wallet)
     for (size_t i = 0; i < wallet->end; i++) {
         struct wallet_purse *purse = &wallet->page->purses[i];
         if (purse->top != 0 && free_of(wallet, purse) > 0) {
+            const uint64_t unused = wallet->is_folded ? free_of(wallet, purse) : 0;
             set_top(purse, top_of(purse)->version, purse->spent + wallet->minds[i].reserved);
+            in_this_order();
+            purse->overdrawn = less(purse->overdrawn, unused);
         }
     }
     wallet->is_released = wallet->urgent = true;
@@ -481,6 +505,7 @@ void wallet_take(struct wallet *wallet, const struct proto_purse_answer *answer)
     wallet->answered = MAX_OF(wallet->answered, answer->sequence);
     wallet->unanswered = 0;
     wallet->is_unheard = answer->is_awaited;
+    wallet->is_folded = answer->is_folded;
     if (answer->is_closed && !wallet->is_released) {
         close_purses(wallet);
     }
@@ -515,25 +540,43 @@ void wallet_pay_ahead(struct wallet *wallet, struct wallet_hold *hold)
     }
 }
 
-/* The new id is derived from the old one, so no randomness is needed. A kill halfway leaves a page without leases,
+/* A journal holds nothing when it is folded, so the log lacks only what was overdrawn. */
+static void restart_purse(struct wallet *wallet, struct wallet_purse *purse)
+{
+    const uint64_t unreported =
+        wallet->is_folded && wallet->page->has_overdrawn ? MIN_OF(purse->overdrawn, purse->spent) : 0;
+    if (unreported == 0) {
+        wallet_drop(wallet, purse);
+        return;
+    }
+    purse->spent = unreported;
+    in_this_order();
+    set_top(purse, (struct purse_version){.incarnation = wallet->page->incarnation}, unreported);
+    *mind_of(wallet, purse) = (struct wallet_mind){.is_awake = mind_of(wallet, purse)->is_awake};
+    wallet->is_stated = false;
+}
+
+/* The new id is derived from the old one, so no randomness is needed. A kill halfway leaves a page that holds nothing,
  * under an id that no other router has. */
 bool wallet_renew(struct wallet *wallet)
 {
     uint8_t next[CRYPTO_HASH_BYTES];
     const struct bytes before = wallet_ledger(wallet);
-    if (!wallet->is_released || !wallet_is_settled(wallet)) {
+    if (!wallet->is_released || !(wallet->is_folded || wallet_is_settled(wallet))) {
         return false;
     }
     crypto_blake2b(next, BYTES_LITERAL("purses"), &before, 1);
     for (size_t i = 0; i < wallet->end; i++) {
         if (wallet->page->purses[i].top != 0) {
-            wallet_drop(wallet, &wallet->page->purses[i]);
+            restart_purse(wallet, &wallet->page->purses[i]);
         }
     }
     wake_all(wallet);
     in_this_order();
     memcpy(wallet->page->ledger, next, sizeof(wallet->page->ledger));
-    wallet->is_released = false;
+    in_this_order();
+    wallet->page->has_overdrawn = wallet->purses.count > 0;
+    wallet->is_released = wallet->is_folded = false;
     LIST_FOR_EACH (node, &wallet->waiting) {
         ask_again(wallet, LIST_ENTRY(node, struct wallet_hold, node));
     }

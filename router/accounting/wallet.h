@@ -21,7 +21,9 @@
  * - A reservation comes from all of a request's budgets, or from none. In a new window, a request's next reservation
  *   comes from the new lease, and moves its remainder there.
  * - An operator may declare the journal (ledger) lost and release its leases. If the router is in fact alive, it
- *   settles them and continues under a new journal id.
+ *   settles them and continues under a new journal id. Likewise if the log has taken the journal for finished, and
+ *   folded its leases: then only what was overdrawn since moves to the new id.
+ * - A lease leaves the page when its window is over. That of a total budget leaves when the log has dropped it.
  * - Once the wallet hears of a newer incarnation of the cluster, it ignores answers from the old one.
  *
  * Leases are stored in a page of the usage journal (router/accounting/book.h) and outlive the process; reservations
@@ -107,6 +109,7 @@ struct wallet {
     uint64_t answered;               /* and of the newest one that was answered */
     uint64_t unanswered;             /* the first question since the last answer; 0: none */
     bool is_released;                /* an operator took the ledger for lost: wallet_renew */
+    bool is_folded;                  /* with that: the log takes no more reports under this id */
     struct proto_purse_wish *wishes; /* of the last question */
 };
 

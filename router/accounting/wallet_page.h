@@ -34,6 +34,7 @@ struct wallet_page {
             uint64_t routers;              /* that divide a grace amount; 0: none is to be had */
             uint64_t room;                 /* for so many purses; 0: WALLET_PURSES_FIRST */
             uint64_t count;                /* of purses, roughly: whether the page should grow */
+            uint64_t has_overdrawn; /* under this id; otherwise a purse's `overdrawn` is only its budget's excess */
         };
         uint8_t head[WALLET_HEAD_BYTES];
     };

@@ -27,6 +27,11 @@ static const char older_prefix[] = "ledger-";
 static const size_t USAGE_BYTES = offsetof(struct book, purses); /* all that an older ledger needs */
 static const size_t MAPPED_BYTES = offsetof(struct book, purses) + WALLET_PAGE_BYTES_MAX; /* the file grows into it */
 
+/* A batch that the log lacks, and since when. */
+struct undelivered {
+    uint64_t number, since_us;
+};
+
 struct ledger {
     char *folder;
     struct book *book;
@@ -37,8 +42,9 @@ struct ledger {
     char *older_path;
     bool has_older; /* there may be one in the folder */
     uint64_t due_us, looked_us;
-    uint64_t grow_us;       /* the file could not grow: not again before */
-    uint64_t open, open_us; /* the open batch, and since when this process has seen it */
+    struct undelivered undelivered[2]; /* of the book, and of the older one */
+    uint64_t grow_us;                  /* the file could not grow: not again before */
+    uint64_t open, open_us;            /* the open batch, and since when this process has seen it */
 };
 
 /* ---- whose file it is */
@@ -249,6 +255,23 @@ static void grow(struct ledger *ledger, uint64_t now_us)
     wallet_page_grow(page);
 }
 
+static void follow_delivery(struct undelivered *batch, const struct book *book, uint64_t now_us)
+{
+    const uint64_t number = book != NULL && book->head.taken + 1 < book->head.open ? book->head.taken + 1 : 0;
+    if (number != batch->number) {
+        *batch = (struct undelivered){.number = number, .since_us = now_us};
+    }
+}
+
+uint64_t ledger_undelivered_s(const struct ledger *ledger, uint64_t now_us)
+{
+    uint64_t since_us = now_us;
+    for (size_t i = 0; i < COUNT_OF(ledger->undelivered); i++) {
+        since_us = ledger->undelivered[i].number != 0 ? MIN_OF(since_us, ledger->undelivered[i].since_us) : since_us;
+    }
+    return (now_us - since_us) / 1000000;
+}
+
 void ledger_tick(struct ledger *ledger, uint64_t now_us)
 {
     struct book_head *head = &ledger->book->head;
@@ -259,6 +282,8 @@ void ledger_tick(struct ledger *ledger, uint64_t now_us)
         head->written = head->open;
     }
     grow(ledger, now_us);
+    follow_delivery(&ledger->undelivered[0], ledger->book, now_us);
+    follow_delivery(&ledger->undelivered[1], ledger->older, now_us);
 }
 
 void ledger_take_place(struct ledger *ledger)

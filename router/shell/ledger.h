@@ -23,6 +23,8 @@ void ledger_close(struct ledger *ledger);       /* nobody counts in it any more;
 void ledger_take_place(struct ledger *ledger);
 /* Makes room for more purses before it is needed, and notes how long the batch has been open. */
 void ledger_tick(struct ledger *ledger, uint64_t now_us);
+/* For how long the next batch, of this ledger or an older one, has waited for the log; 0: none does. */
+uint64_t ledger_undelivered_s(const struct ledger *ledger, uint64_t now_us);
 struct book *ledger_book(struct ledger *ledger);
 bool ledger_is_kept(const struct ledger *ledger); /* false: in memory */
 

@@ -351,6 +351,7 @@ void links_ask_coordinators(struct shell *shell)
                    .labels_count = shell->labels.count,
                    .level = PROTO_LEVEL,
                    .disk = disk,
+                   .undelivered_s = ledger_undelivered_s(shell->ledger, now_us),
                    .warning = bytes_of_text(warning)},
         .sequence = now_us,
         .wall_s = clock_wall_us() / 1000000,

@@ -329,6 +329,10 @@ static void tick_due(struct loop_timer *timer)
     links_ask_coordinators(shell);
     words_tick(shell->words);
     ledger_tick(shell->ledger, now_us);
+    metric_set(metrics_gauge(shell->metrics, "shoal_usage_undelivered_seconds",
+                             "how long the next batch of usage has waited for the coordinators to count it", NULL,
+                             NULL),
+               (double)ledger_undelivered_s(shell->ledger, now_us));
     tell_older_ledger(shell);
     http_tick(shell->http);
     tell_manager(shell);

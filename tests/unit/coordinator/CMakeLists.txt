@@ -22,6 +22,8 @@ foreach(path ${tests})
     elseif(name STREQUAL "scale") # with a router
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator test_router_lab SOURCES large_cluster.c
             COUNTED coordinator/answers*.c coordinator/control/*.c coordinator/state/*.c)
+    elseif(name STREQUAL "years")
+        shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router SOURCES ageing.c)
     elseif(name STREQUAL "many_budgets")
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router)
     elseif(name STREQUAL "budgets") # with the routers' purses
@@ -53,3 +55,10 @@ set_tests_properties(unit.coordinator.replog_kill_100 PROPERTIES
 
 add_test(NAME unit.coordinator.budgets_10000 COMMAND test_coordinator_budgets WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(unit.coordinator.budgets_10000 PROPERTIES ENVIRONMENT "SHOAL_SEEDS=10000" LABELS "unit;long" TIMEOUT 600)
+
+add_test(NAME unit.coordinator.years_full COMMAND test_coordinator_years WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+set_tests_properties(unit.coordinator.years_full PROPERTIES ENVIRONMENT "SHOAL_FULL_YEARS=1" LABELS "unit;long" TIMEOUT 1200)
+
+# For tests/e2e/test_aged_cluster.py.
+add_executable(age-backup age_backup.c ageing.c)
+target_link_libraries(age-backup PRIVATE shoal_flags shoal_coordinator shoal_router)

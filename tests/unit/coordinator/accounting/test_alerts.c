@@ -33,7 +33,10 @@ static void start_with_budget(struct fsm *fsm)
     const uint8_t secret[32] = {1};
     const struct proto_cmd_tenant_put tenant = {
         .tenant = {.name = BYTES_LITERAL("team"), .secret = bytes_of(secret, 32)}};
+    const struct proto_cmd_member_put router = {
+        .member = {.role = PROTO_MEMBER_ROUTER, .name = BYTES_LITERAL("r1"), .key = bytes_of(secret, 32)}};
     start(fsm);
+    assert_int_equal(apply(fsm, PROTO_CMD_MEMBER_PUT, &router), STATUS_OK);
     set_hour(fsm, HOUR);
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PUT, &tenant), STATUS_OK);
     assert_int_equal(set_limit(fsm, PURSE_DAY_TOKENS, LIMIT), STATUS_OK);

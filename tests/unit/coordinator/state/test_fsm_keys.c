@@ -307,7 +307,7 @@ static void test_a_full_list_forgets_the_oldest_secret_also_after_a_snapshot(voi
     struct buf frame;
     start_with_keys(&fsm, 1);
     for (uint64_t number = 1; number <= CAPACITY_REVOKED + 1; number++) {
-        fsm_revoked_add(&fsm.revoked, hash_of(number).data);
+        fsm_revoked_add(&fsm.revoked, hash_of(number).data, FSM_REVOKED, fsm_secrets_room(&fsm));
     }
     buf_init(&frame, FSM_SNAPSHOT_BYTES_MAX);
     assert_int_equal(fsm_snapshot(&fsm, &frame, NULL), STATUS_OK);

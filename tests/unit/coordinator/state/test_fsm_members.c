@@ -252,7 +252,7 @@ static void test_only_so_many_removed_keys_are_remembered(void **state)
         assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "n", i, false), STATUS_OK);
         assert_int_equal(take_out(&fsm, PROTO_MEMBER_NODE, "n"), STATUS_OK);
     }
-    assert_int_equal(fsm.removed_keys_count, FSM_REMOVED_KEYS_MAX);
+    assert_int_equal(fsm.removed_keys.hashes.count, FSM_REMOVED_KEYS_MAX);
     assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "n", 1, true), STATUS_CONFLICT);
     assert_int_equal(put(&fsm, PROTO_MEMBER_NODE, "n", 0, true), STATUS_OK); /* the oldest is forgotten */
     fsm_free(&fsm);

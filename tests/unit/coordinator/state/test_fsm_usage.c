@@ -173,12 +173,14 @@ static void test_no_sum_is_lost_where_rows_are(void **state)
     fsm_free(&fsm);
 }
 
-static void test_too_many_ledgers_forget_an_idle_one(void **state)
+static void test_too_many_ledgers_forget_an_idle_one_at_level_4(void **state)
 {
     (void)state;
     struct fsm fsm;
     struct proto_usage_row one = row("t", "k", "m", 1);
-    start_with_hour(&fsm);
+    fsm_init(&fsm);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 4}), STATUS_OK);
+    assert_int_equal(tell_hour(&fsm, HOUR), STATUS_OK);
     for (unsigned i = 0; i <= FSM_LEDGERS_MAX; i++) {
         const uint8_t id[16] = {(uint8_t)i, (uint8_t)(i >> 8)};
         const struct proto_cmd_usage command = {
@@ -380,7 +382,7 @@ int main(void)
         cmocka_unit_test(test_the_state_is_the_sum_of_the_batches),
         cmocka_unit_test(test_clocks_ahead_count_now),
         cmocka_unit_test(test_no_sum_is_lost_where_rows_are),
-        cmocka_unit_test(test_too_many_ledgers_forget_an_idle_one),
+        cmocka_unit_test(test_too_many_ledgers_forget_an_idle_one_at_level_4),
         cmocka_unit_test(test_pages_have_each_row_once),
         cmocka_unit_test(test_a_nodes_hour_costs_its_price),
         cmocka_unit_test(test_a_full_state_still_tells_work_from_idleness),
