@@ -196,3 +196,36 @@ def test_https_behind_a_path(cluster):
             assert done.returncode == 0, done.stderr
             assert text_of(cluster, "other") == TEXT
         listener.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.long
+def test_a_url_that_comes_back_with_another_model_fails_until_that_is_accepted(tmp_path, tiny_model):
+    def refusal(other_than=None):
+        return next((row for row in own.rows("replica").values() if row["state"] == "failed" and row["node"] != other_than and
+                     "it served acme/reef-8b, but now serves other/kelp-coder" in row["reason"]), None)
+
+    def serve(name):
+        server.stop()
+        server.command[-1] = name
+        server.start()
+
+    server = Server(tmp_path, tiny_model, "--enable-scale-out", "--served-model-name", "acme/reef-8b")
+    own = Cluster(tmp_path / "state", tiny_model, "--nodes", 2, "--coordinators", 3, "--engine", "vllm", "--url", server.url)
+    try:
+        own.up()
+        own.client = openai.OpenAI(base_url=own.url, api_key=own.api_key, max_retries=0)
+        serve("other/kelp-coder")
+        node = wait_for("both names", refusal)["node"]
+        own.kill(own.child(own.leader()))
+        own.shoal("node drain", node, "--accept-loss", "--detach", "--timeout", 60)
+        wait_for("both names, from the other node", lambda: refusal(other_than=node))
+        with pytest.raises(openai.APIError):
+            own.client.with_options(timeout=2).chat.completions.create(model=own.model_name, messages=HELLO)
+        own.shoal("model set", own.model_name, "--served-name", "other/kelp-coder")
+        own.ready(1)
+        assert text_of(own, own.model_name) == TEXT
+        serve("acme/reef-8b")
+        wait_for("the next change", lambda: "failed" in {row["state"] for row in own.rows("replica").values()})
+    finally:
+        own.shoal("down", check=False)
+        server.stop()

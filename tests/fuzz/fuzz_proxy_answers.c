@@ -28,6 +28,10 @@ static void check_results(struct lab *lab)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    struct target attached = {0};
+    for (int i = 0; i < 2; i++) { /* the same list never counts as a change */
+        CHECK(target_hear_models(&attached, bytes_of(data, size), NULL) == STATUS_OK);
+    }
     if (size == 0) {
         return 0;
     }

@@ -141,6 +141,31 @@ static void a_strict_server_gets_text_and_the_basic_fields(void **state)
     lab_close(&lab);
 }
 
+static void an_attached_server_must_keep_listing_its_model(void **state)
+{
+    (void)state;
+    static const char two[] = "{\"data\":[{\"id\":\"a\"},{\"id\":\"b\"}]}";
+    static const struct {
+        struct target before;
+        const char *answer, *after;
+        enum status status;
+    } cases[] = {
+        {{.listed_name = ""}, two, "a", STATUS_OK},
+        {{.listed_name = "b"}, two, "b", STATUS_OK},
+        {{.listed_name = "c"}, two, "c", STATUS_CONFLICT},
+        {{.listed_name = "c", .served_name = "b"}, two, "b", STATUS_OK},
+        {{.listed_name = "c", .served_name = "c"}, two, "c", STATUS_CONFLICT},
+        {{.served_name = "c"}, two, "a", STATUS_OK}, /* some servers take any name */
+        {{.listed_name = ""}, "Not found", "", STATUS_OK},
+        {{.listed_name = "a"}, "{\"data\":[7]}", "a", STATUS_CORRUPT},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct target target = cases[i].before;
+        assert_int_equal(target_hear_models(&target, bytes_of_text(cases[i].answer), NULL), cases[i].status);
+        assert_string_equal(target.listed_name, cases[i].after);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -148,6 +173,7 @@ int main(void)
         cmocka_unit_test(an_end_id_that_was_left_out_counts_and_can_be_ignored),
         cmocka_unit_test(an_attached_server_without_our_flags_is_used_as_completions),
         cmocka_unit_test(an_attached_server_needs_neither_metrics_nor_events),
+        cmocka_unit_test(an_attached_server_must_keep_listing_its_model),
         cmocka_unit_test(a_strict_server_gets_text_and_the_basic_fields),
     };
     buf_init(&text, TEXT_MAX);

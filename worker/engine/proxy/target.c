@@ -1,7 +1,10 @@
 /* worker/engine/proxy/target.c: see target.h. */
 #include "worker/engine/proxy/target.h"
 
+#include <string.h>
+
 #include "base/check.h"
+#include "base/utf8.h"
 
 #define PROBE_TEXT "Each replica reads 1234 words at a na\xc3\xafve caf\xc3\xa9."
 
@@ -146,5 +149,69 @@ enum status target_hear(struct target *target, enum target_question question, st
     }
     const enum status status = hear_json(target, question, answer, error);
     json_free(answer);
+    return status;
+}
+
+/* As much of it as listed_name holds. */
+static struct bytes name_at(const struct json *models, size_t position)
+{
+    struct bytes name = json_string(json_get(json_at(models, position), "id"));
+    if (name.length > 0) {
+        name.length =
+            strnlen((const char *)name.data, MIN_OF(name.length, sizeof(((struct target *)0)->listed_name) - 1));
+        name.length = utf8_valid_prefix(name);
+    }
+    return name;
+}
+
+static bool is_listed(const struct json *models, const char *name)
+{
+    for (size_t i = 0; name[0] != '\0' && i < json_count(models); i++) {
+        if (bytes_is(name_at(models, i), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum status hear_models(struct target *target, const struct json *models, struct error *error)
+{
+    char first[sizeof(target->listed_name)];
+    (void)bytes_to_text(first, sizeof(first), name_at(models, 0));
+    if (is_listed(models, target->served_name)) {
+        memcpy(target->listed_name, target->served_name, sizeof(target->listed_name));
+        return STATUS_OK;
+    }
+    if (target->listed_name[0] == '\0') {
+        memcpy(target->listed_name, first, sizeof(first));
+        return STATUS_OK;
+    }
+    if (is_listed(models, target->listed_name)) {
+        return STATUS_OK;
+    }
+    if (first[0] == '\0') {
+        return error_set(
+            error, STATUS_CORRUPT,
+            "it served %s, but now lists no model at /v1/models; to accept that, remove the URL and add it again",
+            target->listed_name);
+    }
+    return error_set(
+        error, STATUS_CONFLICT,
+        "it served %s, but now serves %s; to accept that, give the new name to `shoal model set --served-name`",
+        target->listed_name, first);
+}
+
+enum status target_hear_models(struct target *target, struct bytes body, struct error *error)
+{
+    struct json *answer = NULL;
+    const bool is_json = json_parse(body, &answer, &(struct error){0}) == STATUS_OK;
+    const enum status status = hear_models(target, is_json ? json_get(answer, "data") : NULL, error);
+    if (is_json) {
+        json_free(answer);
+    }
+    if (target->listed_name[0] !=
+        '\0') { /* requests name it, so a server that checks them answers none with another model */
+        (void)bytes_to_text(target->facts.model, sizeof(target->facts.model), bytes_of_text(target->listed_name));
+    }
     return status;
 }

@@ -30,6 +30,7 @@ struct target {
     uint32_t vector_length; /* of its first embedding; 0: there was none */
     const char *advice;     /* see proxy_advice */
     char served_name[256];  /* of the model, at an attached server; "": the first that it lists */
+    char listed_name[256];  /* under which that server has listed the model, also to earlier engines; "": not known */
 };
 
 /* Builds the model's tokenizer, which takes up to a second. `desc` must outlive the target. shares_cache: tenants may
@@ -48,5 +49,8 @@ void target_write(const struct target *target, enum target_question question, st
 /* Takes the body of an answer with status 200. The error says why the server can't be used. */
 MUST_CHECK enum status target_hear(struct target *target, enum target_question question, struct bytes body,
                                    struct error *error);
+/* Takes an attached server's answer to /v1/models, and learns listed_name. CONFLICT: it has another model now. CORRUPT: it lists
+ * none, although it once did. */
+MUST_CHECK enum status target_hear_models(struct target *target, struct bytes body, struct error *error);
 
 #endif

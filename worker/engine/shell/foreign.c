@@ -27,6 +27,7 @@ enum {
     TICK_MS = 50,
     STOP_GRACE_US = 2000000, /* between SIGTERM and SIGKILL */
     PROBE_EVERY_US = 2000000,
+    PROBE_BYTES_MAX = 4 << 20,
     HTTP_BAD_GATEWAY = 502,
     HTTP_GATEWAY_TIMEOUT = 504,
     CALLS_MAX = 1 << 18,
@@ -51,7 +52,9 @@ struct foreign {
     struct chain_stage leader; /* port 0: there are no other stages, or some are still to come */
     struct foreign_launch launch;
     struct child *child;        /* NULL with --url */
-    struct http1_pooled *probe; /* whether an idle remote server is still there */
+    struct http1_pooled *probe; /* whether a remote server is still there, with the same model */
+    struct buf probe_reply;
+    bool is_identified; /* a probe has been answered */
     uint64_t probed_us;
     struct peers peers;
     struct last_line last_line;
@@ -199,37 +202,49 @@ static void close_call(void *context, uint64_t number, bool is_finished)
     mem_free(call);
 }
 
-/* ---- a remote server without streams ---- */
+/* ---- probing a remote server ---- */
 
 static void on_probe_received(void *context, unsigned status, struct bytes part)
 {
-    (void)context;
+    struct foreign *foreign = context;
     (void)status;
-    (void)part;
+    buf_append_bytes(&foreign->probe_reply, part);
 }
 
-/* Any answer will do, but for that of a gateway with nothing behind it. */
+/* Once the server has been identified, any answer will do, except another model's or that of a gateway with nothing behind it. */
 static void on_probe_ended(void *context, unsigned status, const struct error *broken)
 {
     struct foreign *foreign = context;
     struct error error = {0};
-    judge_remote(foreign, status, broken);
-    if (status >= HTTP_BAD_GATEWAY && status <= HTTP_GATEWAY_TIMEOUT) {
+    const bool is_idle = foreign->calls.count == 0;
+    if (is_idle) {
+        judge_remote(foreign, status, broken);
+    }
+    if (is_idle && status >= HTTP_BAD_GATEWAY && status <= HTTP_GATEWAY_TIMEOUT) {
         (void)error_set(&error, STATUS_UNREACHABLE, "it answers with status %u", status);
         end(foreign, &error);
     }
+    const enum status heard = target_hear_models(&foreign->target, buf_bytes(&foreign->probe_reply), &error);
+    if (heard == STATUS_CONFLICT || (heard != STATUS_OK && !foreign->is_identified)) {
+        end(foreign, &error);
+    }
+    foreign->is_identified = true;
+    memcpy(foreign->shell->listed_name, foreign->target.listed_name, sizeof(foreign->shell->listed_name));
+    wake_shell(foreign);
+    buf_free(&foreign->probe_reply);
     http1_pool_close(foreign->probe);
     foreign->probe = NULL;
 }
 
-/* So that no client has to find out that it is gone. While it has streams, the proxy judges it by them. */
+/* So that no client has to find out that it is gone. While it has streams, the proxy judges by them whether it is alive. */
 static void probe_remote(struct foreign *foreign)
 {
     const uint64_t passed_us = now_us(foreign) - foreign->probed_us;
     const int64_t stall_s = foreign->shell->options.stall_s;
-    if (foreign->calls.count > 0 || proxy_phase(foreign->proxy) != PROXY_SERVING) {
+    if ((foreign->calls.count > 0 && foreign->probe != NULL) || proxy_phase(foreign->proxy) != PROXY_SERVING) {
         foreign->probed_us = now_us(foreign);
-    } else if (foreign->probe == NULL && passed_us >= PROBE_EVERY_US) {
+    } else if (foreign->probe == NULL && (passed_us >= PROBE_EVERY_US || !foreign->is_identified)) {
+        buf_init(&foreign->probe_reply, PROBE_BYTES_MAX);
         const struct http1_call_config config = {
             .path = "/v1/models", .context = foreign, .received = on_probe_received, .ended = on_probe_ended};
         foreign->probe = foreign_remote_call(&foreign->remote, &foreign->pool, &config);
@@ -374,6 +389,9 @@ static void start_proxy(struct foreign *foreign)
     const struct shell_options *options = &foreign->shell->options;
     if (options->served_name != NULL) {
         snprintf(foreign->target.served_name, sizeof(foreign->target.served_name), "%s", options->served_name);
+    }
+    if (options->listed_name != NULL) {
+        snprintf(foreign->target.listed_name, sizeof(foreign->target.listed_name), "%s", options->listed_name);
     }
     foreign->proxy =
         proxy_new(&(struct proxy_config){.target = &foreign->target,
@@ -607,7 +625,7 @@ static struct report *receive_report(struct runner *runner)
         fail_quoting(foreign, proxy_failure(foreign->proxy));
     }
     if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_SERVING && foreign->grammars == NULL) {
-        return report_ready(foreign);
+        return !is_attached(foreign) || foreign->is_identified ? report_ready(foreign) : NULL;
     }
     struct report *report = foreign->grammars != NULL ? next_report(foreign) : NULL;
     if (report == NULL) {
@@ -633,6 +651,7 @@ static void join(struct runner *runner)
     if (foreign->probe != NULL) {
         http1_pool_close(foreign->probe);
     }
+    buf_free(&foreign->probe_reply);
     bus_feed_close(foreign->feed);
     proxy_free(foreign->proxy);
     http1_pool_tick(&foreign->pool, UINT64_MAX);

@@ -119,6 +119,8 @@ static const struct opts_entry entries[] = {
      "Attach to this running server instead of starting one"},
     {"served-name", 0, OPTS_TEXT, offsetof(struct shell_options, served_name), NULL, 0, 0, NULL, "NAME",
      "The model's name in that server (default: the first that it lists)"},
+    {"listed-name", 0, OPTS_TEXT, offsetof(struct shell_options, listed_name), NULL, 0, 0, NULL, "NAME",
+     "Fail unless that server lists this model, or that of --served-name"},
     {"key-file", 0, OPTS_TEXT, offsetof(struct shell_options, key_file), NULL, 0, 0, NULL, "FILE",
      "File with that server's API key"},
     {"shared-cache", 0, OPTS_FLAG, offsetof(struct shell_options, shared_cache), NULL, 0, 0, NULL, NULL,

@@ -45,7 +45,7 @@ struct shell_options {
     int64_t data_ranks;
     int64_t kv_host_mib;
     const char *kv_ports;
-    const char *url, *served_name, *key_file; /* of a server that others run */
+    const char *url, *served_name, *listed_name, *key_file; /* of a server that others run */
     bool shared_cache;
     int kv_type, attention, speculates, links, fabric, log_level; /* indices of their choices */
     struct opts_config config;
@@ -104,6 +104,7 @@ struct shell {
     uint64_t idle_ms;   /* between reports, while it is idle; 0: it is not */
     struct loop_timer load_timer, end_timer, drain_timer, gate_timer;
     uint64_t drain_begin_us;
+    char listed_name[256];     /* as in engine_report */
     uint64_t weights_id;       /* as in hello */
     uint64_t orphans_until_us; /* it keeps streams of a router that went */
     uint64_t drain_until_us;   /* when streams that nobody has moved are cancelled; 0: they were */
