@@ -575,7 +575,7 @@ bool wallet_renew(struct wallet *wallet)
     in_this_order();
     memcpy(wallet->page->ledger, next, sizeof(wallet->page->ledger));
     in_this_order();
-    wallet->page->has_overdrawn = wallet->purses.count > 0;
+    wallet->page->has_overdrawn = false;
     wallet->is_released = wallet->is_folded = false;
     LIST_FOR_EACH (node, &wallet->waiting) {
         ask_again(wallet, LIST_ENTRY(node, struct wallet_hold, node));
