@@ -107,7 +107,7 @@ def test_every_program_tells_of_itself(cluster):
     # These have a series only while their state lasts or their setting is on.
     occasional = {"shoal_model_rest", "shoal_wake_refusals_total", "shoal_node_sleep", "shoal_model_demoted",
                   "shoal_rollout_failed", "shoal_tenant_requests_total", "shoal_tenant_requests_in_time_total", "shoal_tenant_unserved",
-                  "shoal_model_background"}
+                  "shoal_model_background", "shoal_join_token_expires_seconds"}
     assert occasional <= set(re.findall(r"^\| `(\w+)`", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
     wanted -= occasional
     wait_for("all that is looked for", lambda: wanted <= {series.split("{")[0]
