@@ -37,7 +37,7 @@ struct givers {
 };
 
 void givers_free(struct givers *givers);
-void givers_forget(struct givers *givers, const char *node); /* it is no member any more */
+void givers_forget(struct givers *givers, const char *node); /* it is no longer a member */
 void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat, uint64_t now_us);
 /* `asker`: a node, which is not told of itself; NULL: a router. The answer's texts are the question's and the givers'. */
 struct proto_giver givers_answer(struct givers *givers, const char *asker, const struct proto_giver_ask *ask,
