@@ -628,6 +628,8 @@ enum status agent_report(struct agent *agent, const struct proto_engine_state *s
     set_text(engine->report_link, sizeof(engine->report_link), state->report.link);
     set_text(engine->report_kernels, sizeof(engine->report_kernels), state->report.kernels);
     set_text(engine->report_pull_trouble, sizeof(engine->report_pull_trouble), state->report.pull_trouble);
+    set_text(engine->report_listed_name, sizeof(engine->report_listed_name), state->report.listed_name);
+    engine->report.listed_name = bytes_of_text(engine->report_listed_name);
     engine->report.pull_trouble = bytes_of_text(engine->report_pull_trouble);
     engine->report.link = bytes_of_text(engine->report_link);
     engine->report.kernels = bytes_of_text(engine->report_kernels);

@@ -159,6 +159,7 @@ struct agent_engine {
     /* The engine's last report, its texts kept here. */
     struct proto_engine_report report;
     char report_endpoint[129], report_reason[481], report_link[129], report_kernels[17], report_pull_trouble[241];
+    char report_listed_name[256];
     struct agent_paths paths;
 };
 
