@@ -390,6 +390,23 @@ static struct giving *give_files(struct manage *manage, const struct difference 
     return giving;
 }
 
+/* The file's revoked and rotated secrets that the cluster would forget next. The caller frees the list. */
+static struct proto_cmd_secrets_keep list_old_secrets(const struct difference *difference,
+                                                      const struct manifest *wanted)
+{
+    enum { SECRETS_MAX = 8192 }; /* of a command; the next apply takes the rest */
+    struct proto_cmd_secrets_keep old = {.secrets = mem_new_array(struct proto_revoked_secret, SECRETS_MAX)};
+    for (size_t i = 0; i < wanted->count && old.secrets_count < SECRETS_MAX; i++) {
+        const struct manifest_item *item = &wanted->items[i];
+        const struct proto_revoked_secret *secret =
+            item->kind == MANIFEST_KEY ? map_get(&difference->present.revoked, item->record.key.hash) : NULL;
+        if (secret != NULL && secret->is_old) {
+            old.secrets[old.secrets_count++].hash = item->record.key.hash;
+        }
+    }
+    return old;
+}
+
 /* One try. CONFLICT: something was changed meanwhile. *giving: to be closed. */
 static enum status apply_once(struct manage *manage, const struct manifest_guard *guard, bool *is_done,
                               struct giving **giving, struct rolling *rolling, struct error *error)
@@ -407,6 +424,10 @@ static enum status apply_once(struct manage *manage, const struct manifest_guard
     if (status == STATUS_OK) {
         manifest_tell_absent(&difference.present, options->wanted, options->prune);
     }
+    struct proto_cmd_secrets_keep skipped = {0};
+    if (status == STATUS_OK) {
+        skipped = list_old_secrets(&difference, options->wanted);
+    }
     *is_done = status == STATUS_OK && difference.changes.changing == 0;
     if (status == STATUS_OK && !*is_done) {
         status = list_files(manage, &difference, true, error);
@@ -419,6 +440,10 @@ static enum status apply_once(struct manage *manage, const struct manifest_guard
         *giving = give_files(manage, &difference);
         status = manifest_apply(manage, guard, difference.state, &difference.changes, error);
     }
+    if (status == STATUS_OK && skipped.secrets_count > 0) {
+        status = manage_propose(manage, PROTO_CMD_SECRETS_KEEP, &skipped, error);
+    }
+    mem_free(skipped.secrets);
     difference_free(&difference);
     return status;
 }

@@ -196,6 +196,9 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
             add(manifest, MANIFEST_DEFAULTS, BYTES_LITERAL(MANIFEST_DEFAULTS_NAME));
         }
     }
+    for (size_t i = 0; i < state->more_revoked_count; i++) {
+        CHECK(map_put(&manifest->revoked, state->more_revoked[i].hash, &state->more_revoked[i]) == STATUS_OK);
+    }
     for (size_t i = 0; i < state->revoked_count; i++) {
         CHECK(map_put(&manifest->revoked, state->revoked[i].hash, &state->revoked[i]) == STATUS_OK);
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
 #include "cli/client/home.h"
@@ -15,6 +16,7 @@
 #include "cli/common/table.h"
 #include "cli/preflight/preflight.h"
 #include "problems/disk_space.h"
+#include "problems/status_problems.h"
 
 struct doctor_options {
     const char *dir;
@@ -108,6 +110,17 @@ static bool add_program(struct table *table, const struct proto_status_row *row)
     return space.level == DISK_SPACE_FULL;
 }
 
+static void add_ageing(struct table *table, const struct proto_status *status)
+{
+    struct status_problems problems = status_problems_of(status, (struct problem_rules){0});
+    for (size_t i = 0; i < problems.count; i++) {
+        const struct status_problem *one = problems.items[i];
+        if (value_choice("undelivered_usage|table|join_token", one->kind->name) >= 0)
+            TABLE_ROW(table, "cluster", "warn", one->kind->name, "", buf_text(&one->text));
+    }
+    status_problems_free(&problems);
+}
+
 /* *is_full: one of their disks is. */
 static enum status add_programs(struct operator_channel *channel, uint64_t timeout_ms, struct table *table,
                                 bool *is_full, struct error *error)
@@ -119,6 +132,8 @@ static enum status add_programs(struct operator_channel *channel, uint64_t timeo
         if (bytes_equal(row->role, BYTES_LITERAL("coordinator")) || bytes_equal(row->role, BYTES_LITERAL("router")))
             *is_full |= add_program(table, row);
     }
+    if (status == STATUS_OK)
+        add_ageing(table, answer);
     return status;
 }
 
