@@ -12,6 +12,7 @@ INTRODUCTION = """
 These maximums are fixed at compile time. They are bounds, not tested cluster sizes; see [Benchmarks](../BENCHMARKS.md) for what has
 been measured. `shoal plan` and `shoal apply` refuse a file that would exceed the maximums for models or tenants.
 Some are lower until an [upgrade](../guides/operate/upgrade.md#format-levels-and-downgrades) is complete.
+`shoal status` warns when a table of the replicated state is 80% full.
 Adjustable limits are in [Settings](settings.md), and per-tenant limits in [Rate limits](../guides/tenants/rate-limits.md).
 """
 # Section -> constant -> what it limits. The value of a text that begins with "Size" is in bytes.
@@ -22,6 +23,10 @@ LIMITS = {
         "FSM_NODES_MAX": "Nodes",
         "FSM_OPERATORS_MAX": "Operators",
         "FSM_TOKENS_MAX": "Unexpired join tokens",
+        "FSM_REMOVED_KEYS_MAX": "Keys of removed members that no file or reusable token can restore; the oldest go first",
+        "FSM_ROTATED_KEYS_MAX": "Rotated keys of members, likewise",
+        "FSM_LEDGERS_MAX": "Usage journals, one per node and router boot; finished ones make room",
+        "FSM_OUTCOMES_MAX": "Last commands that are recognized when they are repeated",
         "FSM_DEVICES_MAX": "GPUs per node",
         "LABELS_MAX": "Labels per node",
         "DEMANDS_MAX": "Pairs of a confined tenant and a model that placement follows",
@@ -32,10 +37,14 @@ LIMITS = {
         "LOG_FILES_MAX": "Logs that `shoal logs` reads at once",
         "LOG_TAIL_BYTES": "Size of what it fetches of each",
         "ENGINE_LOG_BYTES_MAX": "Size of an engine's log file, without systemd",
+        "UP_LOG_BYTES_MAX": "Size of a program's log file under `shoal up`",
+        "SWEEP_KEEP_DAYS": "Days that a node keeps the logs of a replica that has left",
+        "HOURS_ROWS_MAX": "Rows of node time (model and hour) that a node holds without a leader, before rows are merged",
         "FSM_EVENTS_MAX": "Events in `shoal events`",
         "FSM_SUBJECT_EVENTS_MAX": "Events of one replica, model or node",
         "HISTORY_RING_RECORDS": "Successful requests that a router keeps for `shoal requests`, and as many failed or slow ones",
         "FORMER_KEYS_MAX": "Expired and revoked keys that a router can name",
+        "PREPAID_PREFIXES_MAX": "Pinned prefixes whose payment routers remember, each until its pin ends",
         "TALLY_ROUTER_ROWS": "Counts of recent requests by model, tenant and error, in a router",
         "TALLY_CLUSTER_ROWS": "Those counts in `shoal status`",
         "FSM_SNAPSHOT_BYTES_MAX": "Size of the replicated state",
@@ -61,6 +70,10 @@ LIMITS = {
         "SETTING_ARGUMENTS_MAX": "Engine arguments per model",
         "SETTING_ARGUMENTS_BYTES_MAX": "Size of a model's engine arguments",
         "SETTING_URLS_MAX": "URLs per model",
+        "SHELL_SURVEYS_MAX": "New models that a node fetches or reads at once",
+        "SHELL_LISTS_MAX": "Models that a node offers to others, those in use first",
+        "SUMS_MAX": "Checksums that a node remembers; older files are read again",
+        "HUB_FILES_MAX": "Files in a model's repository or folder",
         "HUB_LISTING_BYTES_MAX": "Size of a model's file list, about 120 bytes per file",
         "CAPACITY_MODEL_TEXTS": "Size of the paths, sources, file lists and engine arguments of all models",
         "JINJA_SOURCE_MAX": "Size of a chat template",
@@ -68,7 +81,8 @@ LIMITS = {
     "Tenants": {
         "FSM_TENANTS_MAX": "Tenants",
         "CAPACITY_KEYS": "API keys; a key counts twice while it is being rotated",
-        "CAPACITY_REVOKED": "Revoked and rotated secrets that no fleet file can restore; beyond that, the oldest is forgotten",
+        "CAPACITY_REVOKED": "Revoked secrets that no fleet file can restore; beyond that, the oldest is forgotten",
+        "CAPACITY_ROTATED": "Rotated secrets, likewise",
         "CAPACITY_KEYS_LEVEL_1": "API keys, at their lowest during an upgrade",
         "CAPACITY_KEY_MODELS": "Model names in the `--models` of all keys",
         "CAPACITY_KEY_MODELS_LEVEL_1": "Model names in all keys, at their lowest during an upgrade",
@@ -82,6 +96,9 @@ LIMITS = {
         "FSM_ALERTS_MAX": "Budget alert URLs",
         "CAPACITY_ALLOWANCES": "Pairs of a tenant or key and a model with limits or budgets of its own",
         "FSM_USAGE_MAX": "Usage rows (key and model) per hour, before rows are merged",
+        "FSM_SEGMENTS_MAX": "Usage files of 16 MiB, which are kept for good; the last one grows without limit",
+        "BOOK_BATCHES": "Undelivered batches of usage in a router, before rows are merged",
+        "BOOK_ROWS": "Rows in such a batch",
     },
     "Requests": {
         "TEXT_MODEL_IDS_MAX": "Tokens in a prompt, if the model's context allows",
@@ -132,7 +149,8 @@ LIMITS = {
         "BATCH_CUSTOM_ID_MAX": "Size of a `custom_id`",
         "BATCH_ERRORS_MAX": "Bad lines that a refused batch lists",
         "BATCHES_OPEN_MAX": "Unfinished batches per tenant",
-        "TENANT_OBJECTS_MAX": "Files and batches per tenant",
+        "TENANT_OBJECTS_MAX": "Files and batches per tenant; the oldest finished batches make room",
+        "FINISHED_BATCHES_MIN": "Finished batches per tenant that never make room",
         "STORE_CLAIMS_MAX": "Unfinished batches per router; further ones wait",
         "READING_MAX": "Batches whose lines run at once on a router",
         "TENANT_READING_MAX": "Those of one tenant",
@@ -192,7 +210,7 @@ LIMITS = {
     "Monitoring": {
         "METRICS_SERIES_MAX": "Series per metric",
         "SCRAPE_PAGE_BYTES_MAX": "Size of `/metrics`",
-        "TOTALS_MAX": "Pairs of tenant and model in `shoal_tokens_total` and `shoal_cost_total`",
+        "TOTALS_MAX": "Pairs of tenant and model in `shoal_tokens_total` and `shoal_cost_total`; removed ones leave within five minutes",
         "BUDGETS_MAX": "Series of `shoal_budget_percent`",
         "STATUS_PROBLEMS_MAX": "Problems in `shoal status`, beyond which it shows three of each kind",
         "STATUS_MODELS_MAX": "Models in `shoal status` on a terminal, beyond which it shows half as many",
