@@ -16,6 +16,7 @@ enum {
     PATIENCE_S = 300,
     BACK_OFF_S = 15,
     CONNECTIONS = 16 /* of a client */,
+    AGENT_TURNS = 6,
     PINNED_SENTENCES = 8
 };
 
@@ -213,6 +214,22 @@ const struct simulated_call *clients_call(const struct tenant *tenant, const cha
     return &request->call;
 }
 
+/* Of an agent that has no open request; NULL: all have. */
+static uint64_t *idle_agent(struct client *client)
+{
+    const uint64_t first = os_below(CLIENTS_AGENTS);
+    for (uint64_t i = first; i < first + CLIENTS_AGENTS; i++) {
+        uint64_t *turns = &client->agent_turns[i % CLIENTS_AGENTS];
+        CLUSTER_EACH (client_request, other, clients.open) {
+            turns = other->agent_turns == turns ? NULL : turns;
+        }
+        if (turns != NULL) {
+            return turns;
+        }
+    }
+    return NULL;
+}
+
 static void ask(void *subject, uint64_t turn)
 {
     struct client *client = subject;
@@ -229,6 +246,10 @@ static void ask(void *subject, uint64_t turn)
     }
     const struct bytes kind = bytes_of_text(client->kind);
     const bool is_shared = bytes_is(kind, "shared"), is_pinned = bytes_is(kind, "pinned");
+    uint64_t *turns = bytes_is(kind, "agent") ? idle_agent(client) : NULL;
+    if (bytes_is(kind, "agent") && turns == NULL) {
+        return;
+    }
     const unsigned tokens = bytes_is(kind, "long") ? CLIENTS_LONG_TOKENS : CLIENTS_ANSWER_TOKENS;
     struct client_request *request = begin(client->tenant, client->router, "/v1/chat/completions");
     struct buf *body = &request->call.body;
@@ -242,6 +263,11 @@ static void ask(void *subject, uint64_t turn)
              is_shared                             ? ++client->tenant->shared_prompts
              : is_pinned || bytes_is(kind, "same") ? 0
                                                    : os.now_us);
+    request->agent_turns = turns;
+    if (turns != NULL) {
+        snprintf(request->mark, sizeof(request->mark), "[user %s] %s %s %td %" PRIu64 ".", client->tenant->name,
+                 client->model, client->router, turns - client->agent_turns, *turns / AGENT_TURNS);
+    }
     buf_printf(body, "{\"model\":\"%s\",\"max_tokens\":%u,%s%s\"messages\":[{\"role\":\"user\",\"content\":\"%s",
                client->model, tokens,
                is_streamed(client->kind) ? "\"stream\":true,\"stream_options\":{\"include_usage\":true},"
@@ -251,6 +277,11 @@ static void ask(void *subject, uint64_t turn)
         buf_append_text(body, " Staff may work from home.");
     }
     buf_append_text(body, "\"}");
+    for (uint64_t i = turns != NULL ? (*turns)++ % AGENT_TURNS : 0; i > 0; i--) {
+        buf_append_text(body,
+                        ",{\"role\":\"assistant\",\"content\":\"I have read the file, and will now run its tests.\"},"
+                        "{\"role\":\"user\",\"content\":\"Two of them fail. Find out why, and go on.\"}");
+    }
     if (strcmp(client->kind, "image") == 0) { /* a tool's, so that any model answers */
         buf_append_text(body, ",{\"role\":\"tool\",\"tool_call_id\":\"c\",\"content\":[{\"type\":\"image_url\",\"image_"
                               "url\":\"data:image/gif;base64,R0lGODlhAQABAAAA\"}]}");

@@ -8,7 +8,7 @@
 #include "tests/cluster/cluster.h"
 #include "tests/cluster/machine/programs.h"
 
-enum { CLIENTS_ANSWER_TOKENS = 8, CLIENTS_LONG_TOKENS = 600, CLIENTS_LINE_BYTES = 128 };
+enum { CLIENTS_ANSWER_TOKENS = 8, CLIENTS_LONG_TOKENS = 600, CLIENTS_LINE_BYTES = 128, CLIENTS_AGENTS = 8 };
 
 #define CLIENTS_ANYBODY "*" /* in place of the name, in prompts that several tenants send */
 
@@ -52,9 +52,10 @@ struct client {
     struct tenant *tenant;
     const char *model, *router, *kind;
     uint64_t every_us, turn;
-    uint64_t asked_us, served_us; /* the last time; 0: never */
-    uint64_t wronged_us;          /* since then it has been refused although it could be served; 0: it is not */
-    uint64_t backs_off_us;        /* until then, after a 503 */
+    uint64_t agent_turns[CLIENTS_AGENTS]; /* that each has begun */
+    uint64_t asked_us, served_us;         /* the last time; 0: never */
+    uint64_t wronged_us;                  /* since then it has been refused although it could be served; 0: it is not */
+    uint64_t backs_off_us;                /* until then, after a 503 */
     unsigned last_status;
     uint64_t adapter, adapter_us; /* 1 + the version of its adapter that requests get, and since when */
     uint64_t terms, terms_us; /* a hash of what decides whether and where it is served, and when that last changed */
@@ -66,6 +67,7 @@ struct client_request {
     struct client *client; /* NULL: clients_call waits for it */
     const char *kind;      /* the client's, when it asked */
     char mark[64];         /* the start of its prompt */
+    uint64_t *agent_turns; /* its agent's; NULL: it is of another kind */
     struct receipt receipt;
     unsigned attempts;    /* that reached an engine */
     uint64_t class_id;    /* of the last one's weights */

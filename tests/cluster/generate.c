@@ -38,7 +38,7 @@ static const struct feature always = {
     "shoal model add /models/a.gguf --name chat --replicas {1|2};shoal model add /models/b.gguf --name night --replicas 1;"
     "shoal model add /models/c.gguf --name rare --replicas 1;shoal price set chat --input 55 --output 2 --pinned 100;"
     "client bank chat r2 2000 plain;client shop {chat|night} r1 {500|2000} plain",
-    {"client $T $M $R {0 plain|0 plain|200 plain|2000 plain|2000 plain|20000 plain|15000 long}", "shoal model set $M $S " WAIT, "shoal model set $M $S " WAIT}};
+    {"client $T $M $R {0 plain|0 plain|200 plain|2000 plain|300 agent|20000 plain|15000 long}", "shoal model set $M $S " WAIT, "shoal model set $M $S " WAIT}};
 
 static const struct feature features[] = {
     /* regions */
