@@ -403,8 +403,14 @@ static void take_report(struct replica *replica, const struct proto_load *load)
     replica->kv_token_ps = (uint64_t)(1e12 * report.cost.kv_token_s);
 }
 
-static void take_working_set(struct working_set_report *set, const struct proto_load *load)
+/* Without any known block, every turn would seem to begin a conversation. */
+static void take_working_set(struct replica *replica, const struct proto_load *load)
 {
+    struct working_set_report *set = &replica->hold.working_set;
+    if (replica->held.count == 0) {
+        set->room_told = set->turn_tokens = set->tenants_count = 0;
+        return;
+    }
     set->room_told = load->conversations_room;
     set->turn_tokens = load->turn_tokens;
     set->tenants_count = MIN_OF(load->conversations_tenants_count, COUNT_OF(set->tenants));
@@ -425,7 +431,7 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     replica->idle_until_us = now_us + 1000 * load->idle_ms;
     replica->running = load->running + load->waiting;
     take_report(replica, load);
-    take_working_set(&replica->hold.working_set, load);
+    take_working_set(replica, load);
     replica->queued_tokens = load->queued_tokens;
     replica->blocks_total = load->blocks_total;
     replica->blocks_used = load->blocks_used;

@@ -194,6 +194,7 @@ bool replica_open(const struct replica *replica);
 bool replica_has_place(const struct replica *replica, uint64_t leaves);
 /* … and a slot in its batch, too. */
 bool replica_starts_now(const struct replica *replica);
+bool replica_lacks_adapter(const struct replica *replica, const uint8_t *digest); /* NULL: none is needed */
 /* `within`, here and below, is as in struct residency: "" stands for anywhere. */
 bool replica_is_within(const struct replica *replica, const char *within);
 /* The only way to an engine for a prompt, or for the names of its blocks or streams. A replica outside is the caller's bug. */

@@ -343,7 +343,7 @@ static size_t find_lenders(struct fleet *fleet, const struct fleet_need *need, b
     return count;
 }
 
-static bool lacks_adapter(const struct replica *replica, const uint8_t *digest)
+bool replica_lacks_adapter(const struct replica *replica, const uint8_t *digest)
 {
     bool lacks = digest != NULL;
     for (size_t i = 0; lacks && i < replica->adapters_count; i++) {
@@ -368,7 +368,7 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
             .own_streams = replica->streams_count,
             .last = replica->load.report,
             .price = replica->price,
-            .lacks_adapter = lacks_adapter(replica, need->adapter),
+            .lacks_adapter = replica_lacks_adapter(replica, need->adapter),
             .stale = fleet->tick_us >= replica->heard_us + ROUTE_STALE_US,
         };
         if (usual != NULL && !knows_cost(replica)) {

@@ -82,6 +82,11 @@ static bool may_take_back(const struct router *router, const struct stream *stre
     if (stream_new_tokens(stream) > 0 || stream->hedge.link != 0 || !suspects_may_hedge(stream->request)) {
         return false;
     }
+    const uint64_t uncounted = stream->replica->load.report.submits_end;
+    const uint8_t *adapter = stream->request->adapter.path != NULL ? stream->request->adapter.digest : NULL;
+    if ((uncounted != 0 && stream->submit >= uncounted) || replica_lacks_adapter(stream->replica, adapter)) {
+        return false; /* its images, grammar or adapter would take as long elsewhere */
+    }
     return router->now_us < stream->replica->step_us + STEPPING_US && stream->replica->running > 0;
 }
 

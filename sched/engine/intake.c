@@ -11,6 +11,8 @@
 /* The ids of one step arrive within this time, or on a slow server within this share of the sample. */
 enum { STEP_SPREAD_US = 5000, STEP_SPREAD_SHARE = 16 };
 
+enum { BLOCKED_US = 1000000 };
+
 #define STREAM_OF(at) LIST_ENTRY(at, struct intake_stream, node)
 
 void intake_init(struct intake *intake)
@@ -135,16 +137,32 @@ void intake_left(struct intake *intake, struct intake_stream *stream, uint64_t n
     }
 }
 
+bool intake_wonders(const struct intake *intake)
+{
+    const struct list *oldest = list_first(&intake->prompts);
+    if (oldest != NULL && intake->now_us >= STREAM_OF(oldest)->sent_us + BLOCKED_US) {
+        return true;
+    }
+    return intake->seen_tokens > 0 || intake->is_blocked || !intake_wants(intake);
+}
+
 void intake_published(struct intake *intake, uint32_t waiting, uint64_t asked_us)
 {
-    uint64_t begun_tokens = 0, longest = 0, count = 0;
+    uint64_t begun_tokens = 0, longest = 0, count = 0, standing = 0;
     for (const struct list *node = intake->prompts.prev; node != &intake->prompts; node = node->prev) {
         const struct intake_stream *stream = STREAM_OF(node);
-        if (stream->sent_us < asked_us && ++count > waiting) {
+        if (stream->sent_us >= asked_us) {
+            continue;
+        }
+        if (++count <= waiting) {
+            standing += asked_us >= stream->sent_us + BLOCKED_US;
+        } else {
             begun_tokens += stream->tokens;
             longest = MAX_OF(longest, (uint64_t)stream->tokens);
         }
     }
+    intake->is_blocked =
+        standing > MAX_OF(count - MIN_OF(count, (uint64_t)waiting), 1U); /* more than its next step takes */
     intake->at_once_tokens = MIN_OF(intake->seen_tokens, begun_tokens - longest);
     intake->seen_tokens = begun_tokens - longest;
 }
@@ -172,7 +190,7 @@ void intake_count(const struct intake *intake, const struct intake_stream *strea
 uint64_t intake_tokens(const struct intake *intake)
 {
     const struct cost_model cost = rating_model(&intake->rating, 1);
-    return rating_intake(&cost, intake->at_once_tokens);
+    return intake->is_blocked ? 1 : rating_intake(&cost, intake->at_once_tokens);
 }
 
 bool intake_wants(const struct intake *intake)

@@ -6,7 +6,7 @@
  *
  * The server is taken to compute prompts in their order. The time that decoding doesn't explain counts as the progress of the first
  * one. A server that works on several at once, by data parallelism or in large steps, shows that by publishing that fewer requests
- * wait than it was sent. It then wants twice as much, until some do wait.
+ * wait than it was sent. It then wants twice as much, until some do wait. It wants nothing while they wait for long.
  * Pure; the streams' parts are embedded in their owner. */
 #ifndef SHOAL_SCHED_ENGINE_INTAKE_H
 #define SHOAL_SCHED_ENGINE_INTAKE_H
@@ -37,6 +37,7 @@ struct intake {
     uint64_t
         at_once_tokens; /* at the last two: any server's step may have the end of one prompt and the start of the next */
     uint64_t step;      /* counted by the ids of its streams */
+    bool is_blocked;    /* requests stand in its queue, as for slots or memory */
     uint64_t now_us, heard_us;
     struct intake_sample {
         struct rating_work work;
@@ -57,6 +58,8 @@ void intake_ids(struct intake *intake, struct intake_stream *stream, uint32_t po
                 uint64_t now_us);
 /* It has ended, or was taken back. One that is outside is ignored. */
 void intake_left(struct intake *intake, struct intake_stream *stream, uint64_t now_us);
+/* Whether it is worth asking the server how many requests wait. */
+bool intake_wonders(const struct intake *intake);
 /* The server was asked at that time, and says that so many requests wait. */
 void intake_published(struct intake *intake, uint32_t waiting, uint64_t asked_us);
 

@@ -17,12 +17,12 @@
 #define OVERDUE_LEAST_S 0.5 /* and so much more */
 
 enum {
-    LOOKS_MAX = 16,
-    PASSING_SIZES = 2,
+    LOOKS_MAX = 16,    /* in one walk, at streams that stay held */
+    PASSED_MAX = 128,  /* held streams in one walk */
+    PASSING_TIMES = 8, /* as long as its own, a prompt that a stream passes; */
+    PASSING_SIZES = 2, /* at our own engine, in sizes of sched/engine/batch */
     COMING_STRIDE = 256,
-    PASSING_TIMES = 8,
-    PASSED_MAX = 128,
-    FORK_STREAMS = 3,
+    FORK_STREAMS = 3, /* that have left the cache at one place, from which that is the end of a system prompt */
     SLOT_WAITERS_LEAST = 2
 };
 
@@ -327,8 +327,8 @@ bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream,
 bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due)
 {
     if (stream->reason == HOLD_BACKLOG) {
-        const uint64_t from = MAX_OF(stream->cached_tokens, stream->coming_tokens),
-                       tokens = stream->cached_tokens + stream->tokens - from;
+        const uint64_t end = stream->cached_tokens + stream->tokens;
+        const uint64_t from = MIN_OF(MAX_OF(stream->cached_tokens, stream->coming_tokens), end), tokens = end - from;
         best->planned.streams++;
         best->planned.tokens += tokens;
         best->planned.by_size[size_of(stream->tokens)] += tokens;
@@ -399,7 +399,9 @@ bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica
     }
     const double hoped_s = hope(report, &there->load->report) * first_s;
     const double late_s = overdue_s(there, stream, now_us);
-    if (report->submits_unbegun == 0 || stream->submit < report->submits_unbegun) {
+    /* With nothing before it, it may be pulling its prefix, which is work too. */
+    const bool is_first = has_slot(here) && route_load_queued(here->load) <= stream->tokens;
+    if (is_first || report->submits_unbegun == 0 || stream->submit < report->submits_unbegun) {
         return waited_s >= PATIENCE_S + BEGUN_TIMES * (first_s + late_s) && (left_s < 0 || left_s > first_s);
     }
     if (waited_s >= UNBEGUN_S + PATIENCE_TIMES * fmax(first_s + late_s - stream->least_s, 0)) {

@@ -66,6 +66,7 @@ struct engine_defaults {
 struct engine_defaults engine_defaults(const char *device);
 
 struct engine_info {
+    bool has_unknown_cache; /* it may keep far more prefixes than pool_tokens */
     uint64_t class_id;
     uint32_t context_tokens;
     uint64_t pool_tokens;

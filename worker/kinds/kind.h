@@ -94,6 +94,7 @@ struct kind_facts {
     char model[KIND_MODEL_MAX]; /* the name that it serves under */
     uint32_t context_tokens;    /* prompt and output that one request may have; 0: not told, as for the next */
     uint64_t pool_tokens;
+    bool has_ranks;         /* data-parallel ones, each with such a pool */
     uint32_t block_tokens;  /* in its KV events; 0: not told */
     uint32_t slots;         /* requests that it takes at once; 0: it has a queue that knows priorities */
     uint64_t progress;      /* changes whenever it computes, and only then */

@@ -126,6 +126,7 @@ static enum status read_load(struct bytes text, struct kind_facts *facts, struct
         steps += json_number(json_at(json_get(json_at(loads, i), "decode_moments"), 0), 0);
         waiting += json_number(json_get(json_at(loads, i), "num_waiting_reqs"), 0);
     }
+    facts->has_ranks = counts && json_count(loads) > 1;
     json_free(answer);
     if (!counts) {
         return error_set(error, STATUS_CORRUPT, "it has no count of steps");

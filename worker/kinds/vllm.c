@@ -179,6 +179,7 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
         return error_set(error, STATUS_CORRUPT, "it has no count of steps or no cache usage");
     }
     facts->progress = hash_xx64(signs, sizeof(signs), 0);
+    facts->has_ranks = parts_read_labelled(metrics, "vllm:cache_config_info", "") > 1;
     double waiting;
     const bool tells = parts_read_metric(metrics, "vllm:num_requests_waiting", &waiting);
     facts->waiting_told = tells && waiting >= 0 && waiting < 1e9 ? 1 + (uint32_t)waiting : 0;

@@ -212,18 +212,13 @@ static struct entry *next_in_line(const struct proxy *proxy)
     return best;
 }
 
-static bool has_enough(const struct proxy *proxy)
-{
-    return proxy_knows_intake(proxy) && !intake_wants(&proxy->intake);
-}
-
 /* One that is more important than all prompts in the server goes there at once, and passes them in its queue. */
 static bool must_wait(const struct proxy *proxy, const struct entry *entry)
 {
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         if (LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream.priority <=
             entry->stream.request.stream.priority) {
-            return has_enough(proxy);
+            return proxy_knows_intake(proxy) && !intake_wants(&proxy->intake);
         }
     }
     return false;
@@ -375,6 +370,7 @@ static void begin_warming(struct proxy *proxy)
     struct kind_facts *facts = &proxy->target->facts;
     const struct kind *kind = proxy->target->kind;
     facts->context_tokens = context_of(proxy);
+    const bool has_unknown_cache = facts->pool_tokens == 0 || (proxy->config.is_attached && facts->has_ranks);
     if (facts->pool_tokens == 0) {
         facts->pool_tokens = (uint64_t)POOL_ASSUMED_CONTEXTS * facts->context_tokens;
     }
@@ -383,6 +379,7 @@ static void begin_warming(struct proxy *proxy)
                                                       MAX_OF(proxy->config.data_ranks, 1U),
                                        .block_tokens = KV_BLOCK_TOKENS,
                                        .vocab_size = proxy->target->ids_end,
+                                       .has_unknown_cache = has_unknown_cache,
                                        .weights = "foreign"};
     uint8_t settings[8];
     store_u64le(settings, proxy->config.settings_hash);
@@ -549,7 +546,7 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
     const bool has_pulled = proxy->config.peers != NULL && proxy->config.peers->pulls_uncounted > 0 &&
                             now_us - proxy->answered_us >= COUNT_EVERY_US;
     const bool is_stalled = proxy->by_call.count > 0 && proxy->stalled_us >= ASK_EVERY_US;
-    const bool is_busy = proxy->intake.seen_tokens > 0 || has_enough(proxy);
+    const bool is_busy = proxy->phase == PROXY_SERVING && intake_wonders(&proxy->intake);
     const bool wonders = proxy->phase == PROXY_ASKING || has_pulled || is_stalled || is_busy;
     if (wonders && target_path(proxy->target, proxy->question) != NULL && proxy->question_call == 0 &&
         now_us - proxy->answered_us >= ASK_EVERY_US) {

@@ -142,6 +142,13 @@ static void log_submit(const struct shell_router *router, const struct proto_sub
           (int)submit->traceparent.length, (const char *)submit->traceparent.data, submit->ids_count, submit->attempt);
 }
 
+/* Only where a conversation that leaves the pool is known to be computed again. */
+static bool counts_conversations(const struct shell *shell)
+{
+    const bool has_second_tier = shell->tier_path != NULL || shell->peers != NULL;
+    return shell->info.vector_length == 0 && !shell->info.has_unknown_cache && !has_second_tier;
+}
+
 /* The stream has its place; whoever can't go on takes it off again. */
 static enum status begin_stream(struct shell *shell, struct shell_router *router, const struct proto_submit *submit,
                                 struct bytes frame, struct error *error)
@@ -159,7 +166,7 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
         command->request.images = router->images;
         router->images = NULL;
     }
-    if (shell->info.vector_length == 0)
+    if (counts_conversations(shell))
         stream->conversation = working_set_begin(&shell->working_set, load_u32le(submit->cache_key.data), submit->ids,
                                                  MIN_OF(submit->prompt_tokens, submit->ids_count), stream->came_us);
     log_submit(router, submit);

@@ -103,7 +103,9 @@ static void a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often(void
     lab->engines[0].submits_unbegun = lab->engines[1].submits_unbegun = 1;
     const uint64_t request = ask(lab, "sk-1", LONG);
     const size_t first = lab_where(lab, request);
+    lab->engines[first].queued_tokens = 1000;
     lab_pass(lab, 800000);
+    lab->engines[first].queued_tokens = 0;
     assert_int_equal(lab_where(lab, request), 1 - first);
     assert_int_equal(lab->engines[first].cancelled_stream, request);
     lab_pass(lab, 20 * (uint64_t)SECOND_US);
@@ -128,13 +130,13 @@ static void a_stream_that_may_hang_its_replica_is_not_taken_to_the_next(void **s
     lab_free(lab);
 }
 
-/* The first tenant's conversations fill both replicas. One of them, on the first, began with LONG. */
-static struct lab *lab_with_full_caches(void)
+/* The first tenant's conversations fill both replicas. One of them, on the first, began with LONG. The second has so many blocks. */
+static struct lab *lab_with_full_caches(size_t blocks)
 {
     struct lab *lab = lab_that_holds(2);
     answer(lab, ask(lab, "sk-1", LONG));
-    lab_stored(lab, 0, lab_last(lab, 0), 0, 2);
     for (size_t i = 0; i < 2; i++) {
+        lab_stored(lab, i, lab_last(lab, 0), 0, i == 0 ? 2 : blocks);
         lab->engines[i].conversations_room = 1;
         lab->engines[i].conversations_tenant = load_u32le(lab_last(lab, 0)->cache_key);
         lab_load(lab, i, false);
@@ -145,7 +147,7 @@ static struct lab *lab_with_full_caches(void)
 static void new_conversations_wait_for_room_and_take_it_one_by_one(void **state)
 {
     (void)state;
-    struct lab *lab = lab_with_full_caches();
+    struct lab *lab = lab_with_full_caches(1);
     const uint64_t first = ask(lab, "sk-1", "a" LONG), second = ask(lab, "sk-1", "b" LONG);
     answer(lab, ask(lab, "sk-1", LONG LONG));
     answer(lab, ask(lab, "sk-2", "a" LONG));
@@ -165,10 +167,18 @@ static void new_conversations_wait_for_room_and_take_it_one_by_one(void **state)
     lab_free(lab);
 }
 
+static void nobody_waits_for_a_server_that_caches_nothing(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_full_caches(0);
+    assert_int_equal(lab_where(lab, ask(lab, "sk-1", "a" LONG)), 1);
+    lab_free(lab);
+}
+
 static void a_client_with_a_timeout_is_held_for_half_of_it(void **state)
 {
     (void)state;
-    struct lab *lab = lab_with_full_caches();
+    struct lab *lab = lab_with_full_caches(1);
     lab->timeout_ms = "4000";
     const uint64_t request = ask(lab, "sk-1", "a" LONG);
     lab_pass(lab, 1900000);
@@ -188,6 +198,7 @@ int main(void)
         cmocka_unit_test(a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often),
         cmocka_unit_test(a_stream_that_may_hang_its_replica_is_not_taken_to_the_next),
         cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
+        cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

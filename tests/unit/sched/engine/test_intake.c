@@ -85,11 +85,29 @@ static void a_server_gets_what_keeps_all_its_lanes_busy(void **state)
     }
 }
 
+static void a_server_whose_queue_stands_wants_nothing_however_short_the_prompts(void **state)
+{
+    (void)state;
+    open_server(1);
+    for (size_t i = 0; i < 3; i++) {
+        intake_find(&server.streams[i], 10, 0);
+        intake_sent(&server.intake, &server.streams[i], 1);
+    }
+    assert_false(intake_wonders(&server.intake));
+    intake_tick(&server.intake, 2000000);
+    assert_true(intake_wonders(&server.intake) && intake_wants(&server.intake));
+    intake_published(&server.intake, 3, 2000000);
+    assert_false(intake_wants(&server.intake));
+    intake_published(&server.intake, 1, 2000000);
+    assert_true(intake_wants(&server.intake));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_server_that_always_has_a_queue_is_measured),
         cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
+        cmocka_unit_test(a_server_whose_queue_stands_wants_nothing_however_short_the_prompts),
         cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
