@@ -324,6 +324,7 @@ static void question_fill(struct question *question, const struct control *contr
         question->models[i] = model_of(model, is_former);
         if (!is_former) {
             control_rest_stand(control, model->spec, &question->models[i]);
+            question->models[i].standing.has_unconfined |= model->spec->rest == PROTO_REST_AWAKE;
         }
         uint8_t id[LIST_ID_BYTES];
         const uint8_t *list = settings_are_of_adapter(model->spec) ? NULL : list_of(model, id);
@@ -372,6 +373,12 @@ static void question_make(struct question *question, const struct control *contr
     question_fill(question, control, fsm);
     add_refusals(question, control, fsm);
     control_survey_open(&question->survey, control, fsm, &question->input, question->models);
+}
+
+static void question_ask_waits(struct question *question)
+{
+    question->input.waits = mem_new_array(enum place_wait, question->input.replicas_count);
+    question->input.lacks = mem_alloc_array(question->input.replicas_count, sizeof(*question->input.lacks));
 }
 
 static void question_free(struct question *question)
@@ -431,6 +438,18 @@ static bool waits_for_others(const struct control *control, const struct fsm *fs
     return any_usable && any_joins && now_us - control->leading_since_us < JOIN_US;
 }
 
+/* A new leader takes seconds to call a replica unreachable. One that routers miss must not outrank its substitute meanwhile. */
+static void doubt_replaced(const struct control *control, const struct fsm *fsm, struct place_replica *replicas)
+{
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const char *name = replicas[i].instead_of;
+        const struct fsm_replica *before = name[0] != '\0' ? fsm_replica(fsm, name) : NULL;
+        if (before != NULL && control_sight_of(control, before) != SIGHT_REACHED) {
+            replicas[fsm_table_bound(&fsm->replicas, name)].serves = false;
+        }
+    }
+}
+
 void control_step_placement(struct control *control, const struct fsm *fsm, uint64_t now_us,
                             struct control_restless *restless, struct control_commands *commands)
 {
@@ -465,6 +484,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
     if (control_versions_ask(control, fsm, now_us, question.models + fsm->models.count, question.replicas)) {
         control->place_again_us = MIN_OF(control->place_again_us, control->roll_again_us);
     }
+    doubt_replaced(control, fsm, question.replicas);
     question.input.only_adds = control_pause(control) != PAUSE_NONE;
     question.input.knows_nodes = control_knows_nodes(control, fsm) && !question.input.only_adds;
     for (size_t i = 0; i < fsm->nodes.count; i++) {
@@ -473,8 +493,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.nodes[i].usable &= !(question.input.only_adds && is_silent);
         question.nodes[i].held = control_held_us(control, question.nodes[i].name, now_us) > 0;
     }
-    question.input.waits = mem_new_array(enum place_wait, fsm->replicas.count);
-    question.input.lacks = mem_alloc_array(fsm->replicas.count, sizeof(*question.input.lacks));
+    question_ask_waits(&question);
     question.input.outlooks = mem_new_array(struct place_outlook, question.input.models_count);
     question.input.covered = question.survey.covered;
     control_pace_ask(control, fsm, now_us, &question.input);
@@ -542,34 +561,12 @@ static enum status check_tenants(const struct control *control, const struct fsm
     return status;
 }
 
-/* Whether the replica has a placed substitute, or placement would give it one. `reason`: why not. */
-static bool has_substitute(const struct question *question, const char *replica, const struct place_action *actions,
-                           size_t count, const char **reason)
-{
-    for (size_t i = 0; i < question->input.replicas_count; i++) {
-        const struct place_replica *other = &question->replicas[i];
-        if (strcmp(other->instead_of, replica) == 0 && !other->leaving) {
-            *reason = other->reason;
-            return other->nodes_count > 0;
-        }
-    }
-    for (size_t i = 0; i < count; i++) {
-        const bool goes = actions[i].kind == PLACE_LEAVE || actions[i].kind == PLACE_REMOVE;
-        if (strcmp(goes ? actions[i].replica : actions[i].instead_of, replica) == 0) {
-            *reason = actions[i].reason;
-            return actions[i].kind != PLACE_PEND || actions[i].is_coming;
-        }
-    }
-    *reason = "the cluster has as many replicas as it can have";
-    return false;
-}
-
 enum status control_check_drain(const struct control *control, const struct fsm *fsm, const char *node,
                                 struct error *error)
 {
     struct question question;
     char names[NAMES_BYTES] = "";
-    const char *reason = "", *first_reason = "";
+    const char *first_reason = "";
     const enum status cut = check_tenants(control, fsm, node, PROTO_WISH_DRAINING, error);
     if (cut != STATUS_OK) {
         return cut;
@@ -583,14 +580,14 @@ enum status control_check_drain(const struct control *control, const struct fsm 
     }
     const size_t room = fsm->replicas.count + CONTROL_COMMANDS_MAX;
     struct place_action *actions = mem_new_array(struct place_action, room);
-    const size_t count = place_step(&question.input, actions, room);
+    question_ask_waits(&question);
+    (void)place_step(&question.input, actions, room);
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
-        if (!replica->leaving && fsm_replica_is_on(replica, node) &&
-            !has_substitute(&question, replica->name, actions, count, &reason)) {
+        if (fsm_replica_is_on(replica, node) && question.input.waits[i] == PLACE_WAITS_IN_VAIN) {
             const size_t used = strlen(names);
             snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->name);
-            first_reason = first_reason[0] != '\0' ? first_reason : reason;
+            first_reason = first_reason[0] != '\0' ? first_reason : question.input.lacks[i];
         }
     }
     const enum status status =

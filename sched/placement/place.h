@@ -1,62 +1,12 @@
 /* sched/placement/place: which node runs which replica: desired − observed, as a pure function.
  *
- * A replica is a chain of stages, each a job of `ranks` ranks inside one node. Bin-packing by memory: each stage goes
- * to a usable node that has room for it and may run another replica of that model; preferred is one that has no stage of
- * this replica yet, then, where the model is spread by a label, one whose value of it the fewest of the model's replicas share, then
- * one that runs fewer replicas of it, then one with a core for each rank, then one that has the model's files, or at least room on its disk
- * for them, then the largest free share; ties go by name, so that every coordinator decides alike. A fleet with fewer nodes than stages puts several stages on one. A chain is placed whole
- * or not at all, holds while all its nodes do, and is placed anew as a whole. Placements that still hold are not
- * rebalanced; a replica of one stage whose node is down stays that node's until another can take it. One that
- * `may_return` stays even then and gets a substitute: whichever serves first is kept. What does not fit is
- * pending, with the reason. Replicas are named model/1, model/2 … and placed in that order.
+ * Each call grades the replicas, lists what the models need, and matches replicas to needs. It searches once for each open need, by
+ * rank, and stops what no need holds. It remembers nothing, so any leader goes on where the last one stopped, and all decide alike.
  *
- * A node with devices gives each rank one of its own, with enough memory, and may run as many replicas of a model as it has
- * devices for. One without runs one, unless it is told to run more; each then has a core for each of its ranks.
+ * A replica is a chain of stages, each a job of `ranks` ranks inside one node. It is placed whole or not at all, runs one version
+ * for life, and is never moved just to balance the nodes. Replicas are named model/1, model/2 …
  *
- * Models with `gpu_bytes` share devices. A replica on a device that is *out* goes, never without a substitute; one that is still
- * starting, there or where its starts keep failing, moves at once if other devices are free (place_devices.c).
- *
- * A replica that shows a *fault* of its node gets a substitute if a node with a lesser fault, or none, has free room. It goes
- * when that serves. For a model's or an active rule's last one that is unreachable, others also give way.
- *
- * A model that another inference server runs goes only to nodes that have that kind and allow its flags. What is placed stays
- * if that changes.
- *
- * A model with `urls` has one replica for each, on a node that may dial it, and takes no devices. A replica keeps its URL for
- * life; if the model no longer has that one, the replica goes.
- *
- * Where a model `keeps_room`, others must not take what its replicas on any one node would need if that node were lost: a new
- * replica, of whichever model, that would do so is pending. The room is there for replicas that lost their place or have to go,
- * and the model's first one is placed in any case.
- *
- * Two things are put off, unless the model would be left without a working replica. A node that is *held out* keeps what it has
- * and gets nothing new. And lost replicas load elsewhere only so many at a time, except into room that was kept for them: each
- * load takes disks and the network from those that still serve.
- *
- * What a draining node has *goes*: it counts no more for what the model wants, so a substitute is placed elsewhere. When
- * that serves, the old replica *leaves*: its engine ends in order. Whatever takes its room waits for that at the agent.
- * Where no node has room for the substitute, the old one stays, unless the node accepts the loss; at the drain's deadline
- * whatever is left goes at once. Past a soft deadline, one that serves waits on while its substitute loads; it goes only if the loss is
- * accepted, or there is no room for both and it is not the model's last. A replica on a node without the labels that its model asks for goes likewise, but never without a
- * substitute; spreading moves nothing. Where a model has more replicas than it wants, those leave that matter least: what does not run or is out, then
- * what does not serve, then substitutes of those that stay after all, then the last ones by number.
- *
- * Room is granted in this order: the replicas within their models' minimums, then the first replica of each model that may
- * rest, then all others; each group by priority, then by last use. Where one finds no room, replicas that come later in that
- * order *give way* (place_yield.c).
- *
- * Nodes with automatic power are filled instead of evened out, so that they can be switched off: they get a replica only if no
- * other node can, those in use first, then the cheapest, and surplus leaves the dearest first. A sleeping node is woken for a
- * replica that fits on no other, before any gives way; the replica is pending until then, and its room is kept.
- *
- * Before all these preferences, a model keeps a replica inside each residency *rule* that has demand (place_rules.c). A new
- * replica goes into a rule that has none, if there is room; first into one that has just had one. The only one inside is the
- * last surplus, ranks like its model's first, and leaves a draining node only for another inside, unless the loss is accepted.
- * If a rule still has none, a replica that no rule needs is moved there; into an active rule, also one that no active rule needs.
- * A waking model whose turn inside is far off starts in free room outside for its other clients, and is moved when the turn comes.
- *
- * Each version of a model is placed like a model of its own, with names from the same series. How many replicas each wants,
- * and when old ones go, is the rolling change of place_roll.c.
+ * docs/internals/placement.md has the design and its five invariants, which tests/cluster/check tries on every short history.
  */
 #ifndef SHOAL_SCHED_PLACEMENT_PLACE_H
 #define SHOAL_SCHED_PLACEMENT_PLACE_H
@@ -158,9 +108,9 @@ struct place_standing {
     uint64_t stays_us;  /* until it has to give way to a model of its own priority */
     uint64_t turn_us;   /* what that would be from the moment that it is placed */
     uint64_t start_us;  /* from then until it serves */
-    /* The replica that was placed last has a turn of its own if a rule needs it. */
+    /* The replica that was placed last has a turn of its own if a rule needs it, or if it is a substitute. */
     uint64_t newest_epoch, newest_stays_us;
-    bool has_unconfined; /* it is waking for a client that any node could serve */
+    bool has_unconfined; /* it is awake, or waking for a client that any node could serve */
 };
 
 /* The labels that a model's confined tenants must stay within, the one asked for last first. A set of rules has a bit for each. */
@@ -271,16 +221,15 @@ struct place_action {
     uint64_t devices[PLACE_STAGES_MAX];
     uint32_t nodes_count;
     char reason[PLACE_REASON_MAX + 1];
-    bool is_coming; /* of PLACE_PEND: it has room once a node has booted, or others have given way */
     char instead_of[PLACE_NAME_MAX + 1]; /* a new replica's; "": nobody's */
     char url[SERVER_URL_BYTES_MAX + 1];  /* likewise */
     uint64_t expected_epoch;             /* what the replica has now; 0: unknown so far */
 };
 
-/* What a replica without a place waits for. */
+/* What a replica waits for that has no place, or needs a substitute. */
 enum place_wait {
     PLACE_WAITS_NOT,
-    PLACE_WAITS_IN_VAIN,  /* a lost one fits on no other node. What the others wait for will come by itself: */
+    PLACE_WAITS_IN_VAIN,  /* no other node has room. What the others wait for will come by itself: */
     PLACE_WAITS_FOR_NODE, /* that is held out */
     PLACE_WAITS_FOR_TURN,
     PLACE_WAITS_FOR_REGION, /* an old one that has a place: for a new one inside its residency rule */

@@ -2,9 +2,6 @@
  *
  * Whole devices are neighbours where possible. Shares are packed into the fullest device that holds them, so that whole ones stay
  * free; but replicas of one model go to different devices while there are any, since on one they add neither speed nor safety. */
-#include <stdio.h>
-#include <string.h>
-
 #include "sched/placement/place_run.h"
 
 uint64_t place_mark_device(struct place_marks *marks, size_t index, uint64_t memory_bytes, uint64_t foreign_bytes,
@@ -34,7 +31,7 @@ uint64_t place_free_devices(const struct place_run *run, size_t node, const stru
         const bool holds = of->device_bytes[i] > 0 && of->device_bytes[i] >= use->shares[i] + bytes;
         free |= (uint64_t)(holds && (model->gpu_bytes > 0 || use->shares[i] == 0)) << i;
     }
-    return free & ~(use->devices | use->suspects | of->marks.out | (run->takes_held ? 0 : of->marks.held) |
+    return free & ~(use->devices | use->suspects | of->marks.out | (run->search.takes_held ? 0 : of->marks.held) |
                     (bytes > 0 ? 0 : of->marks.occupied));
 }
 
@@ -81,9 +78,9 @@ uint64_t place_pick_devices(const struct place_run *run, size_t node, const stru
     if ((uint32_t)__builtin_popcountll(free) < ranks) {
         return 0;
     }
-    return model->gpu_bytes > 0
-               ? pick_fullest(&run->uses[node], rather_without(free, run->uses[node].siblings, ranks), ranks)
-               : pick_neighbours(free, of->devices_count, ranks);
+    const uint64_t siblings = run->uses[node].mark == run->mark ? run->uses[node].siblings : 0;
+    return model->gpu_bytes > 0 ? pick_fullest(&run->uses[node], rather_without(free, siblings, ranks), ranks)
+                                : pick_neighbours(free, of->devices_count, ranks);
 }
 
 int place_devices_cost(const struct place_run *run, size_t node, const struct place_model *model)
@@ -105,64 +102,28 @@ void place_use_devices(struct place_use *use, uint64_t devices, const struct pla
     }
 }
 
-static uint32_t position_of(const struct place_run *run, const char *node)
-{
-    return place_position(run, place_find_node(run, node));
-}
-
-/* A model that shares devices has one stage. */
-void place_find_siblings(struct place_run *run, const struct place_model *model)
-{
-    if (model->gpu_bytes == 0) {
-        return;
-    }
-    for (size_t i = 0; i < run->input->nodes_count; i++) {
-        run->uses[i].siblings = 0;
-    }
-    for (uint32_t at = place_count_of(run, model)->held; at != 0; at = run->seen[at - 1].next) {
-        const struct place_replica *replica = run->seen[at - 1].replica;
-        run->uses[position_of(run, replica->nodes[0])].siblings |= replica->devices[0];
-    }
-    for (size_t i = 0; i < run->actions_count; i++) {
-        const struct place_action *put = &run->actions[i];
-        if (put->kind == PLACE_PUT && put->version == model->version && strcmp(put->model, model->name) == 0) {
-            run->uses[position_of(run, put->nodes[0])].siblings |= put->devices[0];
-        }
-    }
-}
-
 /* ---- other devices for a replica that has its place -------------------------------------------------------------- */
-
-bool place_is_on_bad_device(const struct place_run *run, const struct place_seen *seen)
-{
-    const struct place_replica *replica = seen->replica;
-    bool is = false;
-    for (uint32_t i = 0; seen->holds && i < replica->nodes_count && !is; i++) {
-        is =
-            replica->devices[i] != 0 && (place_find_node(run, replica->nodes[i])->marks.out & replica->devices[i]) != 0;
-    }
-    return is;
-}
 
 /* While it is lifted, its room is free but for the devices on which it fails. */
 static void set_lifted(struct place_run *run, const struct place_seen *seen, bool is_lifted)
 {
     const struct place_replica *replica = seen->replica;
     const struct place_retry *retry = &replica->retry;
-    const bool is_explained = place_is_on_bad_device(run, seen); /* its other devices are not to blame */
+    const bool is_explained = seen->is_on_bad_device; /* its other devices are not to blame */
+    place_use_room(run, seen->spots, seen->model, !is_lifted);
     for (uint32_t i = 0; i < replica->nodes_count; i++) {
-        const struct place_spot spot = {position_of(run, replica->nodes[i]), replica->devices[i]};
+        const struct place_spot spot = seen->spots[i];
         struct place_use *use = &run->uses[spot.node];
-        (is_lifted ? place_give_room : place_take_room)(run, &spot, seen->model);
         use->suspects = is_lifted && !is_explained && !retry->is_due ? use->suspects | spot.devices : 0;
-        if (is_lifted && (i == 0 || strcmp(replica->nodes[i - 1], replica->nodes[i]) != 0)) {
+        if (is_lifted && (i == 0 || seen->spots[i - 1].node != spot.node)) {
             use->copies -= use->copies > 0;
-            use->stay -= use->stay > 0 && seen->fate == FATE_STAYS;
+            use->stay -= use->stay > 0 && seen->grade <= GRADE_OUTDATED;
         }
     }
     for (size_t i = 0; !is_explained && i < retry->suspects_count; i++) {
-        if (place_find_node(run, retry->suspects[i].node) != NULL) {
-            struct place_use *use = &run->uses[position_of(run, retry->suspects[i].node)];
+        const struct place_node *node = place_find_node(run, retry->suspects[i].node);
+        if (node != NULL) {
+            struct place_use *use = &run->uses[place_position(run, node)];
             use->suspects = is_lifted ? use->suspects | retry->suspects[i].devices : 0;
             use->failures = is_lifted ? use->failures + 1 : 0;
         }
@@ -175,15 +136,14 @@ static bool find_others(struct place_run *run, const struct place_seen *seen, st
     char reason[PLACE_REASON_MAX + 1];
     place_mark_nodes(run, seen->model);
     set_lifted(run, seen, true);
-    run->within = seen->fate == FATE_STAYS ? place_needed_for(run, seen) : seen->inside;
-    run->retried = seen->replica;
+    run->search = (struct place_search){
+        .pool = seen->pool, .within = place_alone_in(seen, place_is_kept), .retried = seen->replica};
     const bool fits = place_choose(run, seen->model, spots, reason);
-    run->retried = NULL;
-    run->within = 0;
-    for (uint32_t i = 0; fits && i < place_stages(seen->model); i++) {
-        place_give_room(run, &spots[i], seen->model);
+    if (fits) {
+        place_use_room(run, spots, seen->model, false);
     }
     set_lifted(run, seen, false);
+    run->marked = NULL;
     return fits;
 }
 
@@ -193,22 +153,19 @@ bool place_retry_one(struct place_run *run)
     for (size_t i = 0; i < run->input->replicas_count; i++) {
         struct place_seen *seen = &run->seen[i];
         const struct place_replica *replica = seen->replica;
-        if (!replica->retry.is_starting || !seen->holds || seen->fate > FATE_GOES || replica->is_retired) {
+        if (!replica->retry.is_starting || !seen->is_placed || !place_is_live(seen)) {
             continue;
         }
-        const bool is_due = replica->retry.is_due || place_is_on_bad_device(run, seen);
+        const bool is_due = replica->retry.is_due || seen->is_on_bad_device;
         if (!is_due && !(replica->retry.has_failed && replica->failure != NULL)) {
             continue;
         }
         struct place_spot spots[PLACE_STAGES_MAX] = {0};
         const bool waits =
-            has_moved || (seen->fate == FATE_GOES && seen->substitute != NULL && seen->substitute->holds);
+            has_moved || (seen->grade >= GRADE_GOING && seen->substitute != NULL && seen->substitute->is_placed);
         seen->may_retry = waits || find_others(run, seen, spots);
-        struct place_action *put =
-            is_due && !waits && seen->may_retry ? place_add_action(run, PLACE_PUT, replica) : NULL;
-        for (uint32_t stage = 0; put != NULL && stage < replica->nodes_count; stage++) {
-            snprintf(put->nodes[stage], sizeof(put->nodes[stage]), "%s", run->input->nodes[spots[stage].node].name);
-            put->devices[put->nodes_count++] = spots[stage].devices;
+        if (is_due && !waits && seen->may_retry) {
+            place_fill_put(run, place_act(run, PLACE_PUT, seen->model, replica), seen->model, spots);
             has_moved = true;
         }
     }

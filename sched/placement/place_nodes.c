@@ -1,4 +1,4 @@
-/* sched/placement/place_nodes.c: which node the stages of a replica get: see place.h for what is
+/* sched/placement/place_nodes.c: which node the stages of a replica get: is_better() has what is
  * preferred. Room taken by the earlier stages of a chain counts. */
 #include <stdio.h>
 #include <string.h>
@@ -44,8 +44,8 @@ bool place_has_kind(const struct place_node *node, const struct place_model *mod
 /* Whether the node has the engine of the replica that is being placed, or may dial its server. */
 static bool is_equipped(const struct place_run *run, const struct place_node *node, const struct place_model *model)
 {
-    return run->server != NULL && !node->is_unheard
-               ? node->dials != NULL && server_url_matches(run->server, bytes_of_text(node->dials))
+    return run->search.is_attached && !node->is_unheard
+               ? node->dials != NULL && server_url_matches(&run->search.server, bytes_of_text(node->dials))
                : place_has_kind(node, model);
 }
 
@@ -136,30 +136,17 @@ static bool is_cheaper(const struct place_run *run, const struct place_model *mo
     return share_a < share_b || (share_a == share_b && strcmp(nodes[a].name, nodes[b].name) < 0);
 }
 
-int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b)
-{
-    const struct place_node *of_a = place_find_node(run, a->replica->nodes[0]);
-    const struct place_node *of_b = place_find_node(run, b->replica->nodes[0]);
-    if (!of_a->has_auto_power || !of_b->has_auto_power) {
-        return of_a->has_auto_power - of_b->has_auto_power;
-    }
-    if (of_a->price_hour != of_b->price_hour) {
-        return of_a->price_hour > of_b->price_hour ? 1 : -1;
-    }
-    return (int)run->uses[place_position(run, of_b)].placed - (int)run->uses[place_position(run, of_a)].placed;
-}
-
 static int count_preferred(const struct place_run *run, const struct place_model *model, size_t node)
 {
-    return __builtin_popcountll(place_node_rules(&run->input->nodes[node], model) & run->preferred);
+    return __builtin_popcountll(place_node_rules(&run->input->nodes[node], model) & run->search.preferred);
 }
 
-/* Whether `a` is the better node for a stage; see place.h. */
+/* Whether `a` is the better node for a stage. Ties go by name, so that every coordinator decides alike. */
 static bool is_better(const struct place_run *run, const struct place_model *model, size_t a, size_t b)
 {
     const struct place_node *nodes = run->input->nodes;
     const struct place_use *use_a = &run->uses[a], *use_b = &run->uses[b];
-    if (run->preferred != 0 && count_preferred(run, model, a) != count_preferred(run, model, b)) {
+    if (run->search.preferred != 0 && count_preferred(run, model, a) != count_preferred(run, model, b)) {
         return count_preferred(run, model, a) > count_preferred(run, model, b);
     }
     if ((use_a->failures > 1) != (use_b->failures > 1)) {
@@ -206,7 +193,7 @@ static bool may_run_another(const struct place_run *run, const struct place_mode
 {
     const struct place_node *of = &run->input->nodes[node];
     const uint32_t copies = copies_on(run, node);
-    return copies == 0 || run->server != NULL ||
+    return copies == 0 || run->search.is_attached ||
            (copies < place_copies_max(of) && (of->devices_count > 0 || has_cores(run, model, node)));
 }
 
@@ -214,8 +201,20 @@ static bool may_run_another(const struct place_run *run, const struct place_mode
 static bool is_worth_retry(const struct place_run *run, uint32_t i)
 {
     const struct place_node *node = &run->input->nodes[i];
-    const bool is_untried = run->uses[i].failures == 0 && strcmp(run->retried->nodes[0], node->name) != 0;
-    return node->sleep == PLACE_AWAKE && (run->retried->devices[0] != 0 ? node->devices_count > 0 : is_untried);
+    const bool is_untried = run->uses[i].failures == 0 && strcmp(run->search.retried->nodes[0], node->name) != 0;
+    return node->sleep == PLACE_AWAKE && (run->search.retried->devices[0] != 0 ? node->devices_count > 0 : is_untried);
+}
+
+/* A node with crashes may have been repaired. The wanted version tries it again, until it has more crashing replicas than it wants. */
+static bool is_refuge(const struct place_run *run, const struct place_model *model, uint32_t i)
+{
+    const struct place_pool *pool = run->search.pool;
+    const enum place_fault fault = run->input->nodes[i].fault;
+    if (fault != PLACE_CRASHES) {
+        return fault < PLACE_CRASHES;
+    }
+    const bool has_unsound = copies_on(run, i) > run->uses[i].stay;
+    return model == pool->model && !has_unsound && pool->doubted <= pool->wanted;
 }
 
 /* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */
@@ -223,14 +222,14 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
                        struct place_lacks *lacks)
 {
     const struct place_node *node = &run->input->nodes[i];
-    if (!node->usable || node->down || (run->retried != NULL && !is_worth_retry(run, i))) {
+    if (!node->usable || node->down || (run->search.retried != NULL && !is_worth_retry(run, i))) {
         return false;
     }
-    if (run->flees != PLACE_SOUND && node->fault >= run->flees) {
+    if (run->search.flees && !is_refuge(run, model, i)) {
         return false;
     }
-    if (run->within != 0 &&
-        ((run->within & ~place_node_rules(node, model)) != 0 || files_on(model, i) == PLACE_FILES_MISSING)) {
+    if (run->search.within != 0 &&
+        ((run->search.within & ~place_node_rules(node, model)) != 0 || files_on(model, i) == PLACE_FILES_MISSING)) {
         return false;
     }
     if (!place_has_labels(node, model)) {
@@ -240,7 +239,7 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
     if (!is_equipped(run, node, model)) {
         lacks->unequipped++;
         lacks->refuser =
-            lacks->refuser == NULL && run->server == NULL && has_program(node, model) ? node : lacks->refuser;
+            lacks->refuser == NULL && !run->search.is_attached && has_program(node, model) ? node : lacks->refuser;
         return false;
     }
     lacks->usable++;
@@ -257,7 +256,7 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
     if (free_bytes < place_stage_bytes(model)) {
         return false;
     }
-    const bool needs_devices = node->devices_count > 0 && run->server == NULL;
+    const bool needs_devices = node->devices_count > 0 && !run->search.is_attached;
     *devices = needs_devices ? place_pick_devices(run, i, model) : 0;
     if (needs_devices && *devices == 0) {
         lacks->devices = MAX_OF(lacks->devices, (unsigned)__builtin_popcountll(place_free_devices(run, i, model)));
@@ -265,7 +264,7 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
         lacks->engaged++;
         return false;
     }
-    if (node->held && place_count_of(run, model)->work > 0 && run->within == 0) {
+    if (node->held && run->search.pool->work > 0 && run->search.within == 0) {
         lacks->held++;
         return false;
     }
@@ -299,10 +298,10 @@ static bool choose_node(const struct place_run *run, const struct place_model *m
 static bool choose_held(struct place_run *run, const struct place_model *model, struct place_spot *out)
 {
     struct place_lacks lacks;
-    const struct place_count *count = place_count_of(run, model);
-    run->takes_held = count->work == 0 && (!count->rolls || model->is_waking);
-    const bool found = run->takes_held && choose_node(run, model, out, &lacks);
-    run->takes_held = false;
+    const struct place_pool *pool = run->search.pool;
+    run->search.takes_held = pool->work == 0 && (!pool->has_formers || model->is_waking);
+    const bool found = run->search.takes_held && choose_node(run, model, out, &lacks);
+    run->search.takes_held = false;
     return found;
 }
 
@@ -350,9 +349,9 @@ static void say_why(const struct place_run *run, const struct place_model *model
     }
     if (lacks->held > 0) {
         snprintf(reason, PLACE_REASON_MAX + 1, "%swaits for a node that keeps going down and is held out", which);
-    } else if (lacks->usable == 0 && lacks->unequipped > 0 && run->server != NULL) {
+    } else if (lacks->usable == 0 && lacks->unequipped > 0 && run->search.is_attached) {
         snprintf(reason, PLACE_REASON_MAX + 1, "no %snode may dial %s; give an agent, or `shoal up`, --engine-dial %s",
-                 lacks->unlabelled > 0 ? "matching " : "", run->server->authority, run->server->authority);
+                 lacks->unlabelled > 0 ? "matching " : "", run->search.server.authority, run->search.server.authority);
     } else if (lacks->refuser != NULL) {
         snprintf(reason, PLACE_REASON_MAX + 1, "%snode %s %s", lacks->usable > 0 ? "no other node has room, and " : "",
                  lacks->refuser->name, model->refusals[lacks->refuser->policy]);
@@ -385,7 +384,7 @@ static void say_why(const struct place_run *run, const struct place_model *model
     }
 }
 
-void place_take_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
+static void take_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
 {
     struct place_use *use = &run->uses[spot->node];
     use->bytes += place_stage_bytes(model);
@@ -394,7 +393,7 @@ void place_take_room(struct place_run *run, const struct place_spot *spot, const
     use->slots++;
 }
 
-void place_give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
+static void give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model)
 {
     struct place_use *use = &run->uses[spot->node];
     use->bytes -= place_stage_bytes(model);
@@ -403,15 +402,11 @@ void place_give_room(struct place_run *run, const struct place_spot *spot, const
     use->slots--;
 }
 
-void place_mark_node(struct place_run *run, uint32_t node, bool stays)
+void place_use_room(struct place_run *run, const struct place_spot *spots, const struct place_model *model, bool takes)
 {
-    struct place_use *use = &run->uses[node];
-    if (use->mark != run->mark) {
-        use->mark = run->mark;
-        use->copies = use->stay = 0;
+    for (uint32_t i = 0; i < place_stages(model); i++) {
+        (takes ? take_room : give_room)(run, &spots[i], model);
     }
-    use->copies++;
-    use->stay += stays;
 }
 
 /* Stages of one node become neighbours: the residual stream then leaves a node as rarely as it can. */
@@ -435,8 +430,8 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
 {
     const uint32_t stages = MIN_OF(place_stages(model), (uint32_t)PLACE_STAGES_MAX);
     uint32_t placed = 0;
+    place_mark_nodes(run, model);
     count_alike(run, model);
-    place_find_siblings(run, model);
     run->lacks_held = false;
     while (placed < stages) {
         struct place_lacks lacks;
@@ -449,12 +444,12 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
             break;
         }
         run->uses[spots[placed].node].in_chain = true;
-        place_take_room(run, &spots[placed++], model);
+        take_room(run, &spots[placed++], model);
     }
     for (uint32_t i = 0; i < placed; i++) {
         run->uses[spots[i].node].in_chain = false;
         if (placed < stages) {
-            place_give_room(run, &spots[i], model);
+            give_room(run, &spots[i], model);
         }
     }
     group_spots(spots, placed);

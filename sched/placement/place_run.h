@@ -1,8 +1,5 @@
-/* sched/placement/place_run: what the parts of sched/placement/place share: one call's look at nodes, models and replicas, and what is taken of
- * each node so far. place.c decides which replicas are placed, place_fate.c which go, place_nodes.c which node a stage gets, place_devices.c
- * which of its devices, place_spare.c whether
- * the loss of a node could be borne, place_roll.c how one version replaces another, place_yield.c who comes first and who
- * gives way, place_surplus.c which replicas are too many, place_rules.c what confined tenants need. Only they include this. */
+/* sched/placement/place_run: what the parts of sched/placement/place share during one call: the graded replicas, the needs, and what
+ * is taken of each node so far. Only they include this. */
 #ifndef SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
 #define SHOAL_SCHED_PLACEMENT_PLACE_RUN_H
 
@@ -28,62 +25,118 @@ struct place_use {
     uint32_t alike;        /* replicas of it on nodes with that value */
 };
 
-enum place_fate {
-    FATE_STAYS,
-    FATE_GOES, /* it makes way for a substitute */
-    FATE_LEAVES,
-    FATE_REMOVED
+/* The best first. */
+enum place_grade {
+    GRADE_SOUND,    /* it may stay, though it may be loading, failed or in maintenance */
+    GRADE_OUTDATED, /* a newer version has passed its trial */
+    GRADE_GOING,
+    GRADE_DOUBTED, /* it keeps crashing */
+    GRADE_UNREACHABLE,
+    GRADE_LOST,
+    GRADE_UNPLACED, /* only a name, which the next start takes */
+    GRADE_RETIRED,  /* No need holds these three. */
+    GRADE_LEAVING,
+    GRADE_GONE
 };
+
+/* For a need whose stand-in has that grade; GRADE_GONE: it has none. */
+extern const struct place_policy {
+    bool preempts;
+    bool needs_any_version; /* the stand-in's, if the wanted one fits nowhere */
+    bool is_casualty;       /* its replacement is paced, and never pending */
+    bool is_evidence;       /* of its node's fault */
+} place_policies[GRADE_GONE + 1];
+
+/* The old replicas whose room a new version may take. Each includes those before it. */
+enum place_roll { ROLL_NONE, ROLL_RETIRED, ROLL_UNUSED, ROLL_SERVING, ROLL_ANY /* even a rule's last one */ };
 
 /* Why a replica is wanted; the higher one gets room first. */
 enum place_claim { CLAIM_NONE /* its model rests */, CLAIM_BACKGROUND, CLAIM_FURTHER, CLAIM_FIRST, CLAIM_MINIMUM };
-
-/* What a replica's names mean, and what becomes of it. */
-struct place_seen {
-    const struct place_replica *replica;
-    const struct place_model *model;     /* NULL: it is gone */
-    const struct place_seen *substitute; /* NULL: none yet */
-    const struct place_seen *before;     /* whose substitute it is; NULL: nobody's */
-    uint32_t next;                       /* of the model's that hold, as an index + 1; 0: there is none */
-    uint32_t number;
-    uint64_t inside; /* the rules of its model that all its nodes are inside */
-    enum place_fate fate;
-    bool holds;
-    bool was_tried;                 /* this call has looked for another place for it */
-    bool is_coming;                 /* and has found one that is not free yet */
-    bool is_released;               /* its room counts as free while a place for another replica is looked for */
-    bool may_retry;                 /* other devices are there for it, so its failure is not final */
-    const struct place_model *heir; /* the model that waits for its room; NULL: none */
-    enum place_claim heir_claim;
-    uint64_t heir_us; /* until that one will have had its turn */
-};
-
-/* A model's replicas. */
-struct place_count {
-    uint32_t held; /* the first one that holds, as `next` */
-    uint32_t wanted;
-    bool restarts;      /* some replica restarts */
-    bool awaits_return; /* one of them may_return */
-    bool rolls;         /* it is taking the place of former versions */
-    uint32_t stay;
-    uint32_t serve;    /* replicas that serve and are not leaving */
-    uint32_t go;       /* replicas that must go and have no substitute */
-    uint32_t blocking; /* those of them that block a roll, and get none */
-    uint32_t run;      /* have a place, by this call or before */
-    uint32_t work;     /* … where they stay, and serve or are going to */
-    uint32_t keep;     /* … where they stay */
-    /* How far this call has come with those that run nowhere: */
-    uint32_t number, left, missing; /* the next one's; wanted ones from there on; those without a name yet */
-    uint64_t granted;               /* rules that they have found room inside */
-    uint32_t unplaced;              /* so far */
-    bool lacks_room;                /* a replica found no room, even by preemption */
-    bool has_yielded;               /* the counts are outdated: the next call goes on */
-};
 
 /* Where a stage goes. */
 struct place_spot {
     uint32_t node;
     uint64_t devices;
+};
+
+/* The first key that differs decides; higher is better. */
+struct place_worth {
+    int64_t keys[12];
+};
+
+/* A replica, as this call sees it. */
+struct place_seen {
+    const struct place_replica *replica;
+    const struct place_model *model; /* its version; NULL: that is gone */
+    struct place_pool *pool;
+    struct place_seen *sibling;             /* the model's next one by number, of any version */
+    struct place_seen *substitute, *before; /* its best one; whose it is */
+    struct place_spot *spots;
+    uint64_t inside; /* the rules of its model that all its nodes are inside */
+    uint32_t number;
+    enum place_grade grade;
+    bool is_placed; /* all its nodes and devices are there */
+    bool must_go, is_on_bad_device, is_on_blamed_node;
+    struct {
+        bool is_on, accepts_loss, is_over, is_forced;
+    } drain;
+    struct place_worth worth;
+    uint32_t holders; /* needs */
+    bool is_next;
+    bool is_released;              /* its room counts as free during a search */
+    bool may_retry;                /* other devices are there for it, so its failure is not final */
+    const struct place_pool *heir; /* waits for its room */
+    enum place_claim heir_claim;
+    uint64_t heir_us; /* until that one will have had its turn */
+};
+
+/* One of the replicas that a pool wants (a counted need), or a replica inside one of its rules. */
+struct place_need {
+    struct place_pool *pool;
+    uint64_t rule;               /* 0: it is counted */
+    struct place_seen *next;     /* sound or unplaced */
+    struct place_seen *stand_in; /* until that serves */
+    struct place_seen *stopgap;  /* an old stand-in's substitute of the same version */
+    struct bytes url;
+    enum place_claim claim;
+    bool owns_room;            /* that N+1 has kept or its roll has cleared, so it comes first */
+    bool flees;                /* it holds a faulty replica */
+    bool has_room, lacks_room; /* neither: it was not searched for */
+};
+
+/* Replicas that can meet the same needs: all of a model's, or during a trial those of one version. */
+struct place_pool {
+    const struct place_model *model; /* the version that it wants */
+    struct place_pool *current;      /* of the model's current version */
+    struct place_need *needs;        /* `wanted` counted ones, then one for each rule */
+    uint32_t wanted, needs_count;
+    uint32_t keep, serve;     /* replicas, by place_is_kept and place_works */
+    uint32_t work;            /* kept or just started, and not out */
+    uint32_t trusted, proven; /* kept on nodes without blame; of those, the working ones */
+    uint32_t doubted;
+    uint32_t coming;                    /* needs that have found room in this call */
+    uint64_t unmet, had, granted, full; /* rules without `next`; with any replica; where this call found room; none */
+    bool lacks_room;                    /* even by preemption, so lower needs don't try that */
+    bool has_yielded;                   /* its needs are outdated: the next call goes on */
+    /* Only of the current version: */
+    struct place_seen *first;
+    uint32_t number; /* of the last name that was tried */
+    bool has_formers, wants_room;
+};
+
+/* Over the replicas of all versions of the pool's model. */
+#define EACH_SEEN(seen, pool) for (struct place_seen *seen = (pool)->current->first; seen != NULL; seen = seen->sibling)
+
+/* The terms on which nodes are chosen for one replica. */
+struct place_search {
+    const struct place_pool *pool;
+    uint64_t within, preferred; /* rules that it must be inside; should be */
+    enum place_claim claim;     /* none: no other model gives way to it */
+    enum place_roll rolls;
+    bool flees, is_attached;
+    bool takes_held; /* devices that are held out */
+    struct server_url server;
+    const struct place_replica *retried; /* it is moved after failed starts */
 };
 
 struct place_spare;
@@ -94,22 +147,21 @@ struct place_run {
     struct map nodes, models, replicas; /* by name, to the input's, and to `seen` */
     struct place_use *uses;             /* per node */
     struct place_seen *seen;            /* per replica */
-    struct place_count *counts;         /* per model */
-    struct place_action *actions;
-    size_t actions_count;
-    size_t actions_max;
+    struct place_spot *spots;           /* of those */
+    struct place_seen **list;           /* scratch, as long as `seen` */
+    struct place_pool *pools;           /* per model */
+    struct place_need *needs;
+    size_t needs_count;
+    struct place_action *actions, overflow;
+    size_t actions_count, actions_max;
     size_t records, stages; /* that the state has, with this call's; what goes away makes room in the next one */
-    const struct server_url *server;     /* of the replica that is being placed; NULL: it is not attached */
-    size_t recoveries;                   /* with this call's */
-    bool lacks_held;                     /* the last place_choose failed, and a node that is held out has room */
-    const struct place_replica *retried; /* the replica that is moved after failed starts; else NULL */
-    enum place_fault flees;              /* if set, only nodes with a lesser fault may be chosen */
-    bool takes_held;                     /* devices that are held out may be picked */
-    uint32_t mark;                       /* place_use.mark of nodes that run the model that is being placed */
-    struct place_spare *spare;           /* NULL: no model keeps room */
-    struct place_yield *yield;           /* NULL: all models are equal, and nothing gives way */
-    uint64_t within, preferred;          /* rules that the replica that is being placed must be inside; should be */
-    enum place_claim claim;              /* of the replica that is being placed; none: nothing gives way to it */
+    size_t recoveries;      /* with this call's */
+    struct place_search search;
+    bool lacks_held; /* the last place_choose failed, and a node that is held out has room */
+    const struct place_model *marked;
+    uint32_t mark;             /* place_use.mark of nodes that run that version */
+    struct place_spare *spare; /* NULL: no model keeps room */
+    struct place_yield *yield; /* NULL: nothing can give way */
 };
 
 static inline const struct place_node *place_find_node(const struct place_run *run, const char *name)
@@ -120,11 +172,6 @@ static inline const struct place_node *place_find_node(const struct place_run *r
 static inline uint32_t place_position(const struct place_run *run, const struct place_node *node)
 {
     return (uint32_t)(node - run->input->nodes);
-}
-
-static inline struct place_count *place_count_of(const struct place_run *run, const struct place_model *model)
-{
-    return &run->counts[model - run->input->models];
 }
 
 static inline uint32_t place_stages(const struct place_model *model)
@@ -147,57 +194,90 @@ static inline struct bytes place_url(const struct place_replica *replica)
     return bytes_of_text(replica->url != NULL ? replica->url : "");
 }
 
+static inline int place_compare(uint64_t a, uint64_t b)
+{
+    return (a > b) - (a < b);
+}
+
+static inline const struct place_standing *place_standing(const struct place_pool *pool)
+{
+    return &pool->current->model->standing;
+}
+
+static inline bool place_is_changing(const struct place_pool *pool)
+{
+    return pool->current->has_formers || pool->model->on_trial;
+}
+
+static inline bool place_is_live(const struct place_seen *seen)
+{
+    return seen->grade < GRADE_RETIRED;
+}
+
+static inline bool place_is_kept(const struct place_seen *seen)
+{
+    return seen->grade == GRADE_SOUND && seen->is_next;
+}
+
+static inline bool place_works(const struct place_seen *seen)
+{
+    return seen->grade <= GRADE_GOING && seen->replica->serves;
+}
+
+static inline bool place_is_open(const struct place_need *need)
+{
+    return need->next == NULL || !need->next->is_placed;
+}
+
+/* Whether the stand-in appears as lost or faulty, so that its need takes no pending replica. */
+static inline bool place_shows_need(const struct place_seen *seen)
+{
+    return seen != NULL && place_policies[seen->grade].is_casualty && !seen->must_go &&
+           seen->model == seen->pool->model;
+}
+
 /* place.c */
-/* NULL: there is no room for further actions. */
-struct place_action *place_add_action(struct place_run *run, enum place_kind kind, const struct place_replica *replica);
-void place_note_wait(const struct place_run *run, const struct place_replica *replica, enum place_wait wait);
-/* Marks the nodes that run the model, or got it in this call, and no others. */
+/* `replica` may be NULL. Actions beyond the maximum are dropped. */
+struct place_action *place_act(struct place_run *run, enum place_kind kind, const struct place_model *model,
+                               const struct place_replica *replica);
+void place_fill_put(struct place_run *run, struct place_action *put, const struct place_model *model,
+                    const struct place_spot *spots);
+/* If it `retires`, it finishes its streams first. Otherwise they move. */
+void place_stop(struct place_run *run, struct place_seen *seen, bool retires);
+/* Marks the nodes that run the version, or got it in this call, and no others. */
 void place_mark_nodes(struct place_run *run, const struct place_model *model);
-/* Finds places for all stages, whose room is then taken. `replica` is NULL for a new one. */
-bool place_find_room(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
-                     struct bytes url, struct place_spot *spots, char *reason);
-/* Whether the replica, which has no place, would find one if those of its model's former versions were gone: all of them,
- * those that don't serve, or those that are not making room already. */
-enum place_gone { GONE_ALL, GONE_IDLE, GONE_ACTIVE };
-bool place_would_fit(const struct place_input *input, const struct place_replica *replica, enum place_gone gone,
-                     struct place_spot spots[PLACE_STAGES_MAX], char *reason);
+void place_mark_spots(struct place_run *run, const struct place_spot *spots, const struct place_model *model,
+                      bool stays);
 
-/* place_fate.c */
-enum place_fate place_fate_of(const struct place_run *run, const struct place_seen *seen);
-bool place_has_substitute(const struct place_seen *seen);
-void place_dismiss(struct place_run *run, struct place_seen *seen);
-void place_dismiss_replaced(struct place_run *run);
+/* place_grade.c */
+void place_locate(const struct place_run *run, struct place_seen *seen); /* fills in what follows from its nodes */
+enum place_grade place_grade_of(const struct place_seen *seen);
+bool place_has_wanted_url(const struct place_seen *seen); /* or neither it nor its model has any */
 
-/* place_surplus.c */
-void place_dismiss_surplus(struct place_run *run, const struct place_model *model);
+/* place_needs.c */
+uint32_t place_wanted(const struct place_pool *pool);
+void place_match(const struct place_run *run, struct place_pool *pool);
 
-/* place_rules.c. Sets of the model's rules: those that a node or a replica is inside, */
+/* place_search.c */
+void place_search_all(struct place_run *run);
+
+/* place_rules.c */
 uint64_t place_node_rules(const struct place_node *node, const struct place_model *model);
-uint64_t place_replica_rules(const struct place_run *run, const struct place_replica *replica,
-                             const struct place_model *model);
-/* in which it is the only one of its version that stays, or the only one of any version that serves, */
-uint64_t place_needed_for(const struct place_run *run, const struct place_seen *seen);
-uint64_t place_serves_alone(const struct place_run *run, const struct place_seen *seen);
-/* and in which the version could have a replica, and has none. */
-uint64_t place_unmet_rules(const struct place_run *run, const struct place_model *model);
-/* Whether it must serve on, until another replica inside its rule does. */
-bool place_awaits_relief(const struct place_run *run, const struct place_seen *seen);
-/* It would go only for its crashes, which a request may have caused, and a rule would lose its last replica. */
-bool place_is_last_resort(const struct place_run *run, const struct place_seen *seen);
-/* As place_find_room, inside an unmet rule `among` these, and `also` inside those. If it finds room, run->claim is the one that got it. */
-bool place_find_inside(struct place_run *run, const struct place_model *model, const struct place_replica *replica,
-                       uint64_t among, uint64_t also, struct place_spot *spots, char *reason);
-/* Whether a rule is unmet although the model has all its replicas; then, room for one that makes another surplus. */
-bool place_may_move(const struct place_run *run, const struct place_model *model);
-bool place_find_move(struct place_run *run, const struct place_model *model, struct place_spot *spots, char *reason);
+/* The replica's rules in which no other of its pool `counts`. */
+uint64_t place_alone_in(const struct place_seen *seen, bool (*counts)(const struct place_seen *));
 void place_tell_covered(const struct place_run *run);
-struct place_reach place_reach_of(const struct place_run *run, const struct place_model *model);
+struct place_reach place_reach_of(const struct place_run *run, const struct place_pool *pool);
 
 /* place_roll.c */
-/* Whether this old replica must go, and stays only for confined tenants that the new version can't serve yet. */
-bool place_roll_is_blocked_by(const struct place_run *run, const struct place_seen *seen);
-void place_roll_count(struct place_run *run); /* what each version wants */
-void place_roll_step(struct place_run *run);  /* after all other actions */
+enum place_roll place_roll_allowance(const struct place_run *run, const struct place_pool *pool);
+enum place_roll place_roll_cost(const struct place_seen *old); /* the allowance that its room takes */
+void place_roll_evict(struct place_run *run, struct place_seen *old);
+uint32_t place_roll_cleared(const struct place_pool *pool); /* retired replicas that this call has stopped */
+bool place_has_successor(const struct place_seen *old);     /* a new replica serves on its node, or from its server */
+/* Whether it only stands in for a replica that the model has no node for, in either version. */
+bool place_roll_is_done_with(const struct place_run *run, const struct place_seen *old);
+bool place_roll_has_finished(const struct place_seen *retired);
+void place_roll_judge(struct place_run *run, const struct place_pool *pool); /* its trial, after all searches */
 
 /* place_devices.c */
 uint64_t place_rank_bytes(const struct place_model *model); /* of a device */
@@ -208,8 +288,6 @@ uint64_t place_pick_devices(const struct place_run *run, size_t node, const stru
 /* Lower is better: the node's pick is shared already; it is empty; other processes use it. */
 int place_devices_cost(const struct place_run *run, size_t node, const struct place_model *model);
 void place_use_devices(struct place_use *use, uint64_t devices, const struct place_model *model, bool takes);
-void place_find_siblings(struct place_run *run, const struct place_model *model);
-bool place_is_on_bad_device(const struct place_run *run, const struct place_seen *seen);
 /* Moves one replica that is starting to other devices. True: the counts are outdated, and the next call goes on. */
 bool place_retry_one(struct place_run *run);
 
@@ -219,26 +297,23 @@ bool place_has_kind(const struct place_node *node, const struct place_model *mod
 uint64_t place_free_bytes(const struct place_run *run, size_t node);
 /* Replicas of one model that the node may run. */
 uint32_t place_copies_max(const struct place_node *node);
-void place_take_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model);
-void place_give_room(struct place_run *run, const struct place_spot *spot, const struct place_model *model);
-/* Another replica of the model that is being placed runs there. */
-void place_mark_node(struct place_run *run, uint32_t node, bool stays);
+void place_use_room(struct place_run *run, const struct place_spot *spots, const struct place_model *model, bool takes);
 /* Whether the node, as it is now, has room for a stage. */
 bool place_fits(const struct place_run *run, const struct place_model *model, uint32_t node);
-/* Above 0: removing `a` does more towards switching a node off than removing `b`. */
-int place_compare_savings(const struct place_run *run, const struct place_seen *a, const struct place_seen *b);
 /* Places for all stages, whose room is then taken; false with the reason, and nothing taken. */
 bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
                   char *reason);
 
 /* place_yield.c */
+void place_count(struct place_run *run, const struct place_seen *seen,
+                 bool is_there); /* on its nodes, and in its pool */
 void place_yield_open(struct place_run *run);
 void place_yield_close(struct place_run *run);
-/* The model that is granted room at this position, among those with the same claim. */
-const struct place_model *place_model_at(const struct place_run *run, size_t position);
+int place_compare_standings(const struct place_standing *a,
+                            const struct place_standing *b); /* above 0: `a` is higher */
 /* Of the replica that the model would have in addition to `others`. */
-enum place_claim place_claim_of(const struct place_model *model, uint32_t others);
-/* Releases the room of replicas that give way to run->claim, so that one node fits a stage. False: none would. */
+enum place_claim place_claim_of(const struct place_pool *pool, uint32_t others);
+/* Releases the room of replicas that give way to the search, so that one node fits a stage. False: none would. */
 bool place_yield_clear(struct place_run *run, const struct place_model *model);
 uint64_t place_yield_delay_us(const struct place_run *run); /* until all of those have had their turn */
 /* If none would: replaces the reason where a rolling change or clients are in the way, and not the size of the nodes. */
@@ -247,8 +322,8 @@ void place_yield_explain(struct place_run *run, const struct place_model *model,
 void place_yield_cancel(struct place_run *run);
 /* or these spots were taken: replicas give way, and nodes are woken. Returns how long until the spots are free, with the
  * reason; until then they are kept from others. 0: they are free. */
-uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const char *replica,
-                            const struct place_spot *spots, char *reason);
+uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
+                            char *reason);
 
 /* place_spare.c */
 void place_spare_open(struct place_run *run); /* once all that holds has its room */

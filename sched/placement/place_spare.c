@@ -160,14 +160,9 @@ void place_spare_open(struct place_run *run)
     }
     for (i = 0; i < input->replicas_count; i++) {
         const struct place_seen *seen = &run->seen[i];
-        struct place_spot spots[PLACE_STAGES_MAX];
-        if (seen->fate != FATE_STAYS || !seen->holds || !seen->model->keeps_room) {
-            continue;
+        if (place_is_kept(seen) && seen->model->keeps_room) {
+            add(run, seen->model, seen->replica->name, seen->spots, seen->replica->nodes_count);
         }
-        for (uint32_t stage = 0; stage < seen->replica->nodes_count; stage++) {
-            spots[stage].node = place_position(run, place_find_node(run, seen->replica->nodes[stage]));
-        }
-        add(run, seen->model, seen->replica->name, spots, seen->replica->nodes_count);
     }
     (void)look(run, true);
 }

@@ -1,4 +1,4 @@
-/* sched/placement/place_yield.c: who gets room first, and who gives way (preemption).
+/* sched/placement/place_yield.c: who gives way to a search that finds no free room (preemption).
  *
  * A replica's rank is its claim, then its model's priority, then its last use. One that fits nowhere takes the room of lower
  * ones: on the node where the highest of them is lowest, and of no more than it needs. With an equal claim and priority,
@@ -10,22 +10,23 @@
  *
  * A further replica leaves at once, and its streams move to the others. A model's last one has to finish its requests, so the
  * model goes to rest. Whoever waits for that, for the end of a turn or for a node to boot, is pending; each call finds the same
- * room again and keeps lower ranks out of it, so nothing has to be remembered. Models in a rolling change never give way. */
+ * room again and keeps lower ranks out of it, so nothing has to be remembered. 
+ *
+ * A model in a rolling change gives way only to its own new version, which takes that room before any other. */
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/mem.h"
 #include "sched/placement/place_run.h"
 
 enum { FINISH_US = 1000000 /* a guess of how long a resting model's last requests take */ };
-enum { VICTIMS_MAX = PLACE_STAGES_MAX * PLACE_NODE_REPLICAS_MAX };
 
 /* A replica that could give way. */
 struct victim {
     struct place_seen *seen;
     const struct place_standing *standing; /* of its model, or of its heir */
     enum place_claim claim;
-    uint64_t delay_us; /* before it has to */
+    uint64_t delay_us;    /* before it has to */
+    enum place_roll cost; /* none: it is another model's */
 };
 
 struct stage {
@@ -34,62 +35,34 @@ struct stage {
 };
 
 struct place_yield {
-    const struct place_model **order;
     struct stage *stages;
-    uint32_t *first;                    /* per node, as `next` */
-    struct victim victims[VICTIMS_MAX]; /* whose room is released */
+    uint32_t *first;        /* per node, as `next` */
+    struct victim *victims; /* whose room is released */
     size_t victims_count;
     bool ignores_changes; /* as if all rolling changes were over, to explain a lack of room */
 };
 
 /* ---- the order --------------------------------------------------------------------------------------------------- */
 
-static int compare_numbers(uint64_t a, uint64_t b)
+int place_compare_standings(const struct place_standing *a, const struct place_standing *b)
 {
-    return (a > b) - (a < b);
+    return a->priority != b->priority ? place_compare(a->priority, b->priority)
+                                      : place_compare(b->unused_us, a->unused_us);
 }
 
-/* Above 0: `a` is the higher one. */
-static int compare_standings(const struct place_standing *a, const struct place_standing *b)
+enum place_claim place_claim_of(const struct place_pool *pool, uint32_t others)
 {
-    return a->priority != b->priority ? compare_numbers(a->priority, b->priority)
-                                      : compare_numbers(b->unused_us, a->unused_us);
-}
-
-static int compare_models(const void *left, const void *right)
-{
-    const struct place_model *a = *(const struct place_model *const *)left;
-    const struct place_model *b = *(const struct place_model *const *)right;
-    const int order = compare_standings(&b->standing, &a->standing);
-    return order != 0                               ? order
-           : a->standing.woken != b->standing.woken ? compare_numbers(a->standing.woken, b->standing.woken)
-                                                    : (a > b) - (a < b);
-}
-
-enum place_claim place_claim_of(const struct place_model *model, uint32_t others)
-{
-    const struct place_standing *standing = &model->standing;
-    return standing->rests                                           ? CLAIM_NONE
-           : !standing->has_range || others < standing->replicas_min ? CLAIM_MINIMUM
-           : standing->is_background                                 ? CLAIM_BACKGROUND
-           : others == 0                                             ? CLAIM_FIRST
-                                                                     : CLAIM_FURTHER;
-}
-
-const struct place_model *place_model_at(const struct place_run *run, size_t position)
-{
-    return run->yield != NULL ? run->yield->order[position] : &run->input->models[position];
-}
-
-static bool is_changing(const struct place_run *run, const struct place_model *model)
-{
-    return model->is_former || model->on_trial || place_count_of(run, model)->rolls;
-}
-
-static struct place_spot spot_of(const struct place_run *run, const struct place_seen *seen, uint32_t stage)
-{
-    return (struct place_spot){.node = place_position(run, place_find_node(run, seen->replica->nodes[stage])),
-                               .devices = seen->replica->devices[stage]};
+    const struct place_standing *standing = place_standing(pool);
+    if (standing->rests) {
+        return CLAIM_NONE;
+    }
+    if (!standing->has_range || others < standing->replicas_min) {
+        return CLAIM_MINIMUM;
+    }
+    if (standing->is_background) {
+        return CLAIM_BACKGROUND;
+    }
+    return others == 0 ? CLAIM_FIRST : CLAIM_FURTHER;
 }
 
 void place_yield_open(struct place_run *run)
@@ -98,24 +71,19 @@ void place_yield_open(struct place_run *run)
     bool differ = false;
     for (size_t i = 0; i < input->models_count; i++) {
         const struct place_standing *standing = &input->models[i].standing;
-        differ = differ || standing->has_range || standing->priority > 0 || standing->rests;
+        differ |= standing->has_range || standing->priority > 0 || standing->rests || input->models[i].is_former;
     }
     if (!differ) {
         return;
     }
     struct place_yield *yield = run->yield = mem_new(struct place_yield);
-    yield->order = mem_new_array(const struct place_model *, input->models_count);
-    for (size_t i = 0; i < input->models_count; i++) {
-        yield->order[i] = &input->models[i];
-    }
-    qsort((void *)yield->order, input->models_count, sizeof(const struct place_model *), compare_models);
+    yield->victims = mem_new_array(struct victim, input->replicas_count);
     yield->stages = mem_new_array(struct stage, run->stages);
     yield->first = mem_new_array(uint32_t, input->nodes_count);
     for (uint32_t i = 0, count = 0; i < input->replicas_count; i++) {
         struct place_seen *seen = &run->seen[i];
-        for (uint32_t stage = 0; seen->fate == FATE_STAYS && seen->holds && stage < seen->replica->nodes_count;
-             stage++) {
-            uint32_t *first = &yield->first[spot_of(run, seen, stage).node];
+        for (uint32_t stage = 0; seen->is_placed && stage < seen->replica->nodes_count; stage++) {
+            uint32_t *first = &yield->first[seen->spots[stage].node];
             yield->stages[count++] = (struct stage){.seen = seen, .next = *first};
             *first = count;
         }
@@ -125,7 +93,7 @@ void place_yield_open(struct place_run *run)
 void place_yield_close(struct place_run *run)
 {
     if (run->yield != NULL) {
-        mem_free((void *)run->yield->order);
+        mem_free(run->yield->victims);
         mem_free(run->yield->stages);
         mem_free(run->yield->first);
         mem_free(run->yield);
@@ -134,23 +102,37 @@ void place_yield_close(struct place_run *run)
 
 /* ---- who would give way ------------------------------------------------------------------------------------------ */
 
-/* A model's replicas are alike: whichever goes is the one that it would have got last. Those that serve count first. */
-static struct victim victim_of(const struct place_run *run, struct place_seen *seen, const struct place_model *model)
+/* A replica on a blamed node may fail soon, so it does not lower the rank of the others. */
+static bool is_trusted(const struct place_seen *seen)
 {
-    if (seen->heir != NULL) {
-        return (struct victim){seen, &seen->heir->standing, seen->heir_claim, seen->heir_us};
+    return place_is_kept(seen) && !seen->is_on_blamed_node;
+}
+
+static bool is_proven(const struct place_seen *seen)
+{
+    return is_trusted(seen) && place_works(seen);
+}
+
+/* A model's replicas are alike: whichever goes is the one that it would have got last. Its claim is never below that of the need
+ * which it would leave open, so two models can't preempt each other in turn. */
+static struct victim victim_of(const struct place_run *run, struct place_seen *seen)
+{
+    const struct place_pool *pool = seen->pool;
+    const struct place_standing *standing = place_standing(pool);
+    if (pool->current == run->search.pool->current) {
+        return (struct victim){seen, standing, .cost = place_roll_cost(seen)};
     }
-    const struct place_count *count = place_count_of(run, seen->model);
-    const struct place_model *current =
-        seen->model->is_former ? map_get(&run->models, bytes_of_text(seen->model->name)) : seen->model;
-    const struct place_standing *standing = &current->standing;
-    const uint32_t others = (seen->replica->serves ? count->serve : count->keep) - 1;
-    const bool is_needed =
-        (place_needed_for(run, seen) | place_serves_alone(run, seen)) != 0; /* by a confined tenant */
-    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(current, is_needed ? 0 : others);
-    const bool is_equal = claim == run->claim && standing->priority == model->standing.priority;
-    const uint64_t own_us = is_needed && seen->replica->epoch == standing->newest_epoch ? standing->newest_stays_us : 0;
-    return (struct victim){seen, standing, claim, is_equal ? MAX_OF(standing->stays_us, own_us) : 0};
+    if (seen->heir != NULL) {
+        return (struct victim){seen, place_standing(seen->heir), seen->heir_claim, seen->heir_us, ROLL_NONE};
+    }
+    const uint32_t others = seen->replica->serves ? pool->proven - is_proven(seen) : pool->trusted - is_trusted(seen);
+    const bool is_needed = place_alone_in(seen, seen->replica->serves ? is_proven : is_trusted) != 0;
+    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(pool, is_needed ? 0 : others);
+    const bool is_equal =
+        claim == run->search.claim && standing->priority == place_standing(run->search.pool)->priority;
+    const bool has_own_turn = (is_needed || seen->before != NULL) && seen->replica->epoch == standing->newest_epoch;
+    const uint64_t own_us = has_own_turn ? standing->newest_stays_us : 0;
+    return (struct victim){seen, standing, claim, is_equal ? MAX_OF(standing->stays_us, own_us) : 0, ROLL_NONE};
 }
 
 static bool is_below(const struct victim *victim, enum place_claim claim, const struct place_standing *standing)
@@ -161,33 +143,58 @@ static bool is_below(const struct victim *victim, enum place_claim claim, const 
     if (victim->claim != claim) {
         return victim->claim < claim;
     }
-    return claim == CLAIM_FIRST || claim == CLAIM_BACKGROUND ? compare_standings(victim->standing, standing) <= 0
+    return claim == CLAIM_FIRST || claim == CLAIM_BACKGROUND ? place_compare_standings(victim->standing, standing) <= 0
                                                              : victim->standing->priority < standing->priority;
+}
+
+static bool gives_way(const struct place_run *run, const struct victim *victim, uint32_t node)
+{
+    const struct place_search *search = &run->search;
+    if (victim->cost != ROLL_NONE) {
+        return victim->seen->model->is_former && victim->cost <= search->rolls;
+    }
+    if (search->claim == CLAIM_NONE || (place_is_changing(victim->seen->pool) && !run->yield->ignores_changes)) {
+        return false;
+    }
+    if (run->input->nodes[node].fault == PLACE_UNREACHABLE) {
+        return false; /* its room is of no use */
+    }
+    return is_below(victim, search->claim, place_standing(search->pool));
 }
 
 /* Below 0: `a` gives way before `b`. */
 static int compare_victims(const struct victim *a, const struct victim *b)
 {
+    if (a->cost != ROLL_NONE && b->cost != ROLL_NONE) {
+        return a->cost != b->cost ? place_compare(a->cost, b->cost) : place_compare(a->seen->number, b->seen->number);
+    }
     if (a->delay_us != b->delay_us) {
-        return compare_numbers(a->delay_us, b->delay_us);
+        return place_compare(a->delay_us, b->delay_us);
     }
     if (a->claim != b->claim) {
-        return compare_numbers(a->claim, b->claim);
+        return place_compare(a->claim, b->claim);
     }
-    const int order = compare_standings(a->standing, b->standing);
+    const int order = place_compare_standings(a->standing, b->standing);
     const int serves = a->seen->replica->serves - b->seen->replica->serves;
-    return order != 0 ? order : serves != 0 ? serves : compare_numbers(b->seen->number, a->seen->number);
+    return order != 0 ? order : serves != 0 ? serves : place_compare(b->seen->number, a->seen->number);
+}
+
+void place_count(struct place_run *run, const struct place_seen *seen, bool is_there)
+{
+    struct place_pool *pool = seen->pool;
+    const int step = is_there ? 1 : -1;
+    place_use_room(run, seen->spots, seen->model, is_there);
+    pool->keep += step * place_is_kept(seen);
+    pool->work += step * (place_is_kept(seen) && !seen->replica->is_out);
+    pool->serve += step * place_works(seen);
+    pool->trusted += step * is_trusted(seen);
+    pool->proven += step * is_proven(seen);
+    pool->doubted += step * (seen->grade == GRADE_DOUBTED);
 }
 
 static void set_released(struct place_run *run, struct place_seen *seen, bool is_released)
 {
-    struct place_count *count = place_count_of(run, seen->model);
-    for (uint32_t stage = 0; stage < seen->replica->nodes_count; stage++) {
-        const struct place_spot spot = spot_of(run, seen, stage);
-        (is_released ? place_give_room : place_take_room)(run, &spot, seen->model);
-    }
-    count->keep = is_released ? count->keep - 1 : count->keep + 1;
-    count->serve = is_released ? count->serve - seen->replica->serves : count->serve + seen->replica->serves;
+    place_count(run, seen, !is_released);
     seen->is_released = is_released;
 }
 
@@ -200,23 +207,21 @@ static void keep_from(struct place_run *run, size_t count)
 }
 
 /* Releases the node's lowest replica. False: none is below the claim. */
-static bool release_lowest(struct place_run *run, const struct place_model *model, uint32_t node)
+static bool release_lowest(struct place_run *run, uint32_t node)
 {
     struct place_yield *yield = run->yield;
     struct victim lowest = {0};
     for (uint32_t at = yield->first[node]; at != 0; at = yield->stages[at - 1].next) {
         struct place_seen *seen = yield->stages[at - 1].seen;
-        if (seen->is_released || seen->fate != FATE_STAYS || seen->model == model || seen->heir == model ||
-            (is_changing(run, seen->model) && !yield->ignores_changes)) {
+        if (seen->is_released || seen->grade >= GRADE_LEAVING || seen->heir == run->search.pool) {
             continue;
         }
-        const struct victim victim = victim_of(run, seen, model);
-        if (is_below(&victim, run->claim, &model->standing) &&
-            (lowest.seen == NULL || compare_victims(&victim, &lowest) < 0)) {
+        const struct victim victim = victim_of(run, seen);
+        if (gives_way(run, &victim, node) && (lowest.seen == NULL || compare_victims(&victim, &lowest) < 0)) {
             lowest = victim;
         }
     }
-    if (lowest.seen == NULL || yield->victims_count == VICTIMS_MAX) {
+    if (lowest.seen == NULL) {
         return false;
     }
     set_released(run, lowest.seen, true);
@@ -231,7 +236,7 @@ static bool clear_node(struct place_run *run, const struct place_model *model, u
     struct place_yield *yield = run->yield;
     const size_t before = yield->victims_count;
     while (!place_fits(run, model, node)) {
-        if (!release_lowest(run, model, node)) {
+        if (!release_lowest(run, node)) {
             keep_from(run, before);
             return false;
         }
@@ -250,10 +255,16 @@ static bool clear_node(struct place_run *run, const struct place_model *model, u
     return yield->victims_count > before;
 }
 
+static int flaws_of(const struct place_run *run, const struct place_model *model, uint32_t node)
+{
+    return 2 * (int)run->input->nodes[node].fault +
+           (model->files != NULL && model->files[node] >= PLACE_FILES_LACK_ROOM);
+}
+
 bool place_yield_clear(struct place_run *run, const struct place_model *model)
 {
     struct place_yield *yield = run->yield;
-    if (yield == NULL || run->claim == CLAIM_NONE || run->input->only_adds) {
+    if (yield == NULL || (run->search.claim == CLAIM_NONE && run->search.rolls == ROLL_NONE) || run->input->only_adds) {
         return false;
     }
     const size_t before = yield->victims_count;
@@ -265,7 +276,8 @@ bool place_yield_clear(struct place_run *run, const struct place_model *model)
             continue;
         }
         const struct victim *highest = &yield->victims[yield->victims_count - 1];
-        const int order = best.seen != NULL ? compare_victims(highest, &best) : -1;
+        int order = best.seen != NULL ? flaws_of(run, model, node) - flaws_of(run, model, best_node) : -1;
+        order = order != 0 ? order : compare_victims(highest, &best);
         if (order < 0 || (order == 0 && yield->victims_count < best_count)) {
             best = *highest;
             best_count = yield->victims_count;
@@ -279,13 +291,13 @@ bool place_yield_clear(struct place_run *run, const struct place_model *model)
 void place_yield_explain(struct place_run *run, const struct place_model *model, char *reason)
 {
     struct place_yield *yield = run->yield;
-    const enum place_claim claim = run->claim;
-    if (yield == NULL || model->on_trial) {
+    const enum place_claim claim = run->search.claim;
+    if (yield == NULL || claim == CLAIM_NONE || model->on_trial) {
         return;
     }
     const size_t before = yield->victims_count;
     yield->ignores_changes = true;
-    run->claim = claim == CLAIM_BACKGROUND ? CLAIM_FIRST : claim;
+    run->search.claim = claim == CLAIM_BACKGROUND ? CLAIM_FIRST : claim;
     (void)place_yield_clear(run, model);
     for (size_t i = before; i < yield->victims_count; i++) {
         const struct place_model *other = yield->victims[i].seen->model;
@@ -297,7 +309,7 @@ void place_yield_explain(struct place_run *run, const struct place_model *model,
                 other->name, other->name, other->name);
             break;
         }
-        if (is_changing(run, other)) {
+        if (place_is_changing(yield->victims[i].seen->pool)) {
             snprintf(reason, PLACE_REASON_MAX + 1, "waits for %s to finish changing to a new version", other->name);
         } else if (claim == CLAIM_BACKGROUND) {
             snprintf(reason, PLACE_REASON_MAX + 1,
@@ -307,7 +319,7 @@ void place_yield_explain(struct place_run *run, const struct place_model *model,
     }
     keep_from(run, before);
     yield->ignores_changes = false;
-    run->claim = claim;
+    run->search.claim = claim;
 }
 
 uint64_t place_yield_delay_us(const struct place_run *run)
@@ -328,10 +340,9 @@ void place_yield_cancel(struct place_run *run)
 
 /* ---- giving way -------------------------------------------------------------------------------------------------- */
 
-static uint64_t wake_nodes(struct place_run *run, const struct place_model *model, const char *name,
-                           const struct place_spot *spots, char *reason)
+static uint64_t wake_nodes(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
+                           char *reason)
 {
-    const struct place_replica replica = {.name = name, .model = model->name, .version = model->version};
     uint64_t wait_us = 0;
     for (uint32_t i = 0; i < place_stages(model); i++) {
         const struct place_node *node = &run->input->nodes[spots[i].node];
@@ -339,9 +350,8 @@ static uint64_t wake_nodes(struct place_run *run, const struct place_model *mode
         if (node->sleep == PLACE_AWAKE) {
             continue;
         }
-        struct place_action *action =
-            node->sleep >= PLACE_ASLEEP && !use->is_woken ? place_add_action(run, PLACE_WAKE, &replica) : NULL;
-        if (action != NULL) {
+        if (node->sleep >= PLACE_ASLEEP && !use->is_woken) {
+            struct place_action *action = place_act(run, PLACE_WAKE, model, NULL);
             snprintf(action->nodes[0], sizeof(action->nodes[0]), "%s", node->name);
         }
         use->is_woken = true;
@@ -351,25 +361,27 @@ static uint64_t wake_nodes(struct place_run *run, const struct place_model *mode
     return wait_us;
 }
 
-/* Tells the victim's model. True: its room is free from now on. */
-static bool displace(struct place_run *run, struct place_seen *seen, const struct place_model *model)
+/* True: its room is free from now on. */
+static bool displace(struct place_run *run, const struct victim *victim, const struct place_model *model)
 {
-    struct place_count *count = place_count_of(run, seen->model);
-    if (seen->model->standing.rests) {
-        return false;
-    }
-    const bool is_last = (seen->replica->serves ? count->serve : count->keep) == 1;
-    struct place_action *action = place_add_action(run, is_last ? PLACE_REST : PLACE_YIELD, seen->replica);
-    if (action != NULL) {
+    struct place_seen *seen = victim->seen;
+    struct place_pool *pool = seen->pool;
+    set_released(run, seen, true);
+    pool->has_yielded |= pool != run->search.pool;
+    if (victim->cost != ROLL_NONE) {
+        place_roll_evict(run, seen);
+    } else if (!place_standing(pool)->rests) {
+        const bool is_last = pool->serve == 0 && (place_works(seen) || pool->keep == 0);
+        struct place_action *action = place_act(run, is_last ? PLACE_REST : PLACE_YIELD, seen->model, seen->replica);
         snprintf(action->reason, sizeof(action->reason), "%s", model->name);
+        if (!is_last) {
+            place_stop(run, seen, false);
+        }
     }
-    count->has_yielded = true;
-    if (!is_last) {
-        set_released(run, seen, true);
-        count->serve += seen->replica->serves; /* place_dismiss counts it */
-        place_dismiss(run, seen);
+    if (seen->grade < GRADE_LEAVING) {
+        set_released(run, seen, false);
     }
-    return !is_last;
+    return seen->is_released;
 }
 
 /* Reserves the free part of the spots. The rest stays counted as the victims' room. */
@@ -387,10 +399,10 @@ static void reserve(struct place_run *run, const struct place_model *model, cons
     }
 }
 
-uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const char *replica,
-                            const struct place_spot *spots, char *reason)
+uint64_t place_yield_commit(struct place_run *run, const struct place_model *model, const struct place_spot *spots,
+                            char *reason)
 {
-    uint64_t wait_us = wake_nodes(run, model, replica, spots, reason), bytes_after[PLACE_STAGES_MAX];
+    uint64_t wait_us = wake_nodes(run, model, spots, reason), bytes_after[PLACE_STAGES_MAX];
     const size_t count = run->yield != NULL ? run->yield->victims_count : 0;
     if (count == 0) {
         return wait_us;
@@ -404,14 +416,15 @@ uint64_t place_yield_commit(struct place_run *run, const struct place_model *mod
     const bool is_due = wait_us == 0; /* nobody gives way before all have to */
     for (size_t i = 0; i < count; i++) {
         struct place_seen *seen = victims[i].seen;
-        if (!is_due || !displace(run, seen, model)) {
+        if (!is_due || !displace(run, &victims[i], model)) {
+            const char *holder = (seen->heir != NULL ? seen->heir : seen->pool)->model->name;
             wait_us = MAX_OF(wait_us, (uint64_t)FINISH_US);
             snprintf(reason, PLACE_REASON_MAX + 1, "waits for %s to give way",
-                     (seen->heir != NULL ? seen->heir : seen->model)->name);
-            seen->heir = model;
-            seen->heir_claim = run->claim;
-            seen->heir_us = wait_us + model->standing.turn_us;
+                     victims[i].cost != ROLL_NONE ? "an old replica" : holder);
         }
+        seen->heir = run->search.pool;
+        seen->heir_claim = run->search.claim;
+        seen->heir_us = wait_us + model->standing.turn_us;
     }
     reserve(run, model, spots, bytes_after);
     return wait_us;

@@ -49,6 +49,6 @@ endforeach()
 shoal_program(place-check SOURCES check/main.c check/world.c check/invariants.c LIBS shoal_sched)
 add_dependencies(unit_quick place-check)
 add_test(NAME placement.two_events COMMAND place-check 2)
-# Known failures: the digest covers exactly which histories break which invariants.
-set_tests_properties(placement.two_events PROPERTIES TIMEOUT 240
-    PASS_REGULAR_EXPRESSION "2250 of 107440 histories fail .digest efdf64f0")
+add_test(NAME placement.three_events COMMAND place-check 3)
+set_tests_properties(placement.two_events PROPERTIES TIMEOUT 240)
+set_tests_properties(placement.three_events PROPERTIES LABELS long TIMEOUT 1200)

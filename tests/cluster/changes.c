@@ -237,10 +237,13 @@ static const char *what_is_under_way(enum proto_replica_state blocked)
     }
     CLUSTER_EACH (fsm_model, model, state->models) {
         const struct fsm_model *host = fsm_model(state, fsm_host(state, model->name));
+        /* An adapter waits for its base, and no trial is withdrawn for lack of room just after the loss of a rack. */
+        const bool may_await_node =
+            host != model || (faults.rack_us != 0 && os.now_us - faults.rack_us < 300 * OS_SECOND);
         bool names_cause = false;
         CLUSTER_EACH (fsm_replica, replica, state->replicas) {
             names_cause |= host != NULL && strcmp(replica->model, host->name) == 0 &&
-                           (replica->state == PROTO_REPLICA_PENDING || replica->state == blocked) &&
+                           (replica->state == PROTO_REPLICA_PENDING || (may_await_node && replica->state == blocked)) &&
                            replica->version == host->spec->version && replica->reason[0] != '\0';
         }
         if (model->spec->on_trial && !names_cause) {

@@ -22,6 +22,8 @@ bool placement_runs_on(const char *name, const char *model);
 bool placement_answers_to(const struct fsm_model *model, const char *name);
 bool placement_is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model);
 bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model); /* if it works */
+void oracles_check_settles(void);                                                                /* at each look */
+void oracles_check_fills(void); /* after the last calm */
 
 /* engines.c: what the machine knows of engines. */
 enum engines_offer { ENGINES_NONE, ENGINES_BUSY, ENGINES_FREE };

@@ -6,7 +6,7 @@
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
-enum { MOVE_S = 60 };
+enum { MOVE_S = 60, STARTS_PER_MINUTE_MAX = 100, CRASHES_MAX = 6 };
 
 bool placement_answers_to(const struct fsm_model *model, const char *name)
 {
@@ -214,4 +214,57 @@ void oracles_check_gpus(void)
     }
     PROMISE("gpus", os.now_us - since_us < MOVE_S * OS_SECOND, "%s stays on a bad GPU of %s, which has a good one",
             stuck->name, fsm_replica_node(stuck));
+}
+
+/* Models that take turns or scale start replicas too, but seconds apart. */
+void oracles_check_settles(void)
+{
+    static uint64_t since_us, known_epoch, starts;
+    const uint64_t before = known_epoch;
+    if (os.now_us - since_us > MIN_OF(MIN_OF(faults_calm_us(), oracles_quiet_us()), 60 * OS_SECOND)) {
+        since_us = os.now_us;
+        starts = 0;
+    }
+    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+        starts += replica->stages_count > 0 && replica->epoch > before;
+        known_epoch = MAX_OF(known_epoch, replica->epoch);
+    }
+    PROMISE("settles", starts <= STARTS_PER_MINUTE_MAX + cluster_state()->replicas.count,
+            "%d replicas were started within a minute, without a fault or a command", (int)starts);
+}
+
+/* A node that could take a replica which the model lacks; NULL: it lacks none, or none could. */
+static const char *find_unused_room(const struct fsm_model *model)
+{
+    const struct fsm *state = cluster_state();
+    const struct fsm_table replicas = fsm_replicas_of(state, model->name);
+    uint64_t count = 0;
+    CLUSTER_EACH (fsm_replica, replica, replicas) {
+        count += replica->stages_count > 0 && replica->state != PROTO_REPLICA_LOST &&
+                 !(cluster_machine(fsm_replica_node(replica))->host.kills_engines && replica->life.exits > CRASHES_MAX);
+    }
+    CLUSTER_EACH (fsm_node, node, state->nodes) {
+        bool is_open = faults_is_fit(cluster_machine(node->name)) && node->wish == PROTO_WISH_OPEN;
+        CLUSTER_EACH (fsm_replica, replica, replicas) {
+            is_open &= !fsm_replica_is_on(replica, node->name);
+        }
+        if (count < model->spec->replicas && is_open && labels_have(&node->labels, &model->on) &&
+            has_room(node, model, PLACEMENT_FREE)) {
+            return node->name;
+        }
+    }
+    return NULL;
+}
+
+void oracles_check_fills(void)
+{
+    const char *status = cluster_shoal("status --all").out;
+    const bool is_room_kept = strstr(status, "held out") != NULL || strstr(status, "to give way") != NULL;
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        const struct proto_view_model *spec = model->spec;
+        const bool is_steady = !settings_scale(spec) && !spec->on_trial && spec->rest == PROTO_REST_AWAKE;
+        const bool is_judged = is_steady && !spec->keeps_room && !is_room_kept && oracles_has_served(model->name);
+        const char *node = is_judged ? find_unused_room(model) : NULL;
+        PROMISE("fills", node == NULL, "%s lacks a replica, and %s has room for it:\n%s", model->name, node, status);
+    }
 }

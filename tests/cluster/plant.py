@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """plant: proves the simulator's checks. It applies each patch of planted/ to a scratch copy, and fails unless a fixed history breaks.
 
-A patch begins with a sentence and the line "Try: SCRIPT" or "Try: SEED". Its hunks have no context: the lines that a hunk removes
-must occur exactly once in their file, wherever that is.
+A patch begins with a sentence and the line "Try: SCRIPT", "Try: SEED" or, for place-check, "Try: INVARIANT". Its hunks have no
+context: the lines that a hunk removes must occur exactly once in their file, wherever that is.
 """
 import argparse
 import os
@@ -18,6 +18,7 @@ COPY = ROOT / "build/planted"
 BUILD = COPY / "build/dev"
 SOUND = BUILD / "sound-sim"
 FIXED_SEEDS = 32
+INVARIANTS = ["settles", "serves", "fills", "keeps", "ends"]
 HISTORIES = [*sorted(path.stem for path in (HERE / "scripts").glob("*.txt")), *map(str, range(1, FIXED_SEEDS + 1))]
 
 
@@ -39,8 +40,8 @@ def patched(patch: Path, root: Path) -> dict[Path, str]:
 
 def first_try(patch: Path) -> str:
     found = re.search(r"(?m)^Try: (\S+)$", patch.read_text())
-    if not found or found[1] not in HISTORIES:
-        sys.exit(f"{patch.relative_to(ROOT)} needs a line 'Try: ' with a script's name or a fixed seed")
+    if not found or found[1] not in HISTORIES + INVARIANTS:
+        sys.exit(f"{patch.relative_to(ROOT)} needs a line 'Try: ' with a script's name, a fixed seed or an invariant")
     return found[1]
 
 
@@ -63,14 +64,14 @@ def update_copy() -> None:
             target.chmod((ROOT / path).stat().st_mode)
 
 
-def build() -> Path:
+def build(target: str) -> Path:
     if not (BUILD / "build.ninja").exists():
         subprocess.run(["cmake", "--preset", "dev", "--log-level=WARNING", "-DSHOAL_WERROR=OFF", "-DCMAKE_C_FLAGS_DEBUG=-O1"],
                        cwd=COPY, check=True)
-    done = subprocess.run(["ninja", "-C", BUILD, f"-j{len(os.sched_getaffinity(0))}", "cluster-sim"], capture_output=True, text=True, check=False)
+    done = subprocess.run(["ninja", "-C", BUILD, f"-j{len(os.sched_getaffinity(0))}", target], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         sys.exit(done.stdout + done.stderr)
-    return BUILD / "bin/cluster-sim"
+    return BUILD / "bin" / target
 
 
 def breach(program: Path, history: str) -> str | None:
@@ -85,9 +86,13 @@ def search(patch: Path, others: list[str]) -> str | None:
     before = {path: path.read_text() for path in texts}
     for path, text in texts.items():
         path.write_text(text)
-    program = build()
+    is_placement = first_try(patch) in INVARIANTS
+    program = build("place-check" if is_placement else "cluster-sim")
     for path, text in before.items():
         path.write_text(text)
+    if is_placement:
+        lines = subprocess.run([program, "2"], capture_output=True, text=True, check=False).stdout.splitlines()
+        return next((line.split(".")[0] for line in lines if f'break "{first_try(patch)}"' in line), None)
     histories = dict.fromkeys([first_try(patch), *others])
     return next((found for history in histories if (found := breach(program, history)) and not breach(SOUND, history)), None)
 
@@ -107,7 +112,8 @@ def main() -> int:
     if options.check:
         return 0
     update_copy()
-    build().replace(SOUND)
+    build("cluster-sim").replace(SOUND)
+    subprocess.run([build("place-check"), "2"], check=True)
     subprocess.run([ROOT / ".venv/bin/python", "-m", "tests.cluster.models", BUILD / "models"], cwd=ROOT, check=True)
     count = 0
     for patch in patches:

@@ -200,6 +200,7 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     wait_until(os.now_us + CALM_S * OS_SECOND);
     oracles_check_writes();
     oracles_check_status();
+    oracles_check_fills();
     oracles_check_changes_end();
     check_leaked_keys();
     clients_stop();

@@ -355,6 +355,7 @@ static void look(void *subject, uint64_t count)
     engines_look();
     limits_look();
     charges_look();
+    oracles_check_settles();
     for (size_t i = 0; i < clients.all.count; i++) {
         oracles_look_at_client(clients.all.items[i]);
     }

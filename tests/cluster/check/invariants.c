@@ -7,7 +7,7 @@
  *   keeps    The last working replica of a model or region stops only for a higher rank, or for a roll without room.
  *   ends     Every trial is promoted or withdrawn, and old replicas go wherever new ones can replace them.
  *
- * Room is free, or held by a lower rank. The manual's exceptions are in may_preempt() and is_owed_room(). */
+ * Room is free, or held by a lower rank. The manual's exceptions are in fits(), may_preempt() and is_owed_room(). */
 #include "base/check.h"
 #include "tests/cluster/check/world.h"
 
@@ -107,7 +107,11 @@ static bool fits(const struct world *world, int model, int version, enum region 
             has_place |=
                 (node->bad_gpus >> gpu & 1) == 0 && room.gpu_gib[gpu] >= (of->shares_gpus ? of->gib[version] : GPU_GIB);
         }
-        if (has_place && world_is_sound(node) && !node->drains && (region == ANYWHERE || world_region(i) == region)) {
+        EACH_REPLICA (r, world) { /* nothing shows the leader that such a node was repaired */
+            has_place &= !(r->model == model && r->version == version && r->crashes && r->nodes[0] == i);
+        }
+        const bool is_open = world_is_sound(node) && !node->drains && node->sleep != PLACE_WAKING;
+        if (has_place && is_open && (region == ANYWHERE || world_region(i) == region)) {
             stages += room.gib / of->gib[version];
         }
     }
@@ -148,14 +152,16 @@ static bool may_preempt(const struct world *world, int model, enum region region
         (world_is_changing(world, model) && count(world, model, region, WORKING) > 0)) {
         return false;
     }
-    int its_others = -has_quality(world, victim, SETTLED) + victim->crashes;
+    int its_others = 0, neighbours = 0;
     EACH_REPLICA (r, world) {
-        its_others += r->model == victim->model && !r->crashes && has_quality(world, r, SETTLED);
+        const bool is_blamed = world->nodes[r->nodes[0]].fault + world->nodes[r->nodes[r->stages > 1]].fault > 0;
+        if (r != victim && r->model == victim->model && !is_blamed && has_quality(world, r, SETTLED)) {
+            its_others++;
+            neighbours += is_inside(r, world_region(victim->nodes[0]));
+        }
     }
     for (int i = 0; i < other->regions_count; i++) {
-        const bool is_alone =
-            count(world, victim->model, other->regions[i], SETTLED) <= 1 || has_crashed(world, !model);
-        its_others = is_inside(victim, other->regions[i]) && is_alone ? 0 : its_others;
+        its_others = is_inside(victim, other->regions[i]) && neighbours == 0 ? 0 : its_others;
     }
     struct model holder = *other;
     holder.has_turn |= victim->has_turn;
@@ -205,7 +211,13 @@ static bool keeps(const struct world *before, const struct world *after, int mod
     if (gave_way) {
         return outranks(&before->models[!model], 0, of, 0);
     }
-    return world_is_changing(before, model) && !fits(before, model, of->version, region, NULL);
+    /* The other model may have got the free room in this very step, or may wait there for its old replica to finish. */
+    struct world left = *after;
+    EACH_REPLICA (r, after) {
+        left.nodes[r->nodes[0]].drains |= r->model != model && r->is_retired;
+    }
+    return world_is_changing(before, model) &&
+           !(fits(before, model, of->version, region, NULL) && fits(&left, model, of->version, region, NULL));
 }
 
 static bool ends(const struct world *world, int model)

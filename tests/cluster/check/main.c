@@ -226,7 +226,6 @@ struct search {
     size_t visited_count;
     unsigned long played, failed, broken[INVARIANTS];
     struct history shortest[INVARIANTS];
-    uint64_t digest; /* of the histories that fail */
 };
 
 static bool is_new(struct search *search, const struct world *world)
@@ -268,7 +267,6 @@ static void play(struct search *search, struct branch branch)
     }
     if (broken != 0) {
         search->failed++;
-        search->digest += hash_xx64(&branch.history, sizeof(branch.history), broken);
         return;
     }
     enqueue(search, &branch);
@@ -328,7 +326,6 @@ int main(int argc, char **argv)
     static const char *const names[] = {"settles", "serves", "fills", "keeps", "ends"};
     const long length = argc == 2 || argc == 3 ? strtol(argv[1], NULL, 10) : 0;
     unsigned long played = 0, failed = 0;
-    uint64_t digest = 0;
     for (const struct family *family = families; family < families + COUNT_OF(families); family++) {
         if (length < 1 || length > EVENTS_MAX || (argc == 3 && strcmp(argv[2], family->name) != 0)) {
             continue;
@@ -343,13 +340,12 @@ int main(int argc, char **argv)
         }
         played += search.played;
         failed += search.failed;
-        digest += search.digest;
     }
     if (played == 0) {
         fprintf(stderr, "usage: place-check EVENTS [FAMILY], with 1 to %d events and a family such as plain\n",
                 EVENTS_MAX);
         return 2;
     }
-    printf("%lu of %lu histories fail (digest %08x)\n", failed, played, (unsigned)digest);
+    printf("%lu of %lu histories fail\n", failed, played);
     return failed > 0;
 }

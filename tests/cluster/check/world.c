@@ -6,9 +6,10 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 
 enum { LOAD_TICKS = 3, SIGHT_TICKS = 3, CRASH_TICKS = 2, PATIENCE_TICKS = 8, STEPS_PER_TICK = 6, ACTIONS_MAX = 32 };
-enum { TURN_US = 10000000, TURN_EPOCH = 2 };
+enum { TURN_US = 600000000, TURN_EPOCH = 2, IDLE_MAX = 1 << 18 };
 enum news { STILL = 0, TICKING = 1, CHANGED = 2 };
 
 static const char *const node_names[] = {"n1", "n2", "n3"}, *const model_names[] = {"a", "b"};
@@ -236,6 +237,7 @@ static bool tell_version(const struct world *world, int index, int version, cons
                                                 .rests = model->rest == FINISHING || model->rest == AT_ZERO,
                                                 .stays_us = model->has_turn ? TURN_US : 0,
                                                 .turn_us = TURN_US,
+                                                .has_unconfined = true,
                                                 .newest_epoch = TURN_EPOCH,
                                                 .newest_stays_us = TURN_US};
     }
@@ -307,13 +309,31 @@ static size_t plan(const struct world *world, struct place_action *actions)
     return place_step(&input, actions, ACTIONS_MAX);
 }
 
+/* Most calls find nothing to do, in a world that differs from an earlier one only in what the planner can't see. */
+static size_t plan_unless_idle(const struct world *world, struct place_action *actions)
+{
+    static uint64_t idle[IDLE_MAX];
+    struct world visible = *world;
+    EACH_REPLICA (r, &visible) {
+        r->fault_ticks = world_is_unreachable(world, r) ? 1 + (r->fault_ticks == PATIENCE_TICKS) : 0;
+        r->load_ticks = r->load_ticks == LOAD_TICKS;
+    }
+    for (int i = 0; i < NODES; i++) {
+        visible.nodes[i].is_walled = visible.nodes[i].is_plagued = false;
+    }
+    const uint64_t hash = hash_xx64(&visible, sizeof(visible), 0);
+    const size_t count = idle[hash % IDLE_MAX] == hash ? 0 : plan(world, actions);
+    idle[hash % IDLE_MAX] = count == 0 ? hash : idle[hash % IDLE_MAX];
+    return count;
+}
+
 /* False: the planner had nothing to do. */
 static bool step(struct world *world, bool prints)
 {
     static const char *const kinds[] = {"put",  "pend", "leave",  "remove",  "yield",
                                         "rest", "wake", "retire", "promote", "withdraw"};
     static struct place_action actions[ACTIONS_MAX];
-    const size_t count = plan(world, actions);
+    const size_t count = plan_unless_idle(world, actions);
     const struct world before = *world;
     bool gave_way[MODELS] = {0};
     for (const struct place_action *action = actions; action < actions + count; action++) {
