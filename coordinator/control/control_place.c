@@ -561,11 +561,28 @@ static enum status check_tenants(const struct control *control, const struct fsm
     return status;
 }
 
+/* Names for an error's text: as many as fit whole, and the number of the others. */
+struct names {
+    char text[NAMES_BYTES + sizeof(" and 18446744073709551615 more")];
+    size_t length, more;
+};
+
+static void add_name(struct names *names, const char *name)
+{
+    char *end = names->text + names->length;
+    const size_t left = sizeof(names->text) - names->length;
+    if (names->more == 0 && names->length + strlen(name) + 2 <= NAMES_BYTES) {
+        names->length += (size_t)snprintf(end, left, "%s%s", names->length > 0 ? ", " : "", name);
+    } else {
+        snprintf(end, left, " and %zu more", ++names->more);
+    }
+}
+
 enum status control_check_drain(const struct control *control, const struct fsm *fsm, const char *node,
                                 struct error *error)
 {
     struct question question;
-    char names[NAMES_BYTES] = "";
+    struct names names = {0};
     const char *first_reason = "";
     const enum status cut = check_tenants(control, fsm, node, PROTO_WISH_DRAINING, error);
     if (cut != STATUS_OK) {
@@ -585,14 +602,13 @@ enum status control_check_drain(const struct control *control, const struct fsm 
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (fsm_replica_is_on(replica, node) && question.input.waits[i] == PLACE_WAITS_IN_VAIN) {
-            const size_t used = strlen(names);
-            snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->name);
+            add_name(&names, replica->name);
             first_reason = first_reason[0] != '\0' ? first_reason : question.input.lacks[i];
         }
     }
-    const enum status status =
-        names[0] == '\0' ? STATUS_OK
-                         : error_set(error, STATUS_LIMIT, "no other node has room for %s: %s", names, first_reason);
+    const enum status status = names.length == 0 ? STATUS_OK
+                                                 : error_set(error, STATUS_LIMIT, "no other node has room for %s: %s",
+                                                             names.text, first_reason);
     mem_free(actions);
     question_free(&question);
     return status;
@@ -645,17 +661,17 @@ enum status control_check_rest(const struct control *control, const struct fsm *
     if (cut != STATUS_OK) {
         return cut;
     }
-    char names[NAMES_BYTES] = "";
+    struct names names = {0};
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         if (fsm_replica_is_on(replica, node) && !replica->leaving && !is_served_beside(control, fsm, replica, node)) {
-            const size_t used = strlen(names);
-            snprintf(names + used, sizeof(names) - used, "%s%s", used > 0 ? ", " : "", replica->model);
+            add_name(&names, replica->model);
         }
     }
-    return names[0] == '\0' ? STATUS_OK
-                            : error_set(error, STATUS_LIMIT,
-                                        "no other replica would serve %s while %s is in maintenance", names, node);
+    return names.length == 0
+               ? STATUS_OK
+               : error_set(error, STATUS_LIMIT, "no other replica would serve %s while %s is in maintenance",
+                           names.text, node);
 }
 
 enum status control_check_remove(const struct control *control, const char *name, bool is_dead, uint64_t now_us,
