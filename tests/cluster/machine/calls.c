@@ -227,3 +227,9 @@ WRAP(void, log_event, enum log_level level, const char *room, const char *event,
         PROMISE("alive", strstr(event, "unencodable") == NULL, "%s can't encode a message: %s", room, text);
     }
 }
+
+/* It sets a process's own state, and all simulated agents share one process. */
+WRAP(void, model_folder_protect, const char *path)
+{
+    (void)path;
+}

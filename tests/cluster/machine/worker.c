@@ -3,7 +3,6 @@
 
 #include "base/file.h"
 #include "tests/cluster/machine/programs.h"
-#include "tests/cluster/machine/wrap.h"
 #include "worker/agent/shell/shell.h"
 
 void inventory_read(struct inventory *inventory)
@@ -41,9 +40,3 @@ const char *shell_program_of(const struct shell *shell, const char *kind) { retu
 enum status shell_deal_ports(struct shell *shell, const struct agent_job *job, struct shell_engine *slot, struct error *error) { return STATUS_OK; }
 void shell_ports_told(struct shell *shell) {}
 /* clang-format on */
-
-/* It sets a process's own state, and all simulated agents share one process. */
-WRAP(void, model_folder_protect, const char *path)
-{
-    (void)path;
-}
