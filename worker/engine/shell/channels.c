@@ -145,7 +145,7 @@ static void log_submit(const struct shell_router *router, const struct proto_sub
 /* Only where a conversation that leaves the pool is known to be computed again. */
 static bool counts_conversations(const struct shell *shell)
 {
-    const bool has_second_tier = shell->tier_path != NULL || shell->peers != NULL;
+    const bool has_second_tier = shell->options.tier_mib > 0 || shell->peers != NULL;
     return shell->info.vector_length == 0 && !shell->info.has_unknown_cache && !has_second_tier;
 }
 
