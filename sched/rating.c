@@ -15,6 +15,7 @@
 #define CHANGE_APART    0.4 /* the share of a change of speed that may concern single prices */
 #define SURPRISE_SIGMAS 2.0
 #define SURPRISES_MAX   0.6
+#define RISEN_TIMES     1.5
 #define USUAL_S         300.0
 #define PRICE_MIN_S     1e-13
 
@@ -182,13 +183,17 @@ struct cost_model rating_model(const struct rating *rating, double factor)
     return model_of(rating->prices_s, factor);
 }
 
+static bool has_risen(const struct rating *rating, enum rating_term term)
+{
+    return rating->prices_s[term] > RISEN_TIMES * rating->usual_s[term];
+}
+
+/* One price of a prompt may have risen only because the other has fallen. */
 struct cost_model rating_rested(const struct rating *rating)
 {
-    double prices_s[RATING_TERMS];
-    for (int i = 0; i < RATING_TERMS; i++) {
-        prices_s[i] = fmin(rating->prices_s[i], rating->usual_s[i]);
-    }
-    return model_of(prices_s, 1);
+    const bool is_slowed = has_risen(rating, RATING_STEPS) ||
+                           (has_risen(rating, RATING_PREFILL_TOKENS) && has_risen(rating, RATING_PREFILL_KV));
+    return model_of(is_slowed ? rating->usual_s : rating->prices_s, 1);
 }
 
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens)

@@ -57,7 +57,7 @@ void rating_add(struct rating_work *sum, const struct rating_work *work);
 void rating_observe(struct rating *rating, const struct rating_work *work, double seconds);
 double rating_predict(const struct rating *rating, const struct rating_work *work);
 struct cost_model rating_model(const struct rating *rating, double factor); /* with each price multiplied */
-/* Each price is at most its usual one. */
+/* Its usual prices, if it has become slower than those. */
 struct cost_model rating_rested(const struct rating *rating);
 /* The queued prompt tokens that keep a replica busy, if it works on so many at once. At least 1. */
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens);

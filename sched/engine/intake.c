@@ -19,7 +19,8 @@ void intake_init(struct intake *intake)
 {
     *intake = (struct intake){.first = NULL};
     list_init(&intake->prompts);
-    rating_init(&intake->rating, (struct cost_model){.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 1e-8});
+    /* Attention is priced high for a GPU, since a price that is far too low is learned last. */
+    rating_init(&intake->rating, (struct cost_model){.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 4e-8});
 }
 
 static double prompt_s(const struct intake *intake, const struct intake_stream *stream)

@@ -66,11 +66,15 @@ async def start_shoal(stack, folder):
             publish_as_vllm(server, fleet.job(number))
         await serve_http(server, words, setting.events and f"{fleet.job(number)}/server.sock", SERVERS_PORT + number)
     await asyncio.to_thread(Fleet.wait_serving, fleet, len(servers), 200)
-    stack.callback(lambda: result.update(
-        taken_back=fleet.metric("shoal_streams_taken_back_total"),
-        token_us=[round(1e6 / setting.scale * (fleet.of_replica("shoal_replica_token_seconds", number) +
-                                               fleet.of_replica("shoal_replica_kv_token_seconds", number) * 16000 / setting.scale))
-                  for number in range(len(servers))]))  # as rated behind 16,000 others, where the truth is 124
+
+    def note_ratings():
+        """Of a token behind 4,000 others, which takes 76 µs on a server of full speed."""
+        result["token_us"] = [round(1e6 / setting.scale * (fleet.of_replica("shoal_replica_token_seconds", number) +
+                                                           fleet.of_replica("shoal_replica_kv_token_seconds", number) * 4000 / setting.scale))
+                              for number in range(len(servers))]
+
+    asyncio.get_running_loop().call_later(setting.seconds, note_ratings)  # while the load lasts
+    stack.callback(lambda: result.update(taken_back=fleet.metric("shoal_streams_taken_back_total")))
     return fleet.router_ports
 
 
