@@ -76,6 +76,12 @@ static uint64_t queued_by_all(const struct route_candidate *candidate)
     return candidate->queued_tokens + candidate->presumed_tokens;
 }
 
+/* In a full batch, a stream waits for another one to end. The score only guesses how long that takes. */
+static bool has_room(const struct route_candidate *candidate)
+{
+    return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
+}
+
 static double step_with_s(const struct route_candidate *candidate, const struct route_need *need)
 {
     return route_step_s(&candidate->last) + cost_decode_s(&candidate->last.cost, 1, need->tokens);
@@ -87,7 +93,7 @@ void route_weigh_answers(struct route_candidate *candidates, size_t count, const
     const double steps = fmin(need->answer_tokens, (double)most);
     double quickest_s = INFINITY;
     for (size_t i = 0; i < count; i++) {
-        quickest_s = fmin(quickest_s, step_with_s(&candidates[i], need));
+        quickest_s = has_room(&candidates[i]) ? fmin(quickest_s, step_with_s(&candidates[i], need)) : quickest_s;
     }
     for (size_t i = 0; i < count; i++) {
         candidates[i].answer_s = steps * fmax(step_with_s(&candidates[i], need) - NEARLY_AS_FAST * quickest_s, 0);
@@ -187,12 +193,6 @@ static bool is_tied(const struct route_candidate *candidate, const struct route_
     return route_kind(candidate, need) == kind && badness(candidate, need) <= lowest + ROUTE_TIE_S;
 }
 
-/* In a full batch, a stream waits for another one to end. The score only guesses how long that takes. */
-static bool has_room(const struct route_candidate *candidate)
-{
-    return candidate->batch_streams == 0 || candidate->streams < candidate->batch_streams;
-}
-
 static bool lacks_adapter(const struct route_candidate *candidate)
 {
     return candidate->lacks_adapter;
@@ -221,13 +221,14 @@ void route_prefer_pins(struct route_candidate *candidates, size_t count)
     }
 }
 
-/* A token's time, among those with room for which a pull pays. 0: there are none. */
+/* For the whole prefix, among those with room for which a pull pays. 0: there are none. */
 static double quickest_pull_s(const struct route_candidate *candidates, size_t count)
 {
     double quickest_s = 0;
     for (const struct route_candidate *it = candidates; it < candidates + count; it++) {
-        const double pull_s = it->last.pull_token_s;
-        if (has_room(it) && pull_s > 0 && pull_s < token_s_of(it)) {
+        if (has_room(it) && it->last.pull_token_s > 0 && it->last.pull_token_s < token_s_of(it)) {
+            const struct route_candidate cold = {.last = it->last, .others_tokens = it->others_tokens};
+            const double pull_s = own_s(&cold, &(struct route_need){.tokens = it->others_tokens});
             quickest_s = quickest_s > 0 ? MIN_OF(quickest_s, pull_s) : pull_s;
         }
     }
@@ -241,7 +242,7 @@ void route_prefer_holders(struct route_candidate *candidates, size_t count, uint
     for (struct route_candidate *it = candidates; it < candidates + count; it++) {
         it->load_s = it->lacks_adapter && are_enough ? 2 * ROUTE_TIE_S + (double)adapter_bytes / LOAD_BYTES_PER_S : 0;
         if (pull_s > 0 && !has_room(it)) { /* however fast it is, waiting costs no less than the pull */
-            it->load_s += 3 * MAX_OF(token_s_of(it), pull_s) * (double)it->others_tokens; /* see route_score */
+            it->load_s += 3 * fmax(token_s_of(it) * (double)it->others_tokens, pull_s); /* see route_score */
         }
     }
 }

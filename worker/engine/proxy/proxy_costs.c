@@ -101,7 +101,7 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     }
 }
 
-/* What the first id took beyond one step that computed the prompt counts as its pull. */
+/* What the first id took beyond one step that computed the prompt counts as its pull, once any prompt has been timed. */
 void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
 {
     const struct proxy_stream *stream = &entry->stream;
@@ -115,9 +115,11 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
         entry->intake.tokens = tokens;
     }
     entry->intake.is_untimed = proxy->phase != PROXY_SERVING || stream->source.port != 0;
-    if (is_timed && entry->pulled_tokens > 0) {
+    if (is_timed && entry->pulled_tokens > 0 && proxy->intake.rating.windows[1].measured_s > 0) {
+        const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
+        const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);
         peers_measure(proxy->config.peers, entry->pulled_tokens,
-                      ((took_s - cost.base_s) / cost.token_s - tokens) / entry->pulled_tokens);
+                      pull_s / cost_prefill_s(&cost, from, entry->pulled_tokens));
     }
     if (stream->source.port != 0 && stream->request.stream.handle != CANARY) {
         proxy->config.peers->pulls_uncounted++;
