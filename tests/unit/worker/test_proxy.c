@@ -642,9 +642,9 @@ static void a_server_gets_enough_prompts_and_tenants_take_turns_for_the_rest(voi
     assert_string_equal(asked("max_tokens"), "2");
     say("a");
     assert_string_equal(asked("max_tokens"), "6");
-    lab_pass(&lab, 100000);
+    lab_pass(&lab, 200000);
     assert_string_equal(asked("max_tokens"), "3"); /* by then the first is partly done */
-    for (uint64_t pause_us = 200000; pause_us <= 300000; pause_us += 100000) {
+    for (uint64_t pause_us = 100000; pause_us <= 300000; pause_us += 200000) {
         lab_pass(&lab, pause_us);
         assert_string_equal(lab.path, "/metrics");
         lab_answer(&lab,

@@ -81,7 +81,8 @@ static void a_server_gets_what_keeps_all_its_lanes_busy(void **state)
         open_server(lanes);
         (void)serve(5, 1, 0);
         assert_in_range(100 * serve(100, 1, 0), 9800 * lanes, 10100 * lanes);
-        assert_in_range(server.end - server.first, 1, 3 * lanes);
+        /* Twice its lanes, and 0.4 s of prompts by the price of their tokens, which leaves attention out. */
+        assert_in_range(server.end - server.first, 1, 4 * lanes);
     }
 }
 
