@@ -43,6 +43,7 @@ ELSEWHERE = {
     "k6 run": "test_bench runs k6 and Locust",
     "chaos/lab": "test_lab does, where there are namespaces",
     "chaos/fleet": "tests/fleet does, on hosts that boot",
+    "build/dev/bin/place-check": "tools/test does, among the unit tests",
     "chaos/simulate": "takes minutes; test_simulated_cluster plays fixed seeds",
     "tests/cluster/plant.py": "builds a copy of the tree; the part planted runs it",
     "chaos/degrade": "takes minutes; test_degrade makes a short run",
