@@ -140,8 +140,8 @@ void intake_left(struct intake *intake, struct intake_stream *stream, uint64_t n
 
 bool intake_wonders(const struct intake *intake)
 {
-    const struct list *oldest = list_first(&intake->prompts);
-    if (oldest != NULL && intake->now_us >= STREAM_OF(oldest)->sent_us + BLOCKED_US) {
+    const struct list *oldest = intake->prompts.next;
+    if (!list_empty(&intake->prompts) && intake->now_us >= STREAM_OF(oldest)->sent_us + BLOCKED_US) {
         return true;
     }
     return intake->seen_tokens > 0 || intake->is_blocked || !intake_wants(intake);
