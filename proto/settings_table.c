@@ -149,6 +149,8 @@ const struct setting settings[] = {
     {ROW("hedge", hedges, SWITCH, ROUTING), .words = SETTING_OFF_ON, .flag = "hedge", .value = "HOW",
      .for_adapters = true,
      .help = "Hedge slow requests; a second replica is tried when TTFT reaches three times the prediction"},
+    {ROW("probes", never_probes, SWITCH, ROUTING), .words = "on|off", .flag = "probes", .value = "HOW",
+     .help = "Send replicas a fixed prompt now and then, to find those that answer wrongly or fail"},
 
     {ROW("on", on, LIST, PLACEMENT), .most = 8, .item_bytes_max = 96, .syntax = SETTING_LABEL,
      .flag = "on", .value = "KEY=VALUE", .label = "node selector",

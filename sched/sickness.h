@@ -1,0 +1,37 @@
+/* sched/sickness: what can be wrong with a replica that runs, and what follows from each cause.
+ *
+ * Detectors only report. The leader logs one verdict with its cause, and routers and placement look the cause up here. A router also
+ * goes by its own finding, so that it needs no leader. The numbers are in the Raft log. */
+#ifndef SHOAL_SCHED_SICKNESS_H
+#define SHOAL_SCHED_SICKNESS_H
+
+#include <stdbool.h>
+
+enum sickness {
+    SICKNESS_NONE,
+    SICKNESS_SLOW,        /* far slower than it used to be */
+    SICKNESS_CRASHES,     /* its engine keeps dying */
+    SICKNESS_FAILING,     /* probes don't reach it, or it refuses or fails them */
+    SICKNESS_UNREACHABLE, /* no router has a channel to it */
+    SICKNESS_WRONG,       /* it answers probes otherwise than its siblings */
+    SICKNESS_COUNT
+};
+
+/* When routers give it a stream. */
+enum sickness_use {
+    SICKNESS_USE_ALWAYS,
+    SICKNESS_USE_IF_BUSY,  /* no better replica is idle */
+    SICKNESS_USE_IF_ALONE, /* no better replica can serve the stream at all */
+    SICKNESS_USE_NEVER
+};
+
+struct sickness_rule {
+    const char *name;
+    enum sickness_use use;
+    bool is_found_by_routers; /* which then also tell when it is over; the leader finds the others itself */
+    bool ends_caches;         /* the model gets a new cache generation */
+};
+
+extern const struct sickness_rule sickness_rules[SICKNESS_COUNT];
+
+#endif
