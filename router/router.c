@@ -214,6 +214,7 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
                            struct proto_router_report *out)
 {
     out->incarnation = router->config.incarnation;
+    out->wake_ms = router->config.wake_us / 1000;
     out->traffic = room;
     out->traffic_count = traffic_report(router, room, router->view.now.models_count);
     regions_report(router, out);
@@ -293,7 +294,8 @@ const char *router_lacks(const struct router *router)
         const struct proto_view_replica *replica = &view->replicas[i];
         char model[97];
         (void)format_into(model, sizeof(model), "%.*s", (int)replica->model.length, (const char *)replica->model.data);
-        if (replica->state == PROTO_REPLICA_READY && fleet_serving(&router->fleet, model) == 0) {
+        if (replica->state == PROTO_REPLICA_READY &&
+            fleet_prospect_of(&router->fleet, model, "").when < PROSPECT_FULL) {
             return "a model's replicas don't respond";
         }
     }

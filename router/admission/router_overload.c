@@ -2,6 +2,7 @@
 #include "router/admission/router_overload.h"
 
 #include "base/check.h"
+#include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/selection/router_versions.h"
 
@@ -134,7 +135,8 @@ static double wait_s(const struct router_model *model, uint64_t before)
 
 double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request)
 {
-    if (model->waiting_confined > 0 && fleet_reach(&router->fleet, model->name, request->residency.within).has_room) {
+    if (model->waiting_confined > 0 &&
+        fleet_prospect_of(&router->fleet, model->name, request->residency.within).reason == PHASE_FREE) {
         return 0; /* they wait for other replicas */
     }
     return model->waiting > 0 ? wait_s(model, count_before(router, model, request)) : 0;
@@ -159,6 +161,10 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
         "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in Retry-After.",
         request->model, its_s);
     error->code = "overloaded";
+    const char *within = request->residency.within;
+    if (within[0] != '\0' && fleet_prospect_of(&router->fleet, model->name, within).when < PROSPECT_FULL) {
+        regions_say_unserved(request, error);
+    }
     traffic_shed(router, request);
     return GATE_REFUSE;
 }

@@ -100,7 +100,7 @@ static const struct proto_view_model *choose_model(const struct router *router, 
             asked->images.are_required && images_why_not(router, versions_serving(router, model)) != NULL;
         const int fitness = would_refuse ? 0
                                          : 1 + (int)regions_prospect(router, host, within) +
-                                               fleet_takes(&router->fleet, name, 0, within);
+                                               (fleet_prospect_of(&router->fleet, name, within).when == PROSPECT_NOW);
         if (fitness > best) {
             chosen = model;
             best = fitness;

@@ -102,8 +102,10 @@ static struct outlook look_ahead(struct router *router, const struct router_mode
                                     .answer_tokens = traffic->answer_tokens};
     const struct backlog held = held_backlog(router, model, request);
     struct outlook outlook = {.wait_s = INFINITY, .own_s = model->cost.token_s * (double)need.tokens};
+    const struct fleet_need bounds = {
+        .model = model->name, .within = request->residency.within, .takes_any_version = true};
     FLEET_FOR_EACH (replica, &router->fleet, model->name) {
-        if (!replica_open(replica) || replica->is_retired || !replica_is_within(replica, request->residency.within)) {
+        if (!replica_open(replica) || replica->is_retired || !replica_fits(replica, &bounds)) {
             continue;
         }
         struct backlog backlog = held;
@@ -211,8 +213,7 @@ bool targets_fall_back_instead(struct router *router, struct request *request)
     /* A second model is woken only if the first is not on its way. */
     const bool can_serve =
         host->rest == PROTO_REST_AWAKE
-            ? prospect == REGIONS_SERVED ||
-                  fleet_reach(&router->fleet, fallback->name, request->residency.within).is_connecting
+            ? fleet_prospect_of(&router->fleet, fallback->name, request->residency.within).reason >= PHASE_CONNECTING
             : prospect != REGIONS_OUTSIDE && (request->held_us == 0 || own->wake.lacks_room);
     if (fallback == own || !can_serve || !can_stand_in(router, request, entry, fallback)) {
         return false;

@@ -109,8 +109,8 @@ static bool lets_it_leave(const struct router *router, const struct request *req
     const struct proto_view_model *entry =
         within[0] != '\0' ? view_model(&router->view, bytes_of_text(request->host)) : NULL;
     return entry != NULL && entry->rest == PROTO_REST_RESTING &&
-           fleet_reach(&router->fleet, request->host, "").serves &&
-           !fleet_reach(&router->fleet, request->host, within).is_placed;
+           fleet_prospect_of(&router->fleet, request->host, "").when >= PROSPECT_FULL &&
+           !fleet_prospect_of(&router->fleet, request->host, within).is_placed;
 }
 
 void wake_ask(struct router *router)

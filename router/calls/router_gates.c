@@ -14,6 +14,7 @@
 #include "router/core/router_counts.h"
 #include "router/request/recording.h"
 #include "router/selection/router_regions.h"
+#include "router/selection/router_signals.h"
 #include "router/selection/router_traffic.h"
 #include "router/selection/router_versions.h"
 #include "router/streams/router_ends.h"
@@ -145,6 +146,9 @@ void gates_readmit(struct router *router)
     LIST_FOR_EACH (node, &router->requests) {
         struct request *request = LIST_ENTRY(node, struct request, node);
         if (versions_offer_other_weights(router, request)) {
+            if (request->failover.deaths > 0) { /* or a gate would favor a version that dies before its first token */
+                signals_end(router, request, &(struct openai_error){.http_status = 500});
+            }
             ends_withdraw(router, request);
             prepare_rewind(router, request);
             request->failover.exposed = request->failover.fingerprint = request->failover.raises = 0;

@@ -11,7 +11,7 @@
 #include "router/accounting/shares.h"
 #include "router/accounting/wallet.h"
 #include "router/core/router_events.h"
-#include "router/fleet/fleet.h"
+#include "router/fleet/fleet_prospect.h"
 #include "router/fleet/view.h"
 #include "router/request/api_call.h"
 #include "router/request/history.h"

@@ -22,7 +22,7 @@ bool capacity_is_idle(const struct router *router, const struct proto_view_model
 {
     const struct proto_view_model *host = view_host(&router->view, entry);
     const struct router_model *model = host != NULL ? map_get(&router->models_by_name, host->name) : NULL;
-    if (model == NULL || !fleet_reach(&router->fleet, model->name, within).serves) {
+    if (model == NULL || fleet_prospect_of(&router->fleet, model->name, within).when < PROSPECT_FULL) {
         return true;
     }
     const struct fleet_fence fence = sources_fence(&router->fleet, batch, model->name);

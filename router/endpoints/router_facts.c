@@ -163,7 +163,7 @@ static const char *why_not_ready(const struct router *router, const char *model)
         model = ((const struct router_model *)map_get(&router->models_by_name, host->name))->name;
     }
     const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
-    if (!wakes && fleet_serving(&router->fleet, model) == 0) {
+    if (!wakes && fleet_prospect_of(&router->fleet, model, "").when < PROSPECT_FULL) {
         return "No replica of the model is ready.";
     }
     return has_tokenizer(router, model) ? NULL

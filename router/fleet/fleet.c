@@ -19,10 +19,6 @@ enum {
     GIVEN_UP_FACTOR = 20, /* silence after which streams don't wait for the engine any more, in silence_us: 10 s */
     ASLEEP_US = 200000,   /* ticks come every 50 ms; a gap like this is our own */
     DIAL_AGAIN_US = 1000000,
-    FAILED_STARTS_MAX = 2,   /* after so many, nobody waits for the next */
-    LOADING_US = 1800000000, /* the view may be stale, and a start may hang */
-    RESTART_US = 35000000,   /* an agent backs off for up to 30 s */
-    REATTACH_US = 600000000, /* nobody tells us whether an attached server is loading */
 };
 
 static const char *state_name(enum replica_state state)
@@ -247,7 +243,9 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     const struct bytes place = replica->is_attached ? seen->url : seen->node;
     replica->place = hash_xx64(place.data, place.length, 0) | 1;
     replica->failed_starts += replica->view_state == PROTO_REPLICA_PLACED && seen->state == PROTO_REPLICA_FAILED;
-    replica->view_state_us = replica->view_state != seen->state || new_epoch ? now_us : replica->view_state_us;
+    if (replica->view_state != seen->state || new_epoch || replica->view_state_us == 0) {
+        replica->view_state_us = now_us;
+    }
     replica->view_state = seen->state;
     recount(replica);
     replica->role = seen->role;
@@ -549,28 +547,6 @@ bool replica_open(const struct replica *replica)
 {
     const bool is_there = replica->view_state == PROTO_REPLICA_READY || replica->view_state == PROTO_REPLICA_LOST;
     return replica->state == REPLICA_SERVING && !replica->draining && is_there;
-}
-
-static bool was_open(const struct replica *replica, uint64_t within_us, uint64_t now_us)
-{
-    return replica->open_us != 0 && now_us < replica->open_us + within_us;
-}
-
-bool replica_is_loading(const struct replica *replica, uint64_t now_us)
-{
-    return !replica->is_attached && replica->failed_starts < FAILED_STARTS_MAX &&
-           (replica->view_state == PROTO_REPLICA_PLACED
-                ? now_us < replica->view_state_us + LOADING_US
-                : replica->view_state == PROTO_REPLICA_FAILED && was_open(replica, RESTART_US, now_us));
-}
-
-bool replica_may_return(const struct replica *replica, uint64_t now_us)
-{
-    const uint64_t state = replica->view_state;
-    return replica_is_loading(replica, now_us) ||
-           (state == PROTO_REPLICA_READY && now_us < replica->view_state_us + RESTART_US) ||
-           (state != PROTO_REPLICA_PENDING && state != PROTO_REPLICA_DRAINING &&
-            was_open(replica, replica->is_attached ? REATTACH_US : RESTART_US, now_us));
 }
 
 bool replica_has_place(const struct replica *replica, uint64_t leaves)

@@ -184,10 +184,8 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
                 struct router_actions *actions);
 void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *lost, struct router_actions *actions);
 
-/* It is starting, or about to be restarted, and is worth waiting for. */
-bool replica_is_loading(const struct replica *replica, uint64_t now_us);
 /* It served until lately, or is loading. */
-bool replica_may_return(const struct replica *replica, uint64_t now_us);
+bool replica_may_return(const struct replica *replica);
 /* Takes new streams. */
 bool replica_open(const struct replica *replica);
 /* … and has a place for one more, which leaves the last ones to others: so many. */
@@ -216,9 +214,12 @@ bool fleet_fence_allows(const struct fleet_fence *fence, const struct replica *r
 struct fleet_need {
     const char *model;
     const char *within;
-    uint64_t weights;    /* of the versions that will do */
-    uint64_t weights_id; /* that its tokens so far came from; 0: any */
-    uint64_t version;    /* its own: it goes to a retired replica only if it has begun, or this has no other */
+    bool is_near;           /* only replicas of this router's region will do */
+    bool wants_loading;     /* prospect.has_loading */
+    bool takes_any_version; /* or else the next five say which */
+    uint64_t weights;       /* of the versions that will do */
+    uint64_t weights_id;    /* that its tokens so far came from; 0: any */
+    uint64_t version;       /* its own: it goes to a retired replica only if it has begun, or this has no other */
     bool has_begun;
     const struct replica
         *retired;    /* that it runs on: it moves only to one that stays, and computes alike; NULL: none */
@@ -244,7 +245,7 @@ struct fleet_need {
     uint64_t last_place;      /* where it last lost an engine: a suspect prefers another */
     uint64_t not_place;       /* where it may not run */
     bool is_confined;         /* to a third of the replicas, which is the same for all keys and routers */
-    const char *first_name;   /* of that third; fleet_pick.c sets it */
+    const char *first_name;   /* of that third; fleet_confine sets it */
     bool others_wait;         /* who are no suspects, for a place: after each suspect comes their turn */
     uint64_t leaves;          /* so many of the last places, to others (sched/fair) */
     double answer_tokens;     /* of its model, on the mean; 0: not known */
@@ -268,10 +269,6 @@ struct fleet_choice {
 /* By sched/routing/route, among those that have a place; the near ones go first if one of them can start it now, and in time.
  * NULL: none has a place, or none the capacity. */
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice);
-/* Whether an open replica could run it, given a place. */
-bool fleet_suits(const struct fleet *fleet, const struct fleet_need *need);
-/* The same, counting the replicas that load or restart, and lost ones, which the leader places again. */
-bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need);
 /* One more holder, known for certain; before the others. */
 void fleet_choice_add_holder(struct fleet_choice *choice, const char *replica, uint64_t blocks);
 /* Is there an open replica of the model in that role? */
@@ -292,23 +289,12 @@ size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t versi
 uint64_t fleet_version_capacity(const struct fleet *fleet, const char *model, uint64_t version, const char *within);
 /* The largest capacity among the model's replicas that are not retired; 0: not known. */
 uint64_t fleet_capacity(const struct fleet *fleet, const char *model);
-/* Has a replica of the model a place that is not kept for a suspect, or among the last ones that it leaves to others? */
-bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, const char *within);
 /* This router's share of the places at the model's replicas, by its share of their streams. */
 struct fleet_places {
     double share;
     uint64_t free, waiting, running;
 };
 struct fleet_places fleet_places(const struct fleet *fleet, const char *model);
-/* What some replica of the model does there. */
-struct fleet_reach {
-    bool is_placed, is_loading;
-    bool serves, has_room; /* replica_open, replica_starts_now */
-    bool is_connecting;    /* to one that is ready, and has served or started a moment ago */
-    bool serves_near, has_room_near;
-    bool is_crash_looping; /* all that serve or load keep dying before a stream has advanced */
-};
-struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, const char *within);
 size_t fleet_serving(const struct fleet *fleet, const char *model);
 size_t fleet_streams(const struct fleet *fleet, const char *model); /* of this router, at its replicas */
 /* What the replicas last reported, in Prometheus' text format: their number changes, so they are no fixed series. */

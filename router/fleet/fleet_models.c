@@ -13,16 +13,6 @@ bool fleet_has_role(const struct fleet *fleet, const char *model, enum proto_rep
     return false;
 }
 
-bool fleet_takes(const struct fleet *fleet, const char *model, uint64_t leaves, const char *within)
-{
-    FLEET_FOR_EACH (replica, fleet, model) {
-        if (replica_has_place(replica, leaves) && replica->alone == NULL && replica_is_within(replica, within)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct fleet_places fleet_places(const struct fleet *fleet, const char *model)
 {
     uint64_t places = 0, streams = 0, running = 0, own = 0;

@@ -1,13 +1,11 @@
 /* fleet_pick: which replica a stream goes to; see fleet.h. Whoever was present when engines died has its turn alone. */
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "proto/image.h"
-#include "router/fleet/fleet.h"
+#include "router/fleet/fleet_prospect.h"
 
 enum {
     STEPS_FITTED = 50,   /* an engine that has taken so many knows how long they take */
@@ -25,20 +23,6 @@ static bool excluded(const struct fleet_need *need, const struct replica *replic
     return false;
 }
 
-static bool has_weights(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
-{
-    if (replica->weights != need->weights ||
-        (need->weights_id != 0 && replica->weights_id != 0 && replica->weights_id != need->weights_id)) {
-        return false;
-    }
-    if (need->retired != NULL) {
-        return !replica->is_retired &&
-               memcmp(replica->cache_salt, need->retired->cache_salt, sizeof(replica->cache_salt)) == 0;
-    }
-    return !replica->is_retired || need->has_begun ||
-           fleet_active(fleet, need->model, need->version, need->within) == 0;
-}
-
 bool fleet_fence_allows(const struct fleet_fence *fence, const struct replica *replica)
 {
     bool allows = fence->count == 0;
@@ -48,80 +32,17 @@ bool fleet_fence_allows(const struct fleet_fence *fence, const struct replica *r
     return allows;
 }
 
-static bool will_serve(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
-{
-    return (replica_open(replica) || replica_may_return(replica, fleet->tick_us)) &&
-           replica_is_within(replica, need->within) && has_weights(fleet, need, replica);
-}
-
-static int by_name(const void *left, const void *right)
-{
-    return strcmp(*(const char *const *)left, *(const char *const *)right);
-}
-
-/* Replicas that restart stay in the third, or a confined key would kill the others one by one. Those of a lost node don't. */
-static struct fleet_need confine(const struct fleet *fleet, const struct fleet_need *need)
-{
-    struct fleet_need confined = *need;
-    ARRAY(const char *) names = {0};
-    if (!need->is_confined) {
-        return confined;
-    }
-    FLEET_FOR_EACH (replica, fleet, need->model) {
-        const bool is_lost = replica->view_state == PROTO_REPLICA_LOST && !replica_open(replica);
-        if (replica->open_us != 0 && !is_lost && will_serve(fleet, need, replica)) {
-            *ARRAY_PUSH(&names) = replica->name;
-        }
-    }
-    if (names.count > 1) {
-        qsort(names.items, names.count, sizeof(*names.items), by_name);
-        confined.first_name = names.items[names.count - MAX_OF(names.count / 3, (size_t)1)];
-    }
-    ARRAY_FREE(&names);
-    return confined;
-}
-
-static bool is_allowed(const struct fleet_need *need, const struct replica *replica)
-{
-    return replica->place != need->not_place &&
-           (need->first_name == NULL || strcmp(replica->name, need->first_name) >= 0);
-}
-
 /* Whatever its load. */
-static bool suits(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
+static bool suits(const struct fleet_need *need, const struct replica *replica)
 {
-    return replica_open(replica) && replica_is_within(replica, need->within) && is_allowed(need, replica) &&
-           (need->features & ~replica->features) == 0 && has_weights(fleet, need, replica);
+    return replica_open(replica) && replica_fits(replica, need);
 }
 
-bool fleet_will_suit(const struct fleet *fleet, const struct fleet_need *need)
-{
-    const struct fleet_need confined = confine(fleet, need);
-    FLEET_FOR_EACH (replica, fleet, need->model) {
-        const bool is_lost = replica->view_state == PROTO_REPLICA_LOST && replica_is_within(replica, need->within);
-        if ((is_lost || will_serve(fleet, need, replica)) && is_allowed(&confined, replica)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool fleet_suits(const struct fleet *fleet, const struct fleet_need *need)
-{
-    const struct fleet_need confined = confine(fleet, need);
-    FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (suits(fleet, &confined, replica) && replica->capacity_tokens >= need->capacity_tokens) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool eligible(const struct fleet *fleet, const struct fleet_need *need, const struct replica *replica)
+static bool eligible(const struct fleet_need *need, const struct replica *replica)
 {
     return replica_has_place(replica, need->leaves) && (replica->alone == NULL || replica->alone == need->alone) &&
            !excluded(need, replica) && (need->link == 0 || need->link == replica->link) &&
-           (need->roles == 0 || (need->roles >> replica->role & 1) != 0) && suits(fleet, need, replica);
+           (need->roles == 0 || (need->roles >> replica->role & 1) != 0) && suits(need, replica);
 }
 
 /* Every stream there has shown that it does no harm, or had time to. */
@@ -138,7 +59,7 @@ static bool spares_last(const struct fleet *fleet, const struct fleet_need *need
     FLEET_FOR_EACH (replica, fleet, need->model) {
         if (replica_is_within(replica, need->within)) {
             open += replica_open(replica);
-            awaits |= !replica_open(replica) && replica_may_return(replica, fleet->tick_us);
+            awaits |= !replica_open(replica) && replica_may_return(replica);
         }
     }
     return open < 2 && awaits;
@@ -163,16 +84,14 @@ static struct replica *find_alone(struct fleet *fleet, const struct fleet_need *
         return NULL;
     }
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (replica->alone == need->alone && !suits(fleet, need, replica)) {
+        if (replica->alone == need->alone && !suits(need, replica)) {
             replica->alone = NULL;
         }
         if (replica->alone != NULL) {
-            return replica->alone == need->alone && eligible(fleet, need, replica) && is_settled(fleet, replica)
-                       ? replica
-                       : NULL;
+            return replica->alone == need->alone && eligible(need, replica) && is_settled(fleet, replica) ? replica
+                                                                                                          : NULL;
         }
-        if (eligible(fleet, need, replica) && replica->capacity_tokens >= need->capacity_tokens &&
-            (replica->others_first == 0 || !need->others_wait) &&
+        if (eligible(need, replica) && (replica->others_first == 0 || !need->others_wait) &&
             (best == NULL || is_better_alone(need, replica, best))) {
             best = replica;
         }
@@ -323,7 +242,7 @@ static size_t find_options(struct fleet *fleet, const struct fleet_need *need, b
         return options[0].replica != NULL ? 1 : 0;
     }
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if ((!near_only || (replica->is_near && replica_starts_now(replica))) && eligible(fleet, need, replica)) {
+        if ((!near_only || (replica->is_near && replica_starts_now(replica))) && eligible(need, replica)) {
             options[count++].replica = replica;
         }
     }
@@ -335,8 +254,8 @@ static size_t find_lenders(struct fleet *fleet, const struct fleet_need *need, b
 {
     size_t count = 0;
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if (replica->load.report.pull_token_s > 0 && (!near_only || replica->is_near) &&
-            !eligible(fleet, need, replica) && !excluded(need, replica) && suits(fleet, need, replica)) {
+        if (replica->load.report.pull_token_s > 0 && (!near_only || replica->is_near) && !eligible(need, replica) &&
+            !excluded(need, replica) && suits(need, replica)) {
             options[count++].replica = replica;
         }
     }
@@ -473,7 +392,7 @@ static bool is_spread(const struct fleet *fleet, const struct fleet_need *need)
 
 struct replica *fleet_pick(struct fleet *fleet, const struct fleet_need *need, struct fleet_choice *choice)
 {
-    const struct fleet_need confined = confine(fleet, need);
+    const struct fleet_need confined = fleet_confine(fleet, need);
     const bool has_choice = fleet->config.labels.count > 0 && need->alone == NULL && is_spread(fleet, need);
     struct replica *near = has_choice ? pick_among(fleet, &confined, true, choice) : NULL;
     if (near != NULL && choice->hold != HOLD_CACHES && (need->class_id == 0 || need->class_id == near->class_id) &&

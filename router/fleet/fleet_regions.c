@@ -62,27 +62,3 @@ bool replica_starts_now(const struct replica *replica)
     const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
     return replica_has_place(replica, 0) && (replica->batch_streams == 0 || streams < replica->batch_streams);
 }
-
-struct fleet_reach fleet_reach(const struct fleet *fleet, const char *model, const char *within)
-{
-    enum { CRASH_LOOP_DEATHS = 7 }; /* more than a deadly batch may cause */
-    struct fleet_reach reach = {0};
-    bool any_loops = false, has_other = false;
-    FLEET_FOR_EACH (replica, fleet, model) {
-        if (replica_is_within(replica, within)) {
-            any_loops |= replica->deaths >= CRASH_LOOP_DEATHS;
-            has_other |= replica->deaths < CRASH_LOOP_DEATHS &&
-                         (replica_open(replica) || replica_is_loading(replica, fleet->tick_us));
-            reach.is_placed = true;
-            reach.is_loading |= replica_is_loading(replica, fleet->tick_us);
-            reach.serves |= replica_open(replica);
-            reach.is_connecting |= replica->view_state == PROTO_REPLICA_READY && !replica_open(replica) &&
-                                   replica_may_return(replica, fleet->tick_us);
-            reach.has_room |= replica_starts_now(replica);
-            reach.serves_near |= replica->is_near && replica_open(replica);
-            reach.has_room_near |= replica->is_near && replica_starts_now(replica);
-        }
-    }
-    reach.is_crash_looping = any_loops && !has_other;
-    return reach;
-}

@@ -40,6 +40,7 @@ struct stream_queue {
     uint64_t queued_us;  /* when it was first ready for a replica */
     uint64_t waited_us;  /* for a replica, since its last id; all its times in WAITING together, */
     uint64_t counted_us; /* until then */
+    uint64_t hoped_us;   /* when a replica last served its model, or was to come */
     uint64_t retry_us;   /* WAITING: not before */
 };
 

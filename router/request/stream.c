@@ -353,6 +353,12 @@ struct fleet_need stream_need(struct stream *stream)
     };
 }
 
+struct prospect stream_prospect(struct stream *stream, const struct fleet *fleet)
+{
+    const struct fleet_need need = stream_need(stream);
+    return fleet_prospect(fleet, &need);
+}
+
 struct proto_submit stream_question(const struct stream *stream)
 {
     const struct request *request = stream->request;

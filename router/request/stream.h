@@ -23,7 +23,7 @@
 
 #include "base/buf.h"
 #include "base/list.h"
-#include "router/fleet/fleet.h"
+#include "router/fleet/fleet_prospect.h"
 #include "router/openai/answer/openai_flaws.h"
 #include "router/openai/answer/openai_logprobs.h"
 #include "router/openai/answer/openai_parts.h"
@@ -148,6 +148,7 @@ void stream_take_prompt(struct stream *stream);
 size_t stream_weight(const struct stream *stream);
 /* What it needs of a replica; views into the stream. */
 struct fleet_need stream_need(struct stream *stream);
+struct prospect stream_prospect(struct stream *stream, const struct fleet *fleet);
 /* All that an engine is asked that decides the answer, but for its length; views into the stream. */
 struct proto_submit stream_question(const struct stream *stream);
 /* What its replica is asked; views into the stream and the choice. */

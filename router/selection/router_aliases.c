@@ -36,12 +36,13 @@ static void keep_nearest(const struct router *router, struct bytes alias, const 
     for (size_t i = 0; i < parts->count; i++) {
         const struct router_model *model =
             map_get(&router->models_by_name, view_host(&router->view, parts->list[i].model)->name);
-        const struct fleet_reach reach =
-            model != NULL ? fleet_reach(&router->fleet, model->name, within) : (struct fleet_reach){0};
-        const bool is_good = !is_demoted(parts->list[i].model, alias), is_near = is_good && reach.serves_near;
-        const bool has_room = is_good && (is_near ? reach.has_room_near : reach.has_room) && model->waiting == 0;
-        ranks[i] = 2U * has_room + is_near;
-        near_count += reach.serves_near;
+        struct fleet_need need = {
+            .model = model != NULL ? model->name : "", .within = within, .takes_any_version = true, .is_near = true};
+        need.is_near = fleet_prospect(&router->fleet, &need).when >= PROSPECT_FULL;
+        const bool has_room =
+            model != NULL && model->waiting == 0 && fleet_prospect(&router->fleet, &need).reason == PHASE_FREE;
+        ranks[i] = is_demoted(parts->list[i].model, alias) ? 0 : 2U * has_room + need.is_near;
+        near_count += need.is_near;
     }
     if (near_count > 0 && near_count < parts->count) {
         keep_highest(parts, ranks);

@@ -35,11 +35,11 @@ enum regions_prospect regions_prospect(const struct router *router, const struct
 {
     char name[97];
     (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
-    const struct fleet_reach reach = fleet_reach(&router->fleet, name, within);
-    if (reach.serves) {
+    const struct prospect prospect = fleet_prospect_of(&router->fleet, name, within);
+    if (prospect.when >= PROSPECT_FULL) {
         return REGIONS_SERVED;
     }
-    if (reach.is_placed || within[0] == '\0') {
+    if (prospect.is_placed || within[0] == '\0') {
         return REGIONS_COMING;
     }
     return host->rest != PROTO_REST_AWAKE ? prospect_of_waking(host, within) : REGIONS_OUTSIDE;

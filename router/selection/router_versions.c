@@ -256,7 +256,7 @@ bool versions_have_weights(const struct router *router, const struct request *re
 {
     const struct fleet_need need = {
         .model = request->host, .within = request->residency.within, .weights = request->weights, .has_begun = true};
-    return fleet_suits(&router->fleet, &need);
+    return fleet_prospect(&router->fleet, &need).when >= PROSPECT_FULL;
 }
 
 bool versions_offer_other_weights(const struct router *router, const struct request *request)

@@ -148,6 +148,11 @@ static void keep_apart(struct stream_failover *failover, uint64_t link)
     }
 }
 
+static bool has_other_place(const struct router *router, struct stream *stream)
+{
+    return stream_prospect(stream, &router->fleet).when == PROSPECT_NOW;
+}
+
 /* may_recover: a suspect that runs there stays, since leaving would be its verdict. */
 static void evacuate(struct router *router, struct replica *replica, const char *why, bool may_recover)
 {
@@ -156,8 +161,7 @@ static void evacuate(struct router *router, struct replica *replica, const char 
     router->losses++;
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        if (may_recover &&
-            (stream->failover.is_alone || !fleet_takes(&router->fleet, replica->model, 0, stream_within(stream)))) {
+        if (may_recover && (stream->failover.is_alone || !has_other_place(router, stream))) {
             continue;
         }
         stream_cancel(stream, router->actions); /* it may only be slow: what it still makes would be dropped */
@@ -191,7 +195,7 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
 /* Its engine may be back in a moment: only to whoever takes it at once. */
 static void leave_silent(struct router *router, struct stream *stream)
 {
-    if (!stream_is_suspect(stream) && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream))) {
+    if (!stream_is_suspect(stream) && has_other_place(router, stream)) {
         (void)move_on(router, stream, "silent");
     }
 }
@@ -215,7 +219,7 @@ static void tick_stream(struct router *router, struct stream *stream)
         replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
         moves_submit_again(router, stream, "forgotten");
     } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
-               replica->alone == NULL && fleet_takes(&router->fleet, stream_model(stream), 0, stream_within(stream))) {
+               replica->alone == NULL && has_other_place(router, stream)) {
         if (stream_is_suspect(stream) || copies_ahead(router, stream)) {
             moves_remember_holder(stream); /* it lends until its streams have moved */
             (void)move_on(router, stream, "draining");

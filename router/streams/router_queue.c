@@ -364,8 +364,7 @@ static const struct replica *place(struct router *router, struct stream *stream)
 /* It waits for more than its turn: no replica has its weights in its region, say. */
 static bool is_stranded(const struct router *router, struct stream *stream)
 {
-    const struct fleet_need need = stream_need(stream);
-    return !fleet_suits(&router->fleet, &need);
+    return stream_prospect(stream, &router->fleet).when < PROSPECT_FULL;
 }
 
 /* One at a time, in the queue's order. True: others wait on. */
@@ -397,6 +396,12 @@ static bool place_suspects(struct router *router, const struct queue *queue)
     return some_wait;
 }
 
+static bool has_place(const struct router *router, const char *model, const char *within, uint64_t leaves)
+{
+    const struct fleet_need need = {.model = model, .within = within, .takes_any_version = true, .leaves = leaves};
+    return fleet_prospect(&router->fleet, &need).when == PROSPECT_NOW;
+}
+
 /* True: the turn has come to the suspects, who wait. */
 static bool walk_others(struct router *router, struct holds_walk *walk, bool suspects_wait)
 {
@@ -411,10 +416,10 @@ static bool walk_others(struct router *router, struct holds_walk *walk, bool sus
         }
         const bool is_due = holds_is_due(router, walk, stream);
         const uint64_t leaves = is_due ? turns_places_left(router, stream) : 0;
-        if (is_due && !fleet_takes(&router->fleet, queue->model, leaves, "")) {
+        if (is_due && !has_place(router, queue->model, "", leaves)) {
             break;
         }
-        if (is_due && within[0] != '\0' && !fleet_takes(&router->fleet, queue->model, leaves, within)) {
+        if (is_due && within[0] != '\0' && !has_place(router, queue->model, within, leaves)) {
             full = within;
             continue;
         }
@@ -457,18 +462,19 @@ void queues_run(struct router *router)
 /* Whether a request's time to wait runs. */
 struct clock {
     const char *within;
-    struct fleet_reach reach;
+    struct prospect prospect; /* of any version, since a new request can be drawn again */
     bool has_suspect;
 };
 
 static struct clock clock_of(const struct router *router, const char *model, const char *within)
 {
     enum { NO_LEADER_US = 30000000 };
+    const struct fleet_need need = {.model = model, .within = within, .takes_any_version = true, .wants_loading = true};
     struct clock clock = {.within = within,
-                          .reach = fleet_reach(&router->fleet, model, within),
+                          .prospect = fleet_prospect(&router->fleet, &need),
                           .has_suspect = fleet_suspect(&router->fleet, model) != NULL};
     /* Only a leader can tell the router that a load has ended. */
-    clock.reach.is_loading &= router->fresh_us == 0 || router->now_us - router->fresh_us < NO_LEADER_US;
+    clock.prospect.has_loading &= router->fresh_us == 0 || router->now_us - router->fresh_us < NO_LEADER_US;
     return clock;
 }
 
@@ -485,37 +491,54 @@ static bool awaits_load(const struct router *router, const struct clock *clock, 
         return failover->batch != NULL && failover->deaths > 0;
     }
     const bool may_be_stranded = router->view.now.formers_count > 0 || failover->block_us != 0;
-    return !is_new(stream) || !clock->reach.serves || (may_be_stranded && is_stranded(router, stream));
+    return !is_new(stream) || clock->prospect.when < PROSPECT_FULL || (may_be_stranded && is_stranded(router, stream));
 }
 
 /* New requests don't wait for a load if they could crowd other models out of the router. */
 static bool clock_runs(const struct router *router, const struct clock *clock, struct stream *stream)
 {
-    if (clock->reach.is_crash_looping ||
-        (clock->reach.is_loading && is_new(stream) && admit_is_half_full(&router->admit))) {
+    const struct prospect *prospect = &clock->prospect;
+    if (prospect->is_crash_looping || (prospect->has_loading && is_new(stream) && admit_is_half_full(&router->admit))) {
         return true;
     }
-    if ((clock->reach.is_loading && awaits_load(router, clock, stream)) ||
+    if ((prospect->has_loading && awaits_load(router, clock, stream)) ||
         router->now_us < stream->request->failover.verdict_us) {
         return false;
     }
-    return stream_is_suspect(stream) ? stream->failover.was_refused || is_stranded(router, stream)
-                                     : !clock->has_suspect || (clock->within[0] != '\0' && !clock->reach.serves);
+    if (stream_is_suspect(stream)) {
+        return stream->failover.was_refused || is_stranded(router, stream);
+    }
+    return !clock->has_suspect || (clock->within[0] != '\0' && prospect->when < PROSPECT_FULL);
 }
 
-static void say_waited_in_vain(struct router *router, const struct stream *stream, struct openai_error *error)
+/* A new request does not wait for replicas that won't come. The leader gets a moment between stopping one and placing the next. */
+static bool has_waited_enough(const struct router *router, const struct clock *clock, struct stream *stream)
 {
-    const bool is_served = fleet_reach(&router->fleet, stream_model(stream), stream_within(stream)).serves;
+    enum { PLACING_US = 3000000 };
+    const bool is_hopeless = clock->prospect.when == PROSPECT_NEVER && is_new(stream);
+    if (!is_hopeless || !request_has_client(stream->request)) {
+        stream->queue.hoped_us = router->now_us;
+    }
+    return stream->queue.waited_us >= router->config.wait_us ||
+           router->now_us >= MAX_OF(stream->queue.hoped_us, stream->queue.queued_us) + PLACING_US;
+}
+
+static void say_waited_in_vain(struct router *router, struct stream *stream, struct openai_error *error)
+{
+    const struct prospect prospect = stream_prospect(stream, &router->fleet);
+    const bool is_served = prospect.when >= PROSPECT_FULL && !prospect.is_crash_looping;
     if (!is_served && stream_within(stream)[0] != '\0') {
         regions_say_unserved(stream->request, error);
         return;
     }
-    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time.");
+    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time: %s.",
+                       prospect.is_crash_looping ? "its replicas keep crashing" : prospect_text(prospect.reason));
     error->code = is_served ? "overloaded" : error->code;
 }
 
 /* Ends the stream if it can't be served any more, or has waited too long. `host` is its queue's model; NULL: that is gone. */
-static void judge_wait(struct router *router, const struct proto_view_model *host, struct stream *stream)
+static void judge_wait(struct router *router, const struct proto_view_model *host, const struct clock *clock,
+                       struct stream *stream)
 {
     const bool is_removed =
         host == NULL || (stream->request->adapter.path != NULL && router_model(router, stream->request->model) == NULL);
@@ -539,7 +562,7 @@ static void judge_wait(struct router *router, const struct proto_view_model *hos
         ends_fail(router, stream, &error);
     } else if (stream->attempt > 0 && stream_new_tokens(stream) >= stream->max_tokens) { /* by a shorter context */
         ends_finish(router, stream, "length", stream_new_tokens(stream));
-    } else if (stream->queue.waited_us >= router->config.wait_us) {
+    } else if (has_waited_enough(router, clock, stream)) {
         say_waited_in_vain(router, stream, &error);
         ends_fail(router, stream, &error);
     }
@@ -570,7 +593,7 @@ static void tick(struct router *router, struct queue *queue)
             stream->queue.waited_us = MIN_OF(stream->queue.waited_us, router->now_us - stream->request->progress_us);
         }
         stream->queue.counted_us = router->now_us;
-        judge_wait(router, host, stream); /* what ends is freed only after the step */
+        judge_wait(router, host, &clock, stream); /* what ends is freed only after the step */
         queue->may_have_suspects |= stream_is_suspect(stream);
     }
 }

@@ -243,7 +243,7 @@ static void review(struct router *router, struct request *request)
     }
     if (failover->barred_place != 0 && failover->inquiry.until_us == 0 && router->now_us >= failover->verdict_us) {
         const struct fleet_need need = stream_need(request->streams[0]);
-        if (!fleet_will_suit(&router->fleet, &need)) {
+        if (fleet_prospect(&router->fleet, &need).reason < PHASE_LOST) {
             convict(router, request, failover->barred_place);
         }
     }

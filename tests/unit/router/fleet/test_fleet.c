@@ -5,6 +5,7 @@
 #include "base/crypto.h"
 #include "base/log.h"
 #include "router/fleet/fleet.h"
+#include "router/fleet/fleet_prospect.h"
 #include "tests/unit/router/support.h"
 
 enum { REPLICAS = 200 };
@@ -273,11 +274,11 @@ static void a_confined_key_keeps_replicas_that_restart_but_not_those_that_are_lo
     for (size_t i = 1; i < REPLICAS; i++) {
         at(&fleet, i)->failed = at(&fleet, i)->draining = true;
     }
-    assert_false(fleet_suits(&fleet, &confined));
+    assert_true(fleet_prospect(&fleet, &confined).when < PROSPECT_FULL);
     for (size_t i = 1; i < REPLICAS; i++) {
         at(&fleet, i)->view_state = PROTO_REPLICA_LOST;
     }
-    assert_true(fleet_suits(&fleet, &confined));
+    assert_true(fleet_prospect(&fleet, &confined).when >= PROSPECT_FULL);
     fleet_free(&fleet);
     router_actions_free(&actions);
 }
