@@ -10,6 +10,7 @@
 #include "proto/capacity.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
+#include "router/admission/router_overload.h"
 #include "router/admission/router_pins.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_stored.h"
@@ -43,6 +44,7 @@
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_moves.h"
 #include "router/streams/router_pacing.h"
+#include "router/streams/router_probes.h"
 #include "router/streams/router_queue.h"
 #include "router/streams/router_suspects.h"
 
@@ -120,6 +122,7 @@ struct router *router_new(const struct router_config *config)
     map_init(&router->models_by_name, MODELS_MAX);
     map_init(&router->requests_by_number, SIZE_MAX); /* admission bounds both */
     map_init(&router->streams_by_number, SIZE_MAX);
+    map_init(&router->patience, SIZE_MAX);
     counts_register(router);
     counts_begin(router);
     history_init(&router->history, config->incarnation);
@@ -144,6 +147,7 @@ void router_free(struct router *router)
     golden_runs_close(router);
     shadows_close(router);
     queues_close(router);
+    overload_close(router);
     shared_close(router);
     asks_close(router);
     console_close(router);
@@ -240,6 +244,7 @@ size_t router_report_suspects(const struct router *router, struct proto_suspect 
 void router_report_unreached(const struct router *router, struct proto_router_report *out)
 {
     fleet_report_unreached(&router->fleet, router->now_us, out);
+    probes_report(router, out);
 }
 
 void router_report_counts(struct router *router, struct proto_router_report *out)
@@ -273,6 +278,16 @@ void router_warn(const struct router *router, char *out, size_t out_size)
     }
     if (out[0] == '\0') {
         stored_warn(router, out, out_size);
+    }
+    LIST_FOR_EACH (node, &router->models) {
+        const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        const uint64_t tokens = out[0] == '\0' ? batch_limit_tokens(&model->batch_limit, router->now_us) : 0;
+        if (tokens > 0) {
+            (void)format_into(out, out_size,
+                              "gives the servers of %s at most %" PRIu64 " tokens beside their longest stream, because "
+                              "they died of larger batches; give them more memory",
+                              model->name, tokens);
+        }
     }
 }
 
@@ -403,6 +418,7 @@ static void on_frame(struct router *router, const struct router_event *event)
     default:
         LOG_W("router", "frame_unexpected", "replica=%s message=%s", replica->name, proto_opcode_name(message.opcode));
     }
+    probes_hear(router, replica, &message);
     arena_free(&arena);
 }
 
@@ -537,6 +553,9 @@ static void on_said(struct router *router, const struct proto_message *said)
         paid_pins_answered(router, &said->any.pins_answer);
     } else if (said->opcode == PROTO_VIEW_SAME) {
         suspects_hear(router, &said->any.view_same);
+        if (said->any.view_same.routers_up > 0) {
+            router->probes.routers = said->any.view_same.routers_up;
+        }
         if (said->any.view_same.tells_routers) {
             regions_take_routers(router, &said->any.view_same);
         }
@@ -591,6 +610,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     fleet_tick(&router->fleet, router->now_us, &lost, router->actions);
     copies_count_coming(router);
     copies_warm(router);
+    probes_tick(router);
     moves_tick(router);
     hedges_tick(router);
     resume_tick(router);

@@ -50,7 +50,7 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
 size_t router_report_suspects(const struct router *router, struct proto_suspect *out); /* [QUARANTINE_MAX] */
 size_t router_report_rollouts(const struct router *router, struct proto_rollout_report *out, size_t count_max);
 void router_report_counts(struct router *router, struct proto_router_report *out);
-/* The caller frees out->unreached. */
+/* The caller frees out->unreached and out->findings. */
 void router_report_unreached(const struct router *router,
                              struct proto_router_report *out); /* the caller frees out->counts */
 /* Appends a REQUESTS frame. */

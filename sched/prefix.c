@@ -27,6 +27,11 @@ void prefix_cache_key(uint8_t out[32], const uint8_t tenant_secret[32], const ch
     crypto_blake2b(out, bytes_of(tenant_secret, 32), parts, COUNT_OF(parts));
 }
 
+void prefix_renew_key(uint8_t cache_key[32], uint64_t generation)
+{
+    store_u64le(cache_key + 24, load_u64le(cache_key + 24) ^ generation);
+}
+
 void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32])
 {
     uint8_t mixed[32];

@@ -19,6 +19,8 @@ void prefix_hash_next(uint8_t out[PREFIX_HASH_BYTES], const uint8_t parent[PREFI
 void prefix_cache_key(uint8_t out[32], const uint8_t tenant_secret[32], const char *model);
 /* Makes it the key of streams with that LoRA adapter. Its first 8 bytes stay, since they name the tenant in queues. */
 void prefix_adapt_key(uint8_t cache_key[32], const uint8_t adapter_digest[32]);
+/* Makes it the key of a cache generation, before an adapter is applied. Its first bytes, which name the tenant, stay. */
+void prefix_renew_key(uint8_t cache_key[32], uint64_t generation);
 
 /* What a model keeps besides one block for every 16 tokens (docs/internals/kv-cache.md). All 0: nothing. */
 struct prefix_kinds {

@@ -156,6 +156,7 @@ void rating_observe(struct rating *rating, const struct rating_work *work, doubl
     if (!(seconds > 0) || !isfinite(seconds) || !(rating_predict(rating, work) > 0)) {
         return;
     }
+    slowdown_observe(&rating->slowdown, work->of, seconds, rating->prices_s);
     struct rating_window *own = &rating->windows[work->of[RATING_PREFILL_TOKENS] > 0];
     rating_add(&own->work, work);
     own->seconds += seconds;
@@ -194,6 +195,12 @@ struct cost_model rating_rested(const struct rating *rating)
     const bool is_slowed = has_risen(rating, RATING_STEPS) ||
                            (has_risen(rating, RATING_PREFILL_TOKENS) && has_risen(rating, RATING_PREFILL_KV));
     return model_of(is_slowed ? rating->usual_s : rating->prices_s, 1);
+}
+
+double rating_slowdown(const struct rating *rating)
+{
+    _Static_assert((int)RATING_TERMS == SLOWDOWN_TERMS, "they price the same work");
+    return slowdown_factor(&rating->slowdown);
 }
 
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens)

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "sched/cost.h"
+#include "sched/slowdown.h"
 
 /* A replica wants the prompts of so long ahead: routers hear of its load every 100 ms, and a prompt must be there before its step. */
 #define RATING_INTAKE_S 0.4
@@ -47,6 +48,7 @@ struct rating {
         double measured_s; /* in all earlier windows of its kind */
         double surprise;   /* the logarithm of the last one's time over its prediction; 0: it was as expected */
     } windows[2];          /* without prompts, and with */
+    struct slowdown slowdown;
 };
 
 /* The prior may be wrong by orders of magnitude. */
@@ -59,6 +61,7 @@ double rating_predict(const struct rating *rating, const struct rating_work *wor
 struct cost_model rating_model(const struct rating *rating, double factor); /* with each price multiplied */
 /* Its usual prices, if it has become slower than those. */
 struct cost_model rating_rested(const struct rating *rating);
+double rating_slowdown(const struct rating *rating); /* sched/slowdown */
 /* The queued prompt tokens that keep a replica busy, if it works on so many at once. At least 1. */
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens);
 

@@ -18,11 +18,13 @@ const struct proto_resting *status_models_resting(const struct proto_status *sta
 
 enum request_class status_models_class(const struct proto_request_count *count)
 {
-    return count->status >= 500            ? REQUESTS_5XX
-           : count->status == 499          ? REQUESTS_CANCELLED
-           : count->status >= 400          ? REQUESTS_4XX
-           : bytes_is(count->code, "slow") ? REQUESTS_LATE
-                                           : REQUESTS_OK;
+    if (bytes_is(count->code, "slow")) {
+        return REQUESTS_LATE;
+    }
+    if (count->status >= 499) {
+        return count->status == 499 ? REQUESTS_CANCELLED : REQUESTS_5XX;
+    }
+    return count->status >= 400 ? REQUESTS_4XX : REQUESTS_OK;
 }
 
 int status_models_by_count(const void *left, const void *right)

@@ -2,9 +2,11 @@
 #include "router/admission/router_overload.h"
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/selection/router_versions.h"
+#include "sched/routing/patience.h"
 
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
@@ -47,9 +49,61 @@ void overload_placed(struct router *router, const struct stream *stream)
 void overload_left(struct router *router, const struct stream *stream)
 {
     struct router_model *model = router_model(router, stream_model(stream));
-    if (model != NULL && stream->replica != NULL) {
+    if (model != NULL && stream->replica != NULL && (stream->finish != NULL || stream_new_tokens(stream) > 0)) {
         pace_freed(&model->pace, router->now_us);
     }
+}
+
+void overload_end(struct router *router, const struct request *request, unsigned http_status)
+{
+    if (!request->is_started || request->streams[0]->queue.queued_us == 0) {
+        return;
+    }
+    const uint64_t tenant = load_u64le(request->keys.cache), queued_us = request->streams[0]->queue.queued_us;
+    const uint64_t life_us = router->now_us - queued_us, first_us = request->access.first_us;
+    const bool gave_up = http_status == 499 &&
+                         patience_gave_up(first_us != 0 ? first_us - MIN_OF(queued_us, first_us) : life_us, life_us);
+    struct patience *patience = map_get_u64(&router->patience, tenant);
+    if (patience == NULL && gave_up) {
+        patience = mem_new(struct patience);
+        CHECK(map_put_u64(&router->patience, tenant, patience) == STATUS_OK);
+    }
+    if (patience != NULL) {
+        patience_note(patience, gave_up, life_us, router->now_us);
+    }
+}
+
+bool overload_is_impatient(const struct router *router, const struct request *request)
+{
+    const struct patience *patience = map_get_u64(&router->patience, load_u64le(request->keys.cache));
+    return patience != NULL && router->now_us < patience->until_us && request_has_client(request);
+}
+
+/* False: none has expired. */
+static bool forget_one_tenant(struct router *router, uint64_t now_us)
+{
+    struct bytes key;
+    void *patience;
+    for (size_t at = 0; map_next(&router->patience, &at, &key, &patience);) {
+        if (now_us >= ((struct patience *)patience)->forget_us) {
+            mem_free(map_remove(&router->patience, key));
+            return true;
+        }
+    }
+    return false;
+}
+
+void overload_close(struct router *router)
+{
+    while (forget_one_tenant(router, UINT64_MAX)) {
+    }
+    map_free(&router->patience);
+}
+
+uint64_t overload_beside_tokens(const struct router *router, const struct stream *stream)
+{
+    const struct router_model *model = router_model(router, stream_model(stream));
+    return model != NULL ? batch_limit_tokens(&model->batch_limit, router->now_us) : 0;
 }
 
 /* Whether some of the model's replicas may be of no use to it: for its region or its weights. */
@@ -75,6 +129,7 @@ static void count_waiting(const struct router *router, struct router_model *mode
 
 void overload_tick(struct router *router)
 {
+    (void)forget_one_tenant(router, router->now_us);
     LIST_FOR_EACH (node, &router->models) {
         struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         const struct queue *queue = router_queue(router, model->name);

@@ -13,6 +13,11 @@ void overload_enter(struct router *router, const struct stream *stream);  /* it 
 void overload_placed(struct router *router, const struct stream *stream); /* it has a place, */
 void overload_left(struct router *router, const struct stream *stream);   /* it is over, and leaves that place */
 void overload_tick(struct router *router);
+/* A client's request is over: sched/routing/patience. */
+void overload_end(struct router *router, const struct request *request, unsigned http_status);
+bool overload_is_impatient(const struct router *router, const struct request *request); /* its tenant, at its model */
+void overload_close(struct router *router);
+uint64_t overload_beside_tokens(const struct router *router, const struct stream *stream); /* for its submit */
 /* How long the request would wait in the router for a place at that model, by its class and cache_key. */
 double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request);
 /* Before the request is encoded. */

@@ -63,6 +63,7 @@ static bool write_key(const struct stream *stream, uint8_t out[STREAM_SHARED_KEY
     struct buf text;
     struct error error;
     uint8_t words[8];
+    question.epoch = request->keys.generation;
     if (question.sampling.temperature == 0) { /* nothing is drawn */
         question.sampling.seed = question.choice = 0;
         question.sampling.is_unseeded = false;
@@ -181,6 +182,7 @@ void shared_placed(struct stream *stream)
     } else if (memcmp(shared->salt, salt, sizeof(shared->salt)) != 0) {
         shared->is_mixed = true;
     }
+    shared->is_mixed |= stream->replica->cache_generation != stream->request->keys.generation;
 }
 
 void shared_keep(struct router *router, const struct stream *stream, const char *reason, uint64_t completion_tokens)

@@ -5,8 +5,9 @@
 #include "base/format.h"
 
 static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
-                                           "removed",      "stalled",         "silent",    "forgotten", "draining",
-                                           "refused",      "cancelled",       "fault",     "gap"};
+                                           "removed",      "stalled",         "silent",    "forgotten", "slow",
+                                           "sick",         "draining",        "refused",   "cancelled", "fault",
+                                           "gap"};
 
 enum { MANY_MODELS = 256, SWEEP_US = 1000000, SWEPT_TENANTS_MAX = 8 /* each takes a pass over all series */ };
 static const unsigned failures[] = {503, 529, 500, 504}; /* the most likely first; 529 is 503 in Messages */
@@ -214,12 +215,17 @@ void counts_call(const struct router *router, const char *model, unsigned http_s
                1);
 }
 
+void counts_queued(const struct router *router, const struct stream *stream)
+{
+    const struct router_model *model = counted_model(router, stream->request->model);
+    metric_observe(model != NULL ? model->queued : queued(router, "other"),
+                   (double)(router->now_us - stream->queue.queued_us) / 1e6);
+}
+
 void counts_submission(const struct router *router, const struct stream *stream)
 {
     if (stream->attempt == 1 && request_has_client(stream->request)) {
-        const struct router_model *model = counted_model(router, stream->request->model);
-        metric_observe(model != NULL ? model->queued : queued(router, "other"),
-                       (double)(router->now_us - stream->queue.queued_us) / 1e6);
+        counts_queued(router, stream);
     }
     if (stream->failover.resuming) {
         metric_add(moves(router, stream->failover.left_why), 1);
@@ -341,6 +347,7 @@ void counts_register(struct router *router)
             "active keys and tenants beyond 5,000, whose rate limits hold for each router separately", NULL, NULL),
         .ttft = metrics_histogram(metrics, "shoal_ttft_seconds",
                                   "time to first token (TTFT), from the request's arrival", NULL, NULL),
+        .probes = metrics_counter(metrics, "shoal_probes_total", "probes of replicas that have ended", NULL, NULL),
         .itl = metrics_histogram(metrics, "shoal_itl_seconds", "inter-token latency (ITL)", NULL, NULL),
     };
     map_init(&router->metrics.tenants, SIZE_MAX); /* the view's tenants bound it */

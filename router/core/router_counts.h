@@ -19,6 +19,7 @@ void counts_too_early(const struct router *router, const char *model); /* refuse
 /* A call of the API is over. `model`: as served; "": it came to none. */
 void counts_call(const struct router *router, const char *model, unsigned http_status);
 void counts_submission(const struct router *router, const struct stream *stream);
+void counts_queued(const struct router *router, const struct stream *stream); /* part of that: its wait is over */
 /* The stream has so many new ids: TTFT and ITL, and its clocks start again. */
 void counts_ids(struct router *router, struct stream *stream, uint64_t count);
 /* For the metrics and the stream's usage. */

@@ -24,6 +24,7 @@
 #include "router/request/wake_state.h"
 #include "sched/fair.h"
 #include "sched/routing/admit.h"
+#include "sched/routing/batch_limit.h"
 #include "sched/routing/hedge.h"
 #include "sched/routing/hot.h"
 #include "sched/routing/pace.h"
@@ -52,6 +53,7 @@ struct router_model {
     struct hold_prefixes prefixes;
     struct hedge hedge;
     struct retry retry;
+    struct batch_limit batch_limit;
     struct model_wake wake;
     struct traffic traffic;
     struct metric *served, *queued, *first_token;     /* its series, looked up once for each view */
@@ -62,7 +64,7 @@ struct router_metrics {
     struct metric *resumed, *restarted, *taken_over, *class_changed, *parked, *tokens, *cached_tokens, *open, *waiting,
         *serving, *view_index, *contact_age, *unpaid, *kept_bytes;
     struct metric *chat_bytes, *chat_bytes_reused, *next_turns, *ignored, *ttft, *itl;
-    struct metric *taken_back, *held[HOLD_REASONS];
+    struct metric *probes, *taken_back, *held[HOLD_REASONS];
     struct metric *quarantined, *quarantine_refusals, *local_limits;
     struct metric *served; /* requests with status 200; NULL until the first */
     struct map tenants;    /* the names that have series of their own; the values mean nothing */
@@ -101,6 +103,10 @@ struct router {
     struct quarantine quarantine;
     ARRAY(struct key_failover) exposed_keys;
     uint64_t losses; /* how often the streams of a replica had to leave it */
+    struct {
+        uint64_t due_us, routers;
+    } probes;
+    struct map patience; /* struct patience, of the tenants and models whose clients have lately given up */
     struct wakes wakes;
     struct paid_pins pins;
     struct peer_routers peers;

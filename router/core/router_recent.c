@@ -95,7 +95,8 @@ static void keep(struct router *router, struct proto_request_record record, cons
     }
     history_add(&router->history, &record);
     if (record.status != 0) {
-        record.code = record.is_slow && record.status < 400 ? BYTES_LITERAL("slow") : record.code;
+        record.code =
+            record.is_slow && (record.status < 400 || record.status == 499) ? BYTES_LITERAL("slow") : record.code;
         const struct proto_request_count one = {
             .model = record.model, .tenant = record.tenant, .status = record.status, .code = record.code, .count = 1};
         tally_add(&router->tally, one, TALLY_ROUTER_ROWS, router->now_us);

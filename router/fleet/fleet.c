@@ -206,6 +206,52 @@ static struct replica *replica_of(struct fleet *fleet, struct bytes name)
     return replica;
 }
 
+void replica_apply_sickness(struct replica *replica)
+{
+    const struct checkup_finding *finding = &replica->checkup.finding;
+    enum sickness sickness = sickness_rules[replica->verdict].is_found_by_routers ? SICKNESS_NONE : replica->verdict;
+    sickness = checkup_is_sick(&replica->checkup) ? finding->cause : sickness;
+    if (sickness != replica->sickness && sickness != SICKNESS_NONE) {
+        LOG_W("router", "replica_sick", "name=%s cause=%s evidence=%s", replica->name, sickness_rules[sickness].name,
+              log_quoted(finding->evidence));
+    } else if (sickness != replica->sickness) {
+        LOG_I("router", "replica_recovered", "name=%s", replica->name);
+    }
+    replica->sickness = sickness;
+    recount(replica);
+}
+
+static void take_verdict(struct replica *replica, const struct proto_view_replica *seen, uint64_t now_us)
+{
+    const enum sickness verdict = seen->sickness < SICKNESS_COUNT ? (enum sickness)seen->sickness : SICKNESS_NONE;
+    if (seen->epoch != replica->epoch) {
+        replica->checkup = (struct checkup){0};
+    }
+    if (verdict != replica->verdict && sickness_rules[verdict].is_found_by_routers) {
+        checkup_adopt(&replica->checkup, verdict, now_us);
+    }
+    replica->verdict = verdict;
+    replica->checkup.is_pardoned = seen->is_pardoned;
+    replica_apply_sickness(replica);
+}
+
+/* Replicas that an operator restarts don't share the new generation with their successors. */
+static void take_generations(struct fleet *fleet, const struct proto_view *view)
+{
+    for (size_t i = 0; i < view->models_count; i++) {
+        const struct proto_view_model *model = &view->models[i];
+        char name[sizeof(((struct replica *)NULL)->model)];
+        copy_text(name, sizeof(name), model->name);
+        FLEET_FOR_EACH (replica, fleet, name) {
+            if (!replica->restarts) {
+                replica->cache_generation = model->cache_generation;
+            } else if (!fleet->has_view && model->cache_generation > 0) {
+                replica->cache_generation = ~model->cache_generation;
+            }
+        }
+    }
+}
+
 /* One replica of the view: what changed decides whether the channel stays. */
 static void take_replica(struct fleet *fleet, const struct proto_view_replica *seen, uint64_t now_us,
                          const struct fleet_lost *lost, struct router_actions *actions)
@@ -238,7 +284,9 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     }
     copy_text(replica->endpoint, sizeof(replica->endpoint), seen->endpoint);
     copy_text(replica->key, sizeof(replica->key), seen->key);
+    take_verdict(replica, seen, now_us);
     replica->epoch = seen->epoch;
+    replica->restarts = seen->restarts;
     replica->is_attached = seen->url.length > 0;
     const struct bytes place = replica->is_attached ? seen->url : seen->node;
     replica->place = hash_xx64(place.data, place.length, 0) | 1;
@@ -277,6 +325,7 @@ void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_
             forget(fleet, replica);
         }
     }
+    take_generations(fleet, view);
     fleet->has_view = true;
     fleet_take_prices(fleet, view);
     fleet_take_labels(fleet, view);
@@ -343,6 +392,7 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->capacity_tokens = MIN_OF(hello->context_tokens, hello->pool_tokens);
     replica->new_us = hello->incarnation != replica->incarnation && !replica->was_found ? now_us : replica->new_us;
     replica->was_found = false;
+    replica->hellos++;
     replica->incarnation = hello->incarnation;
     memcpy(replica->cache_salt, hello->cache_salt.data, sizeof(replica->cache_salt));
     replica->draining = replica->failed = false;
@@ -442,7 +492,9 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     }
     replica->draining = load->draining;
     recount(replica);
+    replica->fatal_tokens = replica->failed ? replica->fatal_tokens : load->fatal_tokens;
     replica->failed = load->failed;
+    replica->checkup.slowdown = (double)load->slowdown_percent / 100;
     replica->isolated = load->isolated;
     replica->abandoned = load->step == replica->step ? replica->abandoned : 0;
     replica->submits_end = load->submits_end;
@@ -543,10 +595,20 @@ void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *l
 }
 
 /* What the coordinators have lost may only be cut off from them, or lack its agent. */
-bool replica_open(const struct replica *replica)
+bool replica_is_up(const struct replica *replica)
 {
     const bool is_there = replica->view_state == PROTO_REPLICA_READY || replica->view_state == PROTO_REPLICA_LOST;
     return replica->state == REPLICA_SERVING && !replica->draining && is_there;
+}
+
+enum sickness_use replica_use(const struct replica *replica)
+{
+    return sickness_rules[replica->sickness].use;
+}
+
+bool replica_open(const struct replica *replica)
+{
+    return replica_is_up(replica) && replica_use(replica) != SICKNESS_USE_NEVER;
 }
 
 bool replica_has_place(const struct replica *replica, uint64_t leaves)

@@ -22,6 +22,7 @@
 #include "base/map.h"
 #include "proto/proto.h"
 #include "router/fleet/actions.h"
+#include "sched/routing/checkup.h"
 #include "sched/routing/hold.h"
 #include "sched/routing/residency.h"
 #include "sched/routing/route.h"
@@ -53,6 +54,7 @@ struct replica {
     double price;                /* of its time, over the mean one of its model; 0: not known */
     bool in_view;                /* mark while a view is taken */
     uint64_t version, weights;   /* as in view_model */
+    bool restarts;               /* an operator has it replaced */
     bool is_retired;             /* it gets no new requests, but finishes those of its version */
     uint64_t resumable_until_us; /* it keeps a stream whose client may come back */
     struct labels labels;        /* that the nodes of all its stages have; none if it is attached to a URL */
@@ -111,6 +113,19 @@ struct replica {
     uint64_t abandoned; /* the fingerprint of a suspect whose client left, if there has been no step since; else 0 */
     uint64_t place;     /* a hash of its node, or of the server that it is attached to; never 0 */
     uint64_t deaths;    /* under this router's streams, since one of them last made progress here */
+    /* Whether it is sick: router_probes.h. */
+    enum sickness verdict;  /* the leader's */
+    enum sickness sickness; /* that this router goes by */
+    struct checkup checkup;
+    struct replica_probe {
+        struct checkup_trial trial;
+        uint64_t attempt, submit;
+        uint64_t step; /* the replica's, when it was sent */
+        size_t count;  /* of its tokens so far */
+    } probe;
+    uint64_t hellos, checked_hellos, checked_incarnation;
+    uint64_t cache_generation; /* its model's; one that is being replaced keeps the one that it had */
+    uint64_t fatal_tokens;     /* as in load, until its death is counted */
     /* Whether it will be back. */
     bool is_attached;       /* to a server that others run */
     unsigned failed_starts; /* since its last hello */
@@ -186,7 +201,12 @@ void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *l
 
 /* It served until lately, or is loading. */
 bool replica_may_return(const struct replica *replica);
-/* Takes new streams. */
+/* After its checkup's finding may have changed. */
+void replica_apply_sickness(struct replica *replica);
+enum sickness_use replica_use(const struct replica *replica);
+/* It would take new streams, */
+bool replica_is_up(const struct replica *replica);
+/* … and is not too sick for them. */
 bool replica_open(const struct replica *replica);
 /* … and has a place for one more, which leaves the last ones to others: so many. */
 bool replica_has_place(const struct replica *replica, uint64_t leaves);
@@ -198,6 +218,9 @@ bool replica_is_within(const struct replica *replica, const char *within);
 /* The only way to an engine for a prompt, or for the names of its blocks or streams. A replica outside is the caller's bug. */
 void replica_send(const struct replica *replica, const struct residency *residency, enum proto_opcode opcode,
                   const void *message, struct router_actions *actions);
+/* The same for a submit, whose cache key gets the replica's generation. */
+void replica_submit(const struct replica *replica, const struct residency *residency, struct proto_submit message,
+                    struct router_actions *actions);
 /* Leading blocks of the ids that it holds, as its events said. */
 uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
                         const uint8_t cache_key[32]);
@@ -215,6 +238,7 @@ struct fleet_need {
     const char *model;
     const char *within;
     bool is_near;           /* only replicas of this router's region will do */
+    bool is_sound;          /* no sick one will, nor one that lags */
     bool wants_loading;     /* prospect.has_loading */
     bool takes_any_version; /* or else the next five say which */
     uint64_t weights;       /* of the versions that will do */

@@ -197,7 +197,7 @@ static bool usual_cost(const struct fleet *fleet, const char *model, struct cost
     struct cost_model sum = {0};
     double count = 0;
     FLEET_FOR_EACH (replica, fleet, model) {
-        if (replica_open(replica) && knows_cost(replica)) {
+        if (replica_open(replica) && knows_cost(replica) && !replica->checkup.lags) {
             cost_model_add(&sum, &replica->load.report.cost, 1);
             count++;
         }
@@ -233,6 +233,19 @@ static void find_holders(const struct option *options, const struct route_candid
     }
 }
 
+/* How sick a replica may be that gets the stream, by what the others can do for it. */
+static enum sickness_use worst_use(const struct fleet *fleet, const struct fleet_need *need)
+{
+    enum sickness_use worst = SICKNESS_USE_IF_ALONE;
+    FLEET_FOR_EACH (replica, fleet, need->model) {
+        if (replica_use(replica) == SICKNESS_USE_ALWAYS && eligible(need, replica) && hold_is_idle(&replica->hold)) {
+            return SICKNESS_USE_ALWAYS;
+        }
+        worst = replica_use(replica) < SICKNESS_USE_IF_ALONE && suits(need, replica) ? SICKNESS_USE_IF_BUSY : worst;
+    }
+    return worst;
+}
+
 /* All that will do, or for a suspect the one whose turn it is. */
 static size_t find_options(struct fleet *fleet, const struct fleet_need *need, bool near_only, struct option *options)
 {
@@ -241,8 +254,10 @@ static size_t find_options(struct fleet *fleet, const struct fleet_need *need, b
         options[0].replica = find_alone(fleet, need);
         return options[0].replica != NULL ? 1 : 0;
     }
+    const enum sickness_use worst = worst_use(fleet, need);
     FLEET_FOR_EACH (replica, fleet, need->model) {
-        if ((!near_only || (replica->is_near && replica_starts_now(replica))) && eligible(need, replica)) {
+        const bool is_too_far = near_only && !(replica->is_near && replica_starts_now(replica));
+        if (!is_too_far && replica_use(replica) <= worst && eligible(need, replica)) {
             options[count++].replica = replica;
         }
     }
@@ -287,6 +302,7 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
             .own_streams = replica->streams_count,
             .last = replica->load.report,
             .price = replica->price,
+            .lags = replica->checkup.lags,
             .lacks_adapter = replica_lacks_adapter(replica, need->adapter),
             .stale = fleet->tick_us >= replica->heard_us + ROUTE_STALE_US,
         };

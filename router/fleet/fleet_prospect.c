@@ -73,7 +73,7 @@ static struct hope hope_of(const struct replica *replica)
 static enum replica_phase closed_phase(const struct replica *replica)
 {
     const struct hope hope = hope_of(replica);
-    if (replica->fleet->tick_us < hope.until_us) {
+    if (replica->fleet->tick_us < hope.until_us && !replica_is_up(replica)) {
         return hope.phase;
     }
     return hope.phase == PHASE_PENDING ? PHASE_UNPLACED : PHASE_DOWN;
@@ -127,7 +127,8 @@ bool replica_fits(const struct replica *replica, const struct fleet_need *need)
 {
     const bool is_able = replica->state < REPLICA_SERVING || ((need->features & ~replica->features) == 0 &&
                                                               replica->capacity_tokens >= need->capacity_tokens);
-    return is_able && is_in_bounds(replica, need) && has_weights(replica, need);
+    const bool is_too_sick = need->is_sound && (replica_use(replica) != SICKNESS_USE_ALWAYS || replica->checkup.lags);
+    return is_able && !is_too_sick && is_in_bounds(replica, need) && has_weights(replica, need);
 }
 
 static int by_name(const void *left, const void *right)
@@ -164,13 +165,15 @@ struct prospect fleet_prospect(const struct fleet *fleet, const struct fleet_nee
 {
     const struct fleet_need confined = fleet_confine(fleet, need);
     struct prospect prospect = {0};
+    enum replica_phase last_resort = PHASE_NONE;
     bool any_loops = false, any_lasts = false;
     FLEET_FOR_EACH (replica, fleet, need->model) {
         if (!replica_fits(replica, &confined)) {
             continue;
         }
         const enum replica_phase phase = phase_of(replica, need);
-        prospect.reason = MAX_OF(prospect.reason, phase);
+        enum replica_phase *best = replica_use(replica) == SICKNESS_USE_IF_ALONE ? &last_resort : &prospect.reason;
+        *best = MAX_OF(*best, phase);
         prospect.is_placed |= replica->view_state != PROTO_REPLICA_PENDING;
         prospect.has_loading |= phase == PHASE_LOADING;
         if (phases[phase].when == PROSPECT_SOON) {
@@ -182,6 +185,7 @@ struct prospect fleet_prospect(const struct fleet *fleet, const struct fleet_nee
             break;
         }
     }
+    prospect.reason = prospect.reason < PHASE_FULL ? MAX_OF(prospect.reason, last_resort) : prospect.reason;
     prospect.when = phases[prospect.reason].when;
     prospect.is_crash_looping = any_loops && !any_lasts;
     return prospect;

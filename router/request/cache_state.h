@@ -7,11 +7,12 @@
 #include "proto/prepaid.h"
 #include "router/openai/openai_pins.h"
 
-/* request_set_keys derives the last two. */
+/* request_set_keys derives the others from the first. */
 struct request_keys {
     uint8_t tenant_secret[32];
-    uint8_t cache[32];  /* of the tenant and the host */
-    uint8_t blocks[32]; /* what engines make of it and the adapter */
+    uint8_t cache[32];   /* of the tenant and the host */
+    uint8_t blocks[32];  /* what engines make of it, the generation and the adapter */
+    uint64_t generation; /* of the host's caches */
 };
 
 struct request_pins {

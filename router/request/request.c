@@ -97,13 +97,21 @@ void request_set_adapter(struct request *request, struct bytes path, const uint8
     memcpy(request->adapter.digest, digest, sizeof(request->adapter.digest));
 }
 
-void request_set_keys(struct request *request)
+void request_block_key(const struct request *request, uint64_t generation, uint8_t out[32])
 {
-    prefix_cache_key(request->keys.cache, request->keys.tenant_secret, request->host);
-    memcpy(request->keys.blocks, request->keys.cache, sizeof(request->keys.blocks));
+    memcpy(out, request->keys.cache, sizeof(request->keys.cache));
+    prefix_renew_key(out, generation);
     if (request->adapter.path != NULL) {
-        prefix_adapt_key(request->keys.blocks, request->adapter.digest);
+        prefix_adapt_key(out, request->adapter.digest);
     }
+}
+
+void request_set_keys(struct request *request, const struct view *view)
+{
+    const struct proto_view_model *host = view_model(view, bytes_of_text(request->host));
+    prefix_cache_key(request->keys.cache, request->keys.tenant_secret, request->host);
+    request->keys.generation = host != NULL ? host->cache_generation : 0;
+    request_block_key(request, request->keys.generation, request->keys.blocks);
 }
 
 uint64_t request_version(const struct request *request)

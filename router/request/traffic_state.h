@@ -15,6 +15,7 @@ struct traffic {
     bool has_own;        /* the router has sent it requests of its own */
     double prefill_s, decode_s;
     double recent_prompt_tokens, recent_cached_tokens; /* fading sums */
+    double computed_tokens;                            /* of a prompt: a fading mean */
     double answer_tokens;                              /* a fading mean */
     uint32_t ttft_counts[METRICS_BUCKETS];             /* as of the last report */
     struct proto_model_traffic *report;                /* only while one is written */

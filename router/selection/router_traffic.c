@@ -46,6 +46,9 @@ static void count_prompt(const struct router *router, struct router_model *model
     *(is_decoders ? &traffic->decode_s : &traffic->prefill_s) += prompt_s(model, stream, stream->cached_tokens);
     traffic->recent_prompt_tokens = FADE * traffic->recent_prompt_tokens + (double)stream_input_tokens(stream);
     traffic->recent_cached_tokens = FADE * traffic->recent_cached_tokens + (double)stream->cached_tokens;
+    const double computed = (double)stream_input_tokens(stream) - (double)stream->cached_tokens;
+    traffic->computed_tokens +=
+        (MAX_OF(computed, 1.0) - traffic->computed_tokens) / (traffic->computed_tokens > 0 ? ANSWERS_MEMORY : 1);
     traffic->late += is_late(model, stream, first_us != 0 ? first_us : router->now_us);
 }
 
@@ -132,7 +135,12 @@ void traffic_end(struct router *router, const struct request *request, unsigned 
     if (request->access.first_us == 0 && is_refused) {
         model->traffic.refused++;
     } else if (request->access.first_us == 0 && http_status == 499) {
-        model->traffic.late += is_late(model, request->streams[0], router->now_us);
+        const struct stream *stream = request->streams[0];
+        const bool is_overdue = is_late(model, stream, router->now_us);
+        model->traffic.late += is_overdue;
+        if (is_overdue && stream->attempt == 0) {
+            counts_queued(router, stream);
+        }
     }
 }
 

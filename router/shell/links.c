@@ -161,9 +161,7 @@ static void coordinator_received(void *context, struct bytes frame)
         coordinators_answered(&shell->asking, coordinator->index, &message.any.view_same, loop_now_us(&shell->loop));
         struct router_event event = {.kind = ROUTER_CONTACT, .fresh_us = shell->asking.fresh_us};
         shell_step(shell, &event);
-        if (message.any.view_same.tells_routers || message.any.view_same.suspects_count > 0) {
-            shell_step(shell, &(struct router_event){.kind = ROUTER_SAID, .said = &message});
-        }
+        shell_step(shell, &(struct router_event){.kind = ROUTER_SAID, .said = &message});
     } else if (message.opcode == PROTO_RELAY_ASK) {
         answer_operator(coordinator, &message.any.relay_ask);
     } else if (message.opcode == PROTO_GIVER) {
@@ -378,6 +376,7 @@ void links_ask_coordinators(struct shell *shell)
     buf_free(&frame);
     mem_free(traffic);
     mem_free(ask.router.counts);
+    mem_free(ask.router.findings);
     mem_free((void *)ask.router.unreached);
 }
 

@@ -223,6 +223,7 @@ static void turn_away(struct router *router, struct stream *stream, const char *
 
 static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
+    checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
     if (++stream->failover.faults < STREAM_FAULTS_MAX) {
         turn_away(router, stream, "fault", true);
         return;
@@ -325,6 +326,7 @@ void answers_refused(struct router *router, struct replica *replica, const struc
         ends_fail(router, stream, &error);
         return;
     }
+    checkup_note(&replica->checkup, SYMPTOM_FAILURE, router->now_us);
     bool ours = bytes_equal(message->status, BYTES_LITERAL("invalid")) ||
                 bytes_equal(message->status, BYTES_LITERAL("limit")) ||
                 bytes_equal(message->status, BYTES_LITERAL("unsupported"));

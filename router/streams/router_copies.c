@@ -77,7 +77,8 @@ bool copies_ahead(struct router *router, struct stream *stream)
     const struct replica *from = stream->replica, *to = destination(router, stream);
     struct stream_ahead *ahead = &stream->copies.ahead;
     const size_t count = MIN_OF((stream->ids.count - 1) / PREFIX_BLOCK_TOKENS, (size_t)BLOCKS_MAX);
-    if (to == NULL || count == 0 || memcmp(from->cache_salt, to->cache_salt, sizeof(to->cache_salt)) != 0) {
+    if (to == NULL || count == 0 || from->cache_generation != to->cache_generation ||
+        memcmp(from->cache_salt, to->cache_salt, sizeof(to->cache_salt)) != 0) {
         return true;
     }
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] =
@@ -143,7 +144,9 @@ static const struct replica *holder_of(const struct router *router, const struct
         if (*blocks == chain->shared) {
             break;
         }
-        const size_t there = replica->state == REPLICA_SERVING ? held(replica, chain) : 0;
+        const bool may_lend = replica->state == REPLICA_SERVING && replica->cache_generation == to->cache_generation &&
+                              replica_use(replica) != SICKNESS_USE_NEVER;
+        const size_t there = may_lend ? held(replica, chain) : 0;
         if (there > *blocks && replica_is_within(replica, chain->residency.within) &&
             memcmp(replica->cache_salt, to->cache_salt, sizeof(to->cache_salt)) == 0) {
             *blocks = there;

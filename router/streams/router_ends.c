@@ -26,6 +26,7 @@
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_suspects.h"
 #include "router/streams/router_turns.h"
+#include "sched/release/sequential_test.h"
 
 enum {
     ENDING_US = 1000000, /* an engine confirms a cancel within a step; don't wait longer for a number */
@@ -174,6 +175,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
     if (request_has_client(request)) {
         router_count(router, http_status);
         counts_call(router, request->model, http_status);
+        overload_end(router, request, http_status);
         traffic_end(router, request, http_status);
         recent_request(router, request, http_status, error);
     }
@@ -421,6 +423,10 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
         ends_write(router, stream);
     }
     stream_find_flaws(stream);
+    if (stream->replica != NULL) { /* many clients ask for an answer that is cut off */
+        const bool is_flawed = (stream->flaws.found & ~(1U << SIGNAL_LENGTH)) != 0;
+        checkup_note(&stream->replica->checkup, is_flawed ? SYMPTOM_FLAW : SYMPTOM_NONE, router->now_us);
+    }
     if (request->asked.stream) {
         const struct openai_choice choice = stream_choice(stream, stream->choice);
         actions_open(router->actions, ROUTER_STREAM_DATA, request->number);

@@ -63,8 +63,10 @@ struct replica *hedges_pick(struct router *router, struct stream *stream, struct
     links[stream->failover.refused_count] = stream->replica->link;
     need.not_links = links;
     need.not_links_count = stream->failover.refused_count + 1;
-    need.class_id = stream->request->head_sent || stream->request->streams_count > 1 ? need.class_id : 0;
-    need.hold = &stream->hold;
+    need.class_id =
+        need.has_begun || stream->request->head_sent || stream->request->streams_count > 1 ? need.class_id : 0;
+    need.hold = stream_new_tokens(stream) == 0 ? &stream->hold : NULL;
+    need.is_sound = true;
     need.now_us = router->now_us;
     need.roles = 1U << PROTO_ROLE_BOTH | 1U << PROTO_ROLE_DECODE;
     return fleet_pick(&router->fleet, &need, choice);
@@ -86,9 +88,10 @@ static void submit(struct router *router, struct stream *stream, struct replica 
     message.attempt = stream->hedge.attempt;
     message.epoch = replica->epoch;
     message.class_id = 0; /* nothing was said yet */
+    message.beside_tokens = overload_beside_tokens(router, stream);
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
-    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
+    replica_submit(replica, &stream->request->residency, message, router->actions);
     buf_free(&note.record);
     LOG_I("router", "hedge", "replica=%s second=%s waited_ms=%llu req=%s", stream->replica->name, replica->name,
           (unsigned long long)((router->now_us - stream->heard_us) / 1000), log_quoted(stream->request->access.id));

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "router/admission/router_images.h"
 #include "router/request/spans.h"
@@ -15,6 +16,8 @@
 #include "router/streams/router_suspects.h"
 
 enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000, NODE_LOST_US = 3000000 /* of silence */, STEPPING_US = 300000 };
+
+enum { PACE_US = 2000000, OVERTAKEN_US = 1000000, DROPPED_US = 10000000, CRAWL_TIMES = 4 };
 
 /* The last id is known, but not computed; before the first one of an attempt, only what the replica told of is there.
  */
@@ -90,6 +93,14 @@ static bool may_take_back(const struct router *router, const struct stream *stre
     return router->now_us < stream->replica->step_us + STEPPING_US && stream->replica->running > 0;
 }
 
+/* Another server has begun a later stream, and has nothing to do that would explain this one's wait. */
+static bool seems_dropped(const struct stream *stream)
+{
+    const struct replica *replica = stream->replica;
+    return replica->engine[0] != '\0' && replica->hold.served_us > stream->heard_us + OVERTAKEN_US &&
+           route_load_queued(&replica->load) < MAX_OF(replica->load.report.intake_tokens, 1U);
+}
+
 static void take_back(struct router *router, struct stream *stream)
 {
     struct fleet_choice choice;
@@ -101,6 +112,9 @@ static void take_back(struct router *router, struct stream *stream)
         !hold_takes_back(&stream->hold, &stream->replica->hold, &to->hold, choice.first_s, router->now_us) ||
         !images_may_send(router, stream, to)) {
         return;
+    }
+    if (seems_dropped(stream)) {
+        checkup_note(&stream->replica->checkup, SYMPTOM_DROPPED, router->now_us);
     }
     LOG_I("router", "taken_back", "replica=%s to=%s waited_ms=%llu req=%s", stream->replica->name, to->name,
           (unsigned long long)((router->now_us - stream->hold.sent_us) / 1000), log_quoted(stream->request->access.id));
@@ -208,6 +222,53 @@ static uint64_t forgotten_after_us(const struct replica *replica)
     return uncounted == 0 || uncounted > replica->submits ? FORGOTTEN_US : UNCOUNTED_US + replica->image_bytes;
 }
 
+/* Of a stream that has made `ids` in `seconds`. Long prompts beside it slow it down too, but not the replica's rating. */
+static bool crawls(const struct stream *stream, const struct replica *to, double first_s, double ids, double seconds)
+{
+    const struct replica *replica = stream->replica;
+    const double there_s = route_step_s(&to->load.report), pace_s = seconds / MAX_OF(ids, 1.0);
+    const double left = (double)(stream->max_tokens - stream_new_tokens(stream));
+    const double gain_s = MIN_OF(left, (double)stream_new_tokens(stream) + STREAM_PROGRESS_TOKENS) * (pace_s - there_s);
+    return MIN_OF(pace_s, route_step_s(&replica->load.report)) >= CRAWL_TIMES * there_s && gain_s > 2 * first_s;
+}
+
+/* Only to a replica that is idle, and within the retry budget, so that moves never add to an overload. */
+static void rescue(struct router *router, struct stream *stream)
+{
+    struct stream_failover *failover = &stream->failover;
+    struct replica *replica = stream->replica;
+    const uint64_t since_us = MAX_OF(failover->timed_us, stream->hold.sent_us);
+    if (router->now_us < since_us + PACE_US || failover->rescues >= STREAM_RESCUES_MAX) {
+        return;
+    }
+    const double ids = (double)(stream->ids.count - MAX_OF(failover->timed_ids, stream->ids_at_submit));
+    const bool has_begun = stream->state == STREAM_STREAMING;
+    const uint64_t silent_us = router->now_us - stream->heard_us;
+    const bool is_dropped = silent_us >= (has_begun ? DROPPED_US : replica->stall_us) && seems_dropped(stream);
+    const struct router_model *model = router_model(router, stream_model(stream));
+    failover->timed_us = router->now_us;
+    failover->timed_ids = stream->ids.count;
+    if (model == NULL || !retry_may(&model->retry, router->now_us) || stream_is_suspect(stream)) {
+        return;
+    }
+    if (is_dropped) {
+        failover->rescues++;
+        checkup_note(&replica->checkup, SYMPTOM_DROPPED, router->now_us);
+        stream_cancel(stream, router->actions);
+        moves_submit_again(router, stream, "forgotten");
+        return;
+    }
+    struct fleet_choice choice;
+    struct replica *to = replica->checkup.lags && has_begun ? hedges_pick(router, stream, &choice) : NULL;
+    if (to != NULL && hold_is_idle(&to->hold) && images_may_send(router, stream, to) &&
+        crawls(stream, to, choice.first_s, ids, (double)(router->now_us - since_us) / 1e6)) {
+        failover->rescues++;
+        log_move(stream, "slow");
+        leave_for(router, stream, "slow");
+        move_to(router, stream, to, &choice);
+    }
+}
+
 static void tick_stream(struct router *router, struct stream *stream)
 {
     struct replica *replica = stream->replica;
@@ -217,6 +278,7 @@ static void tick_stream(struct router *router, struct stream *stream)
     }
     if (router->now_us - stream->heard_us >= forgotten_after_us(replica) && replica->running == 0 &&
         replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
+        checkup_note(&replica->checkup, SYMPTOM_FAILURE, router->now_us);
         moves_submit_again(router, stream, "forgotten");
     } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
                replica->alone == NULL && has_other_place(router, stream)) {
@@ -228,6 +290,7 @@ static void tick_stream(struct router *router, struct stream *stream)
         (void)copies_ahead(router, stream);
     } else {
         take_back(router, stream);
+        rescue(router, stream);
     }
 }
 
@@ -236,6 +299,14 @@ void moves_tick(struct router *router)
     suspects_tick(router);
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        struct router_model *model = replica->fatal_tokens > 0 ? router_model(router, replica->model) : NULL;
+        if (model != NULL) {
+            batch_limit_died(&model->batch_limit, replica->fatal_tokens, router->now_us);
+            replica->fatal_tokens = 0;
+        }
+        if (replica->streams_count > 0 && replica_use(replica) == SICKNESS_USE_NEVER) {
+            evacuate(router, replica, "sick", false);
+        }
         if (replica->streams_count > 0 && (replica->failed || replica->stalled)) {
             evacuate(router, replica, replica->failed ? "failed" : "stalled", !replica->failed);
             continue;

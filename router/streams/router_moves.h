@@ -1,4 +1,4 @@
-/* router/streams/router_moves: streams that leave their replica: because it is lost, ends, forgot them, won't go on with them,
+/* router/streams/router_moves: streams that leave their replica: because it is lost or sick, ends, crawls, forgot them, won't go on with them,
  * or keeps them waiting while another is free (sched/routing/hold). */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_MOVES_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_MOVES_H

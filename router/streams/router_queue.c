@@ -318,10 +318,11 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     }
     struct record_note note;
     struct proto_submit message = stream_submission(stream, choice);
+    message.beside_tokens = overload_beside_tokens(router, stream);
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
     images_send(router, stream, replica, stream->attempt);
-    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
+    replica_submit(replica, &stream->request->residency, message, router->actions);
     buf_free(&note.record);
     replica->submits++;
     stream->copies.holder[0] = '\0';

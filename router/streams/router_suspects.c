@@ -46,7 +46,8 @@ static uint64_t fingerprint_of(struct request *request)
         return request->failover.fingerprint;
     }
     struct proto_submit question = stream_question(request->streams[0]);
-    uint8_t before[CRYPTO_HASH_BYTES], hash[CRYPTO_HASH_BYTES] = {0};
+    uint8_t before[CRYPTO_HASH_BYTES], hash[CRYPTO_HASH_BYTES] = {0}, key[sizeof(request->keys.blocks)];
+    request_block_key(request, 0, key);
     struct buf options;
     question.ids_count = 0;
     question.epoch = request->version;
@@ -62,7 +63,7 @@ static uint64_t fingerprint_of(struct request *request)
                                       i == 0 ? buf_bytes(&options) : bytes_of(before, sizeof(before)),
                                       bytes_of(stream->ids.data, stream->prompt_tokens * sizeof(uint32_t))};
         memcpy(before, hash, sizeof(before));
-        crypto_blake2b(hash, bytes_of(request->keys.blocks, sizeof(request->keys.blocks)), parts, COUNT_OF(parts));
+        crypto_blake2b(hash, bytes_of(key, sizeof(key)), parts, COUNT_OF(parts));
     }
     buf_free(&options);
     request->failover.fingerprint = load_u64le(hash) | 1;
@@ -142,6 +143,10 @@ static void convict(struct router *router, struct request *request, uint64_t pla
     request->failover.deaths = QUARANTINE_DEATHS;
     request->failover.barred_place = 0;
     if (known == NULL || known->deaths < QUARANTINE_DEATHS || known->place != place) {
+        struct router_model *model = router_model(router, request->host);
+        if (model != NULL) {
+            model->batch_limit = (struct batch_limit){0}; /* the deaths are explained */
+        }
         sources_count_quarantine(request);
         remember(router, request, place);
     }

@@ -50,7 +50,8 @@ static uint64_t tenant_of(const struct stream *stream)
 }
 
 /* A long text is encoded later than short ones that came after it. Its tenant's streams that did pass their turns on,
- * each to the one before it; returns the place that is left for this one, whose own would be before `at`. */
+ * each to the one before it; returns the place that is left for this one, whose own would be before `at`. All do
+ * that for the stream of an impatient tenant. */
 static struct list *pass_turns_on(struct queue *queue, struct stream *stream, struct list *at)
 {
     for (struct list *node = at->prev, *before; node != &queue->streams; node = before) {
@@ -59,7 +60,7 @@ static struct list *pass_turns_on(struct queue *queue, struct stream *stream, st
         if (rank_of(other) != rank_of(stream) || tenant_of(other) != tenant_of(stream)) {
             continue;
         }
-        if (came_before(other, stream)) {
+        if (came_before(other, stream) && (!stream->hold.is_impatient || other->request == stream->request)) {
             break;
         }
         const double turn = other->queue.turn;
@@ -109,8 +110,8 @@ uint64_t turns_places_left(const struct router *router, const struct stream *str
 void turns_insert(struct router *router, struct queue *queue, struct stream *stream)
 {
     /* The later inputs of a large request queue behind its tenant's other requests. */
-    insert(router, queue, stream,
-           stream->choice >= REQUEST_WINDOW_STREAMS || stream->request->number >= router->queues.last);
+    const bool is_last = stream->request->number >= router->queues.last && !stream->hold.is_impatient;
+    insert(router, queue, stream, stream->choice >= REQUEST_WINDOW_STREAMS || is_last);
     router->queues.last =
         MAX_OF(router->queues.last, request_has_client(stream->request) ? stream->request->number : 0);
 }

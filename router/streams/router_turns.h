@@ -1,7 +1,7 @@
 /* router/streams/router_turns: the order of a model's queue.
  *
  * Streams in the middle of a text go first, then by class, then by the turns that tenants take for a model in that class
- * (sched/fair), a tenant's own streams by arrival; but a ninth is for those who wait longest of the lower classes. Costs
+ * (sched/fair), a tenant's own streams by arrival, or the newest first (sched/routing/patience); but a ninth is for those who wait longest of the lower classes. Costs
  * are the seconds that the model's replicas take on the mean. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_TURNS_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_TURNS_H

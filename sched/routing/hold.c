@@ -90,17 +90,20 @@ static bool has_enough(const struct hold_replica *replica, const struct hold_str
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
         sent_tokens += other->tokens;
-        if (other->tenant == stream->tenant && other->tier == stream->tier && !passes(&load->report, stream, other)) {
+        const bool is_alike = other->tenant == stream->tenant || (other->is_impatient && stream->is_impatient);
+        if (is_alike && other->tier == stream->tier && !passes(&load->report, stream, other)) {
             own_tokens += other->tokens;
             own_streams++;
         }
     }
+    const uint64_t streams = route_load_streams(load), waiters = streams - MIN_OF(replica->batch_streams, streams);
+    own_streams = stream->is_impatient && own_streams > 0 ? MAX_OF(own_streams, waiters) : own_streams;
     if (!has_slot(replica) && (double)own_streams >= slot_waiters(replica, stream)) {
         return true;
     }
     /* Routers share a replica evenly, but one whose queue is longer than the others' catches up. */
     const uint64_t queued = route_load_queued(load);
-    const bool lags = queued > sent_tokens + load->report.intake_tokens &&
+    const bool lags = !stream->is_impatient && queued > sent_tokens + load->report.intake_tokens &&
                       since_s(stream->came_us, now_us) > LAGGING_TIMES * load->report.cost.token_s * (double)queued;
     return MIN_OF(own_tokens, queued) >= load->report.intake_tokens && !lags;
 }
@@ -162,7 +165,7 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     stream->passed_us = stream->passed_us != 0 ? stream->passed_us : question->now_us;
     const double first_s =
         hope(&candidates[best].last, &candidates[idle].last) * route_predict(&candidates[idle], question->need) +
-        candidates[idle].overdue_s;
+        candidates[idle].overdue_s + (candidates[idle].lags ? candidates[idle].answer_s : 0);
     return since_s(stream->passed_us, question->now_us) >= PATIENCE_S + PATIENCE_TIMES * first_s ? idle : ROUTE_NONE;
 }
 

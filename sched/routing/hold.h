@@ -30,8 +30,9 @@ enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_COMING = 4096, HOLD_CACHE
 /* A stream without a token. */
 struct hold_stream {
     /* The owner sets these. */
-    uint32_t tenant; /* as the working set has it */
-    unsigned tier;   /* the lower the sooner */
+    uint32_t tenant;   /* as the working set has it */
+    unsigned tier;     /* the lower the sooner */
+    bool is_impatient; /* sched/routing/patience: all such tenants share one short queue at a replica */
     uint64_t came_us;
     uint64_t caches_until_us; /* it is not held for CACHES from then on */
 

@@ -91,12 +91,14 @@ void route_weigh_answers(struct route_candidate *candidates, size_t count, const
 {
     const uint64_t most = need->capacity_tokens - MIN_OF(need->tokens + 1, need->capacity_tokens);
     const double steps = fmin(need->answer_tokens, (double)most);
-    double quickest_s = INFINITY;
+    double quickest_s = INFINITY, quickest_of_all_s = INFINITY;
     for (size_t i = 0; i < count; i++) {
         quickest_s = has_room(&candidates[i]) ? fmin(quickest_s, step_with_s(&candidates[i], need)) : quickest_s;
+        quickest_of_all_s = fmin(quickest_of_all_s, step_with_s(&candidates[i], need));
     }
     for (size_t i = 0; i < count; i++) {
-        candidates[i].answer_s = steps * fmax(step_with_s(&candidates[i], need) - NEARLY_AS_FAST * quickest_s, 0);
+        const double other_s = candidates[i].lags ? quickest_of_all_s : quickest_s;
+        candidates[i].answer_s = steps * fmax(step_with_s(&candidates[i], need) - NEARLY_AS_FAST * other_s, 0);
     }
 }
 

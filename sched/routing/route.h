@@ -54,6 +54,7 @@ struct route_candidate {
     struct route_report last; /* what else the engine said; its cost.token_s 0: not known */
     double price;             /* of its time, over the mean one; 0: not known, 1 is taken */
     bool stale;               /* the report is too old to be believed */
+    bool lags;                /* it has become far slower: sched/routing/checkup */
     bool lacks_adapter;       /* it would have to load the stream's LoRA adapter, */
     double load_s;            /* which counts for so much: route_prefer_holders */
     double answer_s;          /* route_weigh_answers */

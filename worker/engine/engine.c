@@ -430,6 +430,7 @@ void engine_load(const struct engine *engine, struct engine_load *out)
     *out = (struct engine_load){.step = engine->step,
                                 .cost = rating_model(&engine->rating, 1),
                                 .rested = rating_rested(&engine->rating),
+                                .slowdown = rating_slowdown(&engine->rating),
                                 .begun_handle = engine->begun_handle};
     batch_load(engine->batch, &out->batch);
     engine_adapters_list(engine, out);

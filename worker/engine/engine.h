@@ -102,6 +102,7 @@ struct engine_request {
     struct images *images; /* taken like the binding; NULL: none */
     const char *holder;    /* a sibling that has held_tokens of the ids; NULL: none */
     uint32_t held_tokens;
+    uint64_t beside_tokens; /* as in the submit */
 };
 
 struct engine_load {
@@ -109,6 +110,8 @@ struct engine_load {
     struct batch_load batch;
     struct cost_model cost;               /* of a step */
     struct cost_model rested;             /* rating_rested */
+    double slowdown;                      /* rating_slowdown */
+    uint64_t fatal_tokens;                /* as in the message, should its server die now */
     uint64_t intake_tokens;               /* that keep it busy; 0: not known */
     uint64_t begun_handle;                /* the highest of the streams that it has begun to compute */
     uint32_t prompt_room;                 /* prompt tokens that a step takes */

@@ -215,6 +215,10 @@ static struct entry *next_in_line(const struct proxy *proxy)
 /* One that is more important than all prompts in the server goes there at once, and passes them in its queue. */
 static bool must_wait(const struct proxy *proxy, const struct entry *entry)
 {
+    const uint64_t beside_tokens = entry->stream.request.beside_tokens;
+    if (beside_tokens > 0 && proxy_batch(proxy, entry).beside > beside_tokens) {
+        return true;
+    }
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         if (LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream.priority <=
             entry->stream.request.stream.priority) {
@@ -241,6 +245,7 @@ static void send_waiting(struct proxy *proxy)
             proxy_adapters_use(&proxy->adapters, entry->stream.request.adapter);
         }
         proxy_find_prefix(proxy, entry);
+        proxy_note_sent(proxy, entry);
         fair_serve(&proxy->turns, entry->turn);
         intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
         proxy->begun_handle = MAX_OF(proxy->begun_handle, entry->stream.request.stream.handle);

@@ -101,6 +101,35 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     }
 }
 
+static void add_to_batch(struct proxy_batch *batch, const struct entry *entry)
+{
+    const uint64_t tokens = entry->stream.request.stream.ids_count + entry->stream.image_tokens;
+    batch->beside += MIN_OF(tokens, batch->all - batch->beside);
+    batch->all += tokens;
+}
+
+struct proxy_batch proxy_batch(const struct proxy *proxy, const struct entry *more)
+{
+    struct proxy_batch batch = {0};
+    LIST_FOR_EACH (node, &proxy->sent) {
+        add_to_batch(&batch, entry_of(node));
+    }
+    if (more != NULL) {
+        add_to_batch(&batch, more);
+    }
+    return batch;
+}
+
+void proxy_note_sent(struct proxy *proxy, struct entry *entry)
+{
+    const struct proxy_batch batch = proxy_batch(proxy, NULL);
+    entry->batch_tokens = batch.all;
+    if (batch.all > proxy->survived_tokens && batch.beside > 0) {
+        proxy->fatal_tokens = batch.beside;
+        proxy->fatal_handle = entry->stream.request.stream.handle;
+    }
+}
+
 /* What the first id took beyond one step that computed the prompt counts as its pull, once any prompt has been timed. */
 void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
 {
@@ -110,6 +139,8 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
     const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->request.images == NULL;
     entry->first_end = stream->request.stream.ids_count;
+    proxy->survived_tokens = MAX_OF(proxy->survived_tokens, MIN_OF(entry->batch_tokens, proxy_batch(proxy, NULL).all));
+    proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
     if (stream->was_told_cached || stream->request.images != NULL) {
         entry->intake.cached_tokens = stream->cached_tokens;
         entry->intake.tokens = tokens;
@@ -130,6 +161,7 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
 void proxy_note_last_id(struct proxy *proxy, const struct entry *entry)
 {
     const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
+    proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
     if (steps > 0) {
         guess_cached(proxy, &entry->stream, steps);
     }
@@ -143,6 +175,8 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
     *out = (struct engine_load){.step = proxy->step,
                                 .cost = intake_cost(&proxy->intake),
                                 .rested = rating_rested(&proxy->intake.rating),
+                                .slowdown = rating_slowdown(&proxy->intake.rating),
+                                .fatal_tokens = proxy->fatal_tokens,
                                 .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) : 0,
                                 .begun_handle = proxy->begun_handle};
     for (size_t i = 0; i < proxy->adapters.count; i++) {

@@ -24,6 +24,7 @@ struct entry {
     bool had_no_queue;      /* no other prompt was being computed when it was sent */
     uint32_t pulled_tokens; /* of its cached ones, those that it is to pull */
     uint32_t first_end;     /* the number of its ids after the first event that had some; 0: there was none */
+    uint64_t batch_tokens;  /* of all streams in the server, when it was sent */
     uint64_t since_us;      /* of its fault */
     struct error fault;
 };
@@ -60,6 +61,9 @@ struct proxy {
     uint64_t canary_us; /* when the last request for one token was made */
     struct intake intake;
     uint64_t begun_handle;
+    /* For sched/routing/batch_limit: the largest batch that has worked, and the stream that makes a larger one, until it has an id. */
+    uint64_t survived_tokens;
+    uint64_t fatal_handle, fatal_tokens;
 };
 
 static inline struct entry *entry_of(struct list *node)
@@ -87,6 +91,12 @@ void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct er
 void proxy_find_prefix(struct proxy *proxy, struct entry *entry);  /* here or at a sibling, before it is sent */
 void proxy_guess_prefix(struct proxy *proxy, struct entry *entry); /* for the load and the rating, not for bills */
 void proxy_note_load(struct proxy *proxy);                         /* the server has published it */
+/* The tokens of the streams in the server, and of one more unless that is NULL: all, and without the longest stream's. */
+struct proxy_batch {
+    uint64_t all, beside;
+};
+struct proxy_batch proxy_batch(const struct proxy *proxy, const struct entry *more);
+void proxy_note_sent(struct proxy *proxy, struct entry *entry);
 void proxy_note_first_ids(struct proxy *proxy, struct entry *entry);
 void proxy_note_last_id(struct proxy *proxy, const struct entry *entry);
 

@@ -160,16 +160,18 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
                                     .stream = submit->stream,
                                     .attempt = submit->attempt,
                                     .came_us = loop_now_us(&shell->loop),
-                                    .alone = submit->alone};
+                                    .alone = submit->alone,
+                                    .is_probe = submit->is_probe};
     stream->until_us = submit->deadline_ms > 0 ? clock_mono_us() + submit->deadline_ms * 1000 : 0;
     if (submit->images > 0) {
         command->request.images = router->images;
         router->images = NULL;
     }
-    if (counts_conversations(shell))
+    if (counts_conversations(shell) && !submit->is_probe)
         stream->conversation = working_set_begin(&shell->working_set, load_u32le(submit->cache_key.data), submit->ids,
                                                  MIN_OF(submit->prompt_tokens, submit->ids_count), stream->came_us);
-    log_submit(router, submit);
+    if (!submit->is_probe)
+        log_submit(router, submit);
     keeps_begin(shell, submit, frame, stream->handle);
     CHECK(map_put_u64(&shell->streams, stream->handle, stream) == STATUS_OK); /* it holds more than there are places */
     if (submit->grammar != PROTO_GRAMMAR_NONE) {
@@ -257,7 +259,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .state_blocks = shell->info.kinds.state_blocks,
         .cache_salt = bytes_of(shell->info.cache_salt, 32),
         .submits_end = credits_tell(&router->credits),
-        .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
+        .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS | PROTO_FEATURE_PROBES |
                     (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
                     (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | (shell->sees ? PROTO_FEATURE_IMAGES : 0),
         .lacks = (shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0) | (shell->sees ? 0 : PROTO_FEATURE_IMAGES),
@@ -453,6 +455,9 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                     .conversations_tenants = shell->working.tenants,
                                     .conversations_tenants_count = shell->working.tenants_count,
                                     .turn_tokens = shell->working.turn_tokens,
+                                    .slowdown_percent =
+                                        has_rested ? 0 : (uint64_t)MIN_OF(100 * shell->load.slowdown, 1e6),
+                                    .fatal_tokens = shell->phase == PROTO_ENGINE_FAILED ? shell->load.fatal_tokens : 0,
                                     .pull_token_s = shell->pull_token_s,
                                     .idle_ms = router->quiet.is_on ? QUIET_REPORT_MS : shell->idle_ms,
                                     .adapters = shell->load.adapters,
@@ -596,7 +601,7 @@ void shell_take_bound(struct shell *shell, struct command *command, enum status 
 static void note_made(struct shell *shell, const struct shell_stream *stream)
 {
     if (shell->info.vector_length == 0) {
-        shell->done.output_tokens++;
+        shell->done.output_tokens += !stream->is_probe;
         shell->done.input_tokens -= stream->made > 1;
     }
 }
@@ -626,7 +631,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
         if (stream == NULL || event->kind != BATCH_TOKEN)
             continue;
         stream->made++;
-        shell->tokens.count++;
+        shell->tokens.count += !stream->is_probe;
         note_made(shell, stream);
         gate_note(shell, stream, false);
         keeps_token(shell, stream, event);

@@ -75,11 +75,12 @@ struct shell_stream {
     uint64_t came_us;
     uint64_t conversation; /* in the working set */
     bool cancelled;        /* nobody wants it, as far as the loop has heard */
-    bool alone;            /* a suspect: nothing else begins until it has made ALONE_TOKENS (gate.c) */
-    bool is_announced;     /* … and its router has been told that its turn has come */
-    bool has_passed;       /* the gate */
-    uint32_t made;         /* tokens */
-    uint64_t until_us;     /* nobody waits longer for the first one; 0: any time */
+    bool is_probe;
+    bool alone;        /* a suspect: nothing else begins until it has made ALONE_TOKENS (gate.c) */
+    bool is_announced; /* … and its router has been told that its turn has come */
+    bool has_passed;   /* the gate */
+    uint32_t made;     /* tokens */
+    uint64_t until_us; /* nobody waits longer for the first one; 0: any time */
 };
 
 /* What the engine has computed since its start. */

@@ -1,0 +1,85 @@
+/* slowdown: see slowdown.h. */
+#include "sched/slowdown.h"
+
+#include <math.h>
+
+#define KNOWN_S        5.0 /* of work, before there is a past, */
+#define KIND_KNOWN_S   0.5 /* and of one kind */
+#define MEMORY_S       300.0
+#define SLOWED_TIMES   2.6
+#define SLOWED_S       3600.0 /* the memory then */
+#define FAMILIAR_TIMES 2.5
+#define GROUP_STEPS    8.0
+#define GROUP_S        1.0
+#define STALE_S        30.0
+
+static double measured_s(const struct slowdown *slowdown)
+{
+    return slowdown->kinds[0].measured_s + slowdown->kinds[1].measured_s;
+}
+
+/* A price that the past has not revealed may be far too low. But whatever the prices are, n times the usual work takes at most n times
+ * the usual time. So unfamiliar work alone never makes a ratio above FAMILIAR_TIMES. */
+static double expect_s(const struct slowdown *slowdown, const struct slowdown_kind *kind,
+                       const double work[SLOWDOWN_TERMS])
+{
+    double priced_s = 0, usual_s = 0, times = 0;
+    for (int i = 0; i < SLOWDOWN_TERMS; i++) {
+        const double usual = expm1(kind->log_work[i]);
+        priced_s += slowdown->prices_s[i] * work[i];
+        usual_s += slowdown->prices_s[i] * usual;
+        times = fmax(times, work[i] / fmax(usual, 1));
+    }
+    return fmax(priced_s, usual_s * times / FAMILIAR_TIMES);
+}
+
+static void learn(struct slowdown *slowdown, struct slowdown_kind *kind, const double work[SLOWDOWN_TERMS],
+                  double seconds, const double prices_s[SLOWDOWN_TERMS], bool is_slowed)
+{
+    /* At first the rating itself is learning, so its early prices are soon forgotten. */
+    const double memory_s = measured_s(slowdown) < KNOWN_S ? 0 : fmin(measured_s(slowdown), MEMORY_S);
+    const double weight = seconds / (seconds + (is_slowed ? SLOWED_S : memory_s));
+    const double kind_weight = seconds / (seconds + (is_slowed ? SLOWED_S : fmin(kind->measured_s, MEMORY_S)));
+    for (int i = 0; i < SLOWDOWN_TERMS; i++) {
+        slowdown->prices_s[i] += weight * (prices_s[i] - slowdown->prices_s[i]);
+        kind->log_work[i] += kind_weight * (log1p(work[i] / fmax(work[0], 1)) - kind->log_work[i]);
+    }
+    kind->measured_s += seconds;
+}
+
+void slowdown_observe(struct slowdown *slowdown, const double work[SLOWDOWN_TERMS], double seconds,
+                      const double prices_s[SLOWDOWN_TERMS])
+{
+    const bool has_prompt = work[1] > 0;
+    struct slowdown_kind *kind = &slowdown->kinds[has_prompt];
+    slowdown->kinds[!has_prompt].age_s += seconds;
+    if (measured_s(slowdown) < KNOWN_S || kind->measured_s < KIND_KNOWN_S) {
+        learn(slowdown, kind, work, seconds, prices_s, slowdown_factor(slowdown) > SLOWED_TIMES);
+        return;
+    }
+    const double expected_s = expect_s(slowdown, kind, work);
+    kind->steps += work[0];
+    kind->seconds += seconds;
+    kind->expected_s += expected_s;
+    if (has_prompt || kind->steps >= GROUP_STEPS || kind->seconds >= GROUP_S) {
+        kind->ratios[kind->next++ % SLOWDOWN_GROUPS] = kind->seconds / kind->expected_s;
+        kind->steps = kind->seconds = kind->expected_s = kind->age_s = 0;
+    }
+    learn(slowdown, kind, work, seconds, prices_s,
+          fmax(seconds / expected_s, slowdown_factor(slowdown)) > SLOWED_TIMES);
+}
+
+double slowdown_factor(const struct slowdown *slowdown)
+{
+    double factor = 0;
+    for (const struct slowdown_kind *kind = slowdown->kinds; kind < slowdown->kinds + 2; kind++) {
+        for (int i = 0; i < SLOWDOWN_GROUPS && kind->age_s < STALE_S; i++) {
+            int as_high = 0;
+            for (int j = 0; j < SLOWDOWN_GROUPS; j++) {
+                as_high += kind->ratios[j] >= kind->ratios[i];
+            }
+            factor = as_high > SLOWDOWN_GROUPS / 2 ? fmax(factor, kind->ratios[i]) : factor;
+        }
+    }
+    return factor;
+}
