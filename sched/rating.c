@@ -144,11 +144,23 @@ static void close_window(struct rating *rating, struct rating_window *window)
     }
     update(rating, window, predicted_s * exp(fmin(fmax(error, -limit), limit)));
     const double measured_s = rating->windows[0].measured_s + rating->windows[1].measured_s;
-    const double weight = window->seconds / (window->seconds + fmin(measured_s, USUAL_S));
+    const double weight = rating->is_slowed ? 0 : window->seconds / (window->seconds + fmin(measured_s, USUAL_S));
     for (int i = 0; i < RATING_TERMS; i++) {
         rating->usual_s[i] *= pow(rating->prices_s[i] / rating->usual_s[i], weight);
     }
     *window = (struct rating_window){.measured_s = window->measured_s + window->seconds, .surprise = surprise};
+}
+
+/* A slow spell leaves no trace: a replica that has recovered has too little work to correct all of its prices. */
+static void watch_slowdown(struct rating *rating, const struct rating_work *work, double seconds)
+{
+    slowdown_observe(&rating->slowdown, work->of, seconds, rating->prices_s);
+    const bool was_slowed = rating->is_slowed;
+    rating->is_slowed = rating_slowdown(rating) > (was_slowed ? RISEN_TIMES : 2 * RISEN_TIMES);
+    if (was_slowed && !rating->is_slowed) {
+        memcpy(rating->prices_s, rating->slowdown.prices_s, sizeof(rating->prices_s));
+        memcpy(rating->usual_s, rating->prices_s, sizeof(rating->usual_s));
+    }
 }
 
 void rating_observe(struct rating *rating, const struct rating_work *work, double seconds)
@@ -156,7 +168,7 @@ void rating_observe(struct rating *rating, const struct rating_work *work, doubl
     if (!(seconds > 0) || !isfinite(seconds) || !(rating_predict(rating, work) > 0)) {
         return;
     }
-    slowdown_observe(&rating->slowdown, work->of, seconds, rating->prices_s);
+    watch_slowdown(rating, work, seconds);
     struct rating_window *own = &rating->windows[work->of[RATING_PREFILL_TOKENS] > 0];
     rating_add(&own->work, work);
     own->seconds += seconds;

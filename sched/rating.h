@@ -49,6 +49,7 @@ struct rating {
         double surprise;   /* the logarithm of the last one's time over its prediction; 0: it was as expected */
     } windows[2];          /* without prompts, and with */
     struct slowdown slowdown;
+    bool is_slowed;
 };
 
 /* The prior may be wrong by orders of magnitude. */

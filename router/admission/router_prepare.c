@@ -185,7 +185,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->target_us = 1000 * settings_ttft_ms(host);
     (void)pins_read_share(host->pin_share, &request->pins.permille); /* checked when it was set */
     request->seed = asked->sampling.has_seed ? asked->sampling.seed : request->seed;
-    request_set_keys(request, &router->view);
+    request_set_keys(request, versions_find(router, bytes_of_text(request->host), request->version));
     return GATE_PASS;
 }
 

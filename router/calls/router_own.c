@@ -51,7 +51,7 @@ uint64_t own_start(struct router *router, const struct own_request *wanted)
     if (wanted->tenant_secret != NULL) {
         memcpy(request->keys.tenant_secret, wanted->tenant_secret, sizeof(request->keys.tenant_secret));
     }
-    request_set_keys(request, &router->view);
+    request_set_keys(request, host);
     (void)format_into(request->answer_id, sizeof(request->answer_id), "rollout-%032" PRIx64, request->number);
     (void)format_into(request->access.id, sizeof(request->access.id), "rollout-%" PRIu64, router->own_last);
     request_begin_answer(request, wanted->endpoint, (uint64_t)wanted->wall_s);

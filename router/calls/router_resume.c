@@ -123,7 +123,7 @@ static bool settle(struct router *router, struct request *request, const struct 
     meter_admit(&request->account, caller, entry);
     money_admit(router, request, caller);
     limits_admit(router, request, caller);
-    request_set_keys(request, &router->view);
+    request_set_keys(request, view_host(&router->view, entry));
     return true;
 }
 

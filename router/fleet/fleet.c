@@ -210,7 +210,9 @@ void replica_apply_sickness(struct replica *replica)
 {
     const struct checkup_finding *finding = &replica->checkup.finding;
     enum sickness sickness = sickness_rules[replica->verdict].is_found_by_routers ? SICKNESS_NONE : replica->verdict;
-    sickness = checkup_is_sick(&replica->checkup) ? finding->cause : sickness;
+    if (checkup_is_sick(&replica->checkup) && sickness_rules[finding->cause].use >= sickness_rules[sickness].use) {
+        sickness = finding->cause;
+    }
     if (sickness != replica->sickness && sickness != SICKNESS_NONE) {
         LOG_W("router", "replica_sick", "name=%s cause=%s evidence=%s", replica->name, sickness_rules[sickness].name,
               log_quoted(finding->evidence));
@@ -235,18 +237,14 @@ static void take_verdict(struct replica *replica, const struct proto_view_replic
     replica_apply_sickness(replica);
 }
 
-/* Replicas that an operator restarts don't share the new generation with their successors. */
-static void take_generations(struct fleet *fleet, const struct proto_view *view)
+static void take_generations(struct fleet *fleet, const struct proto_view_model *versions, size_t count)
 {
-    for (size_t i = 0; i < view->models_count; i++) {
-        const struct proto_view_model *model = &view->models[i];
+    for (size_t i = 0; i < count; i++) {
         char name[sizeof(((struct replica *)NULL)->model)];
-        copy_text(name, sizeof(name), model->name);
+        copy_text(name, sizeof(name), versions[i].name);
         FLEET_FOR_EACH (replica, fleet, name) {
-            if (!replica->restarts) {
-                replica->cache_generation = model->cache_generation;
-            } else if (!fleet->has_view && model->cache_generation > 0) {
-                replica->cache_generation = ~model->cache_generation;
+            if (replica->version == versions[i].version) {
+                replica->cache_generation = versions[i].cache_generation;
             }
         }
     }
@@ -286,7 +284,6 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     copy_text(replica->key, sizeof(replica->key), seen->key);
     take_verdict(replica, seen, now_us);
     replica->epoch = seen->epoch;
-    replica->restarts = seen->restarts;
     replica->is_attached = seen->url.length > 0;
     const struct bytes place = replica->is_attached ? seen->url : seen->node;
     replica->place = hash_xx64(place.data, place.length, 0) | 1;
@@ -325,7 +322,8 @@ void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_
             forget(fleet, replica);
         }
     }
-    take_generations(fleet, view);
+    take_generations(fleet, view->models, view->models_count);
+    take_generations(fleet, view->formers, view->formers_count);
     fleet->has_view = true;
     fleet_take_prices(fleet, view);
     fleet_take_labels(fleet, view);

@@ -54,7 +54,6 @@ struct replica {
     double price;                /* of its time, over the mean one of its model; 0: not known */
     bool in_view;                /* mark while a view is taken */
     uint64_t version, weights;   /* as in view_model */
-    bool restarts;               /* an operator has it replaced */
     bool is_retired;             /* it gets no new requests, but finishes those of its version */
     uint64_t resumable_until_us; /* it keeps a stream whose client may come back */
     struct labels labels;        /* that the nodes of all its stages have; none if it is attached to a URL */
@@ -124,7 +123,7 @@ struct replica {
         size_t count;  /* of its tokens so far */
     } probe;
     uint64_t hellos, checked_hellos, checked_incarnation;
-    uint64_t cache_generation; /* its model's; one that is being replaced keeps the one that it had */
+    uint64_t cache_generation; /* its version's */
     uint64_t fatal_tokens;     /* as in load, until its death is counted */
     /* Whether it will be back. */
     bool is_attached;       /* to a server that others run */

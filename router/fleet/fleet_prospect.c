@@ -23,6 +23,7 @@ static const struct {
     [PHASE_NONE] = {PROSPECT_NEVER, "it has none that can run this request"},
     [PHASE_UNPLACED] = {PROSPECT_NEVER, "no node has room for one"},
     [PHASE_DOWN] = {PROSPECT_NEVER, "its replicas are down"},
+    [PHASE_UNREACHED] = {PROSPECT_SOON, "the router can't reach its replicas"},
     [PHASE_PENDING] = {PROSPECT_SOON, "a replica waits for a node"},
     [PHASE_LOST] = {PROSPECT_SOON, "a replica has lost its node"},
     [PHASE_RETURNING] = {PROSPECT_SOON, "a replica is restarting"},
@@ -40,7 +41,7 @@ const char *prospect_text(enum replica_phase reason)
 
 /* ---- phases */
 
-/* A replica that is not open is in this phase until then, and afterwards nobody waits for it. */
+/* A replica that is not open is in this phase until then. */
 struct hope {
     enum replica_phase phase;
     uint64_t until_us;
@@ -73,8 +74,14 @@ static struct hope hope_of(const struct replica *replica)
 static enum replica_phase closed_phase(const struct replica *replica)
 {
     const struct hope hope = hope_of(replica);
-    if (replica->fleet->tick_us < hope.until_us && !replica_is_up(replica)) {
+    if (replica_is_up(replica) && !replica_open(replica)) {
+        return PHASE_DOWN;
+    }
+    if (replica->fleet->tick_us < hope.until_us) {
         return hope.phase;
+    }
+    if (hope.phase == PHASE_CONNECTING) {
+        return PHASE_UNREACHED;
     }
     return hope.phase == PHASE_PENDING ? PHASE_UNPLACED : PHASE_DOWN;
 }
@@ -176,7 +183,7 @@ struct prospect fleet_prospect(const struct fleet *fleet, const struct fleet_nee
         *best = MAX_OF(*best, phase);
         prospect.is_placed |= replica->view_state != PROTO_REPLICA_PENDING;
         prospect.has_loading |= phase == PHASE_LOADING;
-        if (phases[phase].when == PROSPECT_SOON) {
+        if (phases[phase].when == PROSPECT_SOON && phase != PHASE_UNREACHED) {
             prospect.until_us = MAX_OF(prospect.until_us, hope_of(replica).until_us);
         }
         any_loops |= replica->deaths >= CRASH_LOOP_DEATHS;

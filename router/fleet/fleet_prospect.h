@@ -13,7 +13,8 @@ enum prospect_when { PROSPECT_NEVER, PROSPECT_SOON, PROSPECT_FULL, PROSPECT_NOW 
 enum replica_phase {
     PHASE_NONE,       /* no replica fits */
     PHASE_UNPLACED,   /* no node has had room for it for a while */
-    PHASE_DOWN,       /* it keeps failing, is leaving, answers wrongly, or has been out of reach for a while */
+    PHASE_DOWN,       /* it keeps failing, is leaving, or answers wrongly */
+    PHASE_UNREACHED,  /* it is ready, but has not answered for a while; the router keeps dialling */
     PHASE_PENDING,    /* the leader has begun to look for a node */
     PHASE_LOST,       /* its node is down, and the leader places it again */
     PHASE_RETURNING,  /* it served until lately */
@@ -28,7 +29,7 @@ enum replica_phase {
 struct prospect {
     enum prospect_when when;
     enum replica_phase reason;
-    uint64_t until_us;     /* SOON: it is worth waiting until then at the most */
+    uint64_t until_us;     /* SOON: it is worth waiting until then; 0: nobody knows how long */
     bool is_placed;        /* some replica that fits has a node */
     bool has_loading;      /* some replica that fits is loading; beside a free one, only if the need asks */
     bool is_crash_looping; /* all that serve or load keep dying before a stream has advanced */

@@ -106,9 +106,8 @@ void request_block_key(const struct request *request, uint64_t generation, uint8
     }
 }
 
-void request_set_keys(struct request *request, const struct view *view)
+void request_set_keys(struct request *request, const struct proto_view_model *host)
 {
-    const struct proto_view_model *host = view_model(view, bytes_of_text(request->host));
     prefix_cache_key(request->keys.cache, request->keys.tenant_secret, request->host);
     request->keys.generation = host != NULL ? host->cache_generation : 0;
     request_block_key(request, request->keys.generation, request->keys.blocks);

@@ -21,7 +21,6 @@
 
 #include "base/list.h"
 #include "router/accounting/meter.h"
-#include "router/fleet/view.h"
 #include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
 #include "router/openai/bound.h"
@@ -143,8 +142,9 @@ void request_rewind(struct request *request);
 void request_set_model(struct request *request, const struct proto_view_model *model); /* and its host */
 void request_set_adapter(struct request *request, struct bytes path, const uint8_t digest[32], uint64_t version);
 void request_block_key(const struct request *request, uint64_t generation, uint8_t out[32]);
-void request_set_keys(struct request *request, const struct view *view); /* once it has its tenant, model and adapter */
-uint64_t request_version(const struct request *request);                 /* of its model */
+void request_set_keys(struct request *request,
+                      const struct proto_view_model *host); /* once it has its tenant, model and adapter */
+uint64_t request_version(const struct request *request);    /* of its model */
 /* An answer of that endpoint, whose answer_id and access are there; in place of an earlier one. */
 void request_begin_answer(struct request *request, const struct dialect_endpoint *endpoint, uint64_t created_s);
 /* How its answers are to be read: calls, thoughts. Its words are there. */

@@ -79,6 +79,15 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
     return true;
 }
 
+/* Another server has begun a later stream or probe, and has nothing to do that would explain this one's silence. */
+static bool seems_dropped(const struct stream *stream)
+{
+    const struct replica *replica = stream->replica;
+    const uint64_t probed_us = replica->checkup.outcome == CHECKUP_ANSWERED ? replica->checkup.probed_us : 0;
+    return replica->engine[0] != '\0' && MAX_OF(replica->hold.served_us, probed_us) > stream->heard_us + OVERTAKEN_US &&
+           route_load_queued(&replica->load) < MAX_OF(replica->load.report.intake_tokens, 1U);
+}
+
 /* Only from a replica that makes steps: the stream may be what hangs one, and must not hang the next before that is counted. */
 static bool may_take_back(const struct router *router, const struct stream *stream)
 {
@@ -90,15 +99,8 @@ static bool may_take_back(const struct router *router, const struct stream *stre
     if ((uncounted != 0 && stream->submit >= uncounted) || replica_lacks_adapter(stream->replica, adapter)) {
         return false; /* its images, grammar or adapter would take as long elsewhere */
     }
-    return router->now_us < stream->replica->step_us + STEPPING_US && stream->replica->running > 0;
-}
-
-/* Another server has begun a later stream, and has nothing to do that would explain this one's wait. */
-static bool seems_dropped(const struct stream *stream)
-{
-    const struct replica *replica = stream->replica;
-    return replica->engine[0] != '\0' && replica->hold.served_us > stream->heard_us + OVERTAKEN_US &&
-           route_load_queued(&replica->load) < MAX_OF(replica->load.report.intake_tokens, 1U);
+    return (router->now_us < stream->replica->step_us + STEPPING_US && stream->replica->running > 0) ||
+           seems_dropped(stream);
 }
 
 static void take_back(struct router *router, struct stream *stream)
@@ -250,6 +252,10 @@ static void rescue(struct router *router, struct stream *stream)
     failover->timed_ids = stream->ids.count;
     if (model == NULL || !retry_may(&model->retry, router->now_us) || stream_is_suspect(stream)) {
         return;
+    }
+    const bool is_overdue = (double)silent_us >= PACE_US + (has_begun ? 0 : 2e6 * stream->predicted_s);
+    if (is_overdue && replica->engine[0] != '\0' && router->now_us >= replica->step_us + OVERTAKEN_US) {
+        checkup_ask(&replica->checkup, stream->heard_us + OVERTAKEN_US); /* whether it hangs, or has dropped this one */
     }
     if (is_dropped) {
         failover->rescues++;

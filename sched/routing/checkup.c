@@ -16,7 +16,7 @@ enum {
     WITNESSES = 2,
     FAILURES = 2,
     PAUSE_US_MIN = 2000000,
-    PAUSE_US_MAX = 64000000,
+    PAUSE_US_MAX = 32000000,
     STANDS_OUT_US = 15000000, /* between two probes for symptoms, */
     ALL_ODD_US = 120000000,   /* and if its siblings have them too */
     SPEED_PAUSE_US = 1500000,
@@ -85,6 +85,11 @@ void checkup_note(struct checkup *checkup, enum checkup_symptom symptom, uint64_
         checkup->dropped = now_us < checkup->dropped_us + DROPPED_US ? checkup->dropped + 1 : 1;
         checkup->dropped_us = now_us;
     }
+}
+
+void checkup_ask(struct checkup *checkup, uint64_t since_us)
+{
+    checkup->due_us = checkup->probed_us <= since_us ? 0 : checkup->due_us;
 }
 
 enum checkup_probe checkup_wants(const struct checkup *checkup, uint64_t now_us)
@@ -203,7 +208,7 @@ static bool doubt(const struct replicas *model, struct checkup *one, unsigned wi
     for (size_t i = 0; i < model->count && witnesses > 0; i++) {
         struct checkup *other = model->all[i];
         if (is_witness(one, other) && other->probed_us < one->doubt_us) {
-            other->due_us = 0;
+            checkup_ask(other, one->doubt_us);
             witnesses--;
         }
     }

@@ -88,6 +88,8 @@ void checkup_restart(struct checkup *checkup, uint64_t first_probe_us);
 /* The leader has given a verdict whose end routers find. */
 void checkup_adopt(struct checkup *checkup, enum sickness cause, uint64_t now_us);
 void checkup_note(struct checkup *checkup, enum checkup_symptom symptom, uint64_t now_us);
+/* Has it probed now, unless it has been since then. */
+void checkup_ask(struct checkup *checkup, uint64_t since_us);
 
 enum checkup_probe checkup_wants(const struct checkup *checkup, uint64_t now_us);
 

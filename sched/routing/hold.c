@@ -15,6 +15,7 @@
 #define BIAS_TIMES      4.0 /* between a rating and what a stream took */
 #define OVERDUE_TIMES   2.0 /* its prediction, */
 #define OVERDUE_LEAST_S 0.5 /* and so much more */
+#define SERVED_MEMORY_S 2.0
 
 enum {
     LOOKS_MAX = 16,    /* in one walk, at streams that stay held */
@@ -76,9 +77,30 @@ static bool passes(const struct route_report *report, const struct hold_stream *
                                      : size_of(other->tokens) >= size_of(stream->tokens) + PASSING_SIZES;
 }
 
+static double served_per_s(const struct hold_replica *replica, uint64_t now_us)
+{
+    return replica->served * exp(-since_s(replica->counted_us, now_us) / SERVED_MEMORY_S) / SERVED_MEMORY_S;
+}
+
+/* A replica's queue is in order of arrival. So impatient streams go there only as fast as they have lately come out. */
+static bool has_enough_impatient(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
+{
+    double waiting = 0;
+    if (!stream->is_impatient) {
+        return false;
+    }
+    LIST_FOR_EACH (node, &replica->sent) {
+        waiting += STREAM_OF(node)->is_impatient && STREAM_OF(node)->tier == stream->tier;
+    }
+    return waiting > 1 + RATING_INTAKE_S * served_per_s(replica, now_us);
+}
+
 static bool has_enough(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
 {
     const struct route_load *load = replica->load;
+    if (load->report.intake_tokens > 0 && has_enough_impatient(replica, stream, now_us)) {
+        return true;
+    }
     if (load->report.intake_tokens == 0 || hold_is_idle(replica)) {
         return false;
     }
@@ -90,20 +112,17 @@ static bool has_enough(const struct hold_replica *replica, const struct hold_str
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
         sent_tokens += other->tokens;
-        const bool is_alike = other->tenant == stream->tenant || (other->is_impatient && stream->is_impatient);
-        if (is_alike && other->tier == stream->tier && !passes(&load->report, stream, other)) {
+        if (other->tenant == stream->tenant && other->tier == stream->tier && !passes(&load->report, stream, other)) {
             own_tokens += other->tokens;
             own_streams++;
         }
     }
-    const uint64_t streams = route_load_streams(load), waiters = streams - MIN_OF(replica->batch_streams, streams);
-    own_streams = stream->is_impatient && own_streams > 0 ? MAX_OF(own_streams, waiters) : own_streams;
     if (!has_slot(replica) && (double)own_streams >= slot_waiters(replica, stream)) {
         return true;
     }
     /* Routers share a replica evenly, but one whose queue is longer than the others' catches up. */
     const uint64_t queued = route_load_queued(load);
-    const bool lags = !stream->is_impatient && queued > sent_tokens + load->report.intake_tokens &&
+    const bool lags = queued > sent_tokens + load->report.intake_tokens &&
                       since_s(stream->came_us, now_us) > LAGGING_TIMES * load->report.cost.token_s * (double)queued;
     return MIN_OF(own_tokens, queued) >= load->report.intake_tokens && !lags;
 }
@@ -149,8 +168,10 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     size_t idle = ROUTE_NONE;
     double lowest = INFINITY;
     for (size_t i = 0; i < question->count; i++) {
+        const bool is_free = hold_is_idle(question->replicas[i]) &&
+                             !has_enough_impatient(question->replicas[i], stream, question->now_us);
         if (i != best && route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
-            hold_is_idle(question->replicas[i]) && route_score(&candidates[i], question->need) < lowest) {
+            is_free && route_score(&candidates[i], question->need) < lowest) {
             idle = i;
             lowest = route_score(&candidates[i], question->need);
         }
@@ -367,6 +388,8 @@ void hold_served(struct hold_replica *replica, const struct hold_stream *stream,
     }
     const double took_s = since_s(stream->sent_us, now_us);
     replica->served_us = stream->sent_us;
+    replica->served = SERVED_MEMORY_S * served_per_s(replica, now_us) + 1;
+    replica->counted_us = now_us;
     if (took_s < stream->least_s / BIAS_TIMES) {
         replica->bias = HOLD_TOO_SLOW;
     } else if (took_s <= BIAS_TIMES * stream->most_s) {

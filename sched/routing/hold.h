@@ -55,7 +55,9 @@ struct hold_replica {
     uint64_t batch_streams; /* 0: not known */
     struct working_set_report working_set;
     struct list sent;
-    uint64_t served_us; /* when the last stream that got its first token was sent */
+    uint64_t served_us;  /* when the last stream that got its first token was sent */
+    double served;       /* a fading count of such streams, */
+    uint64_t counted_us; /* as of then */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
     struct hold_planned {
         uint64_t streams, tokens, kv_tokens;

@@ -43,7 +43,7 @@ keeps_alive (after so many streams it closes a connection, unannounced; each add
 crash (a line to die with at the start); faults ({name of a fault: how many requests of several tokens get it}, counted by
 each server); deadly ({a text in the prompt: how the server dies of it}: "exit", "hang", or "error", after which it answers
 every stream with an error, as vLLM does before it exits). Each such death adds its text as a line to the file `deaths`.
-The vocabulary must spell the text byte by byte, as it does "☠1☠".
+The vocabulary must spell the text byte by byte, as it does "☠1☠". The keys step_s, tells_seeds and faults leave routers' probes alone.
 """
 
 import asyncio
@@ -187,9 +187,10 @@ class Server:
         yield EOS
 
     async def compute(self, prompt, count, biases, grammar, seed, images=()):
-        step_s, quick = self.script.get("step_s", 0), self.script.get("quick", 0)
+        script = {} if self.is_probe(prompt) else self.script
+        step_s, quick = script.get("step_s", 0), script.get("quick", 0)
         seed = None if seed is None else seed + len(prompt)
-        if self.script.get("tells_seeds"):
+        if script.get("tells_seeds"):
             print(f"seeded: {seed is not None}", flush=True)
         ids = self.draw(grammar, seed) if grammar else self.recite(prompt, biases, images)
         await self.wait(0)  # a stopped worker begins nothing
@@ -203,6 +204,13 @@ class Server:
                 await asyncio.Event().wait()
             self.steps += 1
             yield id_
+
+    def is_probe(self, prompt):
+        """The router's, whose text a vocabulary may merge and cut short."""
+        if isinstance(prompt, str):
+            return "a b c" in prompt[:8]
+        said = b"".join(self.bytes.get(id_, b"") for id_ in prompt).replace(b" ", b"")
+        return len(prompt) == 11 and said[:1] == b"a" and set(said) <= set(b"abcdefghijk") and list(said) == sorted(set(said))
 
     def take_poison(self, prompt):
         for text, how in self.script.get("deadly", {}).items():
@@ -267,7 +275,8 @@ class Server:
 
     def next_fault(self, body):
         limits = {**body, **body.get("sampling_params", {})}
-        if 1 in map(limits.get, ("n_predict", "max_tokens", "max_new_tokens")):
+        prompt = body.get("token_ids") or body.get("input_ids") or body.get("prompt") or ""
+        if 1 in map(limits.get, ("n_predict", "max_tokens", "max_new_tokens")) or self.is_probe(prompt):
             return None
         for name, times in self.script.get("faults", {}).items():
             if self.faults.get(name, 0) < times:

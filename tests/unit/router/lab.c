@@ -84,6 +84,8 @@ static void take_submit(struct lab_engine *engine, const struct proto_submit *su
                                 .deadline_ms = submit->deadline_ms,
                                 .seed = submit->sampling.seed,
                                 .alone = submit->alone,
+                                .is_probe = submit->is_probe,
+                                .beside_tokens = submit->beside_tokens,
                                 .rules = submit->sampling.presence_penalty == 1 && submit->stop_ids_count == 1};
     if (submit->ids_count > 0) { /* encode() above gives none for a prompt of token IDs */
         memcpy(kept->ids, submit->ids, submit->ids_count * sizeof(uint32_t));
@@ -346,6 +348,8 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
                                          .price_pinned = LAB_PRICE_PINNED,
                                          .keep_answers_s = lab->keep_s,
                                          .rest = lab->rest,
+                                         .never_probes = lab->never_probes,
+                                         .cache_generation = lab->cache_generation,
                                          .hedges = lab->hedges},
                                         {.name = BYTES_LITERAL("o"), .path = BYTES_LITERAL("/o.gguf"), .created_s = 4}};
     struct proto_name alias = {.name = bytes_of_text(lab->alias != NULL ? lab->alias : "")};
@@ -354,12 +358,16 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
     models[1].aliases_count = lab->other_weight > 0;
     models[1].weight = lab->other_weight;
     struct proto_view_model former = models[0];
+    former.cache_generation = 0;
     models[0].version = lab->version;
     models[0].on_trial = lab->on_trial;
     models[0].weights = lab->weights;
     struct proto_view_replica replicas[LAB_ENGINES];
-    for (size_t i = 0; i < engines; i++)
+    for (size_t i = 0; i < engines; i++) {
         set_replica(&replicas[i], lab, i, i == 0 ? state : PROTO_REPLICA_READY);
+        replicas[i].sickness = lab->engines[i].sickness;
+        replicas[i].is_pardoned = lab->engines[i].is_pardoned;
+    }
     const struct proto_view view = {.incarnation = 1,
                                     .index = ++lab->view_index,
                                     .models = models,
@@ -411,6 +419,7 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
                                     .intake_tokens = it->intake_tokens,
                                     .queued_tokens = it->queued_tokens,
                                     .submits_unbegun = it->submits_unbegun,
+                                    .fatal_tokens = it->fatal_tokens,
                                     .conversations_room = it->conversations_room,
                                     .conversations_tenants = &it->conversations_tenant,
                                     .conversations_tenants_count = it->conversations_room > 0,
@@ -456,6 +465,7 @@ void lab_up(struct lab *lab, size_t engine)
                                       .stall_ms = lab->stall_ms,
                                       .features = (lab->old_engines ? 0U : PROTO_FEATURE_RULES) |
                                                   (lab->sees ? PROTO_FEATURE_IMAGES : 0U) |
+                                                  (lab->takes_probes ? PROTO_FEATURE_PROBES : 0U) |
                                                   (lab->keeps ? PROTO_FEATURE_KEEPS | PROTO_FEATURE_SCORES : 0U)};
     lab_frame(lab, engine, PROTO_HELLO, &hello);
     if (it->only_greets) {

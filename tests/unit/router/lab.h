@@ -35,6 +35,8 @@ struct lab_submit {
     uint64_t max_tokens;
     uint64_t priority, deadline_ms;
     uint64_t seed;
+    bool is_probe;
+    uint64_t beside_tokens;
     bool alone, rules; /* rules: a presence penalty of 1 and a stop id */
     uint8_t cache_key[32];
     char holder[16]; /* the first that was named; "": none */
@@ -45,8 +47,10 @@ struct lab_submit {
 struct lab_engine {
     uint64_t role;           /* enum proto_replica_role, with the next lab_view */
     bool is_new, is_retired; /* likewise: it runs the lab's `version`, and not the first; it gets no new requests */
-    uint64_t weights_id;     /* as its next hello says */
-    uint64_t link;           /* 0: never dialled, or hung up */
+    uint64_t sickness;       /* likewise: the leader's verdict */
+    bool is_pardoned;
+    uint64_t weights_id; /* as its next hello says */
+    uint64_t link;       /* 0: never dialled, or hung up */
     char endpoint[64];
     struct lab_submit submits[LAB_SUBMITS_MAX]; /* in order */
     size_t submits_count;
@@ -66,6 +70,7 @@ struct lab_engine {
     uint64_t submits_uncounted; /* as its loads say */
     uint64_t idle_ms;           /* likewise */
     uint64_t intake_tokens, queued_tokens, submits_unbegun; /* likewise */
+    uint64_t fatal_tokens;
     uint64_t conversations_room;
     uint32_t conversations_tenant;
     uint64_t batch_streams; /* as its next hello says */
@@ -119,6 +124,7 @@ struct lab {
     const struct trace_context *trace; /* that their requests belong to; NULL: none */
     bool old_engines;                  /* of the first release: they know no rules */
     bool keeps;                        /* engines that come keep streams for other routers */
+    bool takes_probes;                 /* engines that come do */
     bool sees;                         /* engines that come take images */
     bool other_weights;                /* engines that come have others than those before */
     uint64_t lacks, stall_ms;  /* as engines that come say in their hello; with lacks they are of the kind "other" */
@@ -128,7 +134,8 @@ struct lab {
     /* With the next lab_view: */
     uint64_t version, weights; /* of "m"; unless 0, its first version is a former one, */
     bool has_no_former;        /* or gone */
-    bool on_trial;
+    bool on_trial, never_probes;
+    uint64_t cache_generation;
     struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */
     bool has_nodes;                    /* each replica is on a node of its own */
     bool has_other;                    /* there is a model "o", too, without replicas */

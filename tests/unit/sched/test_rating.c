@@ -104,9 +104,40 @@ static void nonsense_leaves_no_trace(void **state)
     }
 }
 
+static void a_slowdown_lasts_as_long_as_its_cause(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 20; seed++) {
+        begin(seed, seed % 2 == 0 ? 100 : 0.01);
+        assert_true(rating_slowdown(&rating) > 0.5 && rating_slowdown(&rating) < 2);
+        for (int i = 0; i < 12; i++) {
+            work_for(10, seed % 3 != 0 ? 10 : 1, seed % 3 != 1 ? 10 : 1);
+            assert_true(rating_slowdown(&rating) > 3);
+        }
+        work_for(2, 1, 1);
+        assert_true(rating_slowdown(&rating) < 2);
+    }
+}
+
+static void new_kinds_of_work_are_no_slowdown(void **state)
+{
+    (void)state;
+    rating_init(&rating, (struct cost_model){.base_s = 0.01, .token_s = 1e-7, .kv_token_s = 1e-12});
+    for (int step = 0; step < 20000; step++) {
+        struct rating_work work = {.of[RATING_STEPS] = 1};
+        const uint64_t size = step < 5000 ? 1 : 200;
+        rating_count(&work, RATING_DECODE_TOKENS, 20 * size, size);
+        rating_count(&work, RATING_PREFILL_TOKENS, 100 * (size - 1), step % 8 == 0 ? 10 * size : 0);
+        rating_observe(&rating, &work, rating_predict(&truth, &work));
+        assert_true(rating_slowdown(&rating) < 3);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_slowdown_lasts_as_long_as_its_cause),
+        cmocka_unit_test(new_kinds_of_work_are_no_slowdown),
         cmocka_unit_test(it_follows_a_change_within_ten_seconds_in_both_directions),
         cmocka_unit_test(neither_a_burst_nor_a_pause_dominates),
         cmocka_unit_test(a_replica_that_was_slow_for_a_while_claims_its_usual_speed_after_a_rest),

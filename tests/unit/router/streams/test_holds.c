@@ -2,6 +2,7 @@
  * instead of there, and only the tenants of running conversations wait for the caches. */
 #include <stdio.h>
 
+#include "base/mem.h"
 #include "tests/unit/router/lab.h"
 
 #define LONG "0123456789012345678901234567890123456789"
@@ -188,9 +189,55 @@ static void a_client_with_a_timeout_is_held_for_half_of_it(void **state)
     lab_free(lab);
 }
 
+/* Of three that come while the replica is busy; each is answered. */
+static bool serves_newest_first(struct lab *lab, const char *key)
+{
+    const uint64_t first = ask(lab, key, LONG);
+    for (int i = 0; i < 3; i++) {
+        (void)ask(lab, key, LONG);
+    }
+    answer(lab, first);
+    const bool does = lab_where(lab, first + 3) == 0;
+    for (uint64_t i = 1; i <= 3; i++) {
+        answer(lab, first + (does ? 4 - i : i));
+    }
+    return does;
+}
+
+static void only_a_tenant_whose_waiting_clients_leave_gets_its_newest_first(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_that_holds(1);
+    for (int waits = 0; waits < 2; waits++) {
+        for (int i = 0; i < 6; i++) {
+            const uint64_t request = ask(lab, "sk-1", LONG);
+            if (!waits) {
+                lab_tokens(lab, 0, request, 0, "x");
+            }
+            lab_pass(lab, 3 * (uint64_t)SECOND_US);
+            lab_client(lab, request, ROUTER_CLIENT_GONE);
+        }
+        assert_int_equal(serves_newest_first(lab, "sk-1"), waits);
+        assert_false(serves_newest_first(lab, "sk-2"));
+    }
+    lab_pass(lab, 11 * (uint64_t)SECOND_US);
+    assert_false(serves_newest_first(lab, "sk-1"));
+
+    struct proto_router_report report = {0};
+    uint64_t late = 0;
+    router_report_counts(lab->router, &report);
+    for (size_t i = 0; i < report.counts_count; i++) {
+        late += bytes_is(report.counts[i].code, "slow") ? report.counts[i].count : 0;
+    }
+    assert_int_equal(late, 6);
+    mem_free(report.counts);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_a_tenant_whose_waiting_clients_leave_gets_its_newest_first),
         cmocka_unit_test(held_streams_go_in_order_to_the_replica_that_is_free),
         cmocka_unit_test(another_tenant_and_a_shorter_prompt_are_not_held_behind_long_ones),
         cmocka_unit_test(as_many_outlast_the_timeout_as_the_engine_has_places),

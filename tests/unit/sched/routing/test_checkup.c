@@ -1,0 +1,179 @@
+/* Promises of checkups: only a minority is ever avoided, tenants cause nothing but probes, and probes stay rare. */
+#include <string.h>
+
+#include "sched/routing/checkup.h"
+#include "tests/unit/sched/support.h"
+
+enum { MOST = 6, TICK_US = 250000 };
+
+static struct checkup replicas[MOST];
+static size_t count;
+static uint64_t now_us, probes, routers, probe_us;
+
+/* A letter for each replica: its answer, or '!' for a fault. An upper-case answer differs from the other only in its last tokens. */
+static void play(const char *answers, unsigned seconds)
+{
+    struct checkup *all[MOST];
+    for (unsigned tick = 0; tick < 4 * seconds; tick++, now_us += TICK_US) {
+        for (size_t i = 0; i < count; i++) {
+            const uint32_t id = (uint8_t)answers[i];
+            const struct checkup_trial trial = {.kind = checkup_wants(&replicas[i], now_us),
+                                                .sent_us = now_us,
+                                                .answer = {.ids = {id | 32, id | 32, id, id, id}, .bits = 2ULL * id}};
+            if (trial.kind != PROBE_NONE && replicas[i].is_up) {
+                checkup_probed(&replicas[i], &trial, id == '!' ? CHECKUP_FAULT : CHECKUP_ANSWERED, routers,
+                               now_us + probe_us);
+                probes++;
+            }
+            all[i] = &replicas[i];
+        }
+        checkup_judge(all, count, now_us + 1);
+    }
+}
+
+static void begin(size_t replicas_count, uint64_t class_id)
+{
+    count = replicas_count;
+    now_us = 1000000;
+    probes = routers = probe_us = 0;
+    for (size_t i = 0; i < count; i++) {
+        replicas[i] =
+            (struct checkup){.is_up = true, .takes_probes = true, .class_id = class_id, .slowdown = 1, .request_s = 1};
+    }
+}
+
+/* For each replica: 'X' it is avoided, '?' it is only named, '.' neither. */
+static const char *findings(void)
+{
+    static char text[MOST + 1];
+    memset(text, 0, sizeof(text));
+    for (size_t i = 0; i < count; i++) {
+        text[i] = ".?X"[(replicas[i].finding.cause != SICKNESS_NONE) + checkup_is_sick(&replicas[i])];
+    }
+    return text;
+}
+
+static void siblings_decide(void **state)
+{
+    (void)state;
+    static const struct {
+        uint64_t class_id;
+        const char *answers, *findings;
+    } cases[] = {{1, "aaa", "..."}, {1, "Aaa", "X.."},   {0, "Aaa", "..."},     {0, "aba", ".X."}, {1, "ab", "??"},
+                 {1, "abc", "???"}, {1, "aabb", "????"}, {1, "bbaaa", "XX..."}, {1, "!a", "X."},   {1, "!!!", "???"},
+                 {1, "!", "?"},     {0, "!!a", "XX."},   {1, "bcaa", "XX.."}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        begin(strlen(cases[i].answers), cases[i].class_id);
+        play(cases[i].answers, 2);
+        assert_string_equal(findings(), cases[i].findings);
+        play(cases[i].answers, 1000);
+        assert_string_equal(findings(), cases[i].findings);
+        assert_in_range(probes, count, 40 * count);
+        play("aaaaaa", 70);
+        assert_int_equal(strspn(findings(), "."), count);
+    }
+}
+
+static void a_third_replica_decides_and_other_classes_have_no_say(void **state)
+{
+    (void)state;
+    begin(5, 1);
+    replicas[2].is_up = false;
+    replicas[3].class_id = 2;
+    replicas[4].version = 2;
+    play("abbaa", 100);
+    assert_string_equal(findings(), "??...");
+    replicas[2].is_up = true;
+    play("abbaa", 2);
+    assert_string_equal(findings(), "X....");
+    replicas[1].is_up = replicas[2].is_up = false;
+    play("abbaa", 200);
+    assert_string_equal(findings(), "X....");
+}
+
+static void replicas_that_all_change_alike_are_only_named(void **state)
+{
+    (void)state;
+    for (size_t all = 1; all <= MOST; all++) {
+        begin(all, 1);
+        play("aaaaaa", 1);
+        for (int i = 0; i < 20; i++) {
+            checkup_note(&replicas[0], SYMPTOM_FLAW, now_us);
+        }
+        for (int second = 0; second < 20; second++) {
+            play("bbbbbb", 1);
+            assert_null(strchr(findings(), 'X'));
+        }
+        assert_int_equal(findings()[0], '?');
+    }
+}
+
+static void a_tenant_causes_only_a_few_probes(void **state)
+{
+    (void)state;
+    begin(3, 1);
+    for (int second = 0; second < 300; second++) {
+        checkup_note(&replicas[0], SYMPTOM_FAILURE, now_us);
+        play("aaa", 1);
+        assert_string_equal(findings(), "...");
+    }
+    assert_in_range(probes, 10, 25);
+}
+
+static void all_routers_probes_take_under_a_thousandth(void **state)
+{
+    (void)state;
+    begin(1, 1);
+    routers = 20;
+    probe_us = 200000;
+    play("a", 40000);
+    assert_in_range(routers * probes * probe_us, 20000000, 40000000);
+}
+
+static void slow_down(const char *times)
+{
+    for (size_t i = 0; i < count; i++) {
+        replicas[i].request_s *= (times[i] - '0') / replicas[i].slowdown;
+        replicas[i].slowdown = times[i] - '0';
+    }
+}
+
+static void at_most_a_third_is_out_for_speed(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {{"9111", "X..."}, {"9911", "X?.."}, {"991111", "XX...."}, {"91", "?."},
+                                           {"9", "?"},       {"9989", "????"}, {"2111", "...."}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        begin(strlen(cases[i][0]), 1);
+        slow_down(cases[i][0]);
+        play("aaaaaa", 5);
+        assert_int_equal(strspn(findings(), "."), count);
+        play("aaaaaa", 20);
+        assert_string_equal(findings(), cases[i][1]);
+        slow_down("111111");
+        play("aaaaaa", 6);
+        assert_int_equal(strspn(findings(), "."), count);
+    }
+}
+
+static void slower_hardware_is_not_sick_and_the_fastest_is_not_avoided(void **state)
+{
+    (void)state;
+    begin(3, 1);
+    replicas[1].request_s = replicas[2].request_s = 20;
+    slow_down("511");
+    play("aaa", 60);
+    assert_string_equal(findings(), "?..");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(siblings_decide),
+                                       cmocka_unit_test(a_third_replica_decides_and_other_classes_have_no_say),
+                                       cmocka_unit_test(replicas_that_all_change_alike_are_only_named),
+                                       cmocka_unit_test(a_tenant_causes_only_a_few_probes),
+                                       cmocka_unit_test(all_routers_probes_take_under_a_thousandth),
+                                       cmocka_unit_test(at_most_a_third_is_out_for_speed),
+                                       cmocka_unit_test(slower_hardware_is_not_sick_and_the_fastest_is_not_avoided)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
