@@ -61,6 +61,8 @@ LIMITS = {
         "FSM_FORMERS_MAX": "Former versions of all models, while changes roll",
         "CHAT_TEMPLATE_BYTES_MAX": "Size of a `--chat-template`",
         "QUARANTINE_MAX": "Suspected and quarantined requests that routers remember",
+        "WORKING_SET_MAX": "Conversations that a replica counts, to tell whether its cache is full",
+        "WORKING_SET_TENANTS_MAX": "Tenants whose new conversations wait for one replica's cache",
         "ROLLOUT_CANARIES_MAX": "Canary steps of a rollout",
         "CAPACITY_REPLICAS": "Replicas of all models",
         "CAPACITY_STAGES": "Pipeline stages of all replicas",

@@ -1,5 +1,6 @@
 """chaos/degrade: each promise notices its breach, and a small cluster keeps them."""
 
+import asyncio
 import dataclasses
 import subprocess
 import sys
@@ -7,6 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from chaos.degrading import gray
 from chaos.degrading.record import Answer, Phase, Record
 from chaos.degrading.verdict import breaches
 from tests.e2e.cluster import ROOT
@@ -38,3 +40,11 @@ def test_a_small_cluster_serves_on_behind_a_firewall(tmp_path):
                            "--dir", tmp_path], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "1 of 4 lost" in ElementTree.parse(tmp_path / "degrade.svg").getroot().itertext()
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.parametrize("name", ["slow", "wrong", "retries-sdks"])
+def test_clients_fare_well_within_30_s_of_a_gray_failure(tmp_path, name):
+    result = asyncio.run(gray.Play(tmp_path, gray.CASES[name]).play())
+    assert list(result.breaches()) == [], f"{result}\n{result.status}"
