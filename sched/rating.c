@@ -204,6 +204,9 @@ static bool has_risen(const struct rating *rating, enum rating_term term)
 /* One price of a prompt may have risen only because the other has fallen. */
 struct cost_model rating_rested(const struct rating *rating)
 {
+    if (slowdown_of_prices(&rating->slowdown, rating->prices_s) > RISEN_TIMES) {
+        return model_of(rating->slowdown.prices_s, 1);
+    }
     const bool is_slowed = has_risen(rating, RATING_STEPS) ||
                            (has_risen(rating, RATING_PREFILL_TOKENS) && has_risen(rating, RATING_PREFILL_KV));
     return model_of(is_slowed ? rating->usual_s : rating->prices_s, 1);

@@ -18,19 +18,37 @@ static double measured_s(const struct slowdown *slowdown)
     return slowdown->kinds[0].measured_s + slowdown->kinds[1].measured_s;
 }
 
+static double usual_step_s(const struct slowdown_kind *kind, const double prices_s[SLOWDOWN_TERMS])
+{
+    double sum_s = 0;
+    for (int i = 0; i < SLOWDOWN_TERMS; i++) {
+        sum_s += prices_s[i] * expm1(kind->log_work[i]);
+    }
+    return sum_s;
+}
+
+double slowdown_of_prices(const struct slowdown *slowdown, const double prices_s[SLOWDOWN_TERMS])
+{
+    double factor = 0;
+    for (const struct slowdown_kind *kind = slowdown->kinds; kind < slowdown->kinds + 2; kind++) {
+        if (kind->measured_s > 0) {
+            factor = fmax(factor, usual_step_s(kind, prices_s) / usual_step_s(kind, slowdown->prices_s));
+        }
+    }
+    return factor;
+}
+
 /* A price that the past has not revealed may be far too low. But whatever the prices are, n times the usual work takes at most n times
  * the usual time. So unfamiliar work alone never makes a ratio above FAMILIAR_TIMES. */
 static double expect_s(const struct slowdown *slowdown, const struct slowdown_kind *kind,
                        const double work[SLOWDOWN_TERMS])
 {
-    double priced_s = 0, usual_s = 0, times = 0;
+    double priced_s = 0, times = 0;
     for (int i = 0; i < SLOWDOWN_TERMS; i++) {
-        const double usual = expm1(kind->log_work[i]);
         priced_s += slowdown->prices_s[i] * work[i];
-        usual_s += slowdown->prices_s[i] * usual;
-        times = fmax(times, work[i] / fmax(usual, 1));
+        times = fmax(times, work[i] / fmax(expm1(kind->log_work[i]), 1));
     }
-    return fmax(priced_s, usual_s * times / FAMILIAR_TIMES);
+    return fmax(priced_s, usual_step_s(kind, slowdown->prices_s) * times / FAMILIAR_TIMES);
 }
 
 static void learn(struct slowdown *slowdown, struct slowdown_kind *kind, const double work[SLOWDOWN_TERMS],

@@ -26,5 +26,7 @@ struct slowdown {
 void slowdown_observe(struct slowdown *slowdown, const double work[SLOWDOWN_TERMS], double seconds,
                       const double prices_s[SLOWDOWN_TERMS]);
 double slowdown_factor(const struct slowdown *slowdown); /* 0: its past is too short */
+/* How much more its usual work costs at those prices than at the usual ones. */
+double slowdown_of_prices(const struct slowdown *slowdown, const double prices_s[SLOWDOWN_TERMS]);
 
 #endif
