@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/rng.h"
 #include "proto/image.h"
 #include "router/fleet/fleet_prospect.h"
 
@@ -11,6 +12,8 @@ enum {
     STEPS_FITTED = 50,   /* an engine that has taken so many knows how long they take */
     SETTLE_US = 1000000, /* how long a suspect waits for others there to show that they are harmless */
     OTHERS_BETWEEN = 16, /* streams that may begin between two suspects: soon they have shown it */
+    SCORED_MAX = 64,
+    SAMPLED = 16,
 };
 
 static bool excluded(const struct fleet_need *need, const struct replica *replica)
@@ -201,6 +204,9 @@ static bool usual_cost(const struct fleet *fleet, const char *model, struct cost
             cost_model_add(&sum, &replica->load.report.cost, 1);
             count++;
         }
+        if (count >= SCORED_MAX) {
+            break;
+        }
     }
     if (count > 0) {
         *out = (struct cost_model){0};
@@ -348,12 +354,55 @@ static size_t pick_or_hold(const struct fleet_need *need, const struct option *o
     return best;
 }
 
+static bool has_room_to_spare(const struct fleet_need *need, const struct replica *replica)
+{
+    return hold_is_idle(&replica->hold) && replica->hold.working_set.room_told == 0 &&
+           (need->class_id == 0 || need->class_id == replica->class_id);
+}
+
+/* Among many replicas, it is enough to score a few idle ones, and those that hold more of the prompt than these or have its adapter.
+ * Returns how many options that leaves; all, unless so many are idle. */
+static size_t shortlist(const struct fleet *fleet, const struct fleet_need *need, struct option *options, size_t count)
+{
+    struct rng rng;
+    size_t kept = 0;
+    rng_init(&rng, seed_of(fleet, need));
+    for (size_t at = 0; at < count && kept < SAMPLED; at++) {
+        const size_t drawn = at + rng_below(&rng, count - at);
+        const struct option option = options[drawn];
+        options[drawn] = options[at];
+        options[at] = options[kept];
+        options[kept] = option;
+        kept += has_room_to_spare(need, option.replica);
+    }
+    if (kept < SAMPLED) {
+        return count;
+    }
+    const uint8_t *salt = options[0].replica->cache_salt;
+    const size_t most = (need->ids_count - 1) / PREFIX_BLOCK_TOKENS;
+    const size_t blocks = replica_blocks(options[0].replica, need->chain, need->ids, need->ids_count, need->cache_key);
+    const uint8_t(*hashes)[PREFIX_HASH_BYTES] =
+        blocks < most ? route_chain_of(need->chain, need->ids, blocks + 1, need->cache_key, salt) : NULL;
+    for (size_t at = kept; at < count; at++) {
+        const struct replica *replica = options[at].replica;
+        const bool may_hold_more =
+            hashes != NULL && (memcmp(replica->cache_salt, salt, sizeof(replica->cache_salt)) != 0 ||
+                               route_prefix_may_hold(&replica->held, hashes, blocks + 1));
+        if (may_hold_more || (need->adapter != NULL && !replica_lacks_adapter(replica, need->adapter))) {
+            options[kept++] = options[at];
+        }
+    }
+    return kept;
+}
+
 static struct replica *pick_among(struct fleet *fleet, const struct fleet_need *need, bool near_only,
                                   struct fleet_choice *choice)
 {
-    struct option *options = mem_new_array(struct option, fleet_serving(fleet, need->model) + 1);
-    const size_t count = find_options(fleet, need, near_only, options);
-    const size_t lenders = count > 0 ? find_lenders(fleet, need, near_only, options + count) : 0;
+    const size_t serving = fleet_serving(fleet, need->model);
+    struct option *options = mem_new_array(struct option, serving + 1);
+    const size_t all = find_options(fleet, need, near_only, options);
+    const size_t count = all > SCORED_MAX && need->chain != NULL ? shortlist(fleet, need, options, all) : all;
+    const size_t lenders = all > 0 && all < serving ? find_lenders(fleet, need, near_only, options + count) : 0;
     struct route_candidate *candidates = mem_alloc_array(count + lenders + 1, sizeof(*candidates));
     const struct route_need wanted = {.tokens = need->ids_count + need->image_tokens,
                                       .capacity_tokens = need->capacity_tokens,
@@ -384,7 +433,7 @@ static struct replica *pick_among(struct fleet *fleet, const struct fleet_need *
                                             wanted.tokens - MIN_OF(candidates[best].cached_tokens, wanted.tokens),
                                         .first_s = route_predict(&candidates[best], &wanted),
                                         .is_guess = !has_usual,
-                                        .candidates = count,
+                                        .candidates = all,
                                         .usual = usual};
         find_holders(options, candidates, count + lenders, best, choice);
     }

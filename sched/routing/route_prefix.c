@@ -216,19 +216,19 @@ static size_t sampled_end(const struct route_prefix *prefix, const uint8_t (*has
     return count;
 }
 
-static bool may_hold_all(const struct route_prefix *prefix, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
+bool route_prefix_may_hold(const struct route_prefix *prefix, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
 {
     const size_t end = sampled_end(prefix, hashes, count);
     return end == 0 || route_prefix_holds(prefix, hashes[end - 1]);
 }
 
-/* The answer is at most `above`, and may_hold_all of `held`. */
+/* The answer is at most `above`, and route_prefix_may_hold of `held`. */
 static size_t bisect(const struct route_prefix *prefix, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t held,
                      size_t above)
 {
     while (held < above) {
         const size_t look = held + (above - held + 1) / 2;
-        if (may_hold_all(prefix, hashes, look)) {
+        if (route_prefix_may_hold(prefix, hashes, look)) {
             held = look;
         } else {
             above = look - 1;
@@ -239,7 +239,7 @@ static size_t bisect(const struct route_prefix *prefix, const uint8_t (*hashes)[
 
 size_t route_prefix_leading(const struct route_prefix *prefix, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count)
 {
-    return count > 0 && may_hold_all(prefix, hashes, 1) ? bisect(prefix, hashes, 1, count) : 0;
+    return count > 0 && route_prefix_may_hold(prefix, hashes, 1) ? bisect(prefix, hashes, 1, count) : 0;
 }
 
 void route_chain_free(struct route_chain *chain)
@@ -312,7 +312,7 @@ void route_prefix_match(const struct route_prefix *const *prefixes, size_t prefi
         for (size_t reach = 1; held < blocks; reach *= 2) { /* until a block is missing */
             const size_t look = MIN_OF(held + reach, blocks);
             hashes = route_chain_of(chain, ids, look, cache_key, cache_salt);
-            if (!may_hold_all(prefixes[i], hashes, look)) {
+            if (!route_prefix_may_hold(prefixes[i], hashes, look)) {
                 above = look - 1;
                 break;
             }

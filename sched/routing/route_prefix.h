@@ -72,6 +72,8 @@ void route_chain_keep(const struct route_chain *chain, struct recall *kept, cons
 void route_chain_resume(struct route_chain *chain, struct recall *kept, const uint32_t *ids, size_t ids_count,
                         const uint8_t cache_key[32]);
 
+/* False: it lacks one of the first `count` blocks. */
+bool route_prefix_may_hold(const struct route_prefix *prefix, const uint8_t (*hashes)[PREFIX_HASH_BYTES], size_t count);
 /* How many leading tokens of ids each replica holds: cached_tokens[i] of prefixes[i]. All replicas share cache_salt. At
  * most ⌊(count − 1) / 16⌋ blocks count, since the last token is always computed. Whoever holds a block holds those
  * before it (sched/engine/kv), so that a few looks find the last one; the chain grows to at most twice of what is held. With kinds,

@@ -1,10 +1,11 @@
 """large_fleet: one router before hundreds of stub engines (bench_replicas), on real sockets. Each model has 15 replicas.
 
-    .venv/bin/python tests/bench/router/large_fleet.py [--only start,queue,others,agents] [--replicas N] [--router PROGRAM] [-- OPTIONS]
+    .venv/bin/python tests/bench/router/large_fleet.py [--only start,queue,others,wide,agents] [--replicas N] [--router PROGRAM] [-- OPTIONS]
 
     start    the longest /health, and the memory, while the router learns caches of 2 million tokens each
     queue    its processor time while 200 requests wait for two full models, against none waiting
     others   a small request's processor time beside 3,000 replicas that have no endpoint, and beside 300 dead ones
+    wide     the same with 500 replicas of its model, against 15
     agents   how many of 4,000 requests of 365 KB stay open, and their memory
 """
 
@@ -42,6 +43,7 @@ class Shape:
     blocks: int = 0
     dead: int = 0
     absent: int = 0
+    each: int = EACH
 
 
 class LargeFleet(Fleet):
@@ -57,11 +59,11 @@ class LargeFleet(Fleet):
         assert stub.stdout
         endpoints = [stub.stdout.readline().strip() for _ in range(shape.live)]
         endpoints += [f"tcp://127.0.0.1:{free_port()}"] * shape.dead + [""] * shape.absent
-        replicas = [(f"e{i}", f"m{i // EACH}", 1, endpoint, self.node_key) for i, endpoint in enumerate(endpoints)]
+        replicas = [(f"e{i}", f"m{i // shape.each}", 1, endpoint, self.node_key) for i, endpoint in enumerate(endpoints)]
         key = hashlib.blake2b(KEYS["default"].encode(), digest_size=32).digest()
         (self.folder / "r1").mkdir(mode=0o700)
         (self.folder / "r1/view").write_bytes(frames.view(
-            1, [(one[1], self.model) for one in replicas[::EACH]], replicas, [("default", bytes(32))], [(key, "default", {})]))
+            1, [(one[1], self.model) for one in replicas[::shape.each]], replicas, [("default", bytes(32))], [(key, "default", {})]))
 
     def start_router(self, number: int = 0) -> None:
         self._start("r1", self.options.router, "--identity", self.folder / "r1.key", "--members", self.folder / "members.json",
@@ -120,15 +122,22 @@ def measure_queue(options: argparse.Namespace) -> None:
     print("queue: {:.2f} times the {:.2f} cores with none waiting".format(*statistics.median_low(rounds)))
 
 
-def measure_others(options: argparse.Namespace) -> None:
-    shapes = {"alone": Shape(EACH), "3,000 others": Shape(EACH, absent=3000), "300 dead": Shape(EACH, dead=300)}
+def compare(options: argparse.Namespace, shapes: dict[str, Shape]) -> str:
     with contextlib.ExitStack() as stack:
         fleets = {name: stack.enter_context(started(options, shape)) for name, shape in shapes.items()}
         for fleet in fleets.values():
-            fleet.wait_serving(EACH)
+            fleet.wait_serving(fleet.shape.live)
         found = in_turns({name: Server(fleet.pid, fleet.router_port) for name, fleet in fleets.items()}, options.rounds,
                          write_request(fleets["alone"].folder, 1, False, model="m0"), 12, options.seconds)
-    print("others:", json.dumps({name: round(figures["cpu_us"] / found["alone"]["cpu_us"], 2) for name, figures in found.items()}))
+    return json.dumps({name: round(figures["cpu_us"] / found["alone"]["cpu_us"], 2) for name, figures in found.items()})
+
+
+def measure_others(options: argparse.Namespace) -> None:
+    print("others:", compare(options, {"alone": Shape(EACH), "3,000 others": Shape(EACH, absent=3000), "300 dead": Shape(EACH, dead=300)}))
+
+
+def measure_wide(options: argparse.Namespace) -> None:
+    print("wide:", compare(options, {"alone": Shape(EACH), "500 replicas": Shape(500, each=500)}))
 
 
 def measure_agents(options: argparse.Namespace) -> None:
@@ -145,7 +154,7 @@ def measure_agents(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {"start": measure_start, "queue": measure_queue, "others": measure_others, "agents": measure_agents}
+    parts = {"start": measure_start, "queue": measure_queue, "others": measure_others, "wide": measure_wide, "agents": measure_agents}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(parts))
     parser.add_argument("--router", type=Path, default=BIN / "shoal-router", help="another release's, to compare")

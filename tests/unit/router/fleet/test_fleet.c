@@ -283,10 +283,41 @@ static void a_confined_key_keeps_replicas_that_restart_but_not_those_that_are_lo
     router_actions_free(&actions);
 }
 
+static void among_many_replicas_the_holder_and_the_last_idle_one_are_found(void **state)
+{
+    (void)state;
+    static const uint32_t prompt[1000];
+    struct fleet fleet;
+    struct router_actions actions;
+    struct route_chain chain = {0};
+    struct fleet_need need = any;
+    struct fleet_choice choice;
+    open_fleet(&fleet, &actions);
+    need.ids = prompt;
+    need.ids_count = COUNT_OF(prompt);
+    need.chain = &chain;
+    for (size_t i = 0; i < REPLICAS; i++) { /* all have the system prompt */
+        const size_t blocks = i == 123 ? 60 : 10;
+        const void *hashes = route_chain_of(&chain, prompt, blocks, cache_key, at(&fleet, i)->cache_salt);
+        route_prefix_limit(&at(&fleet, i)->held, 1 << 20);
+        (void)route_prefix_snapshot(&at(&fleet, i)->held, 1, 0, 0, 1, bytes_of(hashes, blocks * PREFIX_HASH_BYTES));
+    }
+    for (size_t i = 0; i < REPLICAS; i++) {
+        struct replica *replica = fleet_pick(&fleet, &need, &choice);
+        assert_int_equal(replica == at(&fleet, 123), i == 0);
+        assert_int_equal(replica->load.sent_count, 0);
+        route_load_sent(&replica->load, ++replica->submits, 100000);
+    }
+    route_chain_free(&chain);
+    fleet_free(&fleet);
+    router_actions_free(&actions);
+}
+
 int main(void)
 {
     log_set_level(LOG_ERROR);
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(among_many_replicas_the_holder_and_the_last_idle_one_are_found),
         cmocka_unit_test(every_replica_of_a_model_gets_work),
         cmocka_unit_test(a_report_that_makes_no_sense_is_refused_and_counted),
         cmocka_unit_test(the_cheapest_node_gets_the_stream),
