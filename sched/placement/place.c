@@ -290,7 +290,7 @@ size_t place_step(const struct place_input *input, struct place_action *actions,
         stop_unheld(&run);
     }
     for (const struct place_pool *pool = run.pools; pool < run.pools + input->models_count; pool++) {
-        if (pool->model->on_trial && pool->has_formers) {
+        if (pool->model->on_trial && pool->has_formers && !pool->is_withdrawn) {
             place_roll_judge(&run, pool);
         }
     }

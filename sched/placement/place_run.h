@@ -122,6 +122,7 @@ struct place_pool {
     struct place_seen *first;
     uint32_t number; /* of the last name that was tried */
     bool has_formers, wants_room;
+    bool is_withdrawn; /* its rollout has given way in this call */
 };
 
 /* Over the replicas of all versions of the pool's model. */

@@ -408,7 +408,7 @@ void place_search_all(struct place_run *run)
     for (size_t i = 0; i < count && run->actions_count < run->actions_max; i++) {
         if (is_state_full(run, open[i])) {
             note_wait(run, open[i], PLACE_WAITS_IN_VAIN, "the cluster has as many replicas as it can have");
-        } else if (!open[i]->pool->has_yielded) {
+        } else if (!open[i]->pool->has_yielded && !open[i]->pool->current->is_withdrawn) {
             (open[i]->rule != 0 ? meet_rule : meet_counted)(run, open[i]);
         }
     }

@@ -12,7 +12,8 @@
  * model goes to rest. Whoever waits for that, for the end of a turn or for a node to boot, is pending; each call finds the same
  * room again and keeps lower ranks out of it, so nothing has to be remembered. 
  *
- * A model in a rolling change gives way only to its own new version, which takes that room before any other. */
+ * A model in a rolling change gives way only to its own new version, which takes that room before any other. In a rollout, which may
+ * last for days, each version ranks like a model of its own, but takes no turns. Taking either's last replica withdraws the new one. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -113,6 +114,12 @@ static bool is_proven(const struct place_seen *seen)
     return is_trusted(seen) && place_works(seen);
 }
 
+/* It finishes the last streams of a withdrawn version. */
+static bool is_rolled_back(const struct place_seen *seen)
+{
+    return seen->grade == GRADE_RETIRED && seen->model->version > seen->pool->model->version;
+}
+
 /* A model's replicas are alike: whichever goes is the one that it would have got last. Its claim is never below that of the need
  * which it would leave open, so two models can't preempt each other in turn. */
 static struct victim victim_of(const struct place_run *run, struct place_seen *seen)
@@ -127,7 +134,8 @@ static struct victim victim_of(const struct place_run *run, struct place_seen *s
     }
     const uint32_t others = seen->replica->serves ? pool->proven - is_proven(seen) : pool->trusted - is_trusted(seen);
     const bool is_needed = place_alone_in(seen, seen->replica->serves ? is_proven : is_trusted) != 0;
-    const enum place_claim claim = seen->model->on_trial ? CLAIM_NONE : place_claim_of(pool, is_needed ? 0 : others);
+    const bool is_surplus = is_rolled_back(seen) || (seen->model->on_trial && run->yield->ignores_changes);
+    const enum place_claim claim = is_surplus ? CLAIM_NONE : place_claim_of(pool, is_needed ? 0 : others);
     const bool is_equal =
         claim == run->search.claim && standing->priority == place_standing(run->search.pool)->priority;
     const bool has_own_turn = (is_needed || seen->before != NULL) && seen->replica->epoch == standing->newest_epoch;
@@ -153,13 +161,16 @@ static bool gives_way(const struct place_run *run, const struct victim *victim, 
     if (victim->cost != ROLL_NONE) {
         return victim->seen->model->is_former && victim->cost <= search->rolls;
     }
-    if (search->claim == CLAIM_NONE || (place_is_changing(victim->seen->pool) && !run->yield->ignores_changes)) {
+    if (search->claim == CLAIM_NONE || run->input->nodes[node].fault == PLACE_UNREACHABLE) {
         return false;
     }
-    if (run->input->nodes[node].fault == PLACE_UNREACHABLE) {
-        return false; /* its room is of no use */
+    const struct place_standing *standing = place_standing(search->pool);
+    if (!place_is_changing(victim->seen->pool) || is_rolled_back(victim->seen) || run->yield->ignores_changes) {
+        return is_below(victim, search->claim, standing);
     }
-    return is_below(victim, search->claim, place_standing(search->pool));
+    const bool is_lower = victim->claim != search->claim ? victim->claim < search->claim
+                                                         : victim->standing->priority < standing->priority;
+    return victim->seen->model->is_compared && is_lower;
 }
 
 /* Below 0: `a` gives way before `b`. */
@@ -361,6 +372,23 @@ static uint64_t wake_nodes(struct place_run *run, const struct place_model *mode
     return wait_us;
 }
 
+static void preempt(struct place_run *run, struct place_seen *seen, const char *winner)
+{
+    const struct place_pool *pool = seen->pool;
+    const bool is_last = pool->serve == 0 && (place_works(seen) || pool->keep == 0);
+    if (is_last && seen->model->is_compared) {
+        snprintf(place_act(run, PLACE_WITHDRAW, pool->current->model, NULL)->reason, PLACE_REASON_MAX + 1,
+                 "%s is more important, and needs its room", winner);
+        pool->current->is_withdrawn = true;
+        return;
+    }
+    snprintf(place_act(run, is_last ? PLACE_REST : PLACE_YIELD, seen->model, seen->replica)->reason,
+             PLACE_REASON_MAX + 1, "%s", winner);
+    if (!is_last) {
+        place_stop(run, seen, false);
+    }
+}
+
 /* True: its room is free from now on. */
 static bool displace(struct place_run *run, const struct victim *victim, const struct place_model *model)
 {
@@ -370,13 +398,8 @@ static bool displace(struct place_run *run, const struct victim *victim, const s
     pool->has_yielded |= pool != run->search.pool;
     if (victim->cost != ROLL_NONE) {
         place_roll_evict(run, seen);
-    } else if (!place_standing(pool)->rests) {
-        const bool is_last = pool->serve == 0 && (place_works(seen) || pool->keep == 0);
-        struct place_action *action = place_act(run, is_last ? PLACE_REST : PLACE_YIELD, seen->model, seen->replica);
-        snprintf(action->reason, sizeof(action->reason), "%s", model->name);
-        if (!is_last) {
-            place_stop(run, seen, false);
-        }
+    } else if (!place_standing(pool)->rests && !pool->current->is_withdrawn && place_is_live(seen)) {
+        preempt(run, seen, model->name);
     }
     if (seen->grade < GRADE_LEAVING) {
         set_released(run, seen, false);

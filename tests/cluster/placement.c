@@ -24,18 +24,14 @@ bool placement_runs_on(const char *name, const char *model)
     return false;
 }
 
-/* By docs/guides/scale/scaling.md. Neither may be changing, but a rollout keeps its room only if status names it. For a
- * lost replica that is not in the state, so scripts/lost_behind_rollout.txt checks it. */
+/* By docs/guides/scale/scaling.md. Neither may be changing, except for the other's rollout. */
 static bool gives_way(const struct fsm_model *other, const struct fsm_model *model)
 {
-    bool ignores_rollout = fsm_rollout_of_trial(cluster_state(), other->spec) != NULL;
-    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
-        ignores_rollout &= strcmp(replica->model, model->name) != 0 ||
-                           (strstr(replica->reason, "rollout") == NULL && replica->state != PROTO_REPLICA_LOST);
-    }
+    const bool has_rollout = fsm_rollout_of_trial(cluster_state(), other->spec) != NULL;
     CLUSTER_EACH (fsm_model, former, cluster_state()->formers) {
         const char *host = fsm_host(cluster_state(), (const char *)former->spec->name.data);
-        if (strcmp(host, model->name) == 0 || (strcmp(host, other->name) == 0 && !ignores_rollout)) {
+        if (strcmp(host, model->name) == 0 ||
+            (strcmp(host, other->name) == 0 && !(has_rollout && former->spec->version == other->spec->fallback))) {
             return false;
         }
     }

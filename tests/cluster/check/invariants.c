@@ -144,18 +144,23 @@ static bool outranks(const struct model *model, int others, const struct model *
     return rank > its_rank || (rank == its_rank && rank >> 8 == 1 && !victim->has_turn);
 }
 
-/* Crashes preempt nothing, since a request may cause them. A changing model is not preempted, and preempts only if it is down. */
+/* Crashes preempt nothing, since a request may cause them. A changing model preempts only if it is down, and is preempted
+ * only in a rollout, where it takes no turns. */
 static bool may_preempt(const struct world *world, int model, enum region region, const struct replica *victim)
 {
     const struct model *other = &world->models[victim->model];
-    if (victim->model == model || has_crashed(world, model) || world_is_changing(world, victim->model) ||
+    const bool is_compared =
+        other->in_rollout && (victim->version == other->version || victim->version == other->fallback);
+    if (victim->model == model || has_crashed(world, model) ||
+        (world_is_changing(world, victim->model) && !is_compared) ||
         (world_is_changing(world, model) && count(world, model, region, WORKING) > 0)) {
         return false;
     }
     int its_others = 0, neighbours = 0;
     EACH_REPLICA (r, world) {
         const bool is_blamed = world->nodes[r->nodes[0]].fault + world->nodes[r->nodes[r->stages > 1]].fault > 0;
-        if (r != victim && r->model == victim->model && !is_blamed && has_quality(world, r, SETTLED)) {
+        if (r != victim && r->model == victim->model && r->version == victim->version && !is_blamed &&
+            has_quality(world, r, SETTLED)) {
             its_others++;
             neighbours += is_inside(r, world_region(victim->nodes[0]));
         }
@@ -164,7 +169,7 @@ static bool may_preempt(const struct world *world, int model, enum region region
         its_others = is_inside(victim, other->regions[i]) && neighbours == 0 ? 0 : its_others;
     }
     struct model holder = *other;
-    holder.has_turn |= victim->has_turn;
+    holder.has_turn |= victim->has_turn || is_compared;
     return outranks(&world->models[model], count(world, model, region, SETTLED), &holder, its_others);
 }
 

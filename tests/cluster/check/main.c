@@ -178,7 +178,7 @@ static const struct family {
     {"power", USUAL, {{ONE, ONE_TO_TWO}, {ZERO_TO_ONE}}, .sleeps = true},
     {"turns", USUAL | 1 << TURN, .sizes = {{ZERO_TO_ONE}, {ZERO_TO_ONE}}, .a.gib = {2}},
     {"rollouts", USUAL | 1 << BREAK | 1 << DEPLOY | 1 << PASS | 1 << ABORT,
-     .sizes = {{ONE, ONE_TO_TWO}, {ZERO_TO_ONE}}},
+     .sizes = {{ONE, ONE_TO_TWO}, {ZERO_TO_ONE, ONE}}, .b.priority = 1},
 };
 
 /* False: the family has no set-up of that number. */
