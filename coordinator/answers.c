@@ -14,6 +14,8 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/control_verdicts.h"
+#include "proto/audit.h"
 #include "proto/servers.h"
 #include "proto/settings.h"
 #include "worker/kinds/kind.h"
@@ -200,6 +202,7 @@ static const char *why_distrusted(const struct control *control, const struct co
     static const char *const faults[] = {
         [PLACE_FAILS_STARTS] =
             "a replica failed to start here but started elsewhere, so new replicas prefer other nodes",
+        [PLACE_SICK] = "a replica was sick here, so new replicas prefer other nodes",
         [PLACE_CRASHES] = "an engine kept crashing here, so new replicas prefer other nodes",
         [PLACE_WAS_UNREACHABLE] = unreachable,
         [PLACE_UNREACHABLE] = unreachable};
@@ -355,9 +358,8 @@ static void add_stages(struct proto_status *status, const struct control *contro
     }
 }
 
-/* The log has how a lost replica was lost; only the leader knows why it has no other place yet, and what the later stages
- * of a ready one warn of. */
-static struct bytes reason_of(const struct control *control, const struct fsm_replica *replica, struct arena *arena)
+/* The log has how a lost replica was lost; only the leader knows what the later stages of a ready one warn of. */
+static struct bytes reason_of(const struct control *control, const struct fsm_replica *replica)
 {
     const enum place_wait wait = control_wait_of(control, replica->name);
     if (wait == PLACE_WAITS_FOR_REGION) {
@@ -371,17 +373,43 @@ static struct bytes reason_of(const struct control *control, const struct fsm_re
             return bytes_of_text(engine->reason);
         }
     }
-    const bool is_explained = replica->state == PROTO_REPLICA_LOST && wait != PLACE_WAITS_NOT;
-    char *text = is_explained ? room_for(arena, 1, PLACE_REASON_MAX) : NULL;
+    return bytes_of_text(replica->reason);
+}
+
+/* Why a lost, unreachable or sick replica has no substitute yet. */
+static void add_wait(struct proto_status_row *row, const struct control *control, const struct fsm_replica *replica,
+                     struct arena *arena)
+{
+    static const char *const waits[] = {
+        [PLACE_WAITS_IN_VAIN] = "it has no other place: ",
+        [PLACE_WAITS_FOR_NODE] = "waits for a node that keeps going down and is held out",
+        [PLACE_WAITS_FOR_TURN] = "queued: other lost replicas are loading",
+        [PLACE_WAITS_FOR_ROOM] = "waits for a node to power on, or a model to give way"};
+    const char *wait = waits[control_wait_of(control, replica->name)];
+    const bool is_casualty =
+        replica->state == PROTO_REPLICA_LOST || bytes_is(row->state, "unreachable") || row->sickness.length > 0;
+    char *text = is_casualty && wait != NULL ? room_for(arena, 2, PLACE_REASON_MAX) : NULL;
     if (text != NULL) {
-        snprintf(text, PLACE_REASON_MAX, "%.110s; %s%.300s", replica->reason,
-                 wait == PLACE_WAITS_FOR_TURN   ? "queued: other lost replicas are loading"
-                 : wait == PLACE_WAITS_IN_VAIN  ? "it has no other place: "
-                 : wait == PLACE_WAITS_FOR_ROOM ? "waits for a node to power on, or a model to give way"
-                                                : "waits for a node that keeps going down and is held out",
-                 control_lack_of(control, replica->name));
+        snprintf(text, 2 * PLACE_REASON_MAX, "%.*s; %s%s", (int)row->reason.length, (const char *)row->reason.data,
+                 wait, control_lack_of(control, replica->name));
+        row->reason = audit_cut(bytes_of_text(text), PLACE_REASON_MAX);
     }
-    return bytes_of_text(text != NULL ? text : replica->reason);
+}
+
+static void add_sickness(struct proto_status_row *row, const struct control *control, const struct fsm_replica *replica,
+                         struct arena *arena)
+{
+    const struct fsm_verdict found = control_suspicion_of(control, replica);
+    const char *state = sickness_rules[replica->verdict.sickness].state;
+    char *text = found.sickness != SICKNESS_NONE && replica->state == PROTO_REPLICA_READY
+                     ? room_for(arena, 1, PLACE_REASON_MAX + 1)
+                     : NULL;
+    if (text != NULL) {
+        control_describe_verdict(replica, &found, text);
+        row->reason = bytes_of_text(text);
+        row->sickness = bytes_of_text(sickness_rules[found.sickness].name);
+        row->state = state != NULL ? bytes_of_text(state) : row->state;
+    }
 }
 
 /* 0: not known, or the cluster's list of files vouches for them. */
@@ -475,7 +503,7 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
             replica->endpoint[0] != '\0' ? replica->endpoint : fsm_replica_node(replica), names[replica->state]);
         row->model = bytes_of_text(replica->model);
         row->node = bytes_of_text(fsm_replica_node(replica));
-        row->reason = reason_of(control, replica, arena);
+        row->reason = reason_of(control, replica);
         row->detail = describe(fsm, replica, arena);
         row->life = fsm_life_told(&replica->life);
         row->is_outdated = fsm_replica_is_outdated(fsm, replica) || replica->restarts;
@@ -495,7 +523,9 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
         }
         add_files(row, head, arena);
         add_loading(row, head, arena);
+        add_sickness(row, control, replica, arena);
         add_sight(row, control, replica, arena);
+        add_wait(row, control, replica, arena);
         add_stages(status, control, replica, arena);
     }
 }

@@ -6,6 +6,7 @@
 
 #include "base/array.h"
 #include "base/check.h"
+#include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
 #include "proto/levels.h"
@@ -95,6 +96,9 @@ static const char *why_unwanted(const struct fsm *fsm, const struct fsm_replica 
             }
         }
     }
+    if (replica->verdict.sickness != SICKNESS_NONE) {
+        return "it is sick";
+    }
     return replica->restarts                       ? "an operator restarted it"
            : fsm_replica_is_outdated(fsm, replica) ? "another version replaces it"
                                                    : NULL;
@@ -159,6 +163,23 @@ static void describe_exit(struct events *events, const struct proto_cmd_replica_
     } else if (was != NULL && command->exits > 0) { /* with the same count, a chain's reason is known better */
         add(events, of_replica(was), command->exits != was->life.exits ? "!crashed" : "!failed", "%.*s",
             TEXT(command->reason));
+    }
+}
+
+static void describe_verdict(struct events *events, const struct proto_cmd_replica_verdict *command)
+{
+    const struct fsm_replica *was = find(&events->fsm->replicas, command->replica);
+    struct fsm_verdict verdict = {.sickness = (enum sickness)command->sickness};
+    char text[PLACE_REASON_MAX + 1];
+    if (was == NULL || verdict.sickness == was->verdict.sickness || verdict.sickness >= SICKNESS_COUNT) {
+        return;
+    }
+    FSM_SET(verdict.evidence, command->evidence);
+    control_describe_verdict(was, &verdict, text);
+    if (verdict.sickness != SICKNESS_NONE) {
+        add(events, of_replica(was), "!sick", "%s", text);
+    } else if (was->state == PROTO_REPLICA_READY) {
+        add(events, of_replica(was), "recovered", "its verdict was: %s", sickness_rules[was->verdict.sickness].name);
     }
 }
 
@@ -294,6 +315,11 @@ static void describe(struct events *events, enum proto_opcode opcode, const unio
         describe_state(events, &any->cmd_replica_state);
     } else if (opcode == PROTO_CMD_REPLICA_EXIT) {
         describe_exit(events, &any->cmd_replica_exit);
+    } else if (opcode == PROTO_CMD_REPLICA_VERDICT) {
+        describe_verdict(events, &any->cmd_replica_verdict);
+    } else if (opcode == PROTO_CMD_REPLICA_READMIT) {
+        const struct fsm_replica *was = find(&events->fsm->replicas, any->cmd_replica_readmit.replica);
+        add(events, was != NULL ? of_replica(was) : (struct subject){0}, "readmitted", "%s", "");
     } else if (opcode == PROTO_CMD_REPLICA_LEAVE) {
         describe_end(events, any->cmd_replica_leave.replica);
     } else if (opcode == PROTO_CMD_UNPLACE) {

@@ -95,15 +95,35 @@ static void tell_prices(const struct fsm *fsm, struct metrics *out)
     }
 }
 
-enum { STATE_UNREACHABLE = PROTO_REPLICA_LOST + 1 };
+enum { STATE_UNREACHABLE = PROTO_REPLICA_LOST + 1, STATE_SICK };
 
 static struct metric *replicas(struct metrics *out, const char *model, unsigned state)
 {
-    static const char *const names[] = {"pending", "starting", "ready", "draining", "failed", "lost", "unreachable"};
+    static const char *const names[] = {"pending", "starting", "ready",       "draining",
+                                        "failed",  "lost",     "unreachable", "sick"};
     const struct metrics_label labels[] = {{"model", model}, {"state", names[state]}};
     return metrics_series(out, METRIC_GAUGE, "shoal_replicas",
                           "replicas per model, by state; pending: no node fits, failed: the engine can't start", labels,
                           2);
+}
+
+static void tell_verdict(struct metrics *out, const struct fsm_replica *replica)
+{
+    struct buf gpus;
+    buf_init(&gpus, PLACE_REASON_MAX);
+    if (replica->stages[0].devices != 0) {
+        control_name_devices(replica->stages[0].devices, &gpus);
+    }
+    const struct metrics_label labels[] = {{"model", replica->model},
+                                           {"replica", replica->name},
+                                           {"node", fsm_replica_node(replica)},
+                                           {"gpus", buf_text(&gpus)},
+                                           {"cause", sickness_rules[replica->verdict.sickness].name},
+                                           {"evidence", replica->verdict.evidence}};
+    metric_set(metrics_series(out, METRIC_GAUGE, "shoal_replica_sick", "1 while the replica has a verdict", labels,
+                              COUNT_OF(labels)),
+               1);
+    buf_free(&gpus);
 }
 
 static void tell_demotion(struct metrics *out, const char *model, const char *alias)
@@ -207,7 +227,13 @@ void facts_of_cluster(const struct fsm *fsm, const struct control *control, stru
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         const bool is_unreachable = control_sight_of(control, replica) == SIGHT_UNREACHABLE;
-        metric_add(replicas(out, replica->model, is_unreachable ? STATE_UNREACHABLE : (unsigned)replica->state), 1);
+        const bool is_sick =
+            replica->state == PROTO_REPLICA_READY && sickness_rules[replica->verdict.sickness].state != NULL;
+        const unsigned state = is_sick ? STATE_SICK : (unsigned)replica->state;
+        metric_add(replicas(out, replica->model, is_unreachable ? STATE_UNREACHABLE : state), 1);
+        if (replica->verdict.sickness != SICKNESS_NONE) {
+            tell_verdict(out, replica);
+        }
     }
     tell_rollouts(fsm, out);
     tell_idle(fsm, out);

@@ -14,6 +14,9 @@ enum sickness {
     SICKNESS_FAILING,     /* probes don't reach it, or it refuses or fails them */
     SICKNESS_UNREACHABLE, /* no router has a channel to it */
     SICKNESS_WRONG,       /* it answers probes otherwise than its siblings */
+    SICKNESS_BAD_HOST,    /* it crashes whatever the request */
+    SICKNESS_CUT_OFF,     /* from a router whose clients have no other replica */
+    SICKNESS_WORSE,       /* a canary that has failed a gate, for which its host may be to blame */
     SICKNESS_COUNT
 };
 
@@ -25,9 +28,15 @@ enum sickness_use {
     SICKNESS_USE_NEVER
 };
 
+/* What placement makes of it. All but a sound one get a substitute, which for a doubted one preempts nothing. */
+enum sickness_grade { SICKNESS_SOUND, SICKNESS_DOUBTED, SICKNESS_BROKEN, SICKNESS_UNREACHED };
+
 struct sickness_rule {
     const char *name;
     enum sickness_use use;
+    enum sickness_grade grade;
+    unsigned severity;        /* of several causes, the highest is the verdict */
+    const char *state;        /* in `status`; NULL: it still counts as ready */
     bool is_found_by_routers; /* which then also tell when it is over; the leader finds the others itself */
     bool ends_caches;         /* the model gets a new cache generation */
 };

@@ -109,7 +109,7 @@ void readiness_read(const struct proto_status *status, const char *model, struct
         out->ready += bytes_equal(row->state, bytes_of_text("ready")) && row->has_load;
         out->pending += bytes_equal(row->state, bytes_of_text("pending"));
         out->failed += bytes_equal(row->state, bytes_of_text("failed"));
-        unreachable += bytes_is(row->state, "unreachable");
+        unreachable += bytes_is(row->state, "unreachable") || bytes_is(row->state, "sick");
         count_files(row, out);
         if (row->reason.length > 0) {
             say_row(out->reason, sizeof(out->reason), row);

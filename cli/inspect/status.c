@@ -157,6 +157,7 @@ static void write_row(struct json_writer *json, const struct proto_status_row *r
         write_life(json, &row->life);
         json_add_count(json, "pulled_tokens", row->pulled_tokens);
         json_output_if_any(json, "pull_trouble", row->pull_trouble);
+        json_output_if_any(json, "sickness", row->sickness);
     }
     if (bytes_equal(row->role, bytes_of_text("router"))) {
         json_add_count(json, "view_index", row->view_index);

@@ -648,6 +648,7 @@ const struct command model_commands[] = {
     {"rest", "Scale a model to zero now", model_rest},
     {"wake", "Start a model that is scaled to zero", model_wake},
     {"restart", "Replace a model's replicas, or one of them", model_restart},
+    {"readmit", "Lift the verdict on a sick replica", model_readmit},
     {"remove", "Stop serving a model", model_remove},
     {"seed", "Offer a model on this node to the others", model_seed},
     {NULL, NULL, NULL},

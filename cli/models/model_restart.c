@@ -120,3 +120,30 @@ int model_restart(int argc, char **argv)
                ? rolling_perform(&manage, &options.manage, SERVED_TIMEOUT_S, restart)
                : exit_code;
 }
+
+static enum status readmit(struct manage *manage, struct error *error)
+{
+    const struct proto_cmd_replica_readmit command = {.replica = bytes_of_text(manage->words[0])};
+    const enum status status = manage_propose(manage, PROTO_CMD_REPLICA_READMIT, &command, error);
+    if (status == STATUS_OK) {
+        fprintf(stderr, "%s gets requests for the next hour, whatever routers find\n", manage->words[0]);
+    }
+    return status;
+}
+
+int model_readmit(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {MANAGE_DIR, MANAGE_DO_TIMEOUT};
+    static const struct opts opts = {.usage = "shoal model readmit [options] REPLICA",
+                                     .summary =
+                                         "Lifts the verdict on a sick replica, and keeps it in service for an hour.",
+                                     .details = "A replica that recovers needs no command. To replace one, use `shoal "
+                                                "model restart`.\n\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal model readmit small/2",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, readmit);
+}

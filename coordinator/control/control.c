@@ -12,6 +12,7 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/servers.h"
 #include "worker/kinds/kind.h"
@@ -81,6 +82,7 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     control->doubt_until_us = 0;
     fsm_table_free(&control->sightings);
     fsm_table_free(&control->crashes);
+    fsm_table_free(&control->findings);
     fsm_table_free(&control->warming);
     fsm_table_free(&control->trials);
     fsm_table_free(&control->recoveries);
@@ -311,6 +313,8 @@ enum status control_router_report(struct control *control, const struct proto_ro
     router->unreached_count = report->unreached_count;
     router->unreached =
         report->unreached_count > 0 ? mem_dup(report->unreached, report->unreached_count * sizeof(uint32_t)) : NULL;
+    router->wake_ms = report->wake_ms;
+    control_take_findings(control, report, now_us);
     control_take_versions(router, report);
     control_rest_report(control, name, report, now_us);
     control_take_rollouts(router, report);
@@ -711,6 +715,8 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     control_step_stops(control, fsm, commands);
     control_step_exits(control, fsm, commands);
     step_replicas(control, fsm, commands);
+    control_step_verdicts(control, fsm, commands);
+    control_step_formers(control, fsm, now_us, commands);
     control_step_rollouts(control, fsm, now_us, commands);
     control_step_adapters(control, fsm, commands);
     control_step_rest(control, fsm, now_us, &restless, commands);

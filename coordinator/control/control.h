@@ -209,9 +209,11 @@ struct control_router {
     uint64_t undelivered_s;
     struct control_channel channel;
     struct labels labels;
+    uint64_t wake_ms;
     bool tells_unreached;
     uint32_t *unreached; /* as in router_report */
     size_t unreached_count;
+    uint64_t judged_us;                  /* when control_verdicts last compared those with the tally */
     struct tally tally;                  /* as it reported last */
     uint64_t pages_asked, pages_sent_us; /* a hash of the page indexes that it was last sent pages for, and when */
 };
@@ -235,6 +237,8 @@ struct control_trial {
     char name[FSM_NAME_MAX + 1]; /* of the model */
     uint64_t version, failing_us;
     char failure[PLACE_REASON_MAX + 1];
+    uint64_t retried_version;                /* it has failed a gate, and got a second try: */
+    char signal[33], node[FSM_NAME_MAX + 1]; /* why and where it failed */
 };
 
 /* A lost replica that was given another place, until it is loaded. */
@@ -277,6 +281,7 @@ struct control {
     struct fsm_table waits;      /* struct control_wait */
     struct fsm_table retries;    /* control_retries.c */
     struct fsm_table sightings;  /* control_reachable.c */
+    struct fsm_table findings;   /* control_verdicts.c */
     struct fsm_table crashes;    /* control_hosts.c */
     struct fsm_table rests;      /* control_rest.c */
     struct fsm_table powers;     /* struct control_power */
@@ -305,6 +310,8 @@ struct control_command {
         struct proto_cmd_model_withdraw cmd_model_withdraw;
         struct proto_cmd_replica_state cmd_replica_state;
         struct proto_cmd_replica_exit cmd_replica_exit;
+        struct proto_cmd_replica_verdict cmd_replica_verdict;
+        struct proto_cmd_former_remove cmd_former_remove;
         struct proto_cmd_model_memory cmd_model_memory;
         struct proto_cmd_model_scale cmd_model_scale;
         struct proto_cmd_sizes cmd_sizes;
@@ -312,7 +319,7 @@ struct control_command {
         struct proto_cmd_rollout_step cmd_rollout_step;
     } any;
     struct fsm_result result;                               /* cmd_rollout_step's */
-    char reason[PLACE_REASON_MAX + 1];                      /* of a rollout's withdrawal */
+    char reason[PLACE_REASON_MAX + 1];                      /* of a withdrawal or a verdict */
     struct proto_view_stage stages[FSM_REPLICA_STAGES_MAX]; /* cmd_place's and cmd_replica_state's */
     struct proto_device devices[FSM_DEVICES_MAX];           /* cmd_node's */
 };
@@ -400,7 +407,7 @@ struct control_restless {
 void control_step_hosts(struct control *control, const struct fsm *fsm);
 void control_blame_host(struct control *control, const char *name, enum place_fault fault);
 void control_clear_host(struct control *control, const char *name, enum place_fault fault); /* if it has that fault */
-enum place_fault control_fault_of(const struct control *control, const struct fsm_replica *replica);
+bool control_keeps_crashing(const struct control *control, const struct fsm_replica *replica);
 /* control_exits.c */
 void control_step_exits(const struct control *control, const struct fsm *fsm, struct control_commands *commands);
 /* control_stops.c */
@@ -429,9 +436,12 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
 bool control_routers_know(const struct control *control, const struct proto_view_model *model, uint64_t now_us);
 /* Whether a router that is there lacks the view of that index. */
 bool control_is_news_to_a_router(const struct control *control, uint64_t index, uint64_t now_us);
+/* Forgets adapters' former versions once no stream can fail over with them. */
+void control_step_formers(const struct control *control, const struct fsm *fsm, uint64_t now_us,
+                          struct control_commands *commands);
 /* control_rollouts.c */
 void control_take_rollouts(struct control_router *router, const struct proto_router_report *report);
-void control_step_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us,
+void control_step_rollouts(struct control *control, const struct fsm *fsm, uint64_t now_us,
                            struct control_commands *commands);
 /* Gives the versions that rollouts compare their numbers of replicas. `models`: the state's, then its former versions. */
 void control_size_rollouts(const struct fsm *fsm, struct place_model *models);

@@ -108,7 +108,7 @@ static bool is_being_left(const struct control *control, const struct fsm *fsm, 
         const struct fsm_replica *substitute = FSM_AT(fsm->replicas, fsm_replica, i);
         const struct fsm_replica *old =
             substitute->instead_of[0] != '\0' ? fsm_replica(fsm, substitute->instead_of) : NULL;
-        if (old != NULL && fsm_replica_is_on(old, node) && control_fault_of(control, old) == PLACE_CRASHES) {
+        if (old != NULL && fsm_replica_is_on(old, node) && control_keeps_crashing(control, old)) {
             return true;
         }
     }
@@ -144,13 +144,9 @@ void control_step_hosts(struct control *control, const struct fsm *fsm)
     }
 }
 
-enum place_fault control_fault_of(const struct control *control, const struct fsm_replica *replica)
+bool control_keeps_crashing(const struct control *control, const struct fsm_replica *replica)
 {
     const struct crashes *crashes = fsm_table_find(&control->crashes, replica->name);
-    const enum place_fault fault = control_sight_of(control, replica) == SIGHT_UNREACHABLE ? PLACE_UNREACHABLE
-                                   : are_many(crashes) && control->stepped_us < crashes->times_us[0] + BLAME_US
-                                       ? PLACE_CRASHES
-                                       : PLACE_SOUND;
-    const struct control_node *node = fault != PLACE_SOUND ? control_node(control, fsm_replica_node(replica)) : NULL;
-    return node != NULL && node->fault >= fault ? fault : PLACE_SOUND;
+    const struct control_node *node = are_many(crashes) ? control_node(control, fsm_replica_node(replica)) : NULL;
+    return node != NULL && node->fault >= PLACE_CRASHES && control->stepped_us < crashes->times_us[0] + BLAME_US;
 }

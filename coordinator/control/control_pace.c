@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "coordinator/control/control.h"
+#include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 
@@ -87,7 +87,7 @@ void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t 
         const struct fsm_replica *replica = fsm_replica(fsm, actions[i].replica);
         replica = replica != NULL ? replica : fsm_replica(fsm, actions[i].instead_of);
         if (actions[i].kind == PLACE_PUT && replica != NULL &&
-            (replica->state == PROTO_REPLICA_LOST || control_fault_of(control, replica) != PLACE_SOUND)) {
+            (replica->state == PROTO_REPLICA_LOST || control_grade_of(control, fsm, replica) != SICKNESS_SOUND)) {
             struct control_recovery *recovery =
                 fsm_table_put(&control->recoveries, actions[i].replica, sizeof(*recovery));
             recovery->since_us = now_us;

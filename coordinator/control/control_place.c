@@ -14,6 +14,7 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "sched/input/place_settings.h"
@@ -153,30 +154,30 @@ bool control_is_warm(struct control *control, const struct fsm_replica *replica,
     }
     const uint64_t at_us = warming->since_us + WARM_US;
     control->place_again_us = at_us > now_us ? MIN_OF(control->place_again_us, at_us) : control->place_again_us;
-    return now_us >= at_us && control_sight_of(control, replica) == SIGHT_REACHED;
+    return now_us >= at_us && control_sight_of(control, replica) == SIGHT_REACHED && !control_is_ejected(replica);
 }
 
 static void fill_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
                          struct place_replica *to)
 {
-    *to = (struct place_replica){.name = replica->name,
-                                 .model = replica->model,
-                                 .nodes_count = (uint32_t)replica->stages_count,
-                                 .reason = replica->reason,
-                                 .instead_of = replica->instead_of,
-                                 .url = replica->url,
-                                 .serves = control_is_ready(control, replica) &&
-                                           fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave),
-                                 .is_lost = replica->state == PROTO_REPLICA_LOST,
-                                 .is_starting = replica->state == PROTO_REPLICA_PLACED,
-                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
-                                           control_sight_of(control, replica) == SIGHT_UNREACHABLE,
-                                 .leaving = replica->leaving,
-                                 .restarts = replica->restarts,
-                                 .ended = has_ended(control, fsm, replica),
-                                 .epoch = replica->epoch,
-                                 .version = replica->version,
-                                 .is_retired = replica->retired_index != 0};
+    *to = (struct place_replica){
+        .name = replica->name,
+        .model = replica->model,
+        .nodes_count = (uint32_t)replica->stages_count,
+        .reason = replica->reason,
+        .instead_of = replica->instead_of,
+        .url = replica->url,
+        .serves = control_is_ready(control, replica) && fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave),
+        .is_lost = replica->state == PROTO_REPLICA_LOST,
+        .is_starting = replica->state == PROTO_REPLICA_PLACED,
+        .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
+                  control_sight_of(control, replica) == SIGHT_UNREACHABLE || control_is_ejected(replica),
+        .leaving = replica->leaving,
+        .restarts = replica->restarts,
+        .ended = has_ended(control, fsm, replica),
+        .epoch = replica->epoch,
+        .version = replica->version,
+        .is_retired = replica->retired_index != 0};
     for (size_t stage = 0; stage < replica->stages_count; stage++) {
         const struct control_engine *engine = control_engine(control, replica, stage);
         to->nodes[stage] = replica->stages[stage].node;
@@ -352,6 +353,16 @@ static void question_fill(struct question *question, const struct control *contr
     mem_free(heard);
 }
 
+static uint64_t shortest_wake_us(const struct control *control)
+{
+    uint64_t wake_ms = UINT64_MAX;
+    for (size_t i = 0; i < control->routers.count; i++) {
+        const struct control_router *router = FSM_AT(control->routers, control_router, i);
+        wake_ms = router->wake_ms != 0 && control_hears(control, router) ? MIN_OF(wake_ms, router->wake_ms) : wake_ms;
+    }
+    return wake_ms != UINT64_MAX ? wake_ms * 1000 : 0;
+}
+
 static void add_refusals(struct question *question, const struct control *control, const struct fsm *fsm)
 {
     question->allowed = (struct allowed_fleet){0};
@@ -371,6 +382,7 @@ static void add_refusals(struct question *question, const struct control *contro
 static void question_make(struct question *question, const struct control *control, const struct fsm *fsm)
 {
     question_fill(question, control, fsm);
+    question->input.wake_us = shortest_wake_us(control);
     add_refusals(question, control, fsm);
     control_survey_open(&question->survey, control, fsm, &question->input, question->models);
 }
@@ -475,8 +487,8 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.replicas[i].moves = restless->moves[i];
         question.replicas[i].may_return = control_may_return(control, fsm, replica, now_us);
         question.replicas[i].retry = control_retry_of(control, fsm, replica);
-        question.replicas[i].fault =
-            fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave) ? control_fault_of(control, replica) : PLACE_SOUND;
+        question.replicas[i].health = control_grade_of(control, fsm, replica);
+        question.replicas[i].is_relied_on = control_is_relied_on(control, fsm, replica);
         if (replica->instead_of[0] != '\0') {
             question.replicas[i].serves = control_is_warm(control, replica, now_us);
         }

@@ -22,21 +22,25 @@ struct sighting {
 
 enum testimony { NO_VIEW, NONE_REACHES, ONE_REACHES };
 
-static bool is_in_contact(const struct control *control, const struct control_router *router)
+bool control_hears(const struct control *control, const struct control_router *router)
 {
     return control->stepped_us < router->heard_us + CONTROL_UNREACHABLE_US;
 }
 
-static enum testimony ask_routers(const struct control *control, const struct fsm_replica *replica, uint64_t view_index)
+bool control_misses(const struct control_router *router, const struct fsm_replica *replica)
 {
     const uint32_t id = health_replica_id(replica->name, replica->epoch);
+    return router->unreached_count > 0 &&
+           bsearch(&id, router->unreached, router->unreached_count, sizeof(id), array_compare_u32) != NULL;
+}
+
+static enum testimony ask_routers(const struct control *control, const struct fsm_replica *replica, uint64_t view_index)
+{
     enum testimony best = NO_VIEW;
     for (size_t i = 0; i < control->routers.count && best != ONE_REACHES; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (is_in_contact(control, router) && router->view_index >= view_index) {
-            const bool misses = router->unreached_count > 0 && bsearch(&id, router->unreached, router->unreached_count,
-                                                                       sizeof(id), array_compare_u32) != NULL;
-            best = misses ? NONE_REACHES : ONE_REACHES;
+        if (control_hears(control, router) && router->view_index >= view_index) {
+            best = control_misses(router, replica) ? NONE_REACHES : ONE_REACHES;
         }
     }
     return best;
@@ -117,9 +121,16 @@ enum control_sight control_sight_of(const struct control *control, const struct 
     return seen != NULL ? seen->sight : SIGHT_REACHED;
 }
 
+bool control_is_ejected(const struct fsm_replica *replica)
+{
+    const struct sickness_rule *rule = &sickness_rules[replica->verdict.sickness];
+    return rule->use >= SICKNESS_USE_IF_ALONE || rule->grade == SICKNESS_UNREACHED;
+}
+
 bool control_is_ready(const struct control *control, const struct fsm_replica *replica)
 {
-    return replica->state == PROTO_REPLICA_READY && control_sight_of(control, replica) <= SIGHT_MISSED;
+    return replica->state == PROTO_REPLICA_READY && control_sight_of(control, replica) <= SIGHT_MISSED &&
+           !control_is_ejected(replica);
 }
 
 void control_explain_unreachable(const struct control *control, const struct fsm_replica *replica,
@@ -130,7 +141,7 @@ void control_explain_unreachable(const struct control *control, const struct fsm
     buf_init(&names, PLACE_REASON_MAX);
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (is_in_contact(control, router) && count++ < NAMED_MAX) {
+        if (control_hears(control, router) && count++ < NAMED_MAX) {
             buf_printf(&names, "%s %s", count > 1 ? "," : "", router->name);
         }
     }
@@ -145,10 +156,10 @@ bool control_has_witnesses(const struct control *control)
     bool has = false;
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (is_in_contact(control, router) && !router->tells_unreached) {
+        if (control_hears(control, router) && !router->tells_unreached) {
             return false;
         }
-        has = has || is_in_contact(control, router);
+        has = has || control_hears(control, router);
     }
     return has;
 }

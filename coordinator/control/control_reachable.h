@@ -4,7 +4,7 @@
  *      └──── no router has, for 10 s ──▶ UNREACHABLE ◀──┘
  *
  * One router that reaches a replica is enough. Without routers, or beside one that is too old to report, the agent's word
- * counts. This is soft state: the log still says "ready", so routers keep dialling, and a new leader judges again. Pure. */
+ * counts. This is soft state, from which control_verdicts makes a verdict. Routers keep dialling. Pure. */
 #ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_REACHABLE_H
 #define SHOAL_COORDINATOR_CONTROL_CONTROL_REACHABLE_H
 
@@ -16,7 +16,10 @@ enum control_sight { SIGHT_REACHED, SIGHT_MISSED, SIGHT_AWAITED, SIGHT_UNREACHAB
 void control_step_reachable(struct control *control, const struct fsm *fsm, uint64_t now_us);
 /* REACHED also for a replica that is not ready. */
 enum control_sight control_sight_of(const struct control *control, const struct fsm_replica *replica);
-/* Whether it is ready, and neither AWAITED nor UNREACHABLE. */
+bool control_hears(const struct control *control, const struct control_router *router);
+bool control_misses(const struct control_router *router, const struct fsm_replica *replica);
+bool control_is_ejected(const struct fsm_replica *replica); /* by its verdict */
+/* Whether it is ready, and neither AWAITED, UNREACHABLE nor ejected. */
 bool control_is_ready(const struct control *control, const struct fsm_replica *replica);
 /* Which routers can't reach an UNREACHABLE replica, and what to check. */
 void control_explain_unreachable(const struct control *control, const struct fsm_replica *replica,

@@ -12,7 +12,9 @@
 #include "base/mem.h"
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_reachable.h"
+#include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/levels.h"
 #include "proto/settings.h"
 #include "sched/release/paired.h"
 
@@ -548,7 +550,48 @@ static void withdraw(const struct fsm_rollout *rollout, struct control_command *
         .name = bytes_of_text(rollout->name), .version = rollout->version, .reason = bytes_of_text(command->reason)};
 }
 
-void control_step_rollouts(const struct control *control, const struct fsm *fsm, uint64_t now_us,
+/* A version that fails a gate gets one more try if something speaks against a new replica's host. True: that begins now. */
+static bool try_elsewhere(struct control *control, const struct judge *judge, struct control_commands *commands)
+{
+    const struct fsm_table replicas = fsm_replicas_of(judge->fsm, judge->rollout->name);
+    struct control_trial *trial = fsm_table_put(&control->trials, judge->rollout->name, sizeof(*trial));
+    if (trial->retried_version == judge->rollout->version ||
+        judge->fsm->level < PROTO_COMMAND_LEVEL(cmd_replica_verdict)) {
+        return false;
+    }
+    for (size_t i = 0; i < replicas.count; i++) {
+        const struct fsm_replica *replica = replicas.items[i];
+        const struct control_node *node = control_node(control, fsm_replica_node(replica));
+        const bool may_move = node != NULL && replica->url[0] == '\0' && !replica->verdict.is_pardoned;
+        if (may_move && replica->version == judge->rollout->version &&
+            (node->fault != PLACE_SOUND || replica->life.exits > 0 ||
+             control_suspicion_of(control, replica).sickness != SICKNESS_NONE)) {
+            trial->retried_version = replica->version;
+            memcpy(trial->signal, judge->result.signal, sizeof(trial->signal));
+            memcpy(trial->node, node->name, sizeof(trial->node));
+            control_blame_host(control, node->name, PLACE_SICK);
+            control_propose_verdict(control, replica, SICKNESS_WORSE, judge->result.detail, commands);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Without room for the second try, the first one counts. */
+static void judge_second_try(struct judge *judge, const struct control_trial *trial)
+{
+    const struct fsm_table replicas = fsm_replicas_of(judge->fsm, judge->rollout->name);
+    for (size_t i = 0; i < replicas.count && judge->look.verdict != SEQUENTIAL_WORSE; i++) {
+        const struct fsm_replica *replica = replicas.items[i];
+        if (replica->verdict.sickness == SICKNESS_WORSE && replica->version == judge->rollout->version &&
+            control_wait_of(judge->control, replica->name) == PLACE_WAITS_IN_VAIN) {
+            fail(judge, trial != NULL ? trial->signal : "");
+            FSM_SET(judge->result.detail, bytes_of_text(replica->verdict.evidence));
+        }
+    }
+}
+
+void control_step_rollouts(struct control *control, const struct fsm *fsm, uint64_t now_us,
                            struct control_commands *commands)
 {
     for (size_t i = 0; i < fsm->rollouts.count && commands->count < CONTROL_COMMANDS_MAX; i++) {
@@ -559,8 +602,18 @@ void control_step_rollouts(const struct control *control, const struct fsm *fsm,
             }
             continue;
         }
-        const struct judge judge = judge_step(control, fsm, rollout, now_us);
+        struct judge judge = judge_step(control, fsm, rollout, now_us);
+        if (judge.look.verdict == SEQUENTIAL_WORSE && try_elsewhere(control, &judge, commands)) {
+            continue;
+        }
+        const struct control_trial *trial = fsm_table_find(&control->trials, rollout->name);
+        if (rollout_is_judging(&rollout->state)) {
+            judge_second_try(&judge, trial);
+        }
         const enum rollout_event event = rollout_decide(&rollout->state, &judge.look);
+        if (event == ROLLOUT_FAIL && trial != NULL && trial->retried_version == rollout->version) {
+            control_clear_host(control, trial->node, PLACE_SICK);
+        }
         if (event != ROLLOUT_STAY && control->time_s != 0) {
             struct control_command *command = control_add_command(commands, PROTO_CMD_ROLLOUT_STEP);
             command->result = judge.result;

@@ -9,6 +9,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/settings.h"
 
 enum {
     LOOK_US = 100000,
@@ -113,6 +114,21 @@ static bool is_unused(const struct control *control, const struct fsm *fsm, cons
            find_objection(control, former->spec, retired_index, now_us).router == NULL;
 }
 
+void control_step_formers(const struct control *control, const struct fsm *fsm, uint64_t now_us,
+                          struct control_commands *commands)
+{
+    for (size_t i = 0; i < fsm->formers.count && commands->count < CONTROL_COMMANDS_MAX; i++) {
+        const struct proto_view_model *former = FSM_AT(fsm->formers, fsm_model, i)->spec;
+        const struct proto_view_model *current = fsm_model(fsm, (const char *)former->name.data)->spec;
+        const bool is_fallback = current->on_trial && current->fallback == former->version;
+        if (settings_are_of_adapter(former) && !is_fallback && has_heard_routers(control, now_us) &&
+            find_objection(control, former, fsm->view_index, now_us).router == NULL) {
+            control_add_command(commands, PROTO_CMD_FORMER_REMOVE)->any.cmd_former_remove =
+                (struct proto_cmd_former_remove){.name = former->name, .version = former->version};
+        }
+    }
+}
+
 /* ---- new replicas ------------------------------------------------------------------------------------------------ */
 
 /* How long the replica may go on failing as it does now, with the reason in `why`; 0: it does not fail. An engine that dies
@@ -155,6 +171,9 @@ static const char *find_failure(struct control *control, const struct fsm *fsm, 
         patience = UNREADABLE_US;
     } else if (control_sight_of(control, replica) == SIGHT_UNREACHABLE) {
         control_explain_unreachable(control, replica, trial->failure);
+        patience = MOVING_US;
+    } else if (control_is_ejected(replica)) {
+        snprintf(trial->failure, sizeof(trial->failure), "its first replica is sick: %s", replica->verdict.evidence);
         patience = MOVING_US;
     } else if (fit->lacks[0] != '\0') {
         snprintf(trial->failure, sizeof(trial->failure), "%s", fit->lacks);

@@ -8,6 +8,7 @@
 #include "coordinator/answers.h"
 #include "coordinator/control/cluster_time.h"
 #include "coordinator/control/contact.h"
+#include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
 #include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
@@ -281,6 +282,9 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     struct proto_suspect suspects[QUARANTINE_MAX];
     same.suspects = suspects;
     same.suspects_count = quarantine_tell(&shell->control.quarantine, QUARANTINE_ALL, now_us, suspects);
+    for (size_t i = 0; shell->leading && i < shell->control.routers.count; i++) {
+        same.routers_up += control_hears(&shell->control, shell->control.routers.items[i]);
+    }
     if (ask->wants_routers && shell->leading) {
         answer_routers(&shell->control, now_us, &arena, &same);
     }

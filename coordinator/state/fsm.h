@@ -24,6 +24,7 @@
 #include "sched/quota/purse.h"
 #include "sched/quota/share.h"
 #include "sched/release/rollout.h"
+#include "sched/sickness.h"
 
 enum { FSM_NAME_MAX = 128, FSM_COORDINATORS_MAX = 16, FSM_DEVICES_MAX = 16 };
 
@@ -170,6 +171,16 @@ struct fsm_life {
 
 struct proto_replica_life fsm_life_told(const struct fsm_life *life); /* its text is borrowed */
 
+enum { FSM_EVIDENCE_MAX = 200 };
+
+/* On a replica's present epoch. */
+struct fsm_verdict {
+    enum sickness sickness;
+    bool is_pardoned;
+    uint64_t until_s; /* of either */
+    char evidence[FSM_EVIDENCE_MAX + 1];
+};
+
 struct fsm_replica {
     char name[FSM_NAME_MAX + 1];
     char model[97];
@@ -192,6 +203,7 @@ struct fsm_replica {
     char reason[481];
     uint8_t secret[32]; /* drawn at the placement; the session token is derived from it and the epoch */
     struct fsm_life life;
+    struct fsm_verdict verdict;
 };
 
 struct fsm_tenant {

@@ -76,6 +76,7 @@ static void place_anew(struct fsm *fsm, uint64_t index, const char *model, bool 
         }
         replica->epoch = index;
         replica->restarts = false;
+        replica->verdict = (struct fsm_verdict){0};
         forget_processes(replica);
         if (other_layout) { /* the number of stages has changed, so the control loop must choose new nodes */
             fsm_group_replica(fsm, replica, false);
@@ -374,6 +375,7 @@ void fsm_apply_model_restart(struct fsm *fsm, const struct proto_cmd_model_resta
                    "a new version of %s is on trial: wait for that, or restart one replica by its name", name);
     } else if (model->spec->rest != PROTO_REST_RESTING && texts_fit(fsm, name, model->spec, true, outcome)) {
         struct proto_view_model after = *model->spec;
+        after.cache_generation = fsm->level >= PROTO_FIELD_LEVEL(view_model, cache_generation) ? fsm->index : 0;
         fsm_version_begin(fsm, model, &after, &model->on, &(struct proto_cmd_model_put){0});
         fsm_table_remove(&fsm->rollouts, name);
         place_anew(fsm, fsm->index, name, false);

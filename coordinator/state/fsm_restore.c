@@ -123,9 +123,12 @@ static bool take_replicas(struct fsm *fsm, const struct proto_view_replica *list
     for (size_t i = 0; i < count; i++) {
         const struct proto_view_replica *from = &list[i];
         struct fsm_replica *replica = new_item(&fsm->replicas, from->name, sizeof(*replica));
-        if (replica == NULL) {
+        if (replica == NULL || from->sickness >= SICKNESS_COUNT) {
             return false;
         }
+        replica->verdict =
+            (struct fsm_verdict){(enum sickness)from->sickness, from->is_pardoned, from->verdict_until_s, ""};
+        FSM_SET(replica->verdict.evidence, from->evidence);
         FSM_SET(replica->model, from->model);
         FSM_SET(replica->endpoint, from->endpoint);
         FSM_SET(replica->reason, from->reason);

@@ -229,7 +229,10 @@ enum status fsm_snapshot(const struct fsm *fsm, struct buf *out, struct error *e
     } else {
         struct proto_snapshot_part all;
         for (size_t i = 0; i < view.replicas_count; i++) {
-            view.replicas[i].life = fsm_life_told(&FSM_AT(fsm->replicas, fsm_replica, i)->life);
+            const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+            view.replicas[i].life = fsm_life_told(&replica->life);
+            view.replicas[i].verdict_until_s = replica->verdict.until_s;
+            view.replicas[i].evidence = bytes_of_text(replica->verdict.evidence);
         }
         fill_all(fsm, &view, &arena, &all);
         all.servers = fsm_servers_told(fsm, &arena);

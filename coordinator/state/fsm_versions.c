@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/levels.h"
 #include "proto/trial.h"
 
 struct former_key {
@@ -59,7 +60,9 @@ static void put_former(struct fsm *fsm, const struct proto_view_model *spec, con
 static void keep_former(struct fsm *fsm, const struct proto_view_model *spec, const struct labels *on)
 {
     struct proto_view_model copy = *spec;
-    settings_copy_state(&copy, &(struct proto_view_model){.version = spec->version, .weights = spec->weights});
+    settings_copy_state(&copy, &(struct proto_view_model){.version = spec->version,
+                                                          .weights = spec->weights,
+                                                          .cache_generation = spec->cache_generation});
     put_former(fsm, &copy, on);
 }
 
@@ -81,6 +84,7 @@ static bool is_needed(const struct fsm *fsm, const struct proto_view_model *form
         return false;
     }
     bool needed = current->spec->on_trial && current->spec->fallback == former->version;
+    needed |= settings_are_of_adapter(former) && fsm->level >= PROTO_COMMAND_LEVEL(cmd_former_remove);
     const struct fsm_table replicas = fsm_replicas_of(fsm, current->name);
     for (size_t i = 0; i < replicas.count && !needed; i++) {
         needed = FSM_AT(replicas, fsm_replica, i)->version == former->version;
@@ -305,6 +309,22 @@ void fsm_apply_model_withdraw(struct fsm *fsm, const struct proto_cmd_model_with
         }
     }
     fsm_deal_roles(fsm, model->name, true);
+}
+
+void fsm_apply_former_remove(struct fsm *fsm, const struct proto_cmd_former_remove *command,
+                             struct fsm_outcome *outcome)
+{
+    const struct fsm_model *former = fsm_table_find(&fsm->formers, key_of(command->name, command->version).text);
+    const struct fsm_model *model = former != NULL ? fsm_model(fsm, (const char *)former->spec->name.data) : NULL;
+    if (model == NULL || !settings_are_of_adapter(former->spec) ||
+        (model->spec->on_trial && model->spec->fallback == command->version)) {
+        fsm_refuse(outcome, STATUS_CONFLICT, "version %" PRIu64 " is gone, or still needed", command->version);
+        return;
+    }
+    mem_free(former->spec);
+    fsm_table_remove(&fsm->formers, former->name);
+    fsm_reassign(fsm, fsm->index, model->name);
+    fsm_touch(fsm);
 }
 
 void fsm_apply_replica_retire(struct fsm *fsm, const struct proto_cmd_replica_retire *command,

@@ -100,6 +100,8 @@ static void fill_replicas(const struct fsm *fsm, struct arena *arena, struct pro
             .instead_of = bytes_of_text(from->instead_of),
             .url = bytes_of_text(from->url),
             .restarts = from->restarts,
+            .sickness = from->verdict.sickness,
+            .is_pardoned = from->verdict.is_pardoned,
             .leaving = from->leaving,
             .version = from->version,
             .weights = model != NULL ? model->spec->weights : 0,

@@ -87,6 +87,9 @@ struct status_models status_models_of(const struct proto_status *status)
             (model = status_models_find(&models, row->model)) != NULL) {
             model->replicas++;
             model->ready += bytes_is(row->state, "ready") && row->has_load; /* the log's word alone may be stale */
+            if (row->sickness.length > 0 && bytes_is(row->state, "ready") && model->suspects++ == 0) {
+                model->first_suspect = row;
+            }
             model->outdated += row->is_outdated;
             model->requests += row->requests;
             model->tokens_per_s += row->tokens_per_s;

@@ -16,6 +16,8 @@ struct status_model {
     uint64_t replicas, ready, outdated, requests, kv_permille; /* without retired replicas; of the fullest cache */
     double tokens_per_s;
     uint64_t ended[REQUEST_CLASSES]; /* in the last 5 minutes */
+    uint64_t suspects;               /* replicas that serve despite a finding */
+    const struct proto_status_row *first_suspect;
 };
 
 struct status_models {

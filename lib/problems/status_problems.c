@@ -114,7 +114,7 @@ PRINTF_LIKE(3, 4) static void add(struct search *search, struct finding finding,
 
 bool status_problems_is_bad(struct bytes state)
 {
-    return value_choice("failed|lost|unreachable|down|silent|unfit|suspect|twice|stuck", TEXT(state)) >= 0;
+    return value_choice("failed|lost|unreachable|sick|down|silent|unfit|suspect|twice|stuck", TEXT(state)) >= 0;
 }
 
 static const char *colon(struct bytes reason)
@@ -175,11 +175,17 @@ static void check_replica(struct search *search, const struct proto_status_row *
             "crashed %s time%s, last %s ago: %s", COUNT(life->restarts), life->restarts == 1 ? "" : "s",
             amounts_age(life->last_exit_s, now_s, age), TEXT(has_failed ? row->reason : life->last_exit));
     }
-    if (is_lost || bytes_is(row->state, "unreachable") || (has_failed && !has_crashed)) {
+    if (is_lost || bytes_is(row->state, "unreachable") || bytes_is(row->state, "sick") ||
+        (has_failed && !has_crashed)) {
         add(search, ABOUT(REPLICA, row->name, "events @", group, weight, true), "%s%s%s", TEXT(row->state),
             colon(row->reason), TEXT(row->reason));
     } else if (is_pending && row->reason.length > 0 && (resting == NULL || !resting->is_background)) {
         add(search, ABOUT(REPLICA, row->name, "node ls", NULL, weight), "pending: %s", TEXT(row->reason));
+    } else if (row->sickness.length > 0 && model != NULL && model->suspects == model->replicas && model->replicas > 2) {
+        if (row == model->first_suspect) {
+            add(search, ABOUT(MODEL, row->model, "status @"), "all replicas are in doubt, and serve on; %s is %s",
+                TEXT(row->name), TEXT(row->reason));
+        }
     } else if (bytes_is(row->state, "ready") && row->reason.length > 0) {
         add(search, ABOUT(REPLICA, row->name, "logs -n 50 @"), "%s", TEXT(row->reason));
     }

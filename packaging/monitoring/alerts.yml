@@ -53,6 +53,13 @@ groups:
           runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoalreplicasunreachable'
           summary: "replicas are ready, but no router reaches any of them"
 
+      - alert: ShoalReplicaSick
+        expr: max by (replica, node, gpus, cause, evidence) (max_over_time(shoal_replica_sick[30m]))
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoalreplicasick'
+          summary: "{{ $labels.replica }} on {{ $labels.node }}{{ with $labels.gpus }}, {{ . }}{{ end }}: {{ $labels.cause }}: {{ $labels.evidence }}"
+
       - alert: ShoalRequestQuarantined
         expr: sum(increase(shoal_requests_quarantined_total[30m])) > 0
         labels: {severity: ticket}

@@ -531,6 +531,21 @@ tests:
               summary: "nothing within region=us can serve tenant bank"
               runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoaltenantunserved
 
+  - name: ShoalReplicaSick, also after its substitute has taken over
+    interval: 1m
+    input_series:
+      - {series: 'shoal_replica_sick{model="m", replica="m/1", node="n1", gpus="GPU 2", cause="slow", evidence="9 times"}', values: '_x10 1x2'}
+    alert_rule_test:
+      - {alertname: ShoalReplicaSick, eval_time: 5m}
+      - {alertname: ShoalReplicaSick, eval_time: 50m}
+      - alertname: ShoalReplicaSick
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: ticket, replica: m/1, node: n1, gpus: GPU 2, cause: slow, evidence: 9 times}
+            exp_annotations:
+              summary: "m/1 on n1, GPU 2: slow: 9 times"
+              runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoalreplicasick
+
   - name: ShoalModelDemoted
     interval: 1m
     input_series:

@@ -25,7 +25,7 @@ const brand = () => h(".brand", h("img", { src: "ui/console.svg", alt: "", width
 
 const TONES = {
   good: ["up", "ready", "serving", "leader", "follower", "passed", "done", "completed", "healthy", "active"],
-  bad: ["down", "failed", "lost", "unreachable", "silent", "unfit", "twice", "stuck", "rolled back", "aborted", "unavailable", "crashing", "failing", "unhealthy", "expired"],
+  bad: ["down", "failed", "lost", "unreachable", "sick", "silent", "unfit", "twice", "stuck", "rolled back", "aborted", "unavailable", "crashing", "failing", "unhealthy", "expired"],
   warn: ["suspect", "pending", "degraded", "held", "paused", "draining", "drained", "cordoned", "demoted", "withdrawn", "crashed", "refusing", "held out", "expiring"],
   plain: ["resting", "scaled to zero", "maintenance", "cancelled", "rotated", "asleep", "skipped", "stopped", "unknown", "waiting"],
 };

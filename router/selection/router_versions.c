@@ -318,7 +318,9 @@ static bool is_in_use(const struct router *router, const char *model, uint64_t v
 {
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);
-        if (strcmp(request->host, model) == 0 && uses(request, version)) {
+        const bool is_adapter = request->adapter.path != NULL && strcmp(request->model, model) == 0;
+        if (is_adapter ? request->adapter.version == version
+                       : strcmp(request->host, model) == 0 && uses(request, version)) {
             return true;
         }
     }

@@ -234,6 +234,17 @@ static void inquire(struct router *router, struct request *request)
     }
 }
 
+/* The leader blames the host, and no stream has advanced there for longer than one request explains. */
+static bool is_framed(const struct router *router, const struct request *request)
+{
+    bool is = false;
+    FLEET_FOR_EACH (replica, &router->fleet, request->host) {
+        is |= replica->place == request->failover.barred_place && replica->verdict == SICKNESS_BAD_HOST &&
+              replica->deaths > 2 * QUARANTINE_DEATHS;
+    }
+    return is;
+}
+
 /* Gives the verdicts that had to wait. */
 static void review(struct router *router, struct request *request)
 {
@@ -248,7 +259,7 @@ static void review(struct router *router, struct request *request)
     }
     if (failover->barred_place != 0 && failover->inquiry.until_us == 0 && router->now_us >= failover->verdict_us) {
         const struct fleet_need need = stream_need(request->streams[0]);
-        if (fleet_prospect(&router->fleet, &need).reason < PHASE_LOST) {
+        if (fleet_prospect(&router->fleet, &need).reason < PHASE_LOST && !is_framed(router, request)) {
             convict(router, request, failover->barred_place);
         }
     }

@@ -172,7 +172,7 @@ static void forget(struct place_run *run)
 static int promise_of(const struct place_seen *substitute)
 {
     return substitute == NULL ? -1
-                              : 4 * (substitute->replica->fault == PLACE_SOUND) + 2 * substitute->replica->serves +
+                              : 4 * (substitute->replica->health == SICKNESS_SOUND) + 2 * substitute->replica->serves +
                                     substitute->is_placed;
 }
 

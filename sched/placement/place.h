@@ -17,6 +17,7 @@
 
 #include "base/input/server_url.h"
 #include "sched/labels.h"
+#include "sched/sickness.h"
 
 /* An agent runs at most PLACE_NODE_REPLICAS_MAX engines, stages of chains being one each (worker/agent's
  * AGENT_ENGINES_MAX). */
@@ -56,7 +57,14 @@ uint64_t place_mark_device(struct place_marks *marks, size_t index, uint64_t mem
                            bool is_out, bool is_held);
 
 /* Evidence against a node, the weakest first. */
-enum place_fault { PLACE_SOUND, PLACE_FAILS_STARTS, PLACE_WAS_UNREACHABLE, PLACE_CRASHES, PLACE_UNREACHABLE };
+enum place_fault {
+    PLACE_SOUND,
+    PLACE_FAILS_STARTS,
+    PLACE_WAS_UNREACHABLE,
+    PLACE_SICK,
+    PLACE_CRASHES,
+    PLACE_UNREACHABLE
+};
 
 struct place_node {
     const char *name;
@@ -192,7 +200,8 @@ struct place_replica {
     bool is_out;         /* it has failed, or rests with a node */
     bool leaving, ended; /* its engine was told to end; it has */
     struct place_retry retry;
-    enum place_fault fault; /* of its node, as this replica shows it */
+    enum sickness_grade health;
+    bool is_relied_on; /* by a router that can't reach its substitute */
     uint64_t epoch;
     uint64_t version;         /* of its model */
     bool is_retired, is_idle; /* of a former version: it gets no new requests; it has no streams */
@@ -252,6 +261,7 @@ struct place_input {
     /* What the state has room for in all; 0: any number. What would exceed it waits without a word until there is. */
     size_t replicas_max, stages_max;
     size_t recoveries, recoveries_max; /* lost replicas that are loading elsewhere, and that may; 0: any number */
+    uint64_t wake_us;                  /* that routers hold a request for a waking model; 0: none has told */
     bool knows_nodes;                  /* all have been heard: what fits on none of them now will not fit in a moment */
     bool only_adds;                    /* many nodes are silent: no replica is stopped to make room */
     enum place_wait *waits;            /* out, for each of the replicas; zeroed by the caller. NULL: nobody asks */

@@ -1,12 +1,12 @@
 /* sched/placement/place_grade.c: what each replica is good for, and what follows from that for the need that holds it. */
 #include "sched/placement/place_run.h"
 
-/* Crashes preempt nothing, because one request can cause them. */
 const struct place_policy place_policies[GRADE_GONE + 1] = {
     [GRADE_SOUND] = {.preempts = true},
     [GRADE_OUTDATED] = {0},
     [GRADE_GOING] = {.preempts = true, .needs_any_version = true},
     [GRADE_DOUBTED] = {.needs_any_version = true, .is_casualty = true, .is_evidence = true},
+    [GRADE_BROKEN] = {.preempts = true, .needs_any_version = true, .is_casualty = true, .is_evidence = true},
     [GRADE_UNREACHABLE] = {.preempts = true, .needs_any_version = true, .is_casualty = true, .is_evidence = true},
     [GRADE_LOST] = {.preempts = true, .needs_any_version = true, .is_casualty = true},
     [GRADE_GONE] = {.preempts = true},
@@ -69,8 +69,9 @@ enum place_grade place_grade_of(const struct place_seen *seen)
         {is_retired, replica->nodes_count > 0 ? GRADE_RETIRED : GRADE_GONE},
         {!seen->is_placed && is_reusable, GRADE_UNPLACED},
         {!seen->is_placed, replica->nodes_count > 0 ? GRADE_LOST : GRADE_GONE},
-        {replica->fault == PLACE_UNREACHABLE, GRADE_UNREACHABLE},
-        {replica->fault != PLACE_SOUND, GRADE_DOUBTED},
+        {replica->health == SICKNESS_UNREACHED, GRADE_UNREACHABLE},
+        {replica->health == SICKNESS_BROKEN, GRADE_BROKEN},
+        {replica->health == SICKNESS_DOUBTED, GRADE_DOUBTED},
         {seen->must_go, GRADE_GOING},
         {has_substitute && (replica->is_lost || replica->is_starting), GRADE_GOING}, /* unless it serves first */
         {is_outdated, GRADE_OUTDATED},

@@ -108,15 +108,19 @@ static void match_next(const struct place_run *run, struct place_pool *pool)
 
 /* ---- the replicas that stand in ---------------------------------------------------------------------------------- */
 
-/* Whether `next` makes the other one unnecessary. Two nodes with crashes would otherwise pass a replica back and forth. */
+/* Whether `next` makes the other one unnecessary. Two sick nodes or GPUs would otherwise pass a replica back and forth. */
 static bool relieves(const struct place_run *run, const struct place_seen *next, const struct place_seen *other)
 {
     if (next == NULL || !place_works(next)) {
         return false;
     }
+    if (!place_is_sick(other) || other->must_go) {
+        return true;
+    }
     const uint32_t node = next->spots[0].node;
-    return other->grade != GRADE_DOUBTED || other->must_go || node == other->spots[0].node ||
-           run->input->nodes[node].fault != PLACE_CRASHES;
+    const enum place_fault fault = run->input->nodes[node].fault;
+    return !other->replica->is_relied_on && fault != PLACE_SICK &&
+           (fault != PLACE_CRASHES || node == other->spots[0].node);
 }
 
 /* Whether its own substitute lets it go, whatever the model's other replicas do. */

@@ -205,16 +205,16 @@ static bool is_worth_retry(const struct place_run *run, uint32_t i)
     return node->sleep == PLACE_AWAKE && (run->search.retried->devices[0] != 0 ? node->devices_count > 0 : is_untried);
 }
 
-/* A node with crashes may have been repaired. The wanted version tries it again, until it has more crashing replicas than it wants. */
+/* A blamed node may have been repaired, or have good GPUs. The wanted version tries it, until it has more sick replicas than it wants. */
 static bool is_refuge(const struct place_run *run, const struct place_model *model, uint32_t i)
 {
     const struct place_pool *pool = run->search.pool;
     const enum place_fault fault = run->input->nodes[i].fault;
-    if (fault != PLACE_CRASHES) {
-        return fault < PLACE_CRASHES;
+    if (fault != PLACE_SICK && fault != PLACE_CRASHES) {
+        return fault < PLACE_SICK;
     }
-    const bool has_unsound = copies_on(run, i) > run->uses[i].stay;
-    return model == pool->model && !has_unsound && pool->doubted <= pool->wanted;
+    const bool has_crashing = fault == PLACE_CRASHES && copies_on(run, i) > run->uses[i].stay;
+    return model == pool->model && !has_crashing && pool->sick <= pool->wanted;
 }
 
 /* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */

@@ -30,7 +30,8 @@ enum place_grade {
     GRADE_SOUND,    /* it may stay, though it may be loading, failed or in maintenance */
     GRADE_OUTDATED, /* a newer version has passed its trial */
     GRADE_GOING,
-    GRADE_DOUBTED, /* it keeps crashing */
+    GRADE_DOUBTED,
+    GRADE_BROKEN,
     GRADE_UNREACHABLE,
     GRADE_LOST,
     GRADE_UNPLACED, /* only a name, which the next start takes */
@@ -113,7 +114,7 @@ struct place_pool {
     uint32_t keep, serve;     /* replicas, by place_is_kept and place_works */
     uint32_t work;            /* kept or just started, and not out */
     uint32_t trusted, proven; /* kept on nodes without blame; of those, the working ones */
-    uint32_t doubted;
+    uint32_t sick;
     uint32_t coming;                    /* needs that have found room in this call */
     uint64_t unmet, had, granted, full; /* rules without `next`; with any replica; where this call found room; none */
     bool lacks_room;                    /* even by preemption, so lower needs don't try that */
@@ -223,6 +224,11 @@ static inline bool place_is_kept(const struct place_seen *seen)
 static inline bool place_works(const struct place_seen *seen)
 {
     return seen->grade <= GRADE_GOING && seen->replica->serves;
+}
+
+static inline bool place_is_sick(const struct place_seen *seen)
+{
+    return seen->grade == GRADE_DOUBTED || seen->grade == GRADE_BROKEN;
 }
 
 static inline bool place_is_open(const struct place_need *need)

@@ -8,7 +8,7 @@
 #include "sched/placement/place_run.h"
 
 enum { MODEL_NAME_MAX = PLACE_NAME_MAX - 8 };
-enum { WAKE_US = 55000000 }; /* routers hold a request for a waking model that long, by default */
+enum { WAKE_US = 55000000 }; /* the default of routers that don't report their --wake-s */
 
 struct offer {
     const struct place_model *model; /* the version */
@@ -105,9 +105,9 @@ static bool should_start_outside(struct place_run *run, struct place_search sear
         return false;
     }
     const uint64_t delay_us = delay_of(run, search, offer);
+    const uint64_t wake_us = run->input->wake_us != 0 ? run->input->wake_us : WAKE_US;
     search.within = 0;
-    return delay_us > start_us && delay_us >= WAKE_US - MIN_OF(start_us, (uint64_t)WAKE_US) &&
-           delay_of(run, search, offer) == 0;
+    return delay_us > start_us && delay_us >= wake_us - MIN_OF(start_us, wake_us) && delay_of(run, search, offer) == 0;
 }
 
 /* A new replica also meets a rule's need if it can: first of one that has just had a replica, then of one with clients. */
@@ -343,7 +343,7 @@ static void meet_counted(struct place_run *run, struct place_need *need)
 
 /* ---- the order --------------------------------------------------------------------------------------------------- */
 
-/* Adds the pool's open needs to the list. Each has the claim of one more replica; one with a crashing replica counts as met for
+/* Adds the pool's open needs to the list. Each has the claim of one more replica; one with a doubted replica counts as met for
  * that. Rules come after the counted needs, which may meet them. */
 static size_t rank(struct place_pool *pool, struct place_need **open, size_t count)
 {

@@ -200,7 +200,7 @@ void place_count(struct place_run *run, const struct place_seen *seen, bool is_t
     pool->serve += step * place_works(seen);
     pool->trusted += step * is_trusted(seen);
     pool->proven += step * is_proven(seen);
-    pool->doubted += step * (seen->grade == GRADE_DOUBTED);
+    pool->sick += step * place_is_sick(seen);
 }
 
 static void set_released(struct place_run *run, struct place_seen *seen, bool is_released)

@@ -64,6 +64,15 @@ static bool has_crashed(const struct world *world, int model)
     return has;
 }
 
+static bool is_doubted(const struct world *world, int model)
+{
+    bool is = false;
+    EACH_REPLICA (r, world) {
+        is |= r->model == model && r->crashes && !r->is_broken;
+    }
+    return is;
+}
+
 /* A model with fewer replicas than regions promises none of them anything. */
 static bool is_promised(const struct model *model, enum region region)
 {
@@ -144,14 +153,14 @@ static bool outranks(const struct model *model, int others, const struct model *
     return rank > its_rank || (rank == its_rank && rank >> 8 == 1 && !victim->has_turn);
 }
 
-/* Crashes preempt nothing, since a request may cause them. A changing model preempts only if it is down, and is preempted
+/* A doubt preempts nothing. A changing model preempts only if it is down, and is preempted
  * only in a rollout, where it takes no turns. */
 static bool may_preempt(const struct world *world, int model, enum region region, const struct replica *victim)
 {
     const struct model *other = &world->models[victim->model];
     const bool is_compared =
         other->in_rollout && (victim->version == other->version || victim->version == other->fallback);
-    if (victim->model == model || has_crashed(world, model) ||
+    if (victim->model == model || is_doubted(world, model) ||
         (world_is_changing(world, victim->model) && !is_compared) ||
         (world_is_changing(world, model) && count(world, model, region, WORKING) > 0)) {
         return false;

@@ -168,12 +168,13 @@ static const struct family {
     unsigned events;
     enum size sizes[MODELS][SIZES];
     struct model a, b;
-    bool has_gpus, sleeps;
+    bool has_gpus, sleeps, is_mild;
 } families[] = {
     {"plain", USUAL, .sizes = {{ONE, TWO, ONE_TO_TWO}, {ONE, TWO, ZERO_TO_ONE}}},
     {"priorities", USUAL | 1 << SCALE, {{TWO, ONE_TO_TWO}, {ONE, ONE_TO_TWO}}, .b.priority = 1},
     {"gpus", USUAL | 1 << BAD_GPU, {{TWO, ONE_TO_TWO}, {ZERO_TO_ONE}}, .a.shares_gpus = true, .has_gpus = true},
     {"pipelines", USUAL & ~(1 << PLAGUE), {{ONE, ONE_TO_TWO}, {ONE, ZERO_TO_ONE}}, .a.stages = 2},
+    {"slow", USUAL, {{ONE, TWO}, {ZERO_TO_ONE}}, .has_gpus = true, .is_mild = true},
     {"spare", USUAL, {{ONE, TWO}, {TWO}}, .a.keeps_room = true},
     {"power", USUAL, {{ONE, ONE_TO_TWO}, {ZERO_TO_ONE}}, .sleeps = true},
     {"turns", USUAL | 1 << TURN, .sizes = {{ZERO_TO_ONE}, {ZERO_TO_ONE}}, .a.gib = {2}},
@@ -186,7 +187,7 @@ static bool set_up(const struct family *family, int number, struct world *world)
 {
     const enum size sizes[] = {family->sizes[0][(number >> NODES) % SIZES],
                                family->sizes[1][(number >> NODES) / SIZES]};
-    *world = (struct world){.models = {family->a, family->b}};
+    *world = (struct world){.models = {family->a, family->b}, .is_mild = family->is_mild};
     for (int i = 0; i < NODES; i++) {
         const uint8_t units = (uint8_t)(1 + (number >> i & 1));
         world->nodes[i] = (struct node){.gib = family->has_gpus ? units * GPU_GIB : units,

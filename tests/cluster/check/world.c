@@ -250,8 +250,8 @@ static struct place_replica tell_replica(const struct world *world, const struct
     const bool is_unreachable = world_is_unreachable(world, r);
     const bool has_failed = r->state == LOADING && r->load_ticks == LOAD_TICKS;
     const bool is_hopeless = has_failed || (is_unreachable && r->fault_ticks == PATIENCE_TICKS);
-    enum place_fault fault = r->crashes ? PLACE_CRASHES : PLACE_SOUND;
-    fault = is_unreachable ? PLACE_UNREACHABLE : fault;
+    const bool is_sick = r->crashes && world->nodes[r->nodes[0]].fault >= PLACE_SICK;
+    const enum sickness_grade health = is_sick ? SICKNESS_DOUBTED + r->is_broken : SICKNESS_SOUND;
     return (struct place_replica){
         .name = name_of(r->model, r->number),
         .model = model_names[r->model],
@@ -268,7 +268,7 @@ static struct place_replica tell_replica(const struct world *world, const struct
         .leaving = r->leaves,
         .ended = r->has_ended,
         .retry.is_starting = r->state == LOADING,
-        .fault = world->nodes[r->nodes[0]].fault >= fault ? fault : PLACE_SOUND,
+        .health = is_unreachable ? SICKNESS_UNREACHED : health,
         .epoch = r->has_turn ? TURN_EPOCH : 1,
         .version = r->version,
         .is_retired = r->is_retired,
@@ -351,8 +351,10 @@ static bool step(struct world *world, bool prints)
 
 /* ---- time -------------------------------------------------------------------------------------------------------- */
 
-static enum news detect_faults(struct replica *r, struct node *node)
+static enum news detect_faults(struct world *world, struct replica *r)
 {
+    struct node *node = &world->nodes[r->nodes[0]];
+    const uint8_t blame = world->is_mild ? PLACE_SICK : PLACE_CRASHES;
     if (node->is_walled) {
         node->fault = r->fault_ticks + 1 >= SIGHT_TICKS ? PLACE_UNREACHABLE : node->fault;
         if (r->fault_ticks == PATIENCE_TICKS) {
@@ -362,19 +364,21 @@ static enum news detect_faults(struct replica *r, struct node *node)
         return r->fault_ticks == SIGHT_TICKS || r->fault_ticks == PATIENCE_TICKS ? CHANGED : TICKING;
     }
     if (!r->was_reached || (r->fault_ticks > 0 && !node->is_plagued)) {
-        node->fault = node->fault == PLACE_CRASHES ? PLACE_CRASHES : PLACE_SOUND;
+        node->fault = node->fault == blame ? blame : PLACE_SOUND;
         r->fault_ticks = 0;
         r->was_reached = true;
         return CHANGED;
     }
-    if (!node->is_plagued || r->is_retired || (r->crashes && node->fault == PLACE_CRASHES)) {
+    if (!node->is_plagued || r->is_retired || (r->crashes && r->is_broken != world->is_mild && node->fault == blame)) {
         return STILL;
     }
     if (++r->fault_ticks < CRASH_TICKS) {
         return TICKING;
     }
+    r->is_broken = r->crashes && !world->is_mild;
     r->crashes = true;
-    node->fault = PLACE_CRASHES;
+    r->fault_ticks = CRASH_TICKS;
+    node->fault = blame;
     return CHANGED;
 }
 
@@ -401,10 +405,10 @@ static enum news tick_replica(struct world *world, struct replica *r)
             return CHANGED;
         }
         r->state = READY;
-        (void)detect_faults(r, &world->nodes[r->nodes[0]]);
+        (void)detect_faults(world, r);
         return CHANGED;
     }
-    return r->state == READY ? detect_faults(r, &world->nodes[r->nodes[0]]) : STILL;
+    return r->state == READY ? detect_faults(world, r) : STILL;
 }
 
 static enum news tick_node(struct world *world, int index)

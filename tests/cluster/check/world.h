@@ -36,13 +36,14 @@ struct replica {
     uint8_t model, number, instead_of, version, state;
     uint8_t stages, nodes[STAGES_MAX], gpus[STAGES_MAX];
     uint8_t load_ticks, fault_ticks, reason;
-    bool leaves, has_ended, is_retired, is_idle, was_reached, crashes, has_turn;
+    bool leaves, has_ended, is_retired, is_idle, was_reached, crashes, is_broken, has_turn;
 };
 
 struct world {
     struct node nodes[NODES];
     struct model models[MODELS];
     struct replica replicas[REPLICAS_MAX]; /* by model and number */
+    bool is_mild;                          /* a plague only slows replicas, which are never more than doubted */
     uint8_t count;
     uint8_t broken; /* a bit for each invariant that a step has broken */
 };

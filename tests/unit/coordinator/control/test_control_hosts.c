@@ -13,13 +13,23 @@ enum { GPUS = 8, N1 = 1, N2 = 2, ALL = 15 };
 static struct little_cluster cluster;
 static unsigned walls[2]; /* for each router, a bit for each node that it can't reach */
 static bool has_old_router;
+static struct proto_finding findings[LITTLE_NODES]; /* of r1 */
+static size_t findings_count;
+static bool has_clients; /* for m, at both routers */
 
 static void report(size_t router)
 {
     uint32_t ids[LITTLE_PROCESSES];
+    struct proto_request_count requests = {
+        .model = BYTES_LITERAL("m"), .tenant = BYTES_LITERAL("t"), .status = 200, .count = 1};
     struct proto_router_report told = {.name = bytes_of_text(router == 0 ? "r1" : "r2"),
                                        .tells_unreached = router == 0 || !has_old_router,
-                                       .unreached = ids};
+                                       .unreached = ids,
+                                       .findings = findings,
+                                       .findings_count = router == 0 ? findings_count : 0,
+                                       .tells_counts = true,
+                                       .counts = &requests,
+                                       .counts_count = has_clients};
     for (size_t i = 0; told.tells_unreached && i < cluster.fsm.replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(cluster.fsm.replicas, fsm_replica, i);
         if (replica->state == PROTO_REPLICA_READY && (walls[router] >> (fsm_replica_node(replica)[1] - '1') & 1) != 0) {
@@ -61,7 +71,8 @@ static int open_cluster(void **state)
 {
     (void)state;
     walls[0] = walls[1] = 0;
-    has_old_router = false;
+    has_old_router = has_clients = false;
+    findings_count = 0;
     little_cluster_open(&cluster, LITTLE_NODES);
     cluster.is_idle = true;
     return (int)serving_after(5, "m");
@@ -138,6 +149,78 @@ static void three_crashes_in_ten_minutes_move_a_replica(void **state)
     }
 }
 
+static void find(const char *name, enum sickness sickness, bool is_proven)
+{
+    findings[findings_count++] = (struct proto_finding){bytes_of_text(name), fsm_replica(&cluster.fsm, name)->epoch,
+                                                        sickness, is_proven, BYTES_LITERAL("evidence")};
+}
+
+static enum sickness verdict_on(const char *name)
+{
+    return fsm_replica(&cluster.fsm, name)->verdict.sickness;
+}
+
+static void only_proven_findings_become_verdicts_and_a_third_may_be_slow(void **state)
+{
+    (void)state;
+    WANT("m", .replicas = 4);
+    find("m/1", SICKNESS_SLOW, true);
+    find("m/2", SICKNESS_SLOW, true);
+    find("m/3", SICKNESS_WRONG, false);
+    find("m/4", SICKNESS_COUNT, true);
+    assert_int_equal(serving_after(10, "m"), ALL);
+    assert_int_equal(verdict_on("m/1"), SICKNESS_SLOW);
+    assert_int_equal(verdict_on("m/2") + verdict_on("m/3") + verdict_on("m/4"), SICKNESS_NONE);
+}
+
+static void a_verdict_is_renewed_outlasts_its_leader_and_expires_without_routers(void **state)
+{
+    (void)state;
+    WANT("m", .replicas = 4);
+    find("m/1", SICKNESS_WRONG, true);
+    assert_int_equal(serving_after(1, "m"), ALL & ~N1);
+    const uint64_t generation = fsm_model(&cluster.fsm, "m")->spec->cache_generation;
+    findings[0].evidence = BYTES_LITERAL("");
+    little_cluster_new_leader(&cluster);
+    little_cluster_run(&cluster, 2000000);
+    WANT("m", .replicas = 4, .priority = 1);
+    assert_int_equal(serving_after(700, "m"), ALL & ~N1);
+    assert_true(generation > 0 && fsm_model(&cluster.fsm, "m")->spec->cache_generation == generation);
+    little_cluster_run(&cluster, 100000000);
+    assert_int_equal(verdict_on("m/1"), SICKNESS_WRONG);
+    little_cluster_run(&cluster, 600000000);
+    assert_int_equal(verdict_on("m/1"), SICKNESS_NONE);
+}
+
+static void below_level_5_replicas_move_without_verdicts(void **state)
+{
+    (void)state;
+    WANT("m", .replicas = 1);
+    little_cluster_set_level(&cluster, 4);
+    find("m/1", SICKNESS_WRONG, true);
+    assert_int_equal(serving_after(20, "m"), N1);
+    walls[0] = walls[1] = N1;
+    assert_int_equal(serving_after(20, "m"), N2);
+    assert_int_equal(cluster.refused, 0);
+}
+
+static void routers_that_share_no_node_each_get_a_replica(void **state)
+{
+    static const uint8_t secret[32] = {1};
+    const struct proto_cmd_tenant_put put = {
+        .tenant = {.name = BYTES_LITERAL("t"), .secret = bytes_of(secret, sizeof(secret))}};
+    (void)state;
+    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_TENANT_PUT, &put), STATUS_OK);
+    WANT("m", .replicas = 1);
+    has_clients = true;
+    walls[0] = N1;
+    walls[1] = ALL & ~N1;
+    assert_int_equal(serving_after(300, "m"), N1 | N2);
+    assert_int_equal(cluster.starts, 2);
+    walls[0] = walls[1] = 0;
+    assert_int_equal(__builtin_popcount(serving_after(20, "m")), 1);
+}
+
 static void add_gpus(struct proto_heartbeat *heartbeat)
 {
     static struct proto_device gpus[GPUS];
@@ -199,7 +282,10 @@ int main(void)
         TEST(three_crashes_in_ten_minutes_move_a_replica),
         TEST(a_host_on_which_nothing_starts_is_left_and_keeps_its_gpus),
         TEST(a_server_that_is_too_old_counts_as_absent),
-
+        TEST(only_proven_findings_become_verdicts_and_a_third_may_be_slow),
+        TEST(a_verdict_is_renewed_outlasts_its_leader_and_expires_without_routers),
+        TEST(below_level_5_replicas_move_without_verdicts),
+        TEST(routers_that_share_no_node_each_get_a_replica),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
