@@ -138,7 +138,12 @@ static void check_budget(const struct tenant *tenant, uint64_t billed)
     snprintf(owner, sizeof(owner), "tenant/%s", tenant->name);
     const struct fsm_window *window = fsm_window(cluster_state(), bytes_of_text(owner), PURSE_TOTAL_TOKENS, 0);
     const uint64_t spent = window != NULL ? window->spent : 0;
-    PROMISE("charged", tenant->was_unbudgeted || gaps.count > 0 || spent == billed,
+    uint64_t lost = 0;
+    for (size_t i = 0; i < tenant->receipts.count; i++) {
+        const struct receipt *receipt = &tenant->receipts.items[i];
+        lost += is_forgiven(receipt) ? receipt->most[MEASURE_INPUT] + receipt->most[MEASURE_OUTPUT] : 0;
+    }
+    PROMISE("charged", tenant->was_unbudgeted || MAX_OF(spent, billed) - MIN_OF(spent, billed) <= lost,
             "%s's bill has %" PRIu64 " tokens, and its budget %" PRIu64, tenant->name, billed, spent);
 }
 

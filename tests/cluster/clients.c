@@ -16,6 +16,9 @@ enum {
     PATIENCE_S = 300,
     BACK_OFF_S = 15,
     CONNECTIONS = 16 /* of a client */,
+    HASTY_US = 5000000,
+    HASTY_RETRIES = 2,
+    HASTY_TOKENS = 40,
     AGENT_TURNS = 6,
     PINNED_SENTENCES = 8
 };
@@ -40,12 +43,32 @@ static bool is_streamed(const char *kind)
 
 /* ---- answers ---- */
 
-static void check_text(const struct tenant *tenant, const char *text)
+static ARRAY(char *) spoiled_prompts;
+
+void clients_spoil(const char *prompt)
 {
-    for (size_t i = 2, length = strlen(text); i < length; i++) {
-        PROMISE("whole", (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMULATED_LETTERS == 0,
-                "%s got '%s', which no single model writes", tenant->name, text);
+    char name[32];
+    const char *line = strstr(prompt, "[line ");
+    if (line != NULL && sscanf(line, "[line %31[^]]", name) == 1) {
+        clients_tenant(name)->has_spoiled_lines = true;
+    } else {
+        *ARRAY_PUSH(&spoiled_prompts) = mem_strdup(prompt);
     }
+}
+
+static bool is_sound(const char *text)
+{
+    bool is = true;
+    for (size_t i = 2, length = strlen(text); i < length; i++) {
+        is &= text[i] != text[i - 1] && (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMULATED_LETTERS == 0;
+    }
+    return is;
+}
+
+static void check_text(const struct tenant *tenant, const char *text, const struct receipt *receipt)
+{
+    PROMISE("whole", receipt->is_spoiled || is_sound(text), "%s got '%s', which no single model writes", tenant->name,
+            text);
 }
 
 void clients_receive(const struct tenant *tenant, const char *text, const struct json *answer, struct receipt *receipt)
@@ -61,9 +84,10 @@ void clients_receive(const struct tenant *tenant, const char *text, const struct
                 tenant->name, count);
         receipt->least[i] = receipt->most[i] = count;
     }
-    check_text(tenant, text);
-    PROMISE("whole", strlen(text) == receipt->least[MEASURE_OUTPUT], "%s got '%s' as %" PRIu64 " tokens", tenant->name,
-            text, receipt->least[MEASURE_OUTPUT]);
+    receipt->is_spoiled |= receipt->is_line && tenant->has_spoiled_lines;
+    check_text(tenant, text, receipt);
+    PROMISE("whole", receipt->is_spoiled || strlen(text) == receipt->least[MEASURE_OUTPUT],
+            "%s got '%s' as %" PRIu64 " tokens", tenant->name, text, receipt->least[MEASURE_OUTPUT]);
     receipt->model = mem_strdup(json_text(json_get(answer, "model")));
     receipt->has_usage = true;
     verdict->answers++;
@@ -75,6 +99,9 @@ static unsigned read_answer(struct client_request *request, const char *answer)
     struct receipt *receipt = &request->receipt;
     const uint64_t wanted = receipt->most[MEASURE_OUTPUT];
     char text[2 * CLIENTS_LONG_TOKENS] = "";
+    for (size_t i = 0; i < spoiled_prompts.count; i++) {
+        receipt->is_spoiled |= strstr(spoiled_prompts.items[i], request->mark) != NULL;
+    }
     for (const char *at = answer; (at = strchr(at, '{')) != NULL; at += strcspn(at, "\n")) {
         struct json *value = NULL;
         PROMISE("whole", json_parse(bytes_of(at, strcspn(at, "\n")), &value, NULL) == STATUS_OK, "no JSON: %s", answer);
@@ -86,10 +113,11 @@ static unsigned read_answer(struct client_request *request, const char *answer)
         }
         json_free(value);
     }
-    check_text(request->client->tenant, text);
+    check_text(request->client->tenant, text, receipt);
+    request->is_sound = is_sound(text) && strlen(text) == wanted;
     receipt->least[MEASURE_OUTPUT] = strlen(text);
     if (receipt->has_usage) {
-        return strlen(text) == wanted ? 200 : 429;
+        return strlen(text) == wanted || receipt->is_spoiled ? 200 : 429;
     }
     return request->call.status != 200                    ? request->call.status
            : strstr(answer, "insufficient_quota") != NULL ? 429
@@ -115,8 +143,6 @@ static void judge(struct client_request *request)
         os_log("%s asks %s for %s: %u %.300s", tenant->name, client->router, client->model, call->status,
                clients_error(request));
     }
-    PROMISE("contained", strstr(clients_error(request), "request_quarantined") == NULL || tenant->was_framed,
-            "a harmless request of %s was quarantined", tenant->name);
     /* A second attempt may find what the first has computed. */
     PROMISE("isolated",
             strcmp(request->kind, "shared") != 0 || request->attempts > 1 ||
@@ -125,19 +151,25 @@ static void judge(struct client_request *request)
     if (strcmp(request->kind, "pinned") == 0 && request->attempts > 0) {
         tenant->pinned_tokens = MAX_OF(tenant->pinned_tokens, receipt->most[MEASURE_INPUT]);
     }
-    oracles_answered(request);
+    figures_note(request);
+    if (call->status != 499) {
+        oracles_answered(request);
+    }
     /* A stream that has not begun has had no token. */
-    receipt->is_free = !receipt->has_usage && call->first_us == 0 && call->status != 0 &&
+    receipt->is_free = !receipt->has_usage && call->first_us == 0 && call->status != 0 && call->status != 499 &&
                        (is_streamed(request->kind) || request->attempts == 0);
     if (!receipt->is_free || call->status != 429 || strstr(clients_error(request), "rate_limit") == NULL) {
         charges_add(tenant, *receipt);
     }
-    client->backs_off_us = call->status == 503 ? os.now_us + BACK_OFF_S * OS_SECOND : 0;
+    client->backs_off_us =
+        call->status == 503 && strcmp(request->kind, "hasty") != 0 ? os.now_us + BACK_OFF_S * OS_SECOND : 0;
     client->last_status = call->status;
     client->served_us = call->status == 200 ? os.now_us : client->served_us;
     buf_free(&call->answer);
     buf_free(&call->body);
 }
+
+static os_event send_request;
 
 static void ended(void *subject, uint64_t value)
 {
@@ -146,6 +178,9 @@ static void ended(void *subject, uint64_t value)
     (void)value;
     if (!request->is_over && request->client != NULL) {
         judge(request);
+        if (strcmp(request->kind, "hasty") == 0 && request->call.status >= 499 && request->retries < HASTY_RETRIES) {
+            os_after(NULL, OS_SECOND / 2 << request->retries, send_request, request->client, request->retries + 1);
+        }
     }
     request->is_over = true;
     for (size_t i = 0; i < clients.open.count; i++) {
@@ -237,11 +272,28 @@ static void ask(void *subject, uint64_t turn)
         return;
     }
     os_after(NULL, client->every_us * 3 / 4 + os_below(client->every_us / 2), ask, client, turn);
+    send_request(client, 0);
+}
+
+static void give_up(void *subject, uint64_t value)
+{
+    struct client_request *request = subject;
+    (void)value;
+    if (!request->is_over) {
+        simulated_leave(cluster_process(request->client->router), &request->call);
+    }
+}
+
+static void send_request(void *subject, uint64_t retries)
+{
+    struct client *client = subject;
+    const bool is_hasty = strcmp(client->kind, "hasty") == 0;
     size_t open = 0;
     CLUSTER_EACH (client_request, other, clients.open) {
-        open += other->client == client;
+        open += other->client == client && !is_hasty;
     }
-    if (!cluster_process(client->router)->is_alive || os.now_us < client->backs_off_us || open == CONNECTIONS) {
+    if (!cluster_process(client->router)->is_alive || os.now_us < client->backs_off_us || open >= CONNECTIONS ||
+        client->every_us == 0) {
         return;
     }
     const struct bytes kind = bytes_of_text(client->kind);
@@ -250,11 +302,16 @@ static void ask(void *subject, uint64_t turn)
     if (bytes_is(kind, "agent") && turns == NULL) {
         return;
     }
-    const unsigned tokens = bytes_is(kind, "long") ? CLIENTS_LONG_TOKENS : CLIENTS_ANSWER_TOKENS;
+    const unsigned usual_tokens = is_hasty ? HASTY_TOKENS : CLIENTS_ANSWER_TOKENS;
+    const unsigned tokens = bytes_is(kind, "long") ? CLIENTS_LONG_TOKENS : usual_tokens;
     struct client_request *request = begin(client->tenant, client->router, "/v1/chat/completions");
     struct buf *body = &request->call.body;
     request->client = client;
     request->kind = client->kind;
+    request->retries = (unsigned)retries;
+    if (is_hasty) {
+        os_after(NULL, HASTY_US, give_up, request, 0);
+    }
     request->fallback = oracles_fallback(request);
     client->asked_us = os.now_us;
     client->tenant->has_pinned |= is_pinned;
@@ -327,8 +384,7 @@ struct deadly {
     const char *model, *routers[2];
     char prompt[96];
     uint64_t begin_us;
-    bool has_versions; /* each has a quarantine of its own */
-    uint64_t version;  /* of its model, at its last kill */
+    uint64_t versions; /* of the engines that it has killed, a bit for each */
     unsigned kills, first_host_kills;
     const struct os_host *first_host;
     struct client_request *last;
@@ -358,8 +414,7 @@ void clients_send_deadly(const char *tenant, const char *model, const char *rout
     *deadly = (struct deadly){.tenant = clients_tenant(tenant),
                               .model = model,
                               .routers = {router, strcmp(router, "r1") == 0 ? "r2" : "r1"},
-                              .begin_us = os.now_us,
-                              .has_versions = cluster_state()->formers.count > 0};
+                              .begin_us = os.now_us};
     snprintf(deadly->prompt, sizeof(deadly->prompt), "[user %s] %zu " SIMULATED_POISON "%s", tenant, deadlies.count,
              how);
     (void)client_of(tenant, model, router); /* any request claims a replica in its region */
@@ -370,6 +425,34 @@ void clients_send_deadly(const char *tenant, const char *model, const char *rout
 bool clients_may_be_blocked(const struct tenant *tenant)
 {
     return tenant->deadly_prompts > 1 || tenant->was_framed;
+}
+
+static uint64_t bit_of(uint64_t version)
+{
+    static uint64_t known[64], count;
+    uint64_t at = 0;
+    while (at < count && known[at] != version) {
+        at++;
+    }
+    CHECK(at < COUNT_OF(known));
+    known[at] = version;
+    count += at == count;
+    return UINT64_C(1) << at;
+}
+
+/* An engine that leaves, or whose node has a fault, may die unnoticed. Each version has a quarantine of its own, and routers
+ * share theirs only through a leader. */
+static unsigned kills_max(const struct deadly *deadly)
+{
+    unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
+                    (deadly->first_host_kills == DEADLY_KILLS_MAX);
+    bool is_shared = true;
+    EACH_MACHINE (machine) {
+        most += machine->role == MEMBER_NODE && MAX_OF(machine->struck_us, machine->isolated_us) > deadly->begin_us;
+        is_shared &= machine->role != MEMBER_ROUTER ||
+                     (faults_is_in_contact(machine) && machine->isolated_us < deadly->begin_us);
+    }
+    return most * (unsigned)__builtin_popcountll(deadly->versions) * (is_shared ? 1 : DEADLY_TRIES);
 }
 
 /* Each kill is a fault, so the time for a repair begins again. Their number is what is promised. */
@@ -383,25 +466,16 @@ void clients_count_kill(const struct simulated_stream *stream)
     }
     for (size_t i = 0; i < deadlies.count; i++) {
         struct deadly *deadly = deadlies.items[i];
-        const uint64_t age_us = os.now_us - deadly->begin_us;
         if (strstr(stream->text, deadly->prompt) != NULL && strcmp(stream->model, deadly->model) == 0) {
             deadly->first_host = deadly->kills == 0 ? os.current->host : deadly->first_host;
             deadly->first_host_kills += deadly->kills < DEADLY_KILLS_MAX && os.current->host == deadly->first_host;
-            const struct fsm_model *model = fsm_model(cluster_state(), deadly->model);
-            const uint64_t version = model != NULL ? model->spec->version : 0;
-            deadly->has_versions |= deadly->kills > 0 && version != deadly->version;
-            deadly->version = version;
+            deadly->versions |= bit_of(engines_version(os.current));
             deadly->kills++;
             deadly->tenant->deadly_prompts +=
-                deadly->has_versions && deadly->kills > DEADLY_KILLS_MAX; /* quarantined twice */
+                __builtin_popcountll(deadly->versions) > 1 && deadly->kills > DEADLY_KILLS_MAX; /* quarantined twice */
             os_log("%s kills engine number %u", deadly->prompt, deadly->kills);
-            /* An engine that is told to leave hands it on before it dies. */
-            const unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
-                                  (deadly->first_host_kills == DEADLY_KILLS_MAX);
-            PROMISE("contained",
-                    deadly->kills <= most || deadly->has_versions || oracles_quiet_us() < age_us ||
-                        faults_calm_us() < age_us + ORACLES_SETTLE_US,
-                    "%s has killed %u engines", deadly->prompt, deadly->kills);
+            PROMISE("contained", deadly->kills <= kills_max(deadly), "%s has killed %u engines", deadly->prompt,
+                    deadly->kills);
         }
     }
 }

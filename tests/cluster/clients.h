@@ -23,19 +23,23 @@ struct receipt {
     uint64_t first_us;    /* of a stream's first token; 0: none came */
     uint64_t least[MEASURES], most[MEASURES];
     bool is_line;
-    bool has_usage; /* the answer came to its end */
-    bool is_free;   /* it was refused, and counts only against rate limits */
+    bool is_spoiled; /* an engine has answered its prompt wrongly */
+    bool has_usage;  /* the answer came to its end */
+    bool is_free;    /* it was refused, and counts only against rate limits */
 };
 
 struct tenant {
     const char *name, *key;
+    const char *only_model;         /* that the key may use; NULL: all */
     ARRAY(struct receipt) receipts; /* in the order of their ends */
     uint64_t shared_prompts;        /* that it has sent */
     uint64_t unseen_us;             /* when it last had a request without a receipt: a line, or a deadly one */
     const char *response;           /* the ID of its last stored one; NULL: none */
     uint64_t response_tokens;       /* of the conversation up to that */
     bool has_pinned;
+    bool has_spoiled_lines;
     unsigned deadly_prompts; /* two may get its key blocked */
+    bool was_cornered;       /* a host killed engines under its request, and no other had free room */
     bool was_framed;         /* sick hosts killed engines under its request, and the evidence could not clear it */
     uint64_t pinned_tokens;  /* of its pinned prompt */
     uint64_t pinned_copies;  /* the most that engines held at once, summed over the models */
@@ -57,7 +61,6 @@ struct client {
     uint64_t wronged_us;                  /* since then it has been refused although it could be served; 0: it is not */
     uint64_t backs_off_us;                /* until then, after a 503 */
     unsigned last_status;
-    uint64_t adapter, adapter_us; /* 1 + the version of its adapter that requests get, and since when */
     uint64_t terms, terms_us; /* a hash of what decides whether and where it is served, and when that last changed */
 };
 
@@ -69,10 +72,13 @@ struct client_request {
     char mark[64];         /* the start of its prompt */
     uint64_t *agent_turns; /* its agent's; NULL: it is of another kind */
     struct receipt receipt;
-    unsigned attempts;    /* that reached an engine */
-    uint64_t class_id;    /* of the last one's weights */
-    uint64_t weights;     /* and their number in the state */
-    const char *fallback; /* the model that had to take it over when it began; NULL: none */
+    unsigned attempts;        /* that reached an engine */
+    uint64_t class_id;        /* of the last one's weights */
+    uint64_t weights;         /* and their number in the state */
+    const char *fallback;     /* the model that had to take it over when it began; NULL: none */
+    const char *node, *model; /* of its last attempt; NULL: it had none */
+    unsigned retries;         /* before this one */
+    bool is_sound;            /* the text of its answer */
     bool is_over;
 };
 
@@ -99,6 +105,7 @@ struct tenant *clients_tenant(const char *name); /* made when it is first named 
 void clients_set(const char *tenant, const char *model, const char *router, uint64_t every_ms, const char *kind);
 /* A request that kills engines. Its client retries at both routers, whatever it is told. */
 void clients_send_deadly(const char *tenant, const char *model, const char *router, const char *how);
+void clients_spoil(const char *prompt); /* an engine answers it wrongly */
 void clients_count_kill(const struct simulated_stream *stream);
 const char *clients_error(const struct client_request *request); /* "": it has none */
 bool clients_may_be_blocked(const struct tenant *tenant);

@@ -20,6 +20,8 @@ struct machine {
     /* faults.c keeps the rest. */
     bool is_abandoned;    /* its faults never heal */
     uint64_t struck_us;   /* when one last began or ended */
+    uint64_t ailed_us;    /* when its engines were last slow, wrong or forgetful */
+    uint64_t killed_us;   /* its program, the last time */
     uint64_t isolated_us; /* when one last stood between it and a leader */
     uint64_t informed_us; /* it has had the time to exchange all earlier news with a leader */
 };

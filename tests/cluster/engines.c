@@ -17,7 +17,7 @@ struct seen_engine {
     uint64_t unusable_us[CLUSTER_ROUTERS]; /* when that router last could not have used it */
     uint64_t reached_us;                   /* when it last worked, and a router could reach it */
     uint64_t placed_us;                    /* when it last had a placement */
-    uint64_t weights;
+    uint64_t weights, version;
     bool has_rollout; /* its weights' number is the version that a rollout began */
     bool is_on_trial;
 };
@@ -41,6 +41,7 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     PROMISE("fenced", os.now_us - MAX_OF(engine->placed_us, engine->node->isolated_us) < FENCE_US,
             "an engine of %s runs on %s long after its placement has ended", now.replica, engine->node->host.name);
     if (is_placed && fsm_replica_model(state, replica) != NULL) {
+        engine->version = replica->version;
         engine->weights = fsm_replica_model(state, replica)->spec->weights;
         const struct fsm_rollout *rollout = fsm_rollout(state, now.model);
         engine->has_rollout |= rollout != NULL && rollout->version == engine->weights;
@@ -56,8 +57,8 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
         const bool is_reached = now.works && network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
         engine->reached_us = is_reached ? os.now_us : engine->reached_us;
-        const bool is_usable =
-            is_reached && !engine->node->host.kills_engines && !CLUSTER_ROUTER(i)->process->is_paused;
+        const bool is_usable = is_reached && !engine->node->host.kills_engines &&
+                               engine->node->host.ailment == OS_WELL && !CLUSTER_ROUTER(i)->process->is_paused;
         engine->unusable_us[i] = is_usable ? engine->unusable_us[i] : os.now_us;
     }
 }
@@ -84,6 +85,16 @@ uint64_t engines_weights(const struct os_process *process)
     CLUSTER_EACH (seen_engine, engine, engines) {
         if (engine->process == process) {
             return engine->weights;
+        }
+    }
+    return 0;
+}
+
+uint64_t engines_version(const struct os_process *process)
+{
+    CLUSTER_EACH (seen_engine, engine, engines) {
+        if (engine->process == process) {
+            return engine->version;
         }
     }
     return 0;

@@ -46,7 +46,7 @@ bool faults_is_in_contact(const struct machine *machine)
 bool faults_is_fit(const struct machine *node)
 {
     return faults_is_in_contact(node) && node->host.walled_routers == 0 && !node->host.kills_engines &&
-           node->host.full_us == 0;
+           node->host.full_us == 0 && node->host.ailment == OS_WELL;
 }
 
 uint64_t faults_calm_us(void)
@@ -57,13 +57,22 @@ uint64_t faults_calm_us(void)
     return disturbed_us == 0 ? OS_NEVER : os.now_us - disturbed_us;
 }
 
+static int64_t day_of(int64_t ahead_us)
+{
+    const int64_t day_us = 86400 * (int64_t)OS_SECOND;
+    return ((int64_t)os.now_us + ahead_us - (int64_t)OS_MIDNIGHT_US + day_us) / day_us;
+}
+
 void faults_look(void)
 {
     const bool commits = can_commit();
     EACH_MACHINE (machine) {
         machine->isolated_us = !commits || faults_is_lost(machine) ? os.now_us : machine->isolated_us;
         machine->informed_us = faults_is_in_contact(machine) ? os.now_us - NEWS_US : machine->informed_us;
-        faults.skewed_us = machine->host.wall_ahead_us != 0 ? os.now_us : faults.skewed_us;
+        machine->ailed_us = machine->host.ailment != OS_WELL ? os.now_us : machine->ailed_us;
+        faults.skewed_us = machine->role != MEMBER_NODE && day_of(machine->host.wall_ahead_us) != day_of(0)
+                               ? os.now_us
+                               : faults.skewed_us;
     }
     faults.rack_us = count_lost(MEMBER_NODE) > 1 ? os.now_us : faults.rack_us;
     faults.lossy_us = os.lossy_percent != 0 ? os.now_us : faults.lossy_us;
@@ -94,6 +103,18 @@ static int64_t number_of(const char *word)
 static uint64_t gpu_of(const char *word)
 {
     return UINT64_C(1) << (uint64_t)number_of(word) % OS_GPUS;
+}
+
+static enum os_ailment ailment_of(const char *word)
+{
+    static const char *const names[] = {
+        [OS_SLOW] = "slow", [OS_EMPTY] = "empty", [OS_WRONG] = "wrong", [OS_FORGETFUL] = "forgetful"};
+    for (enum os_ailment ailment = OS_SLOW; ailment < COUNT_OF(names); ailment++) {
+        if (strcmp(word, names[ailment]) == 0) {
+            return ailment;
+        }
+    }
+    verdict_break("script", "engines can be slow, empty, wrong or forgetful, not '%s'", word);
 }
 
 static void pause_process(struct os_process *process)
@@ -133,6 +154,7 @@ static bool strike_processes(struct machine *machine, const char *verb)
         }
         if (rows[i].to_program != NULL) {
             rows[i].to_program(machine->process);
+            machine->killed_us = machine->process->is_alive ? machine->killed_us : os.now_us;
         }
         if (rows[i].restarts) {
             machine->host.boots += rows[i].to_engines != NULL;
@@ -153,6 +175,8 @@ static bool strike_host(struct machine *machine, struct bytes verb, const char *
         host->walled_routers |= detail[0] == '\0' ? ~0U : strcmp(detail, "r1") == 0 ? 1U << 1 : 1U << 2;
     } else if (bytes_is(verb, "plague")) {
         host->kills_engines = true;
+    } else if (bytes_is(verb, "ail")) {
+        host->ailment = ailment_of(detail);
     } else if (bytes_is(verb, "break")) {
         host->broken_gpus |= gpu_of(detail);
         each_engine(machine, gpu_of(detail), os_kill);
@@ -172,6 +196,8 @@ static bool strike_quietly(struct machine *machine, struct bytes verb, const cha
         machine->host.full_us = os.now_us;
     } else if (bytes_is(verb, "sick")) {
         machine->host.sick_gpus |= gpu_of(detail);
+    } else if (bytes_is(verb, "weak")) {
+        machine->host.weakness = (unsigned)number_of(detail) - 1;
     } else if (bytes_is(verb, "hang")) {
         machine->host.driver_hangs = true;
     } else if (bytes_is(verb, "abandon")) {
@@ -220,14 +246,14 @@ void faults_heal(void)
         if (machine->is_abandoned) {
             continue;
         }
-        machine->host = (struct os_host){.name = was.name, .boots = was.boots};
+        machine->host = (struct os_host){.name = was.name, .boots = was.boots, .weakness = was.weakness};
         os_continue(machine->process);
         each_engine(machine, 0, os_continue);
         if (!machine->process->is_alive) {
             cluster_start_program(machine);
         }
         if (was_lost || was.wall_ahead_us != 0 || was.broken_gpus != 0 || was.walled_routers != 0 ||
-            was.kills_engines) {
+            was.kills_engines || was.ailment != OS_WELL) {
             note_strike(machine);
         }
     }

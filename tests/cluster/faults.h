@@ -19,7 +19,7 @@ uint64_t faults_calm_us(void);
 /* When each was last so; 0: never. */
 struct faults {
     uint64_t rack_us;   /* several nodes were lost */
-    uint64_t skewed_us; /* a clock was wrong */
+    uint64_t skewed_us; /* a router or a coordinator had the wrong date */
     uint64_t lossy_us;  /* the network lost frames */
     uint64_t restored_us;
 };

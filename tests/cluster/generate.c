@@ -85,7 +85,8 @@ static const struct feature features[] = {
           "shoal budget set --tenant $T {--model $M|} {--day 0.5|--month 0.1|--tokens-day 20k|--tokens-month 4k} --yes",
           "shoal price set $M --input {1|55} --cached {0|1} --output {2|9} --batch-discount {0|50}%", "shoal node set $N --price {1|9}"}},
     /* the other settings of tenants, keys and nodes; a later key would be lost in a revert */
-    {"key shop --tier {flex|priority};key {bank|clinic} --tier {flex|priority}",
+    {"key shop --tier {flex|priority};key {bank|clinic} --tier {flex|priority};"
+     "shoal tenant add lab;key lab --models night;client lab chat r1 20000 plain;client lab night r1 20000 plain",
      {"shoal tenant set $T {--ttft 200ms|--ttft 5s|--ttft=|--record 1h|--record off}", "shoal node set $N --copies {0|1|2}"}},
     /* models come and go */
     {"", {"shoal model remove $M --yes", "shoal model add " WEIGHTS " --name $M --replicas {1|2|0..1} " WAIT}},
@@ -123,6 +124,9 @@ static const struct feature features[] = {
     {"", {"{kill|cut|mute|pause|wall|plague|fill} n2;abandon n2", "{kill n2;kill n4;abandon n2;abandon n4|kill c3;abandon c3}"}},
     /* requests that kill engines */
     {"", {"{deadly $T $M $R|deadly $T $M $R|job $T $R 50 $M} {exit|error|hang}"}},
+    /* sick replicas, weak hardware, and clients that give up */
+    {"weak n4 {1|1|2};shoal model set chat --replicas 3 --timeout 10",
+     {"ail $N {slow|slow|empty|wrong};+{5|40};heal", "client $T $M $R 500 hasty;+20;client $T $M $R 2000 plain"}},
 };
 
 /* In every fourth seed. Those have no adapters, which our engine applies only on the CPU. */

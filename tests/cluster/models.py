@@ -13,6 +13,7 @@ def write(folder: Path) -> Path:
     for seed, name in enumerate("abcd", 1):
         TinyModel(seed).write(folder / f"{name}.gguf")
     TinyModel(1, Shape(dim=96, heads=6)).write(folder / "wide.gguf")  # the adapters don't fit it
+    TinyModel(6).write(folder / "worse.gguf")  # engines know it by its name
     TinyModel(5).write_hf(folder / "eyes")
     (folder / "eyes/chat_template.jinja").write_text(
         "{% for m in messages %}{% for p in m.content %}{{ '<|endoftext|>' if p.type == 'image' else p.text }}{% endfor %}{% endfor %}")

@@ -32,7 +32,15 @@ void engines_look(void);
 enum engines_offer engines_offer(const struct client_request *request, const char *model);
 bool engines_have_worked(const char *model, const char *within); /* so lately that a router may still count on one */
 uint64_t engines_weights(const struct os_process *process);      /* of its version */
+uint64_t engines_version(const struct os_process *process);
 void engines_check_status(void);
+
+/* features.c: autoscaling, gates, N+1 capacity and verdicts. */
+void features_look(void);
+
+/* figures.c: what a tenant's clients have measured, for promises that hold only under a script's load. */
+void figures_note(const struct client_request *request); /* it has ended */
+void figures_check(const char *tenant, uint64_t seconds, const char *figure, uint64_t least, uint64_t most);
 
 /* limits.c: rate limits and budgets. */
 enum limits_room { LIMITS_FAR, LIMITS_NEAR, LIMITS_WITHHELD /* a fault keeps the rest from the request's router */ };
@@ -56,7 +64,8 @@ uint64_t oracles_quiet_us(void);                 /* since the operator last chan
 uint64_t oracles_left_us(const char *model);     /* when one of its replicas last left; 0: never */
 bool oracles_has_served(const char *model);      /* since it was added */
 bool oracles_is_used_outside(const char *model,
-                             const char *within);                 /* lately, by a confined client; as a fallback too */
+                             const char *within); /* lately, by a confined client; as a fallback too */
+uint64_t oracles_unused_us(const char *model); /* since its engines began a tenant's stream, or a client asked for it */
 bool oracles_has_answered(const char *model, uint64_t within_us); /* a client */
 
 /* changes.c: the operator's commands, each with its checks. Files are numbered as in script.h. */

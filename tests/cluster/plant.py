@@ -5,6 +5,7 @@ A patch begins with a sentence and the line "Try: SCRIPT", "Try: SEED" or, for p
 context: the lines that a hunk removes must occur exactly once in their file, wherever that is.
 """
 import argparse
+import functools
 import os
 import re
 import subprocess
@@ -19,6 +20,7 @@ BUILD = COPY / "build/dev"
 SOUND = BUILD / "sound-sim"
 FIXED_SEEDS = 32
 INVARIANTS = ["settles", "serves", "fills", "keeps", "ends"]
+UNUSED = "".join(f'#pragma GCC diagnostic ignored "-Wunused-{what}"\n' for what in ("variable", "parameter", "function", "but-set-variable"))
 HISTORIES = [*sorted(path.stem for path in (HERE / "scripts").glob("*.txt")), *map(str, range(1, FIXED_SEEDS + 1))]
 
 
@@ -65,9 +67,9 @@ def update_copy() -> None:
 
 
 def build(target: str) -> Path:
+    """With the compiler flags of build/dev, so that ccache has all but the patched files."""
     if not (BUILD / "build.ninja").exists():
-        subprocess.run(["cmake", "--preset", "dev", "--log-level=WARNING", "-DSHOAL_WERROR=OFF", "-DCMAKE_C_FLAGS_DEBUG=-O1"],
-                       cwd=COPY, check=True)
+        subprocess.run(["cmake", "--preset", "dev", "--log-level=WARNING", "-DCMAKE_EXE_LINKER_FLAGS=-fuse-ld=lld -s"], cwd=COPY, check=True)
     done = subprocess.run(["ninja", "-C", BUILD, f"-j{len(os.sched_getaffinity(0))}", target], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         sys.exit(done.stdout + done.stderr)
@@ -80,21 +82,26 @@ def breach(program: Path, history: str) -> str | None:
     return done.stdout.splitlines()[0] if done.returncode == 1 else None
 
 
+@functools.cache
+def holds_unpatched(history: str) -> bool:
+    return breach(SOUND, history) is None
+
+
 def search(patch: Path, others: list[str]) -> str | None:
     """A history counts only if it holds without the patch."""
     texts = patched(patch, COPY)
     before = {path: path.read_text() for path in texts}
     for path, text in texts.items():
-        path.write_text(text)
+        path.write_text(UNUSED + text)
     is_placement = first_try(patch) in INVARIANTS
     program = build("place-check" if is_placement else "cluster-sim")
     for path, text in before.items():
         path.write_text(text)
     if is_placement:
-        lines = subprocess.run([program, "2"], capture_output=True, text=True, check=False).stdout.splitlines()
+        lines = subprocess.run([program, "2", "plain"], capture_output=True, text=True, check=False).stdout.splitlines()
         return next((line.split(".")[0] for line in lines if f'break "{first_try(patch)}"' in line), None)
     histories = dict.fromkeys([first_try(patch), *others])
-    return next((found for history in histories if (found := breach(program, history)) and not breach(SOUND, history)), None)
+    return next((found for history in histories if (found := breach(program, history)) and holds_unpatched(history)), None)
 
 
 def main() -> int:
@@ -113,7 +120,8 @@ def main() -> int:
         return 0
     update_copy()
     build("cluster-sim").replace(SOUND)
-    subprocess.run([build("place-check"), "2"], check=True)
+    if any(first_try(patch) in INVARIANTS for patch in patches):
+        subprocess.run([build("place-check"), "2", "plain"], check=True)
     subprocess.run([ROOT / ".venv/bin/python", "-m", "tests.cluster.models", BUILD / "models"], cwd=ROOT, check=True)
     count = 0
     for patch in patches:

@@ -40,6 +40,8 @@ static void create_key(const char *tenant, const char *flags)
     const struct outcome outcome = cluster_shoal("key create --tenant %s %s", tenant, flags);
     if (outcome.out[0] != '\0') {
         clients_tenant(tenant)->key = mem_strndup(outcome.out, strcspn(outcome.out, "\n"));
+        const struct step words = split(flags);
+        clients_tenant(tenant)->only_model = strcmp(words.words[0], "--models") == 0 ? words.words[1] : NULL;
     }
 }
 
@@ -75,7 +77,11 @@ static void strike(void *subject, uint64_t value)
     const struct step *step = subject;
     (void)value;
     if (strcmp(step->words[1], "reboot") == 0 && cluster_machine(step->words[2])->role == MEMBER_ROUTER) {
-        charges_forgive(cluster_machine(step->words[2]), cluster_machine(step->words[2])->informed_us);
+        const struct machine *router = cluster_machine(step->words[2]);
+        const uint64_t synced_us = os.now_us - MIN_OF(os.now_us, 60 * OS_SECOND);
+        const bool has_run =
+            router->process->is_alive && !router->process->is_paused && router->process->begin_us < synced_us;
+        charges_forgive(router, MAX_OF(router->informed_us, has_run ? synced_us : 0));
     }
     PROMISE("script", faults_strike(step->words[1], step->words[2], step->words[3]), "%s: there is no such step",
             step->rests[0]);
@@ -125,10 +131,15 @@ static void perform(const struct step *step)
         oracles_command(step->rests[2]);
     } else if (bytes_is(verb, "expect")) {
         expect(number(step, 2), words[3], step->rests[4]);
+    } else if (bytes_is(verb, "measure")) {
+        figures_check(words[2], (uint64_t)number(step, 3), words[4], (uint64_t)number(step, 5),
+                      (uint64_t)number(step, 6));
     } else if (bytes_is(verb, "flawless")) {
         oracles_allow_no_failure();
     } else if (bytes_is(verb, "slow")) {
         os.slow_us = (uint64_t)number(step, 2) * OS_SECOND;
+    } else if (bytes_is(verb, "foreign")) {
+        os.is_foreign = true;
     } else if (bytes_is(verb, "memory")) {
         os.node_mib = (uint64_t)number(step, 2);
     } else if (bytes_is(verb, "key")) {

@@ -37,7 +37,8 @@ static bool could_be_served(const struct client *client, enum placement kind)
 
 static bool is_open_to(const struct fsm_model *model, const struct client *client)
 {
-    return placement_answers_to(model, client->model) &&
+    const char *only = client->tenant->only_model;
+    return placement_answers_to(model, client->model) && (only == NULL || strcmp(only, model->name) == 0) &&
            (model->spec->tenant.length == 0 || bytes_is(model->spec->tenant, client->tenant->name));
 }
 
@@ -59,12 +60,6 @@ void oracles_look_at_client(struct client *client)
         client->terms_us = os.now_us - (client->terms_us == 0 ? oracles_quiet_us() : 0);
     }
     client->terms = terms;
-    const struct fsm_model *model = fsm_model(cluster_state(), client->model);
-    if (model != NULL && model->spec->base.length > 0 && !model->spec->on_trial &&
-        1 + model->spec->version != client->adapter) {
-        client->adapter_us = client->adapter != 0 ? os.now_us : 0;
-        client->adapter = 1 + model->spec->version;
-    }
 }
 
 /* An alias may lead to any of its models, and an adapter that never ran may have files that can't. */
@@ -134,9 +129,7 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         request->receipt.router->begin_us + OS_SECOND > request->receipt.begin_us) {
         return VERDICT_ROUTER;
     }
-    if (client->terms_us >= request->receipt.informed_us ||
-        (client->adapter_us >= request->receipt.informed_us &&
-         faults_calm_us() < os.now_us - request->receipt.begin_us)) {
+    if (client->terms_us >= request->receipt.informed_us) {
         return VERDICT_CHANGE;
     }
     if (models_of(client) == 0 || !is_at_its_router(client)) {
@@ -152,17 +145,14 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;
 }
 
-/* A replica that the other router reaches stays where it is. A new fault of its node begins the repair again. */
+/* A new fault of a replica's node begins the repair again. */
 static bool is_repair_held_up(const struct client *client)
 {
     const struct machine *router = cluster_machine(client->router);
     bool is = !faults_is_in_contact(router) || router->isolated_us > client->wronged_us;
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
         if (replica->stages_count > 0 && placement_runs_on(client->model, replica->model)) {
-            const struct machine *node = cluster_machine(fsm_replica_node(replica));
-            const struct machine *other = CLUSTER_ROUTER(router == CLUSTER_ROUTER(0));
-            is |= node->struck_us > client->wronged_us ||
-                  (!network_connects(&router->host, &node->host) && network_connects(&other->host, &node->host));
+            is |= cluster_machine(fsm_replica_node(replica))->struck_us > client->wronged_us;
         }
     }
     return is;
@@ -208,9 +198,11 @@ void oracles_answered(const struct client_request *request)
     PROMISE("limited", !is_limited || room != LIMITS_FAR, "%s is far from its limits, and %s gives it %u %s", tenant,
             client->router, status, error);
     const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
-    PROMISE("contained", !is_blamed || clients_may_be_blocked(client->tenant), "%s has done no harm, and gets %s",
-            tenant, error);
-    if (status == 200 || is_limited || is_blamed || !is_owed) {
+    const bool is_cornered = client->tenant->was_cornered && excuse != VERDICT_STRICT;
+    const bool may_be_blamed =
+        strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant) : client->tenant->was_framed;
+    PROMISE("contained", !is_blamed || may_be_blamed || is_cornered, "%s has done no harm, and gets %s", tenant, error);
+    if (status == 200 || is_limited || (is_blamed && may_be_blamed) || !is_owed) {
         client->wronged_us = 0;
         return;
     }

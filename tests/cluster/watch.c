@@ -22,6 +22,7 @@ struct watched {
     uint64_t removed_us, newest_version;
     uint64_t left_us;                                 /* when one of its replicas was last seen leaving */
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
+    uint64_t stream_us;                               /* when they last began a tenant's stream */
     uint64_t line_us;                                 /* when they last began a batch's line */
     uint64_t claimed_us[TENANTS_MAX];                 /* until then, a client's request may keep it in that region */
 };
@@ -82,6 +83,12 @@ static bool has_clients(const char *model, uint64_t within_us, bool served)
 bool oracles_has_answered(const char *model, uint64_t within_us)
 {
     return has_clients(model, within_us, true);
+}
+
+uint64_t oracles_unused_us(const char *model)
+{
+    const uint64_t unused_us = os.now_us - watched(model)->stream_us;
+    return has_clients(model, unused_us, false) ? 0 : unused_us;
 }
 
 /* ---- tenants and their streams ---- */
@@ -196,26 +203,26 @@ static void check_region(const char *text)
 /* A stream whose router has died, or has let go of a removed model, runs on for a while, in case its client returns. Nobody can cancel it. */
 static void stream_goes_on(const char *text)
 {
-    const uint64_t begun_us = MAX_OF(CLUSTER_ROUTER(0)->process->begin_us, CLUSTER_ROUTER(1)->process->begin_us);
+    bool is_orphan = MAX_OF(CLUSTER_ROUTER(0)->killed_us, CLUSTER_ROUTER(1)->killed_us) + ORPHAN_US > os.now_us;
     struct simulated_engine engine;
-    if (simulated_engine(os.current, &engine) && watched(engine.model)->removed_us + ORPHAN_US > os.now_us) {
-        return;
+    CLUSTER_EACH (client_request, request, clients.open) {
+        is_orphan &=
+            request->client == NULL || !request->receipt.router->is_alive || strstr(text, request->mark) == NULL;
     }
-    if (begun_us + ORPHAN_US < os.now_us && CLUSTER_ROUTER(0)->process->is_alive &&
-        CLUSTER_ROUTER(1)->process->is_alive) {
+    if (!is_orphan && simulated_engine(os.current, &engine) &&
+        watched(engine.model)->removed_us + ORPHAN_US <= os.now_us) {
         check_region(text);
     }
 }
 
-/* From a sick host: it is the only host in trouble, and a substitute could start elsewhere. */
-static bool has_way_out(const struct tenant *tenant, const char *model)
+/* A host kills an engine under the tenant's request. With other trouble, that may be all the evidence of a deadly one. */
+static void frame(struct tenant *tenant, const char *model)
 {
-    bool has = placement_exists(tenant->name, model, PLACEMENT_FREE) &&
-               (clients.killed_us == 0 || clients.killed_us + ORACLES_SETTLE_US < os.now_us);
+    tenant->was_cornered |= !placement_exists(tenant->name, model, PLACEMENT_FREE);
+    tenant->was_framed |= clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
     EACH_MACHINE (machine) {
-        has &= &machine->host == os.current->host || faults_is_fit(machine);
+        tenant->was_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
     }
-    return has;
 }
 
 static void stream_begins(const struct simulated_stream *stream)
@@ -226,6 +233,8 @@ static void stream_begins(const struct simulated_stream *stream)
         struct client_request *request = clients.open.items[i];
         if (request->client != NULL && strstr(stream->text, request->mark) != NULL) {
             request->attempts++;
+            request->node = os.current->host->name;
+            request->model = model->name;
             request->class_id = request->call.first_us == 0 ? stream->class_id : request->class_id;
             request->weights = request->call.first_us == 0 ? engines_weights(os.current) : request->weights;
             tenant = request->client->tenant;
@@ -235,7 +244,10 @@ static void stream_begins(const struct simulated_stream *stream)
         return;
     }
     check_region(stream->text);
-    tenant->was_framed |= os.current->host->kills_engines && !has_way_out(tenant, stream->model);
+    model->stream_us = os.now_us;
+    if (os.current->host->kills_engines) {
+        frame(tenant, stream->model);
+    }
     if (stream->kills) {
         clients_count_kill(stream);
     }
@@ -328,7 +340,9 @@ static void check_events(const struct fsm *state, const struct fsm_replica *repl
             const bool is_crash = bytes_is(event->kind, "crashed");
             crashes =
                 bytes_is(event->kind, "stopped") || event->wall_s <= replica->life.created_s ? 0 : crashes + is_crash;
-            last = is_crash ? last : event;
+            const bool is_verdict = bytes_is(event->kind, "sick") || bytes_is(event->kind, "recovered") ||
+                                    bytes_is(event->kind, "readmitted");
+            last = is_crash || is_verdict ? last : event;
         }
     }
     const char *kind = replica->leaving                          ? NULL
@@ -356,6 +370,7 @@ static void look(void *subject, uint64_t count)
     limits_look();
     charges_look();
     oracles_check_settles();
+    features_look();
     for (size_t i = 0; i < clients.all.count; i++) {
         oracles_look_at_client(clients.all.items[i]);
     }
@@ -388,5 +403,6 @@ void oracles_watch(void)
 {
     simulated_stream_begins = stream_begins;
     simulated_stream_goes_on = stream_goes_on;
+    simulated_stream_is_spoiled = clients_spoil;
     look(NULL, 0);
 }

@@ -7,19 +7,20 @@
 #include "base/mem.h"
 #include "model/formats/adapter.h"
 #include "proto/image.h"
+#include "sched/rating.h"
 #include "tests/cluster/machine/programs.h"
 #include "worker/engine/shell/foreign.h"
 #include "worker/engine/shell/shell.h"
 
 enum { SLOTS = 4, STEP_TOKENS = 256, LOAD_US_MIN = 500000, LOAD_US_SPREAD = 2000000, TEXT_BYTES_MAX = 1 << 16 };
 
-enum { HANDLES_KEPT = 256, HANG_US = 12000000, ERROR_US = 500000, SHOWN_TOKENS = 32 };
+enum { HANDLES_KEPT = 256, HANG_US = 12000000, ERROR_US = 500000, SHOWN_TOKENS = 32, SLOW_TIMES = 20 };
 
 static const struct cost_model STEP_COST = {.base_s = 0.02, .token_s = 2e-4, .kv_token_s = 1e-8};
 
 struct stream {
     uint32_t prompt_tokens, first, distance, scores;
-    bool scores_prompt;
+    bool scores_prompt, is_empty;
     char *text; /* of the prompt */
 };
 
@@ -29,6 +30,8 @@ struct foreign {
     struct model_desc *desc;
     struct batch *batch;
     struct cost cost;
+    struct rating rating;
+    struct rating_work work; /* of the step under way */
     uint64_t begun_handle;
     uint32_t letters[SIMULATED_LETTERS]; /* their ids */
     struct stream *streams;
@@ -43,6 +46,9 @@ struct foreign {
 
 void (*simulated_stream_begins)(const struct simulated_stream *stream);
 void (*simulated_stream_goes_on)(const char *text);
+void (*simulated_stream_is_spoiled)(const char *text);
+
+static ARRAY(uint64_t) bad_prefixes; /* as if every engine had pulled their blocks */
 
 bool simulated_engine(const struct os_process *process, struct simulated_engine *out)
 {
@@ -70,8 +76,9 @@ static void push(struct foreign *engine, struct report *report)
 static void push_with_load(struct foreign *engine, struct report *report)
 {
     report->load = (struct engine_load){.step = engine->steps,
-                                        .cost = engine->cost.model,
-                                        .rested = engine->cost.model,
+                                        .cost = rating_model(&engine->rating, 1),
+                                        .rested = rating_rested(&engine->rating),
+                                        .slowdown = rating_slowdown(&engine->rating),
                                         .begun_handle = engine->begun_handle};
     batch_load(engine->batch, &report->load.batch);
     report->load.prompt_room = batch_prompt_room(engine->batch, &engine->cost, &report->load.batch);
@@ -105,6 +112,7 @@ static void end_step(void *subject, uint64_t rows)
     if (rows > 0) {
         batch_complete(engine->batch, engine->drawn);
         engine->steps++;
+        rating_observe(&engine->rating, &engine->work, (double)report->busy_us / 1e6);
     }
     const struct batch_event *events = batch_events(engine->batch, &report->events_count);
     const struct kv_event *kv_events = batch_kv_events(engine->batch, &report->kv_events_count);
@@ -138,6 +146,7 @@ static void begin_step(void *subject, uint64_t value)
     }
     batch_tick(engine->batch, os.now_us / OS_SECOND);
     batch_plan(engine->batch, &engine->cost, &plan);
+    engine->work = (struct rating_work){.of[RATING_STEPS] = 1};
     for (size_t i = 0; i < plan.rows_count; i++) {
         engine->begun_handle = MAX_OF(engine->begun_handle, plan.rows[i].handle);
     }
@@ -145,7 +154,10 @@ static void begin_step(void *subject, uint64_t value)
         const struct batch_row *row = &plan.rows[i];
         const struct stream *stream = &engine->streams[row->stream];
         const uint32_t position = row->position + row->count;
+        rating_count(&engine->work, row->count > 1 ? RATING_PREFILL_TOKENS : RATING_DECODE_TOKENS, row->position,
+                     row->count);
         engine->drawn[i] = engine->letters[(stream->first + position * stream->distance) % SIMULATED_LETTERS];
+        engine->drawn[i] = stream->is_empty ? engine->desc->eos_ids[0] : engine->drawn[i];
         for (uint32_t at = row->position == 0; stream->scores_prompt && at < row->count; at++) {
             if (row->position + at < stream->prompt_tokens) {
                 add_score(engine->next, row->handle, row->position + at, row->ids[at], stream);
@@ -161,6 +173,7 @@ static void begin_step(void *subject, uint64_t value)
     engine->is_stepping = true;
     engine->next->computed_tokens = plan.tokens;
     engine->next->busy_us = (uint64_t)(1e6 * cost_predict(&engine->cost, plan.tokens, plan.kv_tokens));
+    engine->next->busy_us *= os.current->host->ailment == OS_SLOW ? SLOW_TIMES : 1;
     os_after(os.current, engine->next->busy_us, end_step, engine, plan.rows_count);
 }
 
@@ -222,6 +235,20 @@ static enum status check_adapter(const struct foreign *engine, const struct engi
     return status;
 }
 
+static bool is_computed_wrongly(const struct batch_request *stream, bool is_cached)
+{
+    const uint64_t prefix =
+        hash_xx64(stream->ids, stream->prompt_tokens * sizeof(uint32_t), load_u64le(stream->cache_key));
+    bool is = os.current->host->ailment == OS_WRONG;
+    if (is && is_cached) {
+        *ARRAY_PUSH(&bad_prefixes) = prefix;
+    }
+    for (size_t i = 0; i < bad_prefixes.count; i++) {
+        is |= bad_prefixes.items[i] == prefix;
+    }
+    return is;
+}
+
 static void submit(struct foreign *engine, const struct engine_request *request)
 {
     struct batch_request stream = request->stream;
@@ -231,6 +258,9 @@ static void submit(struct foreign *engine, const struct engine_request *request)
     engine->runner->handle_last = stream.handle;
     engine->with_images[stream.handle % HANDLES_KEPT] = request->images != NULL ? stream.handle : 0;
     char *text = show_to_test(engine, &stream);
+    if (os.current->host->ailment == OS_FORGETFUL && os.is_foreign && os_below(4) == 0) {
+        return;
+    }
     if ((request->adapter_path != NULL && check_adapter(engine, request, &error) != STATUS_OK) ||
         batch_submit(engine->batch, &stream, &at, &error) != STATUS_OK) {
         const struct report refusal = {.kind = REPORT_REFUSED, .handle = stream.handle, .error = error};
@@ -246,7 +276,13 @@ static void submit(struct foreign *engine, const struct engine_request *request)
                         .distance = 1 + (uint32_t)(weights % (SIMULATED_LETTERS / 2 - 1)),
                         .scores = request->scores,
                         .text = text,
-                        .scores_prompt = request->scores_prompt};
+                        .scores_prompt = request->scores_prompt,
+                        .is_empty = os.current->host->ailment == OS_EMPTY ||
+                                    strstr(engine->runner->model_path, SIMULATED_WORSE) != NULL};
+    if (is_computed_wrongly(&stream, strstr(text, "[user ") != NULL) || engine->streams[at].is_empty) {
+        engine->streams[at].distance = 0;
+        simulated_stream_is_spoiled(text);
+    }
     if (engine->is_over) {
         push_with_load(engine, report_new(REPORT_STEP));
     }
@@ -315,8 +351,13 @@ static void loaded(void *subject, uint64_t value)
                                  .slots = SLOTS,
                                  .streams_max = (1 + WAITING_SHARE) * SLOTS,
                                  .step_tokens_max = STEP_TOKENS,
+                                 .end_ids = engine->desc->eos_ids,
+                                 .end_ids_count = 1,
                                  .context_tokens = needs.context_tokens};
     ((struct shell *)os.current->shell)->sees = true;
+    if (os.is_foreign) {
+        ((struct shell *)os.current->shell)->options.engine = "vllm";
+    }
     report->kind = REPORT_READY;
     report->slots = SLOTS;
     report->info = (struct engine_info){.class_id = hash_xx64(engine->desc->hash, 32, config.kv_type) | 1,
@@ -347,7 +388,11 @@ enum status runner_start(struct runner *runner, const char *model_path, const ch
         (struct runner){.ops = &ops, .foreign = engine, .model_path = model_path, .config = *config, .wake = wake};
     *engine = (struct foreign){.runner = runner, .next = report_new(REPORT_STEP)};
     chain_init(&runner->chain, &(struct chain_config){0});
-    cost_init(&engine->cost, STEP_COST);
+    const double times = 1 + os.current->host->weakness;
+    cost_init(&engine->cost, (struct cost_model){.base_s = times * STEP_COST.base_s,
+                                                 .token_s = times * STEP_COST.token_s,
+                                                 .kv_token_s = times * STEP_COST.kv_token_s});
+    rating_init(&engine->rating, engine->cost.model);
     os_after(os.current, os.slow_us + LOAD_US_MIN + os_below(LOAD_US_SPREAD), loaded, engine, 0);
     return STATUS_OK;
 }

@@ -23,6 +23,9 @@
 
 enum { OS_GPUS = 4 }; /* of each node, if the cluster has any */
 
+/* Of a host's engines: steps take 20 times as long; answers end at once; they have other letters; every fourth never comes. */
+enum os_ailment { OS_WELL, OS_SLOW, OS_EMPTY, OS_WRONG, OS_FORGETFUL };
+
 struct os_host {
     const char *name;
     bool drops_in, drops_out; /* what comes from other hosts, and what goes to them */
@@ -31,6 +34,8 @@ struct os_host {
     uint64_t full_us; /* since when the disk of its batches or its agent is full; 0: it is not */
     uint64_t sick_gpus,
         broken_gpus; /* a bit for each: its driver reports a fault; it reports none, but no engine starts */
+    enum os_ailment ailment;
+    unsigned weakness; /* of its hardware: how many steps each takes in addition */
     bool driver_hangs;
     bool kills_engines;      /* at their first request */
     unsigned walled_routers; /* bit N: router rN can't reach its engines */
@@ -63,6 +68,7 @@ struct os {
     uint64_t slow_us;       /* that loads take longer */
     uint64_t sync_us;       /* that a coordinator takes to sync its log, on average */
     uint64_t node_mib;      /* of agents that start from now on, which then have 64 cores; 0: the usual node */
+    bool is_foreign;        /* engines that load from now on tell routers that they are another server */
     bool is_loud;           /* log lines go to standard error */
 };
 extern struct os os;

@@ -19,6 +19,7 @@ struct simulated_call {
     os_event *ended;            /* in the test, with the call as its subject; never, if the router dies */
 };
 void simulated_call(struct os_process *router, struct simulated_call *call);
+void simulated_leave(struct os_process *router, struct simulated_call *call); /* it ends with status 499 */
 
 /* engine.c: the scheduler of our engine, with a model that writes letters. Each is a fixed distance in the alphabet from the one
  * before it, and the distance depends on the weights and the adapter. So a client can tell whether its answer is whole. */
@@ -33,6 +34,10 @@ struct simulated_stream {
 extern void (*simulated_stream_begins)(const struct simulated_stream *stream); /* in the engine's process */
 
 extern void (*simulated_stream_goes_on)(const char *text); /* likewise, now and then in a long answer */
+
+/* Likewise, when it answers wrongly: its host ails, its prefix was computed on such a host, or its model is the worse one. */
+extern void (*simulated_stream_is_spoiled)(const char *text);
+#define SIMULATED_WORSE "worse.gguf" /* ends every answer at once */
 
 struct simulated_engine {
     const char *model, *replica;

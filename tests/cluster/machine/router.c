@@ -71,6 +71,22 @@ static void end(struct http *http, uint64_t request, unsigned status)
     }
 }
 
+static void connection_closes(void *call, uint64_t value)
+{
+    struct shell *shell = os.current->shell;
+    for (uint64_t number = shell != NULL ? shell->http->calls.count : 0; number > 0; number--) {
+        if (call_of(shell->http, number) == call) {
+            end(shell->http, number, 499);
+            shell_step(shell, &(struct router_event){.kind = ROUTER_CLIENT_GONE, .target = number});
+        }
+    }
+}
+
+void simulated_leave(struct os_process *router, struct simulated_call *call)
+{
+    os_after(router, HOP_US, connection_closes, call, 0);
+}
+
 enum status http_open(struct shell *shell, struct http **out, struct error *error)
 {
     *out = mem_new(struct http);
