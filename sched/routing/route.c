@@ -15,6 +15,7 @@
 #define OVERTAKING_SHORTER 6
 
 #define NEARLY_AS_FAST 1.5
+#define TIED_TIMES     3.0
 
 #define LOAD_BYTES_PER_S 1e8 /* of an adapter: read, verified and packed */
 
@@ -176,17 +177,20 @@ static double badness(const struct route_candidate *candidate, const struct rout
 }
 
 /* What decides between equals: all that there is to do; if nothing is known of it, own streams, then what is cached. */
-static double work_s(const struct route_candidate *candidate, const struct route_need *need)
+static double work_of(const struct route_candidate *candidate, const struct route_need *need)
 {
     const uint64_t own = uncached(candidate, need);
     return candidate->stale ? (double)candidate->own_streams + (double)own / (double)(need->tokens + 1)
-                            : token_s_of(candidate) * (double)(queued_by_all(candidate) + own + candidate->streams);
+                            : (double)(queued_by_all(candidate) + own + candidate->streams);
 }
 
+/* Ratings are noisy. If small differences counted, the replica that is rated worst would lose every tie, and never be rated again. */
 static bool has_less_to_do(const struct route_candidate *a, const struct route_candidate *b,
                            const struct route_need *need)
 {
-    const double work_a = work_s(a, need), work_b = work_s(b, need);
+    const double times = token_s_of(a) / token_s_of(b);
+    const bool are_alike = a->stale || fmax(times, 1 / times) < TIED_TIMES;
+    const double work_a = work_of(a, need) * (are_alike ? 1 : times), work_b = work_of(b, need);
     return work_a < work_b || (!(work_b < work_a) && need->seed == 0 && strcmp(a->name, b->name) < 0);
 }
 
