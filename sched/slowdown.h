@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 
-enum { SLOWDOWN_TERMS = 5 /* as in sched/rating: steps first, then prompt tokens */, SLOWDOWN_GROUPS = 5 };
+enum { SLOWDOWN_TERMS = 5 /* as in sched/rating */, SLOWDOWN_GROUPS = 5 };
 
 struct slowdown {
     double prices_s[SLOWDOWN_TERMS];

@@ -492,7 +492,7 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     recount(replica);
     replica->fatal_tokens = replica->failed ? replica->fatal_tokens : load->fatal_tokens;
     replica->failed = load->failed;
-    replica->checkup.slowdown = (double)load->slowdown_percent / 100;
+    replica->slowdown_percent = load->slowdown_percent;
     replica->isolated = load->isolated;
     replica->abandoned = load->step == replica->step ? replica->abandoned : 0;
     replica->submits_end = load->submits_end;

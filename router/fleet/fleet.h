@@ -80,7 +80,8 @@ struct replica {
     uint64_t frames_refused;                 /* … of them, those that could not be decoded */
     bool is_doubtful;                        /* the last one's coefficients: its siblings' mean is taken */
     uint64_t base_us, token_ns, kv_token_ps; /* of a step, for the metrics */
-    uint64_t running;                        /* streams of everybody, in the batch or waiting */
+    uint64_t slowdown_percent;
+    uint64_t running; /* streams of everybody, in the batch or waiting */
     uint64_t queued_tokens, blocks_total, blocks_used, blocks_cached, blocks_pulled, blocks_lent;
     uint32_t adapters[64]; /* that it holds, as in load */
     uint64_t adapters_count;

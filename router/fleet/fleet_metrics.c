@@ -53,6 +53,8 @@ void fleet_print(const struct fleet *fleet, struct buf *out)
         {"shoal_replica_token_seconds", "time per token computed", offsetof(struct replica, token_ns), 1e9},
         {"shoal_replica_kv_token_seconds", "predicted time per KV token read", offsetof(struct replica, kv_token_ps),
          1e12},
+        {"shoal_replica_slowdown_ratio", "time of its recent work over what that used to take; 0: not known",
+         offsetof(struct replica, slowdown_percent), 100},
     };
     static const struct fact counters[] = {
         {"shoal_replica_pulled_blocks_total", "KV blocks fetched from other replicas",

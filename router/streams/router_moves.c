@@ -83,7 +83,7 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
 static bool seems_dropped(const struct stream *stream)
 {
     const struct replica *replica = stream->replica;
-    const uint64_t probed_us = replica->checkup.outcome == CHECKUP_ANSWERED ? replica->checkup.probed_us : 0;
+    const uint64_t probed_us = replica->probe.count > 0 ? replica->probe.trial.sent_us : 0;
     return replica->engine[0] != '\0' && MAX_OF(replica->hold.served_us, probed_us) > stream->heard_us + OVERTAKEN_US &&
            route_load_queued(&replica->load) < MAX_OF(replica->load.report.intake_tokens, 1U);
 }

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/rng.h"
 #include "router/openai/answer/openai_embeddings.h"
 
 /* Any language model is sure how this goes on, so other servers' rounding does not change the answer. */
@@ -40,11 +41,13 @@ static bool write_prompt(const struct router *router, const struct replica *repl
         return false;
     }
     *embeds = words->texts.words->desc->pooling != MODEL_POOLING_NONE;
-    const size_t period = ids->count = MIN_OF(ids->count, count);
-    while (period > 0 && count > PROMPT_TOKENS && ids->count < count) {
-        CHECK(ids_push(ids, ids->data[ids->count - period]) == STATUS_OK);
+    const size_t letters = ids->count = MIN_OF(ids->count, count);
+    struct rng rng; /* a longer prompt is new each time, since some servers' caches have no salt */
+    rng_init(&rng, router->config.incarnation + router->now_us);
+    while (letters > 0 && count > PROMPT_TOKENS && ids->count < count) {
+        CHECK(ids_push(ids, ids->data[rng_below(&rng, letters)]) == STATUS_OK);
     }
-    return period > 0;
+    return letters > 0;
 }
 
 static size_t usual_prompt_tokens(const struct router_model *model, const struct replica *replica)
@@ -56,7 +59,7 @@ static size_t usual_prompt_tokens(const struct router_model *model, const struct
 static void send_probe(struct router *router, const struct router_model *model, struct replica *replica,
                        enum checkup_probe kind)
 {
-    static const uint8_t padding[PADDING_BYTES];
+    static const uint8_t padding[PADDING_BYTES], key[32];
     const bool is_timed = kind == PROBE_SPEED;
     struct replica_probe *probe = &replica->probe;
     struct ids ids;
@@ -70,7 +73,6 @@ static void send_probe(struct router *router, const struct router_model *model, 
                                     .attempt = probe->attempt + 1,
                                     .submit = ++replica->submits,
                                     .step = replica->step};
-    const uint64_t key[4] = {0, is_timed ? router->config.incarnation : 0, is_timed ? router->now_us : 0};
     const uint64_t tokens = is_timed ? SPEED_TOKENS : CHECKUP_TOKENS;
     const struct proto_submit message = {.stream = PROBE_STREAM,
                                          .attempt = probe->attempt,
@@ -189,6 +191,7 @@ static void describe(const struct router *router, const struct router_model *mod
     checkup->is_up = replica_is_up(replica);
     checkup->takes_probes = entry != NULL && !entry->never_probes && (replica->features & PROTO_FEATURE_PROBES) != 0 &&
                             replica->capacity_tokens >= 2 * (uint64_t)PREFIX_BLOCK_TOKENS;
+    checkup->slowdown = (double)replica->slowdown_percent / 100;
     checkup->version = replica->version;
     checkup->class_id = replica->engine[0] == '\0' ? replica->class_id : 0;
     checkup->request_s = cost_prefill_s(cost, 0, tokens) +
