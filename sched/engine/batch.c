@@ -447,12 +447,70 @@ static bool add_token(struct batch *batch, struct batch_stream *stream, const st
     return confirms;
 }
 
+static bool begins_with(const struct batch_stream *stream, const uint8_t *first)
+{
+    return first == NULL || (stream->hashes_count > 0 && memcmp(stream->hashes[0], first, PREFIX_HASH_BYTES) == 0);
+}
+
+/* The chains that begin with this block, or all, with their windows and states. */
+static void revoke_chains(struct batch *batch, const uint8_t *first)
+{
+    LIST_FOR_EACH (node, &batch->running) {
+        if (begins_with(BATCH_STREAM(node), first))
+            batch_preempt(batch, BATCH_STREAM(node));
+    }
+    LIST_FOR_EACH (node, &batch->ending)
+        batch_give_back(batch, BATCH_STREAM(node));
+    const size_t from = batch->kv.events_count;
+    kv_revoke(&batch->kv, first);
+    for (size_t i = from, end = batch->kv.events_count; i < end && first != NULL; i++) {
+        for (uint32_t n = 0; n < batch->config.kinds.state_blocks + batch->config.kinds.window_blocks; n++) {
+            uint8_t name[PREFIX_HASH_BYTES];
+            prefix_name(name, batch->kv.events[i].hash, n);
+            kv_revoke(&batch->kv, name);
+        }
+    }
+}
+
+void batch_revoke_all(struct batch *batch)
+{
+    revoke_chains(batch, NULL);
+}
+
+/* A draft that will be rejected does not count. */
+static bool is_finite(const struct batch_row *row, const uint32_t *ids)
+{
+    uint32_t at = 0;
+    while (at < row->drafts && ids[at] == row->ids[row->count + at])
+        at++;
+    return ids[at] != BATCH_NOT_FINITE;
+}
+
+/* After all rows of a plan, so that no other stream loses its token. */
+static void end_faulty(struct batch *batch)
+{
+    LIST_FOR_EACH (node, &batch->ending) {
+        struct batch_stream *stream = BATCH_STREAM(node);
+        if (stream->finish != BATCH_FINISH_FAULT)
+            continue;
+        if (stream->hashes_count > 0)
+            revoke_chains(batch, stream->hashes[0]);
+        batch_end(batch, stream, BATCH_FINISH_FAULT);
+    }
+}
+
 static void complete_row(struct batch *batch, const struct batch_row *row, uint64_t life, const uint32_t *ids)
 {
     struct batch_stream *stream = &batch->streams[row->stream];
     if (stream->life != life) /* ended or preempted meanwhile: what it held may be another's by now */
         return;
     CHECK(stream->computed == row->position && stream->handle == row->handle);
+    if (!is_finite(row, ids)) {
+        (void)batch_cancel(batch, stream->handle);
+        stream->finish = BATCH_FINISH_FAULT;
+        stream->life = 0; /* it may have further rows */
+        return;
+    }
     stream->computed += row->count;
     publish_full(batch, stream);
     if (!row->want_token || stream->state != BATCH_RUNNING) /* cancelled meanwhile */
@@ -486,6 +544,7 @@ void batch_complete(struct batch *batch, const uint32_t *ids)
     batch->flights_count--;
     for (size_t i = 0; i < flight->rows_count; ids += 1 + flight->rows[i++].drafts)
         complete_row(batch, &flight->rows[i], flight->lives[i], ids);
+    end_faulty(batch);
 }
 
 void batch_events_clear(struct batch *batch)

@@ -159,7 +159,7 @@ struct batch_plan {
     uint32_t drafts;    /* not counted in either */
 };
 
-enum batch_finish { BATCH_FINISH_STOP, BATCH_FINISH_LENGTH, BATCH_FINISH_CANCELLED };
+enum batch_finish { BATCH_FINISH_STOP, BATCH_FINISH_LENGTH, BATCH_FINISH_CANCELLED, BATCH_FINISH_FAULT };
 enum batch_event_kind { BATCH_TOKEN, BATCH_FINISHED };
 
 struct batch_event {
@@ -214,8 +214,14 @@ uint32_t batch_draft_room(const struct batch *batch);
  * memory is short. */
 void batch_draft(struct batch *batch, size_t index, const struct batch_drafts *drafts, struct batch_plan *plan);
 /* The oldest plan in flight was computed. `ids` has for each row its sampled token, if it wanted one, and then one for each of
- * its drafts. */
+ * its drafts.
+ *
+ * BATCH_NOT_FINITE, also where no token was wanted, ends the stream with a fault. Any of its blocks may hold the NaN, so all chains
+ * that begin like its own are revoked (sched/engine/kv), and the streams that run on them are computed again. */
+#define BATCH_NOT_FINITE (UINT32_MAX - 1)
 void batch_complete(struct batch *batch, const uint32_t *ids);
+/* Does that to all chains. No stream ends. */
+void batch_revoke_all(struct batch *batch);
 /* What happened since the last batch_events_clear, which is due after one batch_complete at the latest. The records
  * stay where they are until a plan, a result or a pull brings new ones, also when they were cleared. */
 void batch_events_clear(struct batch *batch);

@@ -36,7 +36,7 @@ static struct batch_stream *preemption_victim(const struct batch *batch)
     return NULL;
 }
 
-static void preempt(struct batch *batch, struct batch_stream *stream)
+void batch_preempt(struct batch *batch, struct batch_stream *stream)
 {
     batch_give_back(batch, stream);
     list_remove(&stream->node);
@@ -69,7 +69,7 @@ static bool ensure_block(struct batch *batch, struct batch_stream *stream)
             CHECK(batch->pulling_count > 0 || batch->lent > 0);
             victim = stream;
         }
-        preempt(batch, victim);
+        batch_preempt(batch, victim);
         if (victim == stream)
             return false;
     }

@@ -151,6 +151,8 @@ void batch_pull_end(struct batch *batch, uint64_t handle, uint32_t good)
 {
     struct batch_stream *stream = map_get_u64(&batch->by_handle, handle);
     CHECK(stream != NULL && stream->state == BATCH_PULLING && stream->published + good <= stream->table_count);
+    if (stream->published > 0 && batch->kv.blocks[stream->table[0]].revoked)
+        good = 0;
     for (uint32_t left = good; left > 0; left--) {
         uint32_t at = stream->published++;
         uint32_t parent = at == 0 || at >= stream->pulled_chain ? KV_NONE : stream->table[at - 1];

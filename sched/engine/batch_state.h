@@ -154,6 +154,7 @@ struct batch_flight *batch_last_flight(const struct batch *batch);
 bool batch_is_end(const struct batch *batch, const struct batch_stream *stream, uint32_t id);
 /* The stream holds nothing any more: blocks, last to first, and the slot. */
 void batch_give_back(struct batch *batch, struct batch_stream *stream);
+void batch_preempt(struct batch *batch, struct batch_stream *stream); /* a running one waits again */
 /* Kept blocks at the head of the chain become trusted, or are forgotten. */
 void batch_verify_kept(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
 /* It holds nothing, and its name is free again. */

@@ -163,6 +163,7 @@ static void event_add(struct kv *kv, uint32_t block, bool stored)
     ARRAY_RESERVE(kv->events, kv->events_capacity, kv->events_count + 1);
     struct kv_event *event = &kv->events[kv->events_count++];
     *event = (struct kv_event){.stored = stored, .block = block, .parent_block = kv->blocks[block].parent};
+    event->revoked = kv->blocks[block].revoked;
     memcpy(event->hash, kv->blocks[block].hash, PREFIX_HASH_BYTES);
 }
 
@@ -229,8 +230,10 @@ static void evict(struct kv *kv, uint32_t block)
     const struct kv_block *b = &kv->blocks[block];
     CHECK(b->holders == 0 && b->children == 0);
     idle_remove(kv, block);
-    index_remove(kv, block);
-    event_add(kv, block, false);
+    if (!b->revoked) {
+        index_remove(kv, block);
+        event_add(kv, block, false);
+    }
     if (b->parent != KV_NONE)
         kv->blocks[b->parent].children--;
     put_free(kv, block);
@@ -353,11 +356,59 @@ void kv_forget(struct kv *kv, uint32_t block)
     evict(kv, block);
 }
 
+static bool is_findable(const struct kv *kv, uint32_t block)
+{
+    return block != KV_NONE && kv->blocks[block].state == KV_FINDABLE && !kv->blocks[block].revoked;
+}
+
+static void revoke_one(struct kv *kv, uint32_t block)
+{
+    if (kv->blocks[block].pinned)
+        kv->needs_pinned(kv->context, block);
+    kv->blocks[block].revoked = true;
+    index_remove(kv, block);
+    event_add(kv, block, false);
+}
+
+void kv_revoke(struct kv *kv, const uint8_t first[PREFIX_HASH_BYTES])
+{
+    const uint32_t root = first != NULL ? index_find(kv, first) : KV_NONE;
+    if (first != NULL && !is_findable(kv, root))
+        return;
+    if (first != NULL && kv->blocks[root].children == 0) {
+        revoke_one(kv, root);
+        return;
+    }
+    /* Lists all blocks with children before their parents, the order in which pins must end. */
+    uint32_t *order = mem_new_array(uint32_t, kv->count), *listed = mem_new_array(uint32_t, kv->count), count = 0;
+    bool *is_below = mem_new_array(bool, kv->count);
+    for (uint32_t block = 0; block < kv->count; block++) {
+        if (is_findable(kv, block) && kv->blocks[block].children == 0)
+            order[count++] = block;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const uint32_t parent = kv->blocks[order[i]].parent;
+        if (parent != KV_NONE && ++listed[parent] == kv->blocks[parent].children)
+            order[count++] = parent;
+    }
+    for (uint32_t i = count; i-- > 0;) {
+        const uint32_t parent = kv->blocks[order[i]].parent;
+        is_below[order[i]] = first == NULL || order[i] == root || (parent != KV_NONE && is_below[parent]);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_below[order[i]])
+            revoke_one(kv, order[i]);
+    }
+    mem_free(order);
+    mem_free(listed);
+    mem_free(is_below);
+}
+
 uint32_t kv_publish(struct kv *kv, uint32_t block, uint32_t parent, const uint8_t hash[PREFIX_HASH_BYTES])
 {
     struct kv_block *b = &kv->blocks[block];
     CHECK(block < kv->count && b->holders == 1 && (b->state == KV_PRIVATE || b->state == KV_COMPUTING));
-    CHECK(parent == KV_NONE || (kv->blocks[parent].state == KV_FINDABLE && kv->blocks[parent].holders > 0));
+    CHECK(parent == KV_NONE || (is_findable(kv, parent) && kv->blocks[parent].holders > 0));
     uint32_t there = index_find(kv, hash);
     if (there != KV_NONE && kv->blocks[there].unverified) { /* ours was computed: no need to look at that one */
         kv_forget(kv, there);
@@ -435,14 +486,14 @@ void kv_events_clear(struct kv *kv)
 void kv_each_findable(const struct kv *kv, void *context, void (*each)(void *context, const uint8_t hash[16]))
 {
     for (uint32_t i = 0; i < kv->count; i++)
-        if (kv->blocks[i].state == KV_FINDABLE)
+        if (is_findable(kv, i))
             each(context, kv->blocks[i].hash);
 }
 
 static void check_block(const struct kv *kv, uint32_t block, uint32_t *children)
 {
     const struct kv_block *b = &kv->blocks[block];
-    bool indexed = b->state == KV_COMPUTING || b->state == KV_FINDABLE;
+    bool indexed = b->state == KV_COMPUTING || is_findable(kv, block);
     if (indexed)
         CHECK(index_find(kv, b->hash) == block);
     if (b->state == KV_FREE)

@@ -24,6 +24,9 @@
  * They are found like any other, but who wants to share one must first have its bytes compared with its seal: then it
  * is trusted for good (kv_trust), or it and everything behind it in its chain is forgotten (kv_forget).
  *
+ * A block whose content is in doubt is *revoked*: nobody finds it any more. It stays FINDABLE in name until it is evicted, because a
+ * pull may still hold it.
+ *
  * Whoever waits for memory or a turn can say which contents it wants (kv_want). How many of them somebody will have to
  * compute is then known at any time: a content that a block has or is getting is not among them, and one that several
  * want counts once. It costs a look-up for each block that enters or leaves the index.
@@ -54,12 +57,14 @@ struct kv_block {
     enum kv_state state;
     bool unverified; /* FINDABLE: adopted, its bytes were not looked at yet; it has no holder */
     bool pinned;     /* FINDABLE */
+    bool revoked;    /* FINDABLE: but not in the index */
 };
 
 /* A block became findable or went away, in order. */
 struct kv_event {
     uint8_t hash[PREFIX_HASH_BYTES];
     bool stored;           /* else removed */
+    bool revoked;          /* removed: its bytes must not be kept anywhere */
     uint32_t block;        /* that holds, or held it */
     uint32_t parent_block; /* stored: the block before it in its chain, or KV_NONE */
 };
@@ -81,7 +86,7 @@ struct kv {
         uint32_t oldest, newest, count;
     } idle[2];           /* by `pinned` */
     uint32_t idle_count; /* of both */
-    /* kv_take has nothing but this pinned block, which the callee must unpin. */
+    /* kv_take or kv_revoke needs this pinned block, which the callee must unpin. */
     void (*needs_pinned)(void *context, uint32_t block);
     void *context;
     struct map wanted; /* hash → how many want it */
@@ -131,6 +136,9 @@ uint32_t kv_unverified(const struct kv *kv, const uint8_t (*hashes)[PREFIX_HASH_
 void kv_trust(struct kv *kv, uint32_t block);
 /* An unverified block turned out bad: it and all that follow it in their chains are free, and events say so. */
 void kv_forget(struct kv *kv, uint32_t block);
+/* Revokes and unpins the first block of a chain, if it is here, and all that follow it in any chain; NULL: all blocks. Their holders
+ * must publish nothing after them. */
+void kv_revoke(struct kv *kv, const uint8_t first[PREFIX_HASH_BYTES]);
 /* Gives blocks[0..count) of one chain back, last to first. */
 void kv_drop(struct kv *kv, const uint32_t *blocks, uint32_t count);
 /* The same for blocks that are chains of their own and unlikely to be wanted again: they are the next to be evicted. */

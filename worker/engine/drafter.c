@@ -236,7 +236,7 @@ static bool propose(void *context, uint32_t stream, const uint32_t *ids, uint32_
     memcpy(slot->key, drafter->streams[stream].key, sizeof(slot->key));
     memcpy(slot->ids + held, ids + held, taken * sizeof(*ids));
     *probability = expf(scores.logprobs[0]);
-    return row.want_token;
+    return row.want_token && *id != PLAN_NOT_FINITE;
 }
 
 struct draft_model drafter_start(struct drafter *drafter, uint32_t streams_max)

@@ -12,6 +12,8 @@
 
 enum { PATIENCE_LEAST_US = 5000000 };
 
+_Static_assert(PLAN_NOT_FINITE == BATCH_NOT_FINITE, "a result's ids go to the batch as they are");
+
 static enum status check_binding(const struct engine_request *request, struct error *error)
 {
     if (request->binding == NULL)
@@ -266,7 +268,8 @@ static bool has_token(const struct engine *engine, const struct engine_score *as
 static void take_scores(struct engine *engine, const struct engine_flight *flight)
 {
     for (size_t i = 0; i < flight->asked_count; i++) {
-        if (flight->drafts > 0 && !has_token(engine, &flight->asked[i]))
+        if (flight->ids[flight->asked[i].scores.count] == PLAN_NOT_FINITE ||
+            (flight->drafts > 0 && !has_token(engine, &flight->asked[i])))
             continue;
         struct engine_score *scored = &engine->scored[engine->scored_count++];
         *scored = flight->asked[i];
@@ -369,9 +372,9 @@ static enum status land(struct engine *engine, uint64_t (*clock_us)(void), size_
     engine->flights_count--;
     if (clock_us != NULL)
         keep_pace(engine, flight, clock_us());
+    engine_vectors_take(engine, flight);
     batch_complete(engine->batch, flight->ids);
     take_scores(engine, flight);
-    engine_vectors_take(engine, flight);
     follow_events(engine);
     *tokens = flight->tokens - flight->drafts + count_accepted(engine);
     engine_seal_published(engine, false);
@@ -409,6 +412,10 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
     batch_events_clear(engine->batch); /* what happens between steps belongs to the next one */
     engine->kv_events_sealed = engine->kv_events_told = 0;
     engine->events_followed = 0;
+    for (size_t i = 0; i < out->events_count && !engine->fails_over; i++) {
+        if (out->events[i].finish == BATCH_FINISH_FAULT)
+            return error_set(error, STATUS_CORRUPT, ENGINE_NOT_FINITE);
+    }
     return STATUS_OK;
 }
 

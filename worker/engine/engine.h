@@ -29,9 +29,12 @@ struct kvpool;
 
 enum { ENGINE_ADAPTER_BYTES = 1 << 30 };
 
+#define ENGINE_NOT_FINITE "the model computed a NaN or an infinity; check its weights, its adapter and the hardware"
+
 struct engine_config {
     const struct model_desc *desc;
     const struct model_desc *draft; /* a smaller model that proposes tokens (drafter.h); NULL: look-up alone does */
+    bool fails_over;                /* a NaN ends only its stream, with BATCH_FINISH_FAULT; otherwise the step fails */
     bool never_drafts;              /* no speculative decoding at all */
     const char *cpu_path;
     const char *device;               /* "cuda" or "cuda-fast:N" computes (device.h); NULL: the CPU */
@@ -177,6 +180,8 @@ bool engine_awaits_another(const struct engine *engine, uint64_t handle);
 void engine_pull_end(struct engine *engine, uint64_t handle, uint32_t good);
 uint32_t engine_lend(struct engine *engine, const uint8_t (*hashes)[16], uint32_t count, uint32_t *blocks);
 void engine_unlend(struct engine *engine, const uint32_t *blocks, uint32_t count);
+/* A block was found damaged: no cached one is used again, and running streams are recomputed. */
+void engine_revoke_blocks(struct engine *engine);
 
 /* Log-probabilities of a token that the stream `handle` got at that position. */
 struct engine_score {

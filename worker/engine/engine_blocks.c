@@ -46,6 +46,13 @@ void engine_seal_published(struct engine *engine, bool fetched)
         seals++;
     }
     ranks_seal(engine->ranks, engine->seals, seals, fetched);
+    ARRAY(uint32_t) revoked = {0};
+    for (size_t i = engine->kv_events_sealed; i < count; i++) {
+        if (events[i].revoked)
+            *ARRAY_PUSH(&revoked) = events[i].block;
+    }
+    ranks_unseal(engine->ranks, revoked.items, revoked.count);
+    ARRAY_FREE(&revoked);
     engine->kv_events_sealed = count;
 }
 
@@ -57,7 +64,7 @@ void engine_tell_evicted(struct engine *engine)
     ARRAY_RESERVE(engine->seals, engine->seals_capacity, count);
     for (size_t i = count; i > engine->kv_events_told && engine->evicted != NULL; i--) {
         const struct kv_event *event = &events[i - 1];
-        if (event->stored || !engine->evicted(engine->evicted_context, event->hash, event->block))
+        if (event->stored || event->revoked || !engine->evicted(engine->evicted_context, event->hash, event->block))
             continue;
         struct pipe_seal *seal = &engine->seals[seals++];
         *seal = (struct pipe_seal){.block = event->block};
@@ -147,6 +154,12 @@ uint32_t engine_lend(struct engine *engine, const uint8_t (*hashes)[16], uint32_
 void engine_unlend(struct engine *engine, const uint32_t *blocks, uint32_t count)
 {
     batch_unlend(engine->batch, blocks, count);
+}
+
+void engine_revoke_blocks(struct engine *engine)
+{
+    batch_revoke_all(engine->batch);
+    engine_seal_published(engine, false);
 }
 
 void engine_kv_snapshot(const struct engine *engine, void *context, void (*each)(void *context, const uint8_t hash[16]))

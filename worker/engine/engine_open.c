@@ -118,6 +118,7 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
     const unsigned ranks = config->crew != NULL ? config->crew->ranks : MAX_OF(config->ranks, 1u);
     engine->pipe = config->pipe;
     engine->adapters.bytes_max = config->adapter_bytes != 0 ? config->adapter_bytes : ENGINE_ADAPTER_BYTES;
+    engine->fails_over = config->fails_over;
     engine->evicted = config->evicted;
     engine->evicted_context = config->evicted_context;
     engine->flights_max = config->pipe != NULL ? config->pipe->stages : 1;

@@ -100,6 +100,7 @@ struct engine {
     size_t events_followed; /* how many of the batch's events the shapes and drafts know */
     bool (*evicted)(void *context, const uint8_t hash[16], uint32_t block);
     void *evicted_context;
+    bool fails_over;
     struct pipe_seal *seals; /* of one call, at their most */
     size_t seals_capacity;
     size_t kv_events_told;   /* how many of the batch's events were looked at for evictions */

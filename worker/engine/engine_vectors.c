@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/compute/encoder/dense_steps.h"
+#include "worker/engine/compute/sampler.h"
 #include "worker/engine/engine_state.h"
 
 static const uint64_t NOBODYS = UINT64_MAX; /* where a text's row is not its last */
@@ -64,6 +65,10 @@ void engine_vectors_take(struct engine *engine, const struct engine_flight *flig
             float *out = engine->dense_vectors + engine->vectors_count * engine->info.vector_length;
             dense_steps_run(engine->dense, values, flight->keeps_norm[i], out);
             values = out;
+        }
+        if (!sampler_are_finite(values, engine->info.vector_length)) {
+            flight->ids[i] = PLAN_NOT_FINITE;
+            continue;
         }
         engine->vectors[engine->vectors_count++] =
             (struct engine_vector){.handle = flight->handles[i], .values = values};

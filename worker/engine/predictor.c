@@ -311,7 +311,7 @@ static bool propose(void *context, uint32_t stream, const uint32_t *ids, uint32_
     }
     while (slot->guessed + 1 < count)
         compute(predictor, slot, slot->guessed, 1, slot->own, ids + slot->guessed + 1, id, probability);
-    return true;
+    return *id != PLAN_NOT_FINITE;
 }
 
 struct draft_model predictor_model(struct predictor *predictor)

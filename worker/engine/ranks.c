@@ -516,6 +516,8 @@ static enum status follow_pipe(struct ranks *ranks, const struct ranks_follower 
         for (size_t i = 0; status == STATUS_OK && i < plan->rows_count; i++)
             result->scores[i].count = 0;
         if (status == STATUS_OK)
+            memset(result->ids, 0xff, plan->rows_count * sizeof(*result->ids));
+        if (status == STATUS_OK)
             status = run_here(ranks, follower->adapters, plan, result, error);
         if (status == STATUS_OK && pipe->stage + 1 == pipe->stages)
             status = pipe->ops->result_put(pipe, plan->step, result, plan->rows_count, error);

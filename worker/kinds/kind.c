@@ -212,7 +212,8 @@ enum status kind_read_error(const struct json *answer, unsigned http_status, str
                               json_integer(json_get(found, "code"), http_status), error);
 }
 
-/* Puts the entry at `at`. JSON has no −infinity, so servers write null or a very small number for it. */
+/* Puts the entry at `at`. JSON has no −infinity, so servers write null or a very small number for it.
+ * The token that was drawn, at 0, is not impossible: its null is a NaN. */
 static bool read_score(const struct kind *kind, const struct json *entry, struct kind_scores *out, uint32_t at)
 {
     const bool has_keys = kind->scores_id != NULL;
@@ -220,7 +221,7 @@ static bool read_score(const struct kind *kind, const struct json *entry, struct
     const double logprob = json_number(has_keys ? json_get(entry, "logprob") : json_at(entry, 0), -INFINITY);
     out->ids[at] = (uint32_t)id;
     out->logprobs[at] = logprob > -9999 ? (float)MIN_OF(logprob, 0.0) : -INFINITY;
-    return id >= 0 && id <= UINT32_MAX;
+    return id >= 0 && id <= UINT32_MAX && (at > 0 || isfinite(logprob));
 }
 
 /* Moves the last of `count` scores forward among the likeliest, which a server may list in any order. */
@@ -249,7 +250,7 @@ enum status kind_read_scores(const struct kind *kind, const struct kind_event *e
         sort_in(out, at + 1);
     }
     out->count = MIN_OF(given, MIN_OF(count, (uint32_t)KIND_SCORES_MAX));
-    return is_sound ? STATUS_OK : error_set(error, STATUS_CORRUPT, "a log-probability has no token id");
+    return is_sound ? STATUS_OK : error_set(error, STATUS_CORRUPT, "a log-probability has no token id, or is NaN");
 }
 
 void kind_write_adapter(const char *name, const char *path, struct buf *body)

@@ -40,6 +40,7 @@ struct driver {
     size_t flights_count;
     uint8_t tenant;
     struct rng *drafts; /* draws chains that are right up to some token; NULL: there are none */
+    struct rng *faults; /* draws rows that compute a NaN; NULL: there are none */
     struct batch_verdicts verdicts;
     uint64_t drafted;
     uint32_t *pool;   /* [blocks][16] ids */
@@ -232,6 +233,8 @@ static inline void driver_complete(struct driver *driver)
             read[at] = driver->pool[table[at / KV_BLOCK_TOKENS] * KV_BLOCK_TOKENS + at % KV_BLOCK_TOKENS];
         for (uint32_t j = 0; j <= flight.rows[i].drafts; j++)
             ids[drawn++] = flight.rows[i].want_token ? driver_next_id(read, ends[i] + j) : UINT32_MAX;
+        if (driver->faults != NULL && rng_below(driver->faults, 60) == 0)
+            ids[drawn - 1] = BATCH_NOT_FINITE;
         mem_free((void *)flight.rows[i].ids);
         mem_free((void *)flight.rows[i].new_blocks);
     }

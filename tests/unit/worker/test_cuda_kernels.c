@@ -10,6 +10,7 @@
 
 #include "tests/unit/worker/kernel_data.h"
 #include "worker/engine/compute/cuda/kernels.h"
+#include "worker/engine/compute/sampler.h"
 #include "worker/engine/threads/float_mode.h"
 
 static const struct backend *cpu;
@@ -304,13 +305,15 @@ static void the_largest_value_is_the_cpus(void **state)
     const struct kernels_sampling sampling = {
         .logits = {values, COLUMNS}, .rows = ROWS, .vocab = COLUMNS, .draws = greedy, .adjusts = &none, .ids = got};
     for (int round = 0; round < 40; round++) {
-        for (int i = 0; i < 20; i++)
-            values[rng_below(&rng, ROWS * COLUMNS)] = ends[rng_below(&rng, (uint64_t)(1 + round % 4))];
+        for (int i = 0; i < 20; i++) /* ties and holes first, since what follows ends all draws */
+            values[rng_below(&rng, ROWS * COLUMNS)] = ends[3 - rng_below(&rng, (uint64_t)(1 + round / 10))];
         for (size_t i = 0; i < COLUMNS; i++) /* none, and none but the smallest */
             values[i] = round % 2 == 0 || i < 5 ? NAN : -INFINITY;
         kernels_sample(NULL, &sampling);
         for (size_t row = 0; row < ROWS; row++)
-            assert_int_equal(got[row], cpu->argmax(values + row * COLUMNS, COLUMNS));
+            assert_int_equal(got[row], sampler_can_draw(values + row * COLUMNS, COLUMNS)
+                                           ? cpu->argmax(values + row * COLUMNS, COLUMNS)
+                                           : KERNELS_UNDRAWN);
     }
     mem_free(values);
 }

@@ -95,7 +95,7 @@ static uint32_t device_draw(float *logits, size_t vocab, float cap, const struct
     return id;
 }
 
-/* Whether the device drew; if so, it drew the host's token. */
+/* Whether the device drew, where a token can be drawn; if so, it drew the host's. */
 static bool check_draw(float *logits, size_t vocab, float cap, const struct plan_row *row)
 {
     const struct plan_sampling *sampling = &row->sampling;
@@ -104,6 +104,10 @@ static bool check_draw(float *logits, size_t vocab, float cap, const struct plan
     const uint32_t got = device_draw(logits, vocab, cap, row, sampler_random(sampling, row->position + row->count, 0));
     const uint32_t want = sampler_draw_row(&sampler, cpu, logits, row);
     sampler_close(&sampler);
+    if (!sampler_can_draw(logits, vocab)) {
+        assert_int_equal(got, KERNELS_UNDRAWN);
+        return true;
+    }
     if (got != want && got != KERNELS_UNDRAWN)
         fail_msg("vocab %zu, temperature %g, top_k %u, top_p %g, min_p %g: %u, not %u", vocab,
                  (double)sampling->temperature, sampling->top_k, (double)sampling->top_p, (double)sampling->min_p, got,

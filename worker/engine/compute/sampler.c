@@ -52,6 +52,36 @@ double sampler_random(const struct plan_sampling *sampling, uint32_t position, u
     return (double)(((uint64_t)out[0] << 32 | out[1]) >> 11) * 0x1p-53;
 }
 
+/* Only an exponent of all ones carries into the sign. */
+static uint32_t carries(const float *values, size_t count)
+{
+    uint32_t all = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint32_t bits;
+        memcpy(&bits, &values[i], sizeof bits);
+        all |= (bits & 0x7f800000u) + 0x00800000u;
+    }
+    return all >> 31;
+}
+
+bool sampler_are_finite(const float *values, size_t count)
+{
+    const size_t whole = count / BLOCK * BLOCK; /* a loop without a remainder is vectorized at -O2 */
+    return (carries(values, whole) | carries(values + whole, count - whole)) == 0;
+}
+
+bool sampler_can_draw(const float *logits, size_t count)
+{
+    if (sampler_are_finite(logits, count))
+        return true;
+    size_t below = 0, above = 0;
+    for (size_t i = 0; i < count; i++) {
+        below += logits[i] < INFINITY;
+        above += logits[i] > -INFINITY;
+    }
+    return below == count && above > 0;
+}
+
 /* Ascending keys are (logit descending, id ascending). */
 static uint64_t key_of(float logit, uint32_t id)
 {

@@ -32,6 +32,9 @@ struct sampler {
 
 void sampler_open(struct sampler *sampler, size_t vocab);
 void sampler_close(struct sampler *sampler);
+bool sampler_are_finite(const float *values, size_t count);
+/* None is NaN or +inf, and one is finite. The decoder draws only from such logits. */
+bool sampler_can_draw(const float *logits, size_t count);
 /* position: absolute, of the token that is drawn. */
 uint32_t sampler_draw(struct sampler *sampler, const struct backend *backend, const float *logits,
                       const struct plan_sampling *sampling, uint32_t position);

@@ -103,6 +103,9 @@ struct plan {
     uint32_t draws_ahead; /* tokens are drawn as for a position so much later */
 };
 
+/* In place of a row's token, wanted or not: the row has computed a NaN or an infinity. */
+#define PLAN_NOT_FINITE (UINT32_MAX - 1)
+
 struct plan_result {
     uint32_t *ids; /* [rows_count]; UINT32_MAX where the row wanted none */
     struct plan_scores

@@ -7,7 +7,7 @@
  *           puller asks again for the rest
  *   reach   an empty offer with tag 0, whose `units` says how long a chain may be. Releases before 0.5.0 ignore it and send
  *           none; they disconnect whoever names more than PULL_ROUND_BLOCKS
- *   done    the puller needs them no more
+ *   done    the puller needs them no more. With one byte of data: one was damaged, and the owner should check them
  *   card    how to read the owner's pool over the fabric (tag 1), or why that is not possible (tag 0)
  *
  * And what the stages of one replica tell each other about that, as notes: the head decides, each stage moves what it
@@ -74,7 +74,7 @@ enum pull_note_kind {
 struct pull_note {
     enum pull_note_kind kind;
     uint64_t id;    /* the pull's handle, or the lend's number at its stage */
-    uint32_t value; /* FETCH: the first block that is missing; PULLED: how many are good */
+    uint32_t value; /* FETCH: the first block that is missing; PULLED: how many are good; UNPIN: 1 if any is damaged */
     const uint8_t (*hashes)[16];
     uint32_t hashes_count, blocks_count; /* at most PULL_BLOCKS_MAX each */
     const uint8_t *blocks;               /* [blocks_count] u32; read: pull_note_blocks */

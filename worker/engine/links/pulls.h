@@ -94,6 +94,7 @@ struct pulls_result {
     struct pulls_result *next;
     enum pulls_result_kind kind;
     uint64_t id;           /* PULLED: the stream's handle; PIN, UNPIN: whose, for pulls_pinned */
+    bool is_damaged;       /* UNPIN: one of them no longer matches its seal */
     uint32_t good;         /* PULLED: leading blocks that are what they should be */
     uint32_t count;        /* PIN: hashes; UNPIN: blocks */
     uint32_t *blocks;      /* UNPIN; freed with the result */

@@ -184,6 +184,7 @@ bool pulls_hear(struct pulls *pulls, unsigned stage, struct bytes data)
         return false;
     struct pulls_result *result = pulls_result_new(note.kind == PULL_NOTE_PIN ? PULLS_PIN : PULLS_UNPIN,
                                                    note.id | (uint64_t)stage << STAGE_SHIFT);
+    result->is_damaged = note.value != 0;
     result->count = note.kind == PULL_NOTE_PIN ? note.hashes_count : note.blocks_count;
     if (note.kind == PULL_NOTE_PIN)
         result->hashes = mem_dup(note.hashes, 16 * (size_t)note.hashes_count);
@@ -209,7 +210,7 @@ void pulls_send_report(struct pulls *pulls, const struct pulls_result *result)
         [PULLS_PULLED] = PULL_NOTE_PULLED, [PULLS_PIN] = PULL_NOTE_PIN, [PULLS_UNPIN] = PULL_NOTE_UNPIN};
     const struct pull_note note = {.kind = kinds[result->kind],
                                    .id = result->id,
-                                   .value = result->good,
+                                   .value = result->kind == PULLS_UNPIN ? result->is_damaged : result->good,
                                    .hashes = (const uint8_t(*)[16])result->hashes,
                                    .hashes_count = result->kind == PULLS_PIN ? result->count : 0,
                                    .blocks_count = result->kind == PULLS_UNPIN ? result->count : 0};

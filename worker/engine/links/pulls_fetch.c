@@ -72,7 +72,8 @@ static void drop_part(struct fetch *fetch)
 
 static void say_done(const struct part *part, uint64_t number)
 {
-    const struct link_send done = {.kind = PULL_DONE, .tag = number, .copy = true};
+    const struct link_send done = {
+        .kind = PULL_DONE, .tag = number, .data = bytes_of("!", part->saw_damage), .copy = true};
     if (link_send(part->source->peer, &done) != STATUS_OK)
         LOG_D("pulls", "done_unsaid", "replica=%s", part->fetch->sibling->is.replica); /* its deadline will do */
 }
@@ -324,6 +325,7 @@ static void on_got(void *context, enum status status)
         if (part->why == NULL)
             part->why = status == STATUS_OK ? "a block was damaged" : status_name(status);
         if (status == STATUS_OK) {
+            part->saw_damage = true;
             part->fetch->pulls->counters.damaged_blocks++;
             LOG_W("pulls", "damaged_block", "from=%s", part->fetch->sibling->is.replica);
         }

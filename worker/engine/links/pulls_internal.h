@@ -95,7 +95,8 @@ struct part {
     enum part_state state;
     const char *why; /* it is not whole; NULL: nothing is known of that */
     uint64_t number;
-    bool asked;     /* the question is out: the owner must be told when it is over */
+    bool asked; /* the question is out: the owner must be told when it is over */
+    bool saw_damage;
     bool *good;     /* [count] */
     uint32_t limit; /* blocks that are worth getting: all offered before the first bad one */
     uint32_t next, under_way;
@@ -126,10 +127,11 @@ struct lend {
     struct list node;
     struct pulls *pulls;
     enum lend_state state;
-    uint64_t number;           /* ours */
-    uint64_t tag;              /* the puller's */
-    struct link_peer *peer;    /* NULL: lost */
-    bool over;                 /* PINNING: release as soon as it is pinned */
+    uint64_t number;        /* ours */
+    uint64_t tag;           /* the puller's */
+    struct link_peer *peer; /* NULL: lost */
+    bool over;              /* PINNING: release as soon as it is pinned */
+    bool is_damaged;
     struct group_slice layers; /* of ours, from 0 */
     uint32_t first;
     uint32_t *blocks;
@@ -207,7 +209,7 @@ void fetch_forget(struct pulls *pulls); /* the link is closed: those that waited
 void lend_visited(struct pulls *pulls, struct link_peer *peer);
 bool lend_asked(struct pulls *pulls, struct link_peer *peer, const struct link_message *message);
 void lend_pinned(struct pulls *pulls, const struct task *task);
-void lend_done(struct pulls *pulls, struct link_peer *peer, uint64_t tag);
+void lend_done(struct pulls *pulls, struct link_peer *peer, const struct link_message *done);
 void lend_lost(struct pulls *pulls, struct link_peer *peer);
 bool lend_tick(struct pulls *pulls, uint64_t now_us); /* true: an offer waits for a device to save its blocks */
 

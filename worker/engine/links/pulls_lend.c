@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "worker/engine/links/pulls_internal.h"
 
@@ -16,6 +17,7 @@ static void give_back(struct lend *lend)
         struct pulls_result *result = pulls_result_new(PULLS_UNPIN, lend->number);
         result->blocks = lend->blocks;
         result->count = lend->count;
+        result->is_damaged = lend->is_damaged;
         lend->blocks = NULL;
         pulls_report(pulls, result);
     }
@@ -159,11 +161,25 @@ void lend_pinned(struct pulls *pulls, const struct task *task)
     UNREACHABLE(); /* a lend waits for its pins, whatever happens */
 }
 
-void lend_done(struct pulls *pulls, struct link_peer *peer, uint64_t tag)
+/* The puller's word is not enough: the fault may be its own, or the network's. */
+static bool find_damage(const struct lend *lend)
+{
+    const struct kvpool *pool = lend->pulls->memory.pool;
+    for (uint32_t i = lend->first; i < lend->first + lend->shared; i++) {
+        if (!kvpool_verify(pool, lend->blocks[i]) && kvpool_sealed(pool, lend->blocks[i], NULL, NULL)) {
+            LOG_E("pulls", "own_block_damaged", "detail=\"the prefix cache is dropped; check this host's memory\"");
+            return true;
+        }
+    }
+    return false;
+}
+
+void lend_done(struct pulls *pulls, struct link_peer *peer, const struct link_message *done)
 {
     LIST_FOR_EACH (node, &pulls->lends) {
         struct lend *lend = LIST_ENTRY(node, struct lend, node);
-        if (lend->peer == peer && lend->tag == tag && lend->state != LEND_RELEASING) {
+        if (lend->peer == peer && lend->tag == done->tag && lend->state != LEND_RELEASING) {
+            lend->is_damaged = done->data.length > 0 && find_damage(lend);
             release(lend);
             return;
         }

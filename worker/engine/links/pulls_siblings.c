@@ -301,7 +301,7 @@ static void on_message(void *context, struct link_peer *peer, const struct link_
         fine = source != NULL && fetch_offered(pulls, source, message);
         break;
     case PULL_DONE:
-        lend_done(pulls, peer, message->tag);
+        lend_done(pulls, peer, message);
         break;
     case PULL_CARD:
         fine = source != NULL;

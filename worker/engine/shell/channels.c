@@ -574,6 +574,18 @@ static void send_finished(struct shell *shell, const struct shell_stream *stream
     (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
 }
 
+static void tell_fault(struct shell *shell, const struct shell_stream *stream, const char *detail)
+{
+    const struct proto_finished finished = {.epoch = (uint64_t)shell->options.epoch,
+                                            .stream = stream->stream,
+                                            .attempt = stream->attempt,
+                                            .reason = PROTO_FINISH_FAULT,
+                                            .detail = text_of(detail)};
+    LOG_W("engine", "stream_fault", "handle=%" PRIu64 " detail=%s", stream->handle, log_quoted(detail));
+    if (stream->router != NULL)
+        (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
+}
+
 /* Its grammar is there, or the reason why not. */
 void shell_take_bound(struct shell *shell, struct command *command, enum status status, struct error *error)
 {
@@ -660,7 +672,9 @@ void shell_take_step(struct shell *shell, const struct report *report)
         struct shell_stream *stream = map_get_u64(&shell->streams, report->events[i].handle);
         if (stream == NULL || report->events[i].kind != BATCH_FINISHED)
             continue;
-        if (stream->router != NULL)
+        if (report->events[i].finish == BATCH_FINISH_FAULT)
+            tell_fault(shell, stream, ENGINE_NOT_FINITE);
+        else if (stream->router != NULL)
             send_finished(shell, stream, &report->events[i], report);
         forget_stream(shell, stream);
     }
@@ -669,18 +683,6 @@ void shell_take_step(struct shell *shell, const struct report *report)
         shell_send_loads(shell);
     else
         share_places(shell);
-}
-
-static void tell_fault(struct shell *shell, const struct shell_stream *stream, const char *detail)
-{
-    const struct proto_finished finished = {.epoch = (uint64_t)shell->options.epoch,
-                                            .stream = stream->stream,
-                                            .attempt = stream->attempt,
-                                            .reason = PROTO_FINISH_FAULT,
-                                            .detail = text_of(detail)};
-    LOG_W("engine", "stream_fault", "handle=%" PRIu64 " detail=%s", stream->handle, log_quoted(detail));
-    if (stream->router != NULL)
-        (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
 }
 
 void shell_take_refusal(struct shell *shell, const struct report *report)

@@ -190,6 +190,8 @@ static bool take_pulls(struct runner *runner)
             break;
         case PULLS_UNPIN:
             engine_unlend(engine, result->blocks, result->count);
+            if (result->is_damaged)
+                engine_revoke_blocks(engine);
             break;
         }
         pulls_result_free(result);
@@ -672,6 +674,7 @@ enum status runner_start(struct runner *runner, const char *model_path, const ch
     place.context = runner;
     chain_init(&runner->chain, &place);
     runner->config.progress = &runner->chain.progress;
+    runner->config.fails_over = true;
     runner->config.evicted = on_evicted;
     runner->config.evicted_context = runner;
     list_init(&runner->put_aside);

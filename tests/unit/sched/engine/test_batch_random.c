@@ -197,6 +197,8 @@ static void end_pin(struct driver *driver, struct pin *pin)
 
 static void disturb(struct driver *driver, struct rng *rng, struct transfers *transfers)
 {
+    if (driver->faults != NULL && rng_below(rng, 60) == 0)
+        batch_revoke_all(driver->batch);
     if (rng_below(rng, 4) == 0)
         begin_pull(driver, rng, transfers);
     if (rng_below(rng, 8) == 0)
@@ -226,6 +228,7 @@ static void one_schedule(uint64_t seed, bool drafts)
     struct driver driver;
     driver_open(&driver, &config);
     driver.drafts = drafts ? &rng : NULL;
+    driver.faults = seed > SEEDS ? &rng : NULL;
     struct findable findable = {0};
     struct transfers transfers = {0};
     bool pulls = seed % 2 == 0;
@@ -268,6 +271,7 @@ static void one_pipelined_schedule(uint64_t seed, bool drafts)
     struct driver driver;
     driver_open(&driver, &config);
     driver.drafts = drafts ? &rng : NULL;
+    driver.faults = seed > SEEDS ? &rng : NULL;
     struct findable findable = {0};
     struct transfers transfers = {0};
     unsigned rate = 1 + (unsigned)rng_below(&rng, 6);
@@ -307,6 +311,16 @@ static void test_random_schedules_with_plans_in_flight(void **state)
     (void)state;
     FOR_EACH_SEED (seed, 1, SEEDS)
         one_pipelined_schedule(seed, false);
+}
+
+/* Seeds beyond SEEDS have them. */
+static void test_random_schedules_with_faults(void **state)
+{
+    (void)state;
+    FOR_EACH_SEED (seed, SEEDS + 1, SEEDS / 3) {
+        one_schedule(seed, seed % 3 == 0);
+        one_pipelined_schedule(seed, seed % 3 == 0);
+    }
 }
 
 /* Eight streams that decode, four plans: in each plan two of them, every stage always has one, and nobody starves. */
@@ -465,6 +479,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_random_schedules_keep_every_promise),
         cmocka_unit_test(test_random_schedules_with_plans_in_flight),
+        cmocka_unit_test(test_random_schedules_with_faults),
         cmocka_unit_test(test_decodes_are_dealt_to_the_plans_in_flight),
         cmocka_unit_test(test_drafts_change_no_token_in_any_schedule),
         cmocka_unit_test(test_drafts_save_steps_and_stop_at_the_end),

@@ -120,13 +120,20 @@ DEVICE float norm_scale(const struct prepare *p, const float *x)
     return 1.0f / sqrtf(sum_lanes(shared->lanes) / (float)p->columns + p->epsilon);
 }
 
+/* A NaN goes into its block's scale, since rounding would hide it. */
+DEVICE float larger_or_nan(float a, float b)
+{
+    return a > b || a != a ? a : b;
+}
+
 /* Four values of one thread; eight threads have a block. */
 DEVICE void quantise(const struct prepare *p, size_t block, unsigned part, const float value[4], bool inside)
 {
-    float largest = larger(larger(fabsf(value[0]), fabsf(value[1])), larger(fabsf(value[2]), fabsf(value[3])));
+    float largest =
+        larger_or_nan(larger_or_nan(fabsf(value[0]), fabsf(value[1])), larger_or_nan(fabsf(value[2]), fabsf(value[3])));
     UNROLL
     for (unsigned distance = 1; distance < 8; distance *= 2)
-        largest = larger(largest, warp_xor_float(largest, distance));
+        largest = larger_or_nan(largest, warp_xor_float(largest, distance));
     const float d = largest / 127.0f, inverse = inverse_of(d);
     uint32_t word = 0;
     int32_t sum = 0;

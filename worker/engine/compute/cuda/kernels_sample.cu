@@ -7,8 +7,8 @@
  *
  * These sums differ from the host's only by its rounding, which has a bound (slack_of). A target that is further than
  * that from both ends of a candidate's interval selects the same candidate on both sides. Otherwise the row is left to
- * the host: at most about vocab² / 2^49 of random draws, or 1 in 30,000 for 128,000 tokens. So is a row with a NaN,
- * whose weight depends on the processor. */
+ * the host: at most about vocab² / 2^49 of random draws, or 1 in 30,000 for 128,000 tokens. So is a row that
+ * sampler_can_draw refuses, untouched: the host ends its stream. */
 #include "worker/engine/compute/cuda/kernels.h"
 #include "worker/engine/compute/cuda/numbers.h"
 
@@ -291,6 +291,18 @@ DEVICE uint32_t draw_token(struct row *row, const struct kernels_draw *draw, str
     return draw_weighted(row, draw, first_key, shared);
 }
 
+/* sampler_can_draw. */
+DEVICE bool can_draw(const struct row *row, struct sample_shared *shared)
+{
+    unsigned below = 0, above = 0;
+    for (unsigned id = thread_index(); id < row->vocab; id += THREADS) {
+        below += row->logits[id] < INFINITY;
+        above += row->logits[id] > -INFINITY;
+    }
+    const uint64_t both = fold(true, (uint64_t)above << 32 | below, shared);
+    return (uint32_t)both == row->vocab && both >> 32 > 0;
+}
+
 /* backend.h's softcap. */
 DEVICE void cap_logits(const struct row *row, float cap)
 {
@@ -334,9 +346,10 @@ KERNEL(sample_kernel, kernels_sampling, THREADS, 2)
     row.vocab = (unsigned)p->vocab;
     row.end = NO_KEY;
     uint32_t id = KERNELS_UNDRAWN;
-    if (p->cap != 0.0f)
+    const bool is_finite = can_draw(&row, shared);
+    if (is_finite && p->cap != 0.0f)
         cap_logits(&row, p->cap);
-    if (!draw->is_skipped && row.vocab <= 1u << ID_BITS) {
+    if (is_finite && !draw->is_skipped && row.vocab <= 1u << ID_BITS) {
         adjust_logits(false, &row, p->adjusts + draw->adjusts_first, draw->adjusts_count);
         id = draw_token(&row, draw, shared);
         adjust_logits(true, &row, p->adjusts + draw->adjusts_first, draw->adjusts_count);

@@ -88,6 +88,15 @@ static void move_place(struct decoder *decoder, size_t from, size_t to)
     decoder->tiles_count = to + 1;
 }
 
+/* A part of a prompt has no logits to show a NaN, but its blocks are published. A NaN stays in its token's residual stream. */
+static void check_row(const struct walk *walk, size_t row, size_t first)
+{
+    const struct decoder *decoder = walk->decoder;
+    const size_t count = decoder->plan->rows[row].count, hidden = decoder->shape.hidden;
+    if (decoder->group->rank == 0 && !sampler_are_finite(walk->x + first * hidden, count * hidden))
+        decoder->result->ids[row] = PLAN_NOT_FINITE;
+}
+
 /* The tokens whose logits are wanted move to the front of the step's rows, and the others are left behind. */
 static void narrow(struct walk *walk)
 {
@@ -95,8 +104,10 @@ static void narrow(struct walk *walk)
     size_t end = 0, to = 0;
     for (size_t r = 0; walk->thread == 0 && r < decoder->plan->rows_count; r++) {
         end += decoder->plan->rows[r].count;
-        if (!decoder->plan->rows[r].want_token)
+        if (!decoder->plan->rows[r].want_token) {
+            check_row(walk, r, end - decoder->plan->rows[r].count);
             continue;
+        }
         if (decoder->group->rank == 0)
             move_shared(walk, end - 1, to);
         if (walk->layer + 1 < decoder->weights.slices.layers.count)
@@ -174,14 +185,18 @@ void decoder_sample(void *context, unsigned thread)
         ahead.position += decoder->plan->draws_ahead;
         const struct device_draw *draw = decoder->device != NULL ? &decoder->device->draws[i] : NULL;
         float *logits = draw != NULL ? draw->logits : decoder->logits + i * vocab;
-        if (draw == NULL && decoder->shape.logit_cap != 0)
+        const bool is_drawn = draw != NULL && draw->id != DEVICE_UNDRAWN;
+        const bool is_finite = is_drawn || sampler_can_draw(logits, vocab);
+        if (draw == NULL && is_finite && decoder->shape.logit_cap != 0)
             decoder->backend->softcap(logits, vocab, decoder->shape.logit_cap);
         if (decoder->result->logits != NULL && decoder->result->logits[index] != NULL)
             memcpy(decoder->result->logits[index], logits, vocab * sizeof(float));
+        if (!is_finite) {
+            decoder->result->ids[index] = PLAN_NOT_FINITE;
+            continue;
+        }
         decoder->result->ids[index] =
-            draw != NULL && draw->id != DEVICE_UNDRAWN
-                ? draw->id
-                : sampler_draw_row(&decoder->thread[thread].sampler, decoder->backend, logits, row);
+            is_drawn ? draw->id : sampler_draw_row(&decoder->thread[thread].sampler, decoder->backend, logits, row);
         if (row->scores > 0 && decoder->result->scores != NULL)
             sampler_score(&decoder->thread[thread].sampler, decoder->backend, logits, row,
                           row->scored != UINT32_MAX ? row->scored : decoder->result->ids[index],
