@@ -75,3 +75,22 @@ enum hub_download_next hub_download_over(struct hub_download *download, enum sta
     *wait_ms = download->idle > 0 ? (uint64_t)WAIT_FIRST_MS << download->idle : 0;
     return download->idle < IDLE_MAX ? HUB_DOWNLOAD_AGAIN : HUB_DOWNLOAD_FAILED;
 }
+
+bool hub_pace_trickles(struct hub_pace *pace, uint64_t bytes, uint64_t now_us)
+{
+    enum { SECOND_US = 1000000, PERIOD_S = 10, SLOWER = 50, LEAST_PER_S = 1024 };
+    if (pace->since_us == 0) {
+        pace->since_us = now_us;
+        pace->bytes = 0;
+    }
+    pace->bytes += bytes;
+    const uint64_t seconds = (now_us - pace->since_us) / SECOND_US;
+    if (seconds < (uint64_t)PERIOD_S << pace->trickles)
+        return false;
+    const uint64_t per_s = pace->bytes / seconds;
+    const bool trickles = per_s < MAX_OF(pace->best_per_s / SLOWER, (uint64_t)LEAST_PER_S);
+    *pace = (struct hub_pace){.since_us = now_us,
+                              .best_per_s = trickles ? 0 : MAX_OF(pace->best_per_s, per_s),
+                              .trickles = pace->trickles + trickles};
+    return trickles;
+}

@@ -44,4 +44,14 @@ enum hub_download_next hub_download_over(struct hub_download *download, enum sta
 /* Whether to ask again after such an answer, the idle-th in a row, and when. */
 bool hub_download_patience(enum status status, const struct hub_head *head, unsigned idle, uint64_t *wait_ms);
 
+/* Finds a connection that trickles: over ten seconds, it brings under 1 KiB/s or under a fiftieth of the best rate so far. Each
+ * time, the next connection gets twice as long, and the best rate is forgotten; so a link that is merely slow finishes. Starts zeroed. */
+struct hub_pace {
+    uint64_t since_us, bytes; /* of the present period; since_us 0: a connection begins */
+    uint64_t best_per_s;
+    unsigned trickles;
+};
+/* After each piece of a body. True: reconnect. */
+bool hub_pace_trickles(struct hub_pace *pace, uint64_t bytes, uint64_t now_us);
+
 #endif

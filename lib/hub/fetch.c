@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
 #include "hub/digest.h"
@@ -21,6 +22,8 @@
 enum { READ_BYTES = 1 << 20, WAIT_STEP_MS = 50 };
 
 struct fetch {
+    struct hub_pace pace;
+    bool trickles;
     const struct hub_source *source;
     const struct hub_watch *watch;
     const char *partial;
@@ -147,6 +150,14 @@ static bool received(void *context, struct bytes data)
     return true;
 }
 
+static bool received_in_time(void *context, struct bytes data)
+{
+    struct fetch *fetch = context;
+    fetch->trickles =
+        fetch->download.size != HUB_SIZE_UNKNOWN && hub_pace_trickles(&fetch->pace, data.length, clock_mono_us());
+    return received(fetch, data) && !fetch->trickles;
+}
+
 /* One connection after the other until the file is whole. */
 static enum status transfer(struct hub_http *http, struct fetch *fetch)
 {
@@ -162,10 +173,14 @@ static enum status transfer(struct hub_http *http, struct fetch *fetch)
                                     .if_match = source->version,
                                     .context = fetch,
                                     .begun = begun,
-                                    .received = received};
+                                    .received = received_in_time};
         enum status status = hub_http_ask(http, &ask, &head, fetch->error);
         if (fetch->status != STATUS_OK)
             return fetch->status;
+        if (fetch->trickles)
+            status = error_set(fetch->error, STATUS_CLOSED, "the download of %s is too slow", source->name);
+        fetch->trickles = false;
+        fetch->pace.since_us = 0;
         if (is_other_version(source, &head))
             return error_set(fetch->error, STATUS_CONFLICT, "%.300s " HUB_CHANGED, source->url);
         const uint64_t had = fetch->download.have;

@@ -138,6 +138,12 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.flush()
         if cut is not None:
             hub.broke.set()
+            try:
+                while hub.trickles and not hub.released.wait(0.1):
+                    self.wfile.write(body[cut:cut + 20])
+                    cut += 20
+            except ConnectionError:
+                pass  # the client has had enough
             if hub.holds:
                 hub.released.wait(60)
             self.close_connection = True
@@ -175,6 +181,7 @@ class Hub:
         self.wants_bounds = False  # as the CDN does for very large files
         self.refusals: list[tuple[int, dict[str, Any]]] = []  # the next answers of the hub: code, headers
         self.breaks: list[int] = []  # the CDN's next connections end after so many bytes
+        self.trickles = False  # …or go on at 200 bytes/s,
         self.holds = False  # …or fall silent there, until `released`
         self.broke, self.released = threading.Event(), threading.Event()
         self.other_bytes = b""  # what the CDN sends instead of any file

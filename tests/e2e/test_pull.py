@@ -175,6 +175,14 @@ def test_a_broken_connection_is_gone_on_with(hub, user, gguf):
     assert ranges == [None, f"bytes={third}-", f"bytes={2 * third}-"] and open(path, "rb").read() == gguf
 
 
+@pytest.mark.long
+def test_a_connection_that_trickles_is_replaced(hub, user, gguf):
+    hub.repos["some/tiny"] = {"tiny-Q8_0.gguf": gguf}
+    hub.breaks, hub.trickles = [100], True
+    assert open(user.pull("some/tiny"), "rb").read() == gguf
+    assert ["Range" in headers for name, method, _, headers in hub.asked if (name, method) == ("cdn", "GET")] == [False, True]
+
+
 def test_a_server_without_ranges_begins_again(hub, user, gguf):
     hub.repos["some/tiny"] = {"tiny-Q8_0.gguf": gguf}
     hub.breaks, hub.ranges = [len(gguf) // 2], False

@@ -136,10 +136,33 @@ static void large_files_come_in_bounded_ranges(void **state)
     assert_int_equal(hub_download_over(&download, STATUS_OK, &refusal, &wait_ms), HUB_DOWNLOAD_FAILED);
 }
 
+/* Until it is found to trickle, or for an hour. */
+static unsigned seconds_at(struct hub_pace *pace, uint64_t *now_s, uint64_t bytes_per_s)
+{
+    unsigned seconds = 0;
+    while (seconds < 3600 && !hub_pace_trickles(pace, bytes_per_s, ++*now_s * 1000000))
+        seconds++;
+    return seconds;
+}
+
+static void a_trickle_reconnects_and_a_slow_link_finishes(void **state)
+{
+    (void)state;
+    struct hub_pace pace = {0};
+    uint64_t now_s = 0;
+    assert_int_equal(seconds_at(&pace, &now_s, 10000000), 3600);
+    assert_int_equal(seconds_at(&pace, &now_s, 1000000), 3600);
+    assert_in_range(seconds_at(&pace, &now_s, 50000), 9, 20);
+    assert_int_equal(seconds_at(&pace, &now_s, 50000), 3600);
+    assert_in_range(seconds_at(&pace, &now_s, 200), 19, 40);
+    assert_in_range(seconds_at(&pace, &now_s, 200), 39, 40);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(broken_connections), cmocka_unit_test(answers_that_do_not_fit),
-                                       cmocka_unit_test(when_to_give_up), cmocka_unit_test(a_size_that_nobody_says),
-                                       cmocka_unit_test(large_files_come_in_bounded_ranges)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(broken_connections),      cmocka_unit_test(answers_that_do_not_fit),
+        cmocka_unit_test(when_to_give_up),         cmocka_unit_test(a_trickle_reconnects_and_a_slow_link_finishes),
+        cmocka_unit_test(a_size_that_nobody_says), cmocka_unit_test(large_files_come_in_bounded_ranges)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
