@@ -628,6 +628,7 @@ static void on_tick(struct router *router, const struct router_event *event)
     golden_runs_tick(router, (int64_t)event->wall_s);
     shadows_tick(router);
     router->wall_s = event->wall_s;
+    router->wallet.is_stalled = event->is_journal_stalled;
     batches_tick(router, event);
     files_tick(router);
     stored_tick(router, event->wall_s, event->awaits_time);

@@ -25,6 +25,7 @@
 #include "base/os/cgroup.h"
 #include "base/os/host_memory.h"
 #include "base/os/log_file.h"
+#include "base/os/log_queue.h"
 #include "base/os/module.h"
 #include "cli/client/home.h"
 #include "cli/common/command.h"
@@ -664,6 +665,7 @@ int command_supervise(int argc, char **argv)
     struct error error = {0};
     supervisor->dir = dir;
     log_init(LOG_INFO, "supervisor");
+    log_queue_start();
     service_ignore_hangup();
     enum status status = supervise(supervisor, &error);
     exit_code = status == STATUS_OK ? EXIT_OK : command_fail("supervise", status, &error);

@@ -125,11 +125,23 @@ static size_t put_time(char *line, size_t length)
     return length + text_length + sizeof tail;
 }
 
+static void write_directly(const char *lines, size_t length)
+{
+    ssize_t ignored = write(STDERR_FILENO, lines, length);
+    (void)ignored;
+}
+
+static void (*output)(const char *lines, size_t length) = write_directly;
+
+void log_set_output(void (*write_lines)(const char *lines, size_t length))
+{
+    output = write_lines;
+}
+
 static void write_gathered(void)
 {
     if (gathered.length > 0) {
-        ssize_t ignored = write(STDERR_FILENO, gathered.lines, gathered.length);
-        (void)ignored;
+        output(gathered.lines, gathered.length);
         gathered.length = 0;
     }
 }

@@ -7,6 +7,7 @@
 #define SHOAL_BASE_LOG_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #include "base/status.h"
 
@@ -14,6 +15,8 @@ enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 
 void log_init(enum log_level level, const char *process_name); /* name: shows as proc=… ; copied */
 void log_set_level(enum log_level level);
+/* In place of write(2), before any other thread logs: base/os/log_queue. */
+void log_set_output(void (*write_lines)(const char *lines, size_t length));
 /* "debug", "info", "warn" or "error"; anything else is STATUS_INVALID. */
 MUST_CHECK enum status log_level_parse(const char *text, enum log_level *out);
 const char *log_level_name(enum log_level level);

@@ -96,6 +96,7 @@ struct wallet {
     size_t awake_count;
     size_t next_told;      /* of those, where they don't all fit into one question; else 0 */
     size_t sweep, unswept; /* the sleeping purse that is looked at next, and how many must wake from there on */
+    bool is_stalled;       /* the page's disk does not respond */
     bool is_stated;        /* the log of this incarnation has confirmed every purse */
     struct wallet_standing standing;
     struct map purses;               /* by owner, kind and window */

@@ -361,12 +361,25 @@ void money_view_changed(struct router *router)
 
 /* ---- spending */
 
+static void note_spending(struct router *router, const struct request *request)
+{
+    for (size_t owner = 0; owner < REQUEST_OWNERS; owner++) {
+        for (size_t kind = 0; kind < PURSE_KINDS; kind++) {
+            const struct wallet_purse *purse = request->money->hold.parts[owner][kind].purse;
+            if (purse != NULL) {
+                *ARRAY_PUSH(&router->actions->spendings) = (struct router_spending){request->number, purse};
+            }
+        }
+    }
+}
+
 static void spend(struct router *router, struct request *request, struct wallet_sum sum)
 {
     if (request->batch_charge != NULL) {
         add_sum(&request->money->used, sum);
     } else {
         wallet_spend(&router->wallet, &request->money->hold, sum);
+        note_spending(router, request);
     }
 }
 
@@ -550,6 +563,12 @@ static enum gate_verdict wait_or_refuse(const struct router *router, const struc
 
 enum gate_verdict money_gate(struct router *router, struct request *request, struct openai_error *error)
 {
+    if (request->money != NULL && router->wallet.is_stalled) {
+        openai_unavailable(error, ROUTER_RETRY_AFTER_S,
+                           "This router can't record spending, because its disk does not respond.");
+        error->code = "budget_unavailable";
+        return GATE_REFUSE;
+    }
     if (request->money == NULL || reserve_first(router, request->money)) {
         request->admission.is_funded = true;
         return GATE_PASS;

@@ -123,8 +123,9 @@ struct router_event {
     const struct proto_message *said;
     uint64_t fresh_us;
     uint64_t wall_s;
-    bool awaits_time;     /* of a tick: a leader may yet contradict wall_s, so nothing is deleted by it */
-    bool is_clock_behind; /* likewise: wall_s is the cluster's time, which this host's clock contradicts */
+    bool awaits_time;        /* of a tick: a leader may yet contradict wall_s, so nothing is deleted by it */
+    bool is_journal_stalled; /* likewise: the usage journal's disk does not respond */
+    bool is_clock_behind;    /* likewise: wall_s is the cluster's time, which this host's clock contradicts */
     uint64_t random[3];
     const struct router_parsed *parsed;
     struct router_encoded *encoded;

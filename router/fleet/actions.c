@@ -18,12 +18,13 @@ void router_actions_init(struct router_actions *actions)
 void router_actions_free(struct router_actions *actions)
 {
     mem_free(actions->items);
+    ARRAY_FREE(&actions->spendings);
     buf_free(&actions->payload);
 }
 
 void router_actions_clear(struct router_actions *actions)
 {
-    actions->count = 0;
+    actions->count = actions->spendings.count = 0;
     if (actions->payload.capacity > 1 << 20) {
         buf_free(&actions->payload); /* a burst's memory goes back */
         buf_init(&actions->payload, PAYLOAD_BYTES_MAX);

@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/crypto.h"
 #include "proto/proto.h"
@@ -82,11 +83,18 @@ struct router_action {
     struct store_job *job;       /* STORE: the performer's until STORED */
 };
 
+/* A request has spent from a budget: its client gets nothing more until the journal's file has that. */
+struct router_spending {
+    uint64_t request;
+    const void *purse;
+};
+
 struct router_actions {
     struct router_action *items;
     size_t count;
     size_t capacity;
     struct buf payload;
+    ARRAY(struct router_spending) spendings;
 };
 
 void router_actions_init(struct router_actions *actions);

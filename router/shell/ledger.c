@@ -15,7 +15,9 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/blocking.h"
 #include "router/accounting/wallet.h"
+#include "router/shell/ledger_writer.h"
 
 enum {
     TELL_US = 1000000,
@@ -34,7 +36,12 @@ struct undelivered {
 
 struct ledger {
     char *folder;
-    struct book *book;
+    struct book *book, *mapped;
+    struct ledger_writer *writer; /* from the one to the other */
+    struct blocking
+        *disk; /* for all else in the folder. While busy, it owns the sizes, `number` and the older ledger */
+    size_t page_bytes, page_bytes_wanted; /* of the file, for purses */
+    bool takes_place;
     int file;      /* -1: the book is only in memory */
     size_t number; /* of its file, from 1 */
     /* An older ledger that is being told; one after the other. */
@@ -167,6 +174,9 @@ static enum status map_book(int file, const char *path, struct book **out, bool 
         return error_set(error, STATUS_IO, "can't map %s: %s", path, strerror(errno));
     }
     *out = mapped;
+    struct book_head place;
+    const bool is_whole = (size_t)info.st_size >= USAGE_BYTES + wallet_page_bytes((*out)->purses);
+    ledger_writer_recover(*out, is_whole && locate(file, &place) && is_same_place(&(*out)->head, &place));
     return STATUS_OK;
 }
 
@@ -220,7 +230,8 @@ static enum status open_file(struct ledger *ledger, struct error *error)
         (void)set_aside(ledger, book);
         begin(book, &place);
     }
-    ledger->book = book;
+    ledger->mapped = book;
+    ledger->writer = ledger_writer_open(book, ledger->book, MAPPED_BYTES);
     ledger->file = file;
     return STATUS_OK;
 }
@@ -229,30 +240,44 @@ struct ledger *ledger_open(const char *folder)
 {
     struct ledger *ledger = mem_new(struct ledger);
     struct error error;
-    *ledger = (struct ledger){.folder = mem_strdup(folder), .file = -1, .has_older = true};
+    *ledger = (struct ledger){.folder = mem_strdup(folder), .file = -1, .has_older = true, .disk = blocking_open()};
+    ledger->book = (void *)mem_new_array(uint8_t, MAPPED_BYTES);
     if (open_file(ledger, &error) != STATUS_OK) {
         LOG_W("router", "usage_in_memory", "error=%s", log_quoted(error.text));
         const struct book_head nowhere = {0};
-        ledger->book = mem_alloc(MAPPED_BYTES);
         begin(ledger->book, &nowhere);
     }
+    ledger->page_bytes = wallet_page_bytes(ledger->book->purses);
     return ledger;
+}
+
+static void grow_file(void *context)
+{
+    struct ledger *ledger = context;
+    const size_t had = USAGE_BYTES + ledger->page_bytes, wanted = USAGE_BYTES + ledger->page_bytes_wanted;
+    const int failed = posix_fallocate(ledger->file, 0, (off_t)wanted);
+    if (failed != 0) {
+        LOG_W("router", "ledger_not_grown", "bytes=%zu error=%s", wanted, log_quoted(strerror(failed)));
+        return;
+    }
+    memset((uint8_t *)ledger->mapped + had, 0, wanted - had); /* an earlier ledger may have been here */
+    ledger->page_bytes = ledger->page_bytes_wanted;
 }
 
 static void grow(struct ledger *ledger, uint64_t now_us)
 {
     uint8_t *page = ledger->book->purses;
-    const size_t wanted = wallet_page_bytes_wanted(page);
-    if (wanted == wallet_page_bytes(page) || now_us < ledger->grow_us) {
-        return;
-    }
-    const int failed = ledger->file >= 0 ? posix_fallocate(ledger->file, 0, (off_t)(USAGE_BYTES + wanted)) : 0;
-    if (failed != 0) {
-        LOG_W("router", "ledger_not_grown", "bytes=%zu error=%s", USAGE_BYTES + wanted, log_quoted(strerror(failed)));
+    const size_t wanted = ledger->page_bytes_wanted = wallet_page_bytes_wanted(page);
+    if (ledger->file >= 0 && wanted > ledger->page_bytes && now_us >= ledger->grow_us) {
         ledger->grow_us = now_us + LOOK_US;
-        return;
+        if (!blocking_call(ledger->disk, grow_file, ledger)) {
+            return;
+        }
     }
-    wallet_page_grow(page);
+    if (wanted > wallet_page_bytes(page) && (ledger->file < 0 || wanted <= ledger->page_bytes)) {
+        wallet_page_grow(page);
+        ledger->grow_us = 0;
+    }
 }
 
 static void follow_delivery(struct undelivered *batch, const struct book *book, uint64_t now_us)
@@ -281,13 +306,21 @@ void ledger_tick(struct ledger *ledger, uint64_t now_us)
     } else if (now_us - ledger->open_us >= WRITTEN_US && head->written != head->open) {
         head->written = head->open;
     }
-    grow(ledger, now_us);
     follow_delivery(&ledger->undelivered[0], ledger->book, now_us);
+    if (blocking_is_busy(ledger->disk)) {
+        return;
+    }
     follow_delivery(&ledger->undelivered[1], ledger->older, now_us);
+    if (ledger->takes_place) {
+        ledger_take_place(ledger);
+    } else {
+        grow(ledger, now_us);
+    }
 }
 
-void ledger_take_place(struct ledger *ledger)
+static void exchange_names(void *context)
 {
+    struct ledger *ledger = context;
     if (ledger->file < 0 || ledger->number == 1) {
         return;
     }
@@ -299,6 +332,11 @@ void ledger_take_place(struct ledger *ledger)
     }
     mem_free(own);
     mem_free(first);
+}
+
+void ledger_take_place(struct ledger *ledger)
+{
+    ledger->takes_place = !blocking_call(ledger->disk, exchange_names, ledger);
 }
 
 static void close_older(struct ledger *ledger)
@@ -314,13 +352,14 @@ void ledger_close(struct ledger *ledger)
     if (ledger == NULL) {
         return;
     }
+    blocking_close(ledger->disk);
     if (ledger->file >= 0) {
         (void)book_seal(ledger->book); /* the machine may restart before the next process does */
-        (void)munmap(ledger->book, MAPPED_BYTES);
+        ledger_writer_close(ledger->writer);
+        (void)munmap(ledger->mapped, MAPPED_BYTES);
         close(ledger->file);
-    } else {
-        mem_free(ledger->book);
     }
+    mem_free(ledger->book);
     close_older(ledger);
     mem_free(ledger->folder);
     mem_free(ledger);
@@ -329,6 +368,18 @@ void ledger_close(struct ledger *ledger)
 struct book *ledger_book(struct ledger *ledger)
 {
     return ledger->book;
+}
+
+void ledger_note(struct ledger *ledger, const void *purse)
+{
+    if (ledger->writer != NULL) {
+        ledger_writer_note(ledger->writer, purse);
+    }
+}
+
+bool ledger_commit(struct ledger *ledger, bool all_purses)
+{
+    return ledger->writer == NULL || ledger_writer_commit(ledger->writer, all_purses);
 }
 
 bool ledger_is_kept(const struct ledger *ledger)
@@ -386,8 +437,9 @@ static void set_aside_left(struct ledger *ledger, size_t number)
 }
 
 /* The next one of the folder. One that has nothing to tell is removed. */
-static void open_older(struct ledger *ledger)
+static void open_older(void *context)
 {
+    struct ledger *ledger = context;
     for (size_t number = 2; number <= LEDGERS_MAX; number++) {
         set_aside_left(ledger, number);
     }
@@ -411,13 +463,15 @@ static void open_older(struct ledger *ledger)
 void ledger_tell_older(struct ledger *ledger, const char *router, uint64_t now_us, struct buf *out)
 {
     struct error error;
-    if (now_us < ledger->due_us) {
+    if (now_us < ledger->due_us || blocking_is_busy(ledger->disk)) {
         return;
     }
     ledger->due_us = now_us + TELL_US;
     if (ledger->older == NULL && (ledger->has_older || now_us - ledger->looked_us >= LOOK_US)) {
         ledger->looked_us = now_us;
-        open_older(ledger);
+        if (!blocking_call(ledger->disk, open_older, ledger)) {
+            return;
+        }
     }
     if (ledger->older != NULL &&
         book_report(ledger->older, book_next(ledger->older), router, out, &error) != STATUS_OK) {
@@ -426,18 +480,24 @@ void ledger_tell_older(struct ledger *ledger, const char *router, uint64_t now_u
     }
 }
 
+static void remove_older(void *context)
+{
+    struct ledger *ledger = context;
+    (void)unlink(ledger->older_path);
+    close_older(ledger);
+    ledger->has_older = true; /* there may be another one */
+}
+
 void ledger_older_taken(struct ledger *ledger, const struct proto_usage_taken *taken)
 {
-    struct book *older = ledger->older;
+    struct book *older = blocking_is_busy(ledger->disk) ? NULL : ledger->older; /* it is told again */
     if (older == NULL || !bytes_equal(taken->ledger, bytes_of(older->head.id, BOOK_ID_BYTES))) {
         return;
     }
     (void)book_taken(older, taken->number);
     if (book_next(older) == 0) {
         LOG_I("router", "older_ledger_told", "batches=%llu", (unsigned long long)taken->number);
-        (void)unlink(ledger->older_path);
-        close_older(ledger);
-        ledger->has_older = true; /* there may be another one */
+        (void)blocking_call(ledger->disk, remove_older, ledger);
     }
     ledger->due_us = 0;
 }

@@ -1,5 +1,5 @@
-/* router/shell/ledger: the file in which a router counts what is used, mapped into its memory: what was counted is there
- * when the process was killed a moment later, and nobody waits for a disk.
+/* router/shell/ledger: the file in which a router counts what is used, mapped into its memory: what was committed is there
+ * when the process is killed a moment later. Between opening and closing, no call waits long for a disk (base/os/blocking).
  *
  * `ledger` in the state folder is a book (router/accounting/book.h), of this process alone while it lives. A process that starts
  * beside it has `ledger.2` and so on, until ledger_take_place: then the two files change names. The next process goes on
@@ -26,6 +26,9 @@ void ledger_tick(struct ledger *ledger, uint64_t now_us);
 /* For how long the next batch, of this ledger or an older one, has waited for the log; 0: none does. */
 uint64_t ledger_undelivered_s(const struct ledger *ledger, uint64_t now_us);
 struct book *ledger_book(struct ledger *ledger);
+/* As ledger_writer_note and ledger_writer_commit. */
+void ledger_note(struct ledger *ledger, const void *purse);
+bool ledger_commit(struct ledger *ledger, bool all_purses);
 bool ledger_is_kept(const struct ledger *ledger); /* false: in memory */
 
 /* A usage_report of an older ledger, if there is one and its time has come; nothing is appended otherwise. */

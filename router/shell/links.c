@@ -14,6 +14,7 @@
 #include "proto/quarantine.h"
 #include "proto/relay.h"
 #include "router/shell/keeper.h"
+#include "router/shell/outbox.h"
 #include "router/shell/shell.h"
 
 enum { LINK_QUEUE_MAX = 8192, COORDINATOR_QUEUE_MAX = 64, COORDINATOR_ARENA_BYTES_MAX = 1 << 20, WARNING_BYTES = 320 };
@@ -332,6 +333,11 @@ void links_ask_coordinators(struct shell *shell)
     }
     router_warn(shell->router, warning, sizeof(warning));
     warn_of_files(shell, warning);
+    if (outbox_is_stalled(shell->outbox)) {
+        (void)snprintf(warning, sizeof(warning),
+                       "can't write its usage journal, and serves no request under a budget: the disk of its --state "
+                       "does not respond");
+    }
     struct proto_disk disk = shell->disk;
     store_report(shell->store, warning, sizeof(warning), &disk);
     warn_ahead(shell, warning);

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/options/opts.h"
+#include "base/os/log_queue.h"
 #include "base/os/terminal.h"
 #include "net/address.h"
 #include "net/service.h"
@@ -163,6 +164,7 @@ int main(int argc, char **argv)
         return exit_code;
     options.origin = (struct service_origin){&options_table, argc, argv};
     log_init((enum log_level)options.log_level, "router");
+    log_queue_start();
     static struct shell *shell; /* static: what a failed start leaves is the process's end to clear, and no leak */
     shell = mem_new(struct shell);
     const enum status status = shell_open(shell, &options, &error);

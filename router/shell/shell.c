@@ -17,6 +17,7 @@
 #include "base/os/host_memory.h"
 #include "net/address.h"
 #include "proto/capacity.h"
+#include "router/shell/outbox.h"
 
 enum {
     TICK_MS = 50,
@@ -34,39 +35,6 @@ static bool may_wait(const struct shell *shell, size_t index)
     const struct router_action *action = &shell->actions.items[index], *next = action + 1;
     return shell->is_busy || (index + 1 < shell->actions.count && next->target == action->target &&
                               (next->kind == ROUTER_STREAM_DATA || next->kind == ROUTER_STREAM_END));
-}
-
-static void perform_for_client(struct shell *shell, const struct router_action *action, struct bytes payload,
-                               bool data_may_wait)
-{
-    switch (action->kind) {
-    case ROUTER_TAKE_BODY:
-        http_take_body(shell->http, action->target, action->tenant);
-        break;
-    case ROUTER_TAKE_PIECE:
-        http_take_piece(shell->http, action->target);
-        break;
-    case ROUTER_ADD_HEADER:
-        http_add_header(shell->http, action->target, payload);
-        break;
-    case ROUTER_ANSWER:
-        http_answer(shell->http, action, payload);
-        break;
-    case ROUTER_STREAM_BEGIN:
-        http_stream_begin(shell->http, action);
-        break;
-    case ROUTER_STREAM_DATA:
-        http_stream_data(shell->http, action->target, payload, data_may_wait);
-        break;
-    case ROUTER_STREAM_END:
-        http_stream_end(shell->http, action->target);
-        break;
-    case ROUTER_ABORT:
-        http_abort(shell->http, action->target);
-        break;
-    default:
-        UNREACHABLE();
-    }
 }
 
 static void perform(struct shell *shell, const struct router_action *action, bool data_may_wait)
@@ -104,10 +72,9 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     case ROUTER_STREAM_DATA:
     case ROUTER_STREAM_END:
     case ROUTER_ABORT:
-        perform_for_client(shell, action, payload, data_may_wait);
-        break;
     case ROUTER_STORE:
-        store_ask(shell->store, action->job);
+    case ROUTER_ASK_LEADER:
+        outbox_perform(shell->outbox, action, payload, data_may_wait);
         break;
     case ROUTER_SPANS:
         tracer_take(shell->tracer, payload, action->spans);
@@ -120,9 +87,6 @@ static void perform(struct shell *shell, const struct router_action *action, boo
             keeper_keep(shell->keeper, payload);
         }
         recorder_follow(shell->recorder, router_view(shell->router));
-        break;
-    case ROUTER_ASK_LEADER:
-        links_ask_leader(shell, payload);
         break;
     }
 }
@@ -151,10 +115,14 @@ void shell_step(struct shell *shell, struct router_event *event)
     event->now_us = loop_now_us(&shell->loop);
     event->wall_s = coordinators_time_s(&shell->asking, event->wall_s, event->now_us);
     router_step(shell->router, event, &shell->actions);
+    outbox_note_step(shell->outbox);
     if (shell->performing) {
         return; /* whoever performs comes to what was just appended */
     }
     shell->performing = true;
+    if (event->kind == ROUTER_TICK) {
+        outbox_tick(shell->outbox);
+    }
     for (size_t i = 0; i < shell->actions.count; i++) {
         const struct router_action action = shell->actions.items[i]; /* performing may step, and move the list */
         perform(shell, &action, may_wait(shell, i));
@@ -322,6 +290,7 @@ static void tick_due(struct loop_timer *timer)
                                  .awaits_time = coordinators_await_time(&shell->asking, now_us)};
     const int64_t behind_s = (int64_t)(coordinators_time_s(&shell->asking, event.wall_s, now_us) - event.wall_s);
     event.is_clock_behind = behind_s > 0;
+    event.is_journal_stalled = outbox_is_stalled(shell->outbox);
     if (!event.awaits_time) {
         recorder_set_clock(shell->recorder, behind_s);
     }
@@ -492,6 +461,7 @@ static void open_core(struct shell *shell)
     };
     shell->router = router_new(&config);
     router_actions_init(&shell->actions);
+    shell->outbox = outbox_open(shell);
     map_init(&shell->links, LINKS_MAX);
     text_pool_init(&shell->texts, ((size_t)shell->options.turns_mib << 20) / 8 * 5);
     shell->words = words_open(shell);
@@ -589,6 +559,7 @@ void shell_close(struct shell *shell)
     bus_close(shell->bus);
     links_close(shell);
     loop_close(&shell->loop);
+    outbox_close(shell->outbox);
     router_actions_free(&shell->actions);
     router_free(shell->router);
     text_pool_free(&shell->texts);

@@ -93,6 +93,7 @@ struct shell {
     struct scrape *scrape;  /* NULL: the core has the page */
     struct router *router;
     struct router_actions actions;
+    struct outbox *outbox;
     uint64_t tick_us, tick_cpu_us; /* the last tick, and the loop's processor time then */
     bool is_busy;                  /* it worked for most of the time before that tick */
     struct loop_timer turn_end;    /* runs while a busy router gathers the lines of its log */

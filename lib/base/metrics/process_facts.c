@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/metrics/garbage.h"
+#include "base/os/log_queue.h"
 
 /* The second number of statm, in pages. */
 static double resident_bytes(void)
@@ -76,6 +77,10 @@ void process_facts(struct metrics *metrics, const char *version, const char *sta
     metric_add(cpu, more > 0 ? more : 0);
     metric_set(metrics_gauge(metrics, "process_resident_memory_bytes", "resident memory of the process", NULL, NULL),
                resident_bytes());
+    struct metric *dropped =
+        metrics_counter(metrics, "shoal_log_lines_dropped_total",
+                        "log lines that were lost because standard error was blocked or failed", NULL, NULL);
+    metric_add(dropped, (double)log_queue_dropped() - metric_value(dropped));
     tell_disk(metrics, state);
     garbage_tell(metrics);
 }

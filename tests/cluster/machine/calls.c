@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/log.h"
+#include "base/os/blocking.h"
 #include "tests/cluster/machine/os.h"
 #include "tests/cluster/machine/wrap.h"
 #include "tests/cluster/verdict.h"
@@ -232,4 +233,15 @@ WRAP(void, log_event, enum log_level level, const char *room, const char *event,
 WRAP(void, model_folder_protect, const char *path)
 {
     (void)path;
+}
+
+WRAP(void, log_queue_start, void)
+{
+}
+
+/* No simulated disk hangs. */
+WRAP(bool, blocking_call, struct blocking *blocking, void (*call)(void *context), void *context)
+{
+    call(context);
+    return true;
 }

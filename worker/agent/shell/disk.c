@@ -1,4 +1,4 @@
-/* worker/agent/shell/disk.c: the files that the agent must write before it starts an engine. While the disk is full or
+/* worker/agent/shell/disk.c: the files that the agent must write before it starts an engine. While the disk is full, frozen or
  * read-only, running engines serve on, none is started, and the node is unfit. The write is tried again every second. */
 #include <unistd.h>
 
@@ -6,6 +6,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/blocking.h"
 #include "base/utf8.h"
 #include "worker/agent/shell/shell.h"
 
@@ -22,6 +23,28 @@ static void note(struct shell *shell, struct error *kept, const struct error *er
     *kept = error != NULL ? *error : (struct error){0};
 }
 
+/* Removing a file that does not exist writes nothing, but waits for a frozen file system as a write would. */
+static void probe(void *context)
+{
+    const struct shell *shell = context;
+    const char *const folders[] = {shell->options.state, shell->options.models};
+    for (size_t i = 0; i < COUNT_OF(folders) && folders[i] != NULL; i++) {
+        char *path = file_join(folders[i], ".absent");
+        (void)unlink(path);
+        mem_free(path);
+    }
+}
+
+bool shell_disk_responds(struct shell *shell, struct error *error)
+{
+    shell->disk.prober = shell->disk.prober != NULL ? shell->disk.prober : blocking_open();
+    if (blocking_call(shell->disk.prober, probe, shell)) {
+        return true;
+    }
+    (void)error_set(error, STATUS_IO, "the disk of --state or --models is frozen, or does not respond");
+    return false;
+}
+
 void shell_persist(struct shell *shell)
 {
     struct buf text;
@@ -31,7 +54,9 @@ void shell_persist(struct shell *shell)
     CHECK(!text.overflow);
     char *path = file_join(shell->options.state, "agent.json");
     note(shell, &shell->disk.state,
-         file_write_atomic(path, buf_bytes(&text), 0600, &error) == STATUS_OK ? NULL : &error);
+         shell_disk_responds(shell, &error) && file_write_atomic(path, buf_bytes(&text), 0600, &error) == STATUS_OK
+             ? NULL
+             : &error);
     mem_free(path);
     buf_free(&text);
 }
@@ -39,7 +64,8 @@ void shell_persist(struct shell *shell)
 bool shell_write_in_models(struct shell *shell, const char *path, struct bytes data)
 {
     struct error error;
-    const bool is_written = file_make_dirs(shell->models, 0755, &error) == STATUS_OK &&
+    const bool is_written = shell_disk_responds(shell, &error) &&
+                            file_make_dirs(shell->models, 0755, &error) == STATUS_OK &&
                             file_write_atomic(path, data, 0600, &error) == STATUS_OK;
     if (!is_written) {
         note(shell, &shell->disk.models, &error);

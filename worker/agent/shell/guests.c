@@ -67,7 +67,7 @@ static enum status keep(struct shell *shell, const struct proto_assign *assign, 
         }
     }
     char *path = file_join(shell->options.state, "guests.json");
-    const enum status status = members_write(path, &members, error);
+    const enum status status = shell_disk_responds(shell, error) ? members_write(path, &members, error) : STATUS_IO;
     members_free(&members);
     if (status == STATUS_OK && shell->guests_path == NULL) {
         shell->guests_path = path;

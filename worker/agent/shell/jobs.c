@@ -108,6 +108,9 @@ bool shell_job_is_over(struct shell *shell, struct shell_engine *job)
  * whose name changes with the weights. */
 void shell_job_clean(struct shell *shell, const char *name)
 {
+    if (!shell_disk_responds(shell, NULL)) {
+        return;
+    }
     char *job = shell_job_folder(shell, name);
     struct file_names names = file_list(job);
     scope_close(job);

@@ -8,7 +8,6 @@
  * to a rotation. Without a journal, a long engine.log is cut to its end, as by logrotate's copytruncate.
  * Each step reads one bounded part, and none waits for the journal. */
 #include <fcntl.h>
-#include <poll.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,6 +19,7 @@
 #include "base/log_tail.h"
 #include "base/mem.h"
 #include "base/os/log_file.h"
+#include "base/os/log_queue.h"
 #include "base/utc.h"
 #include "proto/relay.h"
 #include "worker/agent/shell/shell.h"
@@ -129,7 +129,7 @@ static bool forward(const struct shell *shell, const char *job)
     struct buf out;
     (void)read_at(mark, 0, &was, sizeof(was));
     uint64_t at = was > log.end ? 0 : log.end - was > BACKLOG_BYTES_MAX ? log.end - BACKLOG_BYTES_MAX : was;
-    const bool has_room = poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, 0) > 0;
+    const bool has_room = log_queue_has_room();
     buf_init(&out, 3 * sizeof(data));
     for (struct bytes text = read_at(log, at, data, has_room ? sizeof(data) : 0);
          text.length > 0 && out.length < sizeof(data);) {
@@ -144,8 +144,10 @@ static bool forward(const struct shell *shell, const char *job)
         at > BACKLOG_BYTES_MAX && ftruncate(log.fd, 0) == 0) { /* a file system without holes */
         at = 0;
     }
-    const bool is_copied =
-        at != was && pwrite(mark.fd, &at, sizeof(at), 0) > 0 && file_write_all(STDERR_FILENO, buf_bytes(&out));
+    const bool is_copied = at != was && pwrite(mark.fd, &at, sizeof(at), 0) > 0;
+    if (is_copied) {
+        log_queue_write(buf_text(&out), out.length);
+    }
     buf_free(&out);
     close_file(mark);
     close_file(log);
@@ -178,6 +180,9 @@ void shell_logs_tick(struct shell *shell)
 
 void shell_logs_end_attempt(struct shell *shell, const char *job, const char *how)
 {
+    if (!shell_disk_responds(shell, NULL)) {
+        return;
+    }
     const struct job_file log = open_file(shell, job, "engine.log", O_RDWR | O_APPEND);
     uint8_t *data = mem_alloc(PREVIOUS_BYTES);
     struct bytes attempt = read_at(log, log.end - MIN_OF(log.end, (uint64_t)PREVIOUS_BYTES), data, PREVIOUS_BYTES);

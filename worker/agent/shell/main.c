@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/options/opts.h"
+#include "base/os/log_queue.h"
 #include "base/os/module.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
@@ -154,6 +155,7 @@ int main(int argc, char **argv)
         return exit_code;
     options.origin = (struct service_origin){&options_table, argc, argv};
     log_init((enum log_level)options.log_level, "worker");
+    log_queue_start();
     (void)file_raise_open_max();
     char *engine = module_program("shoal-engine"), *shoal = module_program("shoal"),
          *self = module_program("shoal-worker");

@@ -84,7 +84,7 @@ static enum status ask(struct shell *shell, const struct agent_engine *engine, s
     char needs[64];
     char *job = shell_job_folder(shell, slot->name), *log_path = file_join(job, "engine.log");
     agent_next_job(&shell->agent, engine, &next);
-    enum status status = file_make_dirs(job, 0700, error);
+    enum status status = shell_disk_responds(shell, error) ? file_make_dirs(job, 0700, error) : STATUS_IO;
     slot->needs_file = memfd_create("shoal-needs", MFD_CLOEXEC);
     if (status == STATUS_OK && slot->needs_file < 0) {
         status = error_set(error, STATUS_IO, "can't create a memory file");

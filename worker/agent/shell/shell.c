@@ -11,6 +11,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/blocking.h"
 #include "net/address.h"
 #include "proto/proto.h"
 
@@ -93,24 +94,29 @@ static void tick_due(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
     struct agent_actions actions = {0};
+    const bool can_write = shell_disk_responds(shell, NULL);
     shell_end_jobs(shell);
-    shell_watch_jobs(shell);
+    if (can_write) {
+        shell_logs_tick(shell);
+        shell_watch_jobs(shell);
+    }
     shell_poll_adopted(shell); /* may start engines: the time of the tick is read behind it */
     uint64_t now_us = loop_now_us(&shell->loop);
     agent_tick(&shell->agent, now_us, &actions);
     shell_perform(shell, &actions);
     shell_pools_sweep(shell);
     shell_weights_tick(shell);
-    shell_surveys_tick(shell);
-    shell_supply_tick(shell);
     shell_give_tick(shell);
-    shell_examine_tick(shell);
-    shell_disk_tick(shell);
-    shell_devices_tick(shell);
-    shell_programs_tick(shell);
+    if (can_write) {
+        shell_surveys_tick(shell);
+        shell_supply_tick(shell);
+        shell_examine_tick(shell);
+        shell_disk_tick(shell);
+        shell_devices_tick(shell);
+        shell_programs_tick(shell);
+    }
     tell_manager(shell);
     shell_reckon_tick(shell);
-    shell_logs_tick(shell);
     if (shell->drain_end_us != 0 && !shell->stopping) {
         watch_drain(shell, now_us);
     }
@@ -328,5 +334,6 @@ void shell_close(struct shell *shell)
     members_free(&shell->members);
     crypto_wipe(&shell->identity, sizeof(shell->identity));
     shell_close_engine_keys(shell);
+    blocking_close(shell->disk.prober);
     close(shell->lock);
 }

@@ -126,6 +126,7 @@ struct shell_examination {
 /* Why the last write to the state folder, and to that of the models, has failed; STATUS_OK: it has not. */
 struct shell_disk {
     struct error state, models;
+    struct blocking *prober;
     uint64_t tried_us;
     bool has_failed; /* at some time: the checks have a row for it */
 };
@@ -423,6 +424,8 @@ void shell_persist(struct shell *shell);
 bool shell_write_in_models(struct shell *shell, const char *path, struct bytes data);
 bool shell_probe_models(struct shell *shell); /* whether their folder can be written */
 void shell_disk_tick(struct shell *shell);
+/* False: a write would block the loop, and with it the heartbeats. `error` may be NULL. */
+bool shell_disk_responds(struct shell *shell, struct error *error);
 void shell_disk_tell(const struct shell *shell, struct proto_check *checks, struct proto_inventory *inventory);
 
 #endif

@@ -291,7 +291,8 @@ static void mark_here(struct shell *shell, const char *id, const char *opens)
     const size_t length = hub_supply_folder_length(opens);
     char *path = place_of(shell, id, ".here");
     note_list(&shell->models_here, &shell->models_missing, id);
-    if (file_write_atomic(path, bytes_of(opens, length), 0600, NULL) != STATUS_OK) {
+    if (!shell_disk_responds(shell, NULL) ||
+        file_write_atomic(path, bytes_of(opens, length), 0600, NULL) != STATUS_OK) {
         LOG_D("agent", "mark_unwritable", "path=%s", log_quoted(path)); /* the next agent will look again */
     }
     mem_free(path);

@@ -14,6 +14,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/os/blocking.h"
 #include "worker/engine/threads/pool.h"
 
 /* Before the first get: a thread that wakes up, and copies. With the figures of a network's link, what computes within
@@ -47,6 +48,8 @@ struct tier {
     struct slot *slots;
     uint32_t slots_count;
     struct pool_thread *thread;
+    struct blocking *disk;        /* does a put's copy to a file, */
+    uint32_t put_block, put_slot; /* from and to there */
     pthread_mutex_t mutex;
     pthread_cond_t changed;
     struct list used; /* the least recently used first; free ones before them */
@@ -155,6 +158,7 @@ static void free_tier(struct tier *tier)
     if (tier->slots != NULL)
         mem_free(tier->slots[0].checksums);
     mem_free(tier->slots);
+    blocking_close(tier->disk);
     map_free(&tier->by_hash);
     pthread_mutex_destroy(&tier->mutex);
     pthread_cond_destroy(&tier->changed);
@@ -169,6 +173,7 @@ enum status tier_open(const struct tier_config *config, struct tier **out, struc
                          (unsigned long long)(config->bytes >> 20));
     struct tier *tier = mem_new(struct tier);
     tier->config = *config;
+    tier->disk = blocking_open();
     tier->units = config->pool->layers * config->pool->kv_heads;
     tier->slots_count = (uint32_t)slots;
     tier->link = FILE_GUESS;
@@ -208,6 +213,7 @@ void tier_close(struct tier *tier)
     pthread_cond_signal(&tier->changed);
     pthread_mutex_unlock(&tier->mutex);
     pool_thread_join(tier->thread);
+    blocking_finish(tier->disk);
     LIST_FOR_EACH (node, &tier->jobs)
         free_job(LIST_ENTRY(node, struct job, node));
     LIST_FOR_EACH (node, &tier->done)
@@ -270,6 +276,13 @@ void tier_step(struct tier *tier)
     pthread_mutex_unlock(&tier->mutex);
 }
 
+static void copy_block(void *context)
+{
+    const struct tier *tier = context;
+    memcpy(slot_bytes(tier, tier->put_slot), kvpool_block(tier->config.pool, tier->put_block),
+           tier->config.pool->block_bytes);
+}
+
 static bool put(struct tier *tier, const uint8_t hash[KVPOOL_HASH_BYTES], uint32_t block)
 {
     const struct kvpool *pool = tier->config.pool;
@@ -280,20 +293,25 @@ static bool put(struct tier *tier, const uint8_t hash[KVPOOL_HASH_BYTES], uint32
         return true;
     }
     struct list *node = list_first(&tier->used);
-    if (node == NULL || tier->bytes_left < pool->block_bytes || !kvpool_sealed(pool, block, sealed, NULL) ||
-        memcmp(sealed, hash, sizeof(sealed)) != 0) {
+    if (node == NULL || blocking_is_busy(tier->disk) || tier->bytes_left < pool->block_bytes ||
+        !kvpool_sealed(pool, block, sealed, NULL) || memcmp(sealed, hash, sizeof(sealed)) != 0) {
         tier->counters.passed_over++;
         return false;
     }
     struct slot *slot = LIST_ENTRY(node, struct slot, node);
     if (slot->taken)
         forget(tier, slot);
+    tier->put_block = block;
+    tier->put_slot = slot_number(tier, slot);
+    if (tier->config.path == NULL)
+        copy_block(tier);
+    else if (!blocking_call(tier->disk, copy_block, tier)) /* the slot stays free, whatever arrives in it */
+        return false;
     memcpy(slot->hash, hash, sizeof(slot->hash));
     if (map_put(&tier->by_hash, bytes_of(slot->hash, sizeof(slot->hash)), slot) != STATUS_OK)
         return false;
     slot->taken = true;
     memcpy(slot->checksums, kvpool_checksums(pool, block), tier->units * sizeof(*slot->checksums));
-    memcpy(slot_bytes(tier, slot_number(tier, slot)), kvpool_unit(pool, block, 0, 0), pool->block_bytes);
     touch(tier, slot);
     tier->bytes_left -= pool->block_bytes;
     tier->counters.put++;

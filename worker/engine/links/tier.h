@@ -4,8 +4,9 @@
  *   the pool evicts a block ──tier_put──▶ a slot of the file (the least recently used one goes)
  *   a stream's chain goes on there ──tier_begin──▶ the tier's thread copies and verifies ──tier_receive──▶ engine
  *
- * A put is a copy on the thread that computes, before the block's memory is used again; only so many bytes are taken
- * per step (tier_step) that steps hardly notice. A get is the thread's work, as a pull is the link thread's: no step
+ * A put is a copy that the step waits for, before the block's memory is used again; only so many bytes are taken
+ * per step (tier_step) that steps hardly notice, and none while the disk hangs.
+ * A get is the thread's work, as a pull is the link thread's: no step
  * waits. Each block comes with the checksums of its seal, and what does not fit them any more is not given back.
  * Whether getting is cheaper than computing is sched/engine/pull's question, with the figures of this file.
  *

@@ -12,6 +12,7 @@
 #include "base/crypto.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/os/log_queue.h"
 #include "grammar/maker.h"
 #include "net/bus/bus_feed.h"
 #include "net/child.h"
@@ -307,8 +308,12 @@ static void on_line(void *context, struct bytes line)
     if (foreign->shell->peers != NULL && foreign->target.kind->read_lost_peer(line, &address, &why)) {
         peers_lose(&foreign->peers, address, why, now_us(foreign));
     }
-    fprintf(stderr, QUOTATION_OF_ENGINE "%.*s\n", foreign->target.kind->name, (int)line.length,
-            (const char *)line.data);
+    struct buf quoted;
+    buf_init(&quoted, LOG_QUEUE_BYTES);
+    buf_printf(&quoted, QUOTATION_OF_ENGINE "%.*s\n", foreign->target.kind->name, (int)line.length,
+               (const char *)line.data);
+    log_queue_write(buf_text(&quoted), quoted.length);
+    buf_free(&quoted);
 }
 
 static void on_exited(void *context, int exit_status, int signal_number)

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/options/opts.h"
+#include "base/os/log_queue.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
 #include "proto/settings.h"
@@ -208,6 +209,7 @@ int main(int argc, char **argv)
     }
     options.origin = (struct service_origin){&options_table, argc, argv};
     log_init((enum log_level)options.log_level, "engine");
+    log_queue_start();
     (void)file_raise_open_max();
     if (options.needs != NULL)
         return needs_write(&options);

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
+#include "base/os/blocking.h"
 #include "worker/engine/shell/foreign.h"
 #include "worker/engine/threads/timeline.h"
 
@@ -43,13 +44,28 @@ static const char *endpoint_of(const struct shell *shell)
     return shell->server != NULL ? bus_server_endpoint(shell->server) : "";
 }
 
+static void save_job_file(void *context)
+{
+    struct shell *shell = context;
+    struct error error = {0};
+    char *path = file_join(shell->options.job, "engine.json");
+    if (file_write_atomic(path, buf_bytes(&shell->job_file), 0600, &error) != STATUS_OK)
+        LOG_W("engine", "job_file_unwritable", "detail=%s", log_quoted(error.text));
+    mem_free(path);
+    buf_free(&shell->job_file);
+}
+
 /* <job>/engine.json: who runs this job, for the agent's successor and for people. */
-static void write_job_file(const struct shell *shell)
+static void write_job_file(struct shell *shell)
 {
     if (shell->options.job == NULL)
         return;
+    shell->disk = shell->disk != NULL ? shell->disk : blocking_open();
+    if (shell->streams.count == 0) /* no stream waits meanwhile */
+        blocking_finish(shell->disk);
+    if (blocking_is_busy(shell->disk))
+        return;
     struct buf text;
-    struct error error = {0};
     buf_init(&text, 64 << 10);
     struct json_writer json = json_writer_of(&text, JSON_SPACED);
     json_begin_object(&json, NULL);
@@ -66,11 +82,8 @@ static void write_job_file(const struct shell *shell)
     json_add_text(&json, "reason", shell->reason);
     json_end(&json);
     buf_append_u8(&text, '\n');
-    char *path = file_join(shell->options.job, "engine.json");
-    if (file_write_atomic(path, buf_bytes(&text), 0600, &error) != STATUS_OK)
-        LOG_W("engine", "job_file_unwritable", "detail=%s", log_quoted(error.text));
-    mem_free(path);
-    buf_free(&text);
+    shell->job_file = text;
+    (void)blocking_call(shell->disk, save_job_file, shell);
 }
 
 /* For the agent, which judges who hangs. */
@@ -649,6 +662,7 @@ int shell_run(struct shell *shell)
 
 void shell_close(struct shell *shell)
 {
+    blocking_close(shell->disk);
     shell_finish_binds(shell);
     if (shell->runner_over ||
         shell->kind != NULL) /* else its thread is stuck, or computes for nobody: it ends with the process */

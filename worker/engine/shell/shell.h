@@ -91,6 +91,8 @@ struct shell_done {
 
 struct shell {
     struct shell_options options;
+    struct blocking *disk; /* writes job_file */
+    struct buf job_file;
     const struct kind *kind;   /* of the foreign server that computes; NULL: our own engine does */
     struct onnx_settings onnx; /* library NULL: that engine has its own kernels */
     struct identity identity;

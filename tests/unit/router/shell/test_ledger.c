@@ -56,6 +56,8 @@ static void count_and_die(const struct place *place)
         count(ledger, 4);
         (void)book_seal(ledger_book(ledger));
         count(ledger, 3);
+        while (!ledger_commit(ledger, false)) {
+        }
         (void)raise(SIGKILL);
     }
     int how;
@@ -78,6 +80,32 @@ static void the_next_process_goes_on_exactly(void **state)
     assert_int_equal(book->batches[1].rows[0].requests, 4);
     assert_int_equal(book->batches[2].rows[0].requests, 3);
     ledger_close(ledger);
+}
+
+/* Every commit adds one to each row, so rows that differ show half a commit. */
+static void a_kill_leaves_whole_commits(void **state)
+{
+    const struct place *place = *state;
+    for (unsigned round = 0; round < 60; round++) {
+        const pid_t child = fork();
+        struct ledger *ledger = child == 0 || waitpid(child, NULL, 0) == child ? ledger_open(place->folder) : NULL;
+        struct book_batch *batch = book_open_batch(ledger_book(ledger));
+        while (child == 0 && book_add(ledger_book(ledger), &(struct book_whose){.hour = 5}, BOOK_ROWS) != NULL) {
+        }
+        for (unsigned commits = 0; child == 0; commits++) {
+            for (size_t i = 0; i < BOOK_ROWS; i++) {
+                book_row_add(&batch->rows[i], &(struct book_row){.requests = 1, .input_tokens = 1, .amount = 1});
+            }
+            while (!ledger_commit(ledger, false)) {
+            }
+            if (commits == 0) {
+                (void)ualarm(500 + 7 * round, 0);
+            }
+        }
+        assert_true(batch->rows[0].requests > 0);
+        assert_int_equal(batch->rows[0].requests, batch->rows[BOOK_ROWS - 1].amount);
+        ledger_close(ledger);
+    }
 }
 
 static void each_process_has_its_own(void **state)
@@ -166,6 +194,8 @@ static uint64_t told_after_power_failure(const struct place *place, uint64_t ope
         count(ledger, 3);
         ledger_tick(ledger, 1 + open_us);
         book_open_batch(ledger_book(ledger))->rows_count++; /* of a row that has not reached the disk */
+        while (!ledger_commit(ledger, false)) {
+        }
         (void)raise(SIGKILL);
     }
     assert_int_equal(waitpid(child, NULL, 0), child);
@@ -234,8 +264,10 @@ static void the_purses_of_an_older_release_go_on(void **state)
         uint64_t spent, tops[2][3], top;
     } former = {{7, 24 * 40}, "tenant/t", PURSE_DAY, 40, 30, {{7, 1, 60}, {7, 2, 100}}, 2};
     struct ledger *ledger = ledger_open(place->folder);
-    memcpy(ledger_book(ledger)->former_purses, &former, sizeof(former));
     ledger_close(ledger);
+    FILE *file = fopen(place->path, "r+");
+    assert_true(file != NULL && fseek(file, offsetof(struct book, former_purses), SEEK_SET) == 0);
+    assert_true(fwrite(&former, sizeof(former), 1, file) == 1 && fclose(file) == 0);
     assert_int_equal(truncate(place->path, offsetof(struct book, purses)), 0);
     for (uint64_t held = 70; held >= 60; held -= 10) { /* they are moved once */
         struct wallet wallet;
@@ -281,6 +313,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(the_next_process_goes_on_exactly, make_place, remove_place),
         cmocka_unit_test_setup_teardown(each_process_has_its_own, make_place, remove_place),
+        cmocka_unit_test_setup_teardown(a_kill_leaves_whole_commits, make_place, remove_place),
         cmocka_unit_test_setup_teardown(a_successor_leaves_its_ledger_to_the_next_process, make_place, remove_place),
         cmocka_unit_test_setup_teardown(what_a_process_beside_this_one_left_is_told, make_place, remove_place),
         cmocka_unit_test_setup_teardown(usage_of_a_long_outage_survives_a_reboot, make_place, remove_place),
