@@ -550,6 +550,13 @@ static void withdraw(const struct fsm_rollout *rollout, struct control_command *
         .name = bytes_of_text(rollout->name), .version = rollout->version, .reason = bytes_of_text(command->reason)};
 }
 
+/* A broken host spoils nearly every answer, and a lone canary has no sibling to show that by probes. */
+static bool is_all_nonsense(const struct fsm_result *result)
+{
+    const uint32_t *counts = result->live[SIDE_CANDIDATE];
+    return counts[0] > 0 && counts[1 + SIGNAL_EMPTY] + counts[1 + SIGNAL_LOOP] >= counts[0] - counts[0] / 10;
+}
+
 /* A version that fails a gate gets one more try if something speaks against a new replica's host. True: that begins now. */
 static bool try_elsewhere(struct control *control, const struct judge *judge, struct control_commands *commands)
 {
@@ -563,9 +570,10 @@ static bool try_elsewhere(struct control *control, const struct judge *judge, st
         const struct fsm_replica *replica = replicas.items[i];
         const struct control_node *node = control_node(control, fsm_replica_node(replica));
         const bool may_move = node != NULL && replica->url[0] == '\0' && !replica->verdict.is_pardoned;
-        if (may_move && replica->version == judge->rollout->version &&
-            (node->fault != PLACE_SOUND || replica->life.exits > 0 ||
-             control_suspicion_of(control, replica).sickness != SICKNESS_NONE)) {
+        const bool is_suspect = replica->life.exits > 0 ||
+                                control_suspicion_of(control, replica).sickness != SICKNESS_NONE ||
+                                (is_all_nonsense(&judge->result) && count_replicas(judge).ready == 1);
+        if (may_move && replica->version == judge->rollout->version && (is_suspect || node->fault != PLACE_SOUND)) {
             trial->retried_version = replica->version;
             memcpy(trial->signal, judge->result.signal, sizeof(trial->signal));
             memcpy(trial->node, node->name, sizeof(trial->node));
