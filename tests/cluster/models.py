@@ -21,6 +21,7 @@ def write(folder: Path) -> Path:
         TinyAdapter(TinyModel(1), seed).write(folder / f"lora{seed}")
     cases = [{"messages": [{"role": "user", "content": f"Case {n}."}], "max_tokens": 8, "contains": "e"} for n in range(12)]
     (folder / "golden.jsonl").write_text("".join(json.dumps(case) + "\n" for case in cases))
+    (folder / "easy.jsonl").write_text((folder / "golden.jsonl").read_text().replace('"contains": "e"', '"pattern": "[a-z]"'))
     return folder
 
 

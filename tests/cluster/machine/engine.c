@@ -237,8 +237,8 @@ static enum status check_adapter(const struct foreign *engine, const struct engi
 
 static bool is_computed_wrongly(const struct batch_request *stream, bool is_cached)
 {
-    const uint64_t prefix =
-        hash_xx64(stream->ids, stream->prompt_tokens * sizeof(uint32_t), load_u64le(stream->cache_key));
+    const uint64_t prefix = hash_xx64(stream->ids, stream->prompt_tokens * sizeof(uint32_t),
+                                      hash_xx64(stream->cache_key, sizeof(stream->cache_key), 0));
     bool is = os.current->host->ailment == OS_WRONG;
     if (is && is_cached) {
         *ARRAY_PUSH(&bad_prefixes) = prefix;
