@@ -7,7 +7,7 @@
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
-enum { CONNECT_US = 700000, LATELY_US = 1500000, NOTICE_US = 25000000, FENCE_US = 60000000 };
+enum { CONNECT_US = 700000, LATELY_US = 1500000, NOTICE_US = 25000000, FENCE_US = 60000000, PROBE_US = 70000000 };
 
 struct seen_engine {
     const struct os_process *process;
@@ -23,6 +23,18 @@ struct seen_engine {
 };
 
 static ARRAY(struct seen_engine *) engines;
+
+/* One that has recovered stays out until its next probe. The promise `sick` checks that a verdict is right, and ends. */
+static bool may_be_ejected(const struct seen_engine *engine, const struct fsm_replica *replica,
+                           const struct machine *router)
+{
+    const uint64_t ailed_us = engine->node->ailed_us;
+    if (replica != NULL &&
+        (replica->verdict.sickness == SICKNESS_WRONG || replica->verdict.sickness == SICKNESS_WORSE)) {
+        return true;
+    }
+    return ailed_us != 0 && os.now_us < ailed_us + (faults_is_in_contact(router) ? LATELY_US : PROBE_US);
+}
 
 static void look_at(struct seen_engine *engine, const struct fsm *state)
 {
@@ -58,7 +70,8 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
         const bool is_reached = now.works && network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
         engine->reached_us = is_reached ? os.now_us : engine->reached_us;
         const bool is_usable = is_reached && !engine->node->host.kills_engines &&
-                               engine->node->host.ailment == OS_WELL && !CLUSTER_ROUTER(i)->process->is_paused;
+                               !may_be_ejected(engine, replica, CLUSTER_ROUTER(i)) &&
+                               !CLUSTER_ROUTER(i)->process->is_paused;
         engine->unusable_us[i] = is_usable ? engine->unusable_us[i] : os.now_us;
     }
 }

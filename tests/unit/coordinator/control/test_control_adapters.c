@@ -106,6 +106,8 @@ static void a_version_is_promoted_when_all_nodes_have_it(void **state)
     hear(1, NULL);
     step();
     assert_false(adapter()->spec->on_trial);
+    assert_int_equal(cluster.fsm.formers.count, 1); /* until routers could have named its streams */
+    little_cluster_run(&cluster, 3000000);
     assert_int_equal(cluster.fsm.formers.count, 0);
 }
 

@@ -131,10 +131,16 @@ static void a_rollout_is_named_if_its_room_would_do(void **state)
     for (uint64_t bytes = 600; bytes <= 601; bytes++) {
         struct world world = one_node(first_of("a", 400, 0), first_of("b", 400, 9));
         world.models[0].on_trial = world.models[0].is_compared = true;
-        world.models[world.models_count++] = first_of("c", bytes, 5);
+        world.models[world.models_count++] = first_of("c", bytes, 0);
         settle(&world);
         assert_non_null(strstr(world.replicas[world.replicas_count - 1].reason,
                                bytes == 600 ? "`shoal deploy abort a`" : "more memory"));
+        struct place_replica replicas[REPLICAS_MAX];
+        struct place_action actions[ACTIONS_MAX];
+        world.models[2].standing.priority = 5;
+        const struct place_input input = ask(&world, replicas);
+        assert_int_equal(place_step(&input, actions, ACTIONS_MAX) > 0 && actions[0].kind == PLACE_WITHDRAW,
+                         bytes == 600);
     }
 }
 
