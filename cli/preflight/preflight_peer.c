@@ -158,7 +158,7 @@ enum status preflight_serve(const char *address, const char *devices, struct err
     if (status != STATUS_OK)
         return error_set(error, status, "libsodium can't be initialised");
     if (!interface_of(address, interface, sizeof(interface)))
-        return error_set(error, STATUS_INVALID, "--serve needs an IPv4 address of this machine, not \"%s\"", address);
+        return error_set(error, STATUS_INVALID, "--serve needs an IP address of this machine, not \"%s\"", address);
     crypto_random(token, sizeof(token));
     crypto_hex(code, token, sizeof(token));
     status = open_talk(&talk, address, interface, token, error);
@@ -262,7 +262,7 @@ static void measure_fabric(struct talk *talk, const char *devices, struct prefli
 static enum status read_peer(const char *peer, struct preflight_link *found, uint16_t *port, uint8_t *token,
                              struct error *error)
 {
-    const char *colon = strchr(peer, ':'), *slash = strchr(peer, '/');
+    const char *colon = strrchr(peer, ':'), *slash = strchr(peer, '/');
     char *end = NULL;
     unsigned long number = colon != NULL ? strtoul(colon + 1, &end, 10) : 0;
     if (colon == NULL || slash == NULL || end != slash || number == 0 || number > UINT16_MAX ||

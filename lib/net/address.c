@@ -9,6 +9,9 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "base/bytes.h"
+#include "net/interface.h"
+
 enum status address_read(const char *option, const char *text, struct address *out, struct error *error)
 {
     struct address read = {0};
@@ -32,25 +35,46 @@ enum status address_read(const char *option, const char *text, struct address *o
     return STATUS_OK;
 }
 
+const char *address_write(const char *host, unsigned port, char out[ADDRESS_TEXT_MAX])
+{
+    (void)snprintf(out, ADDRESS_TEXT_MAX, strchr(host, ':') != NULL ? "[%.255s]:%u" : "%.255s:%u", host, port);
+    return out;
+}
+
+bool address_is_loopback(const char *number)
+{
+    return strncmp(number, "127.", 4) == 0 || strcmp(number, "::1") == 0;
+}
+
+bool address_is_local_alias(const char *host, const char *number)
+{
+    return (strcmp(number, "127.0.1.1") == 0 || strcmp(number, "127.0.0.1") == 0) && !address_is_loopback(host) &&
+           strstr(host, "localhost") == NULL && if_nametoindex(host) == 0;
+}
+
 enum status address_resolve(const char *host, char *out, size_t out_size, struct error *error)
 {
-    struct in_addr number;
-    const struct addrinfo hints = {.ai_family = AF_INET, .ai_socktype = SOCK_STREAM};
+    char bare[ADDRESS_HOST_MAX + 1];
     struct addrinfo *found = NULL;
-    if (strcmp(host, "*") == 0 || inet_pton(AF_INET, host, &number) == 1 || if_nametoindex(host) != 0) {
-        (void)snprintf(out, out_size, "%s", host);
+    (void)bytes_to_text(bare, sizeof(bare), bytes_trim(bytes_of_text(strcmp(host, "*") == 0 ? "0.0.0.0" : host), "[]"));
+    if (inet_pton(AF_INET, bare, &(struct in_addr){0}) == 1) {
+        (void)snprintf(out, out_size, "%s", bare);
         return STATUS_OK;
     }
-    const int problem = getaddrinfo(host, NULL, &hints, &found);
-    if (problem != 0) {
+    if (if_nametoindex(bare) != 0) {
+        return interface_address(bare, AF_INET, out, out_size) || interface_address(bare, AF_INET6, out, out_size)
+                   ? STATUS_OK
+                   : error_set(error, STATUS_NOT_FOUND, "the interface %s has no address", host);
+    }
+    int problem = getaddrinfo(bare, NULL, &(struct addrinfo){.ai_family = AF_INET}, &found);
+    if (problem != 0 && getaddrinfo(bare, NULL, &(struct addrinfo){.ai_family = AF_INET6}, &found) != 0) {
         return error_set(error, STATUS_NOT_FOUND, "%s can't be resolved: %s", host, gai_strerror(problem));
     }
-    struct sockaddr_in address;
-    memcpy(&address, found->ai_addr, sizeof(address));
+    problem = getnameinfo(found->ai_addr, found->ai_addrlen, out, (socklen_t)out_size, NULL, 0, NI_NUMERICHOST);
     freeaddrinfo(found);
-    return inet_ntop(AF_INET, &address.sin_addr, out, (socklen_t)out_size) != NULL
+    return problem == 0 && strchr(out, '%') == NULL
                ? STATUS_OK
-               : error_set(error, STATUS_LIMIT, "%s has an address that is too long", host);
+               : error_set(error, STATUS_INVALID, "%s is link-local, which other hosts can't use", host);
 }
 
 enum status address_resolve_endpoint(const char *endpoint, char *out, size_t out_size, struct error *error)
@@ -58,7 +82,7 @@ enum status address_resolve_endpoint(const char *endpoint, char *out, size_t out
     static const char scheme[] = "tcp://";
     const size_t scheme_length = sizeof(scheme) - 1;
     const char *colon = strrchr(endpoint, ':');
-    char host[ADDRESS_HOST_MAX + 1], number[INET_ADDRSTRLEN];
+    char host[ADDRESS_HOST_MAX + 1], number[INET6_ADDRSTRLEN];
     if (strncmp(endpoint, scheme, scheme_length) != 0 || colon < endpoint + scheme_length ||
         (size_t)(colon - endpoint) - scheme_length > ADDRESS_HOST_MAX) {
         (void)snprintf(out, out_size, "%s", endpoint); /* whoever listens says what is wrong with it */
@@ -68,7 +92,7 @@ enum status address_resolve_endpoint(const char *endpoint, char *out, size_t out
                    endpoint + scheme_length);
     const enum status status = address_resolve(host, number, sizeof(number), error);
     if (status == STATUS_OK) {
-        (void)snprintf(out, out_size, "%s%s%s", scheme, number, colon);
+        (void)snprintf(out, out_size, strchr(number, ':') != NULL ? "%s[%s]%s" : "%s%s%s", scheme, number, colon);
     }
     return status;
 }

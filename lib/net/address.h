@@ -5,6 +5,7 @@
 #ifndef SHOAL_NET_ADDRESS_H
 #define SHOAL_NET_ADDRESS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -19,7 +20,13 @@ struct address {
 
 /* "HOST:PORT" or "[V6]:PORT". The error names the option. */
 MUST_CHECK enum status address_read(const char *option, const char *text, struct address *out, struct error *error);
-/* The IPv4 address of a name, as text. Numbers, interfaces (eth0), and "*" for all of these stay. */
+/* Writes such a text, and returns `out`. */
+const char *address_write(const char *host, unsigned port, char out[ADDRESS_TEXT_MAX]);
+/* Of a numeric address. */
+bool address_is_loopback(const char *number);
+/* Whether a name other than localhost has resolved to loopback, as a machine's own name does in Debian's /etc/hosts. */
+bool address_is_local_alias(const char *host, const char *number);
+/* The numeric address of a name or an interface (eth0): IPv4 if it has one, otherwise IPv6. "*" is 0.0.0.0. */
 MUST_CHECK enum status address_resolve(const char *host, char *out, size_t out_size, struct error *error);
 /* The same of an endpoint, tcp://HOST:PORT, for a socket that listens there. */
 MUST_CHECK enum status address_resolve_endpoint(const char *endpoint, char *out, size_t out_size, struct error *error);

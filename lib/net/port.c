@@ -14,7 +14,9 @@ enum port_state port_look_at(const char *address, int64_t port)
 {
     if (port < 1 || port > PORT_LAST)
         return PORT_TAKEN;
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), yes = 1;
+    struct sockaddr_in6 name6 = {.sin6_family = AF_INET6, .sin6_port = htons((uint16_t)port)};
+    const bool is_v6 = inet_pton(AF_INET6, address, &name6.sin6_addr) == 1;
+    const int fd = socket(is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), yes = 1;
     if (fd < 0)
         return PORT_TAKEN;
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes));
@@ -22,7 +24,9 @@ enum port_state port_look_at(const char *address, int64_t port)
     if (inet_pton(AF_INET, address, &name.sin_addr) != 1)
         name.sin_addr.s_addr = htonl(INADDR_ANY);
     enum port_state state = PORT_FREE;
-    if (bind(fd, (struct sockaddr *)&name, sizeof(name)) != 0 || listen(fd, 1) != 0)
+    const int bound =
+        is_v6 ? bind(fd, (struct sockaddr *)&name6, sizeof(name6)) : bind(fd, (struct sockaddr *)&name, sizeof(name));
+    if (bound != 0 || listen(fd, 1) != 0)
         state = errno == EACCES ? PORT_DENIED : PORT_TAKEN;
     close(fd);
     return state;

@@ -11,7 +11,7 @@
 
 enum port_state { PORT_FREE, PORT_TAKEN, PORT_DENIED /* a port below 1024 is root's */ };
 
-/* At that numeric IPv4 address; at all of this machine's where it is something else. */
+/* At that numeric address; at all of this machine's where it is something else. */
 enum port_state port_look_at(const char *address, int64_t port);
 
 struct port_range {

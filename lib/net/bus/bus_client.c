@@ -12,13 +12,18 @@
  *
  * bus_client_close leads from everywhere to CLOSED. The wait doubles from WAIT_FIRST_MS to WAIT_MAX_MS and starts anew
  * with every success. While many clients fail, they wait longer and at random, so that together they make about one attempt
- * every ATTEMPT_GAP_MS. */
+ * every ATTEMPT_GAP_MS.
+ *
+ * ZeroMQ resolves a name in one address family, and is silent if that fails. So until a name has been reached, an attempt
+ * that times out is followed by one in the other family. */
+#include <netinet/in.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "net/bus/bus_internal.h"
+#include "net/interface.h"
 
 enum {
     ATTEMPT_MS = 4000,
@@ -48,6 +53,7 @@ struct bus_client {
     unsigned unheard; /* beats of ours since we heard it */
     bool refused;     /* the last attempt was, for our key */
     bool refused_logged;
+    bool by_ipv6, prefers_ipv6, knows_family;
     struct list link; /* in bus->clients */
     char endpoint[ENDPOINT_MAX];
 };
@@ -100,6 +106,8 @@ static void enter_connected(struct bus_client *client)
 {
     loop_timer_stop(&client->timer);
     client->state = CLIENT_CONNECTED;
+    client->prefers_ipv6 = client->by_ipv6;
+    client->knows_family = true;
     client->bus->failing -= is_failing(client);
     client->wait_ms = WAIT_FIRST_MS;
     client->refused = client->refused_logged = false;
@@ -122,6 +130,9 @@ static enum status open_dealer(struct bus_client *client, struct error *error)
     }
     if (status == STATUS_OK) {
         status = bus_socket_set(client->dealer, ZMQ_RECONNECT_IVL, -1, error); /* we do that */
+    }
+    if (status == STATUS_OK) {
+        status = bus_socket_set(client->dealer, ZMQ_IPV6, client->by_ipv6, error);
     }
     if (status == STATUS_OK) {
         /* Queues belong to the connection: what was received before it broke can still be read, what was not sent goes
@@ -170,6 +181,7 @@ static void client_timer_fired(struct loop_timer *timer)
     struct error error = {0};
     if (client->state == CLIENT_DIALLING) {
         client->refused = false;
+        client->by_ipv6 = client->knows_family ? client->by_ipv6 : !client->by_ipv6;
         enter_waiting(client);
     } else if (client->state == CLIENT_WAITING && enter_dialling(client, &error) != STATUS_OK) {
         log_event(LOG_WARN, "net", "dial_failed", "endpoint=%s error=%s", client->endpoint, log_quoted(error.text));
@@ -183,6 +195,7 @@ static void client_timer_fired(struct loop_timer *timer)
 static void client_broke(struct bus_client *client, unsigned event)
 {
     client->refused = event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH;
+    client->by_ipv6 = client->refused ? client->by_ipv6 : client->prefers_ipv6;
     if (event == ZMQ_EVENT_HANDSHAKE_FAILED_AUTH && !client->refused_logged) {
         client->refused_logged = true;
         log_event(LOG_WARN, "net", "refused_by_peer", "endpoint=%s", client->endpoint);
@@ -297,6 +310,18 @@ void bus_client_beat(struct bus_client *client)
 /* ---- life ---------------------------------------------------------------------------------------------------------
  */
 
+static void choose_family(struct bus_client *client)
+{
+    char own[INET6_ADDRSTRLEN];
+    const char *host = strncmp(client->endpoint, "tcp://", 6) == 0 ? client->endpoint + 6 : "";
+    client->knows_family =
+        host[0] == '[' || host[strspn(host, "0123456789.:")] == '\0' || strncmp(host, "localhost:", 10) == 0;
+    client->by_ipv6 = client->prefers_ipv6 = client->knows_family
+                                                 ? host[0] == '['
+                                                 : !interface_address(NULL, AF_INET, own, sizeof(own)) &&
+                                                       interface_address(NULL, AF_INET6, own, sizeof(own));
+}
+
 enum status bus_dial(struct bus *bus, const struct bus_client_config *config, struct bus_client **out,
                      struct error *error)
 {
@@ -311,6 +336,7 @@ enum status bus_dial(struct bus *bus, const struct bus_client_config *config, st
     bus_bundle_init(&client->bundle, NULL, NULL, config->frame_bytes_max);
     memcpy(client->endpoint, config->endpoint, strlen(config->endpoint) + 1);
     client->config.endpoint = client->endpoint;
+    choose_family(client);
     loop_timer_init(bus->loop, &client->timer, client, client_timer_fired);
     list_push_back(&bus->clients, &client->link);
     enum status status = enter_dialling(client, error);

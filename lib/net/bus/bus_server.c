@@ -403,6 +403,9 @@ enum status bus_serve(struct bus *bus, const struct bus_server_config *config, s
     if (status == STATUS_OK) {
         status = address_resolve_endpoint(config->endpoint, endpoint, sizeof(endpoint), error);
     }
+    if (status == STATUS_OK) {
+        status = bus_socket_set(server->router, ZMQ_IPV6, strchr(endpoint, '[') != NULL, error);
+    }
     int fault = status == STATUS_OK ? bus_socket_bind(server->router, endpoint) : 0;
     if (fault != 0) {
         status = error_set(error, fault == EADDRINUSE ? STATUS_BUSY : STATUS_IO, "%s can't be listened on: %s.",

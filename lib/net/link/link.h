@@ -66,7 +66,7 @@ struct link_config {
     const char *listen_host; /* a numeric address; NULL: nobody can dial in */
     uint16_t listen_port;    /* 0: a free one */
     const char *devices;     /* interfaces that listen_host may be an address of, comma separated: "eth1"; NULL: any */
-    /* Numeric IPv4 addresses: packets from others are dropped before they become a connection (link_fence.h). NULL:
+    /* Numeric addresses: packets from others are dropped before they become a connection (link_fence.h). NULL:
      * everybody may knock. */
     const char *const *admit;
     size_t admit_count;

@@ -25,6 +25,11 @@ static unsigned short make_filter(const uint32_t *addresses, size_t count, struc
     return at;
 }
 
+static struct in6_addr mapped(struct in_addr address)
+{
+    return (struct in6_addr){.s6_addr32 = {0, 0, htonl(0xffff), address.s_addr}};
+}
+
 enum status link_fence(struct link_fence *fence, int fd, const char *const *admit, size_t count, struct error *error)
 {
     struct sock_filter filter[LINK_FENCE_ADMIT_MAX + 8];
@@ -32,16 +37,22 @@ enum status link_fence(struct link_fence *fence, int fd, const char *const *admi
     if (count > LINK_FENCE_ADMIT_MAX)
         return error_set(error, STATUS_LIMIT, "at most %d addresses can be admitted", LINK_FENCE_ADMIT_MAX);
     struct link_fence next = {.count = count};
+    uint32_t filtered[LINK_FENCE_ADMIT_MAX];
+    size_t filtered_count = 0;
     for (size_t i = 0; i < count; i++) {
         struct in_addr address;
-        if (inet_pton(AF_INET, admit[i], &address) != 1)
-            return error_set(error, STATUS_INVALID, "'%.60s' is not a numeric IPv4 address, so it can't be admitted",
+        if (inet_pton(AF_INET, admit[i], &address) == 1) {
+            next.addresses[i] = mapped(address);
+            filtered[filtered_count++] = ntohl(address.s_addr);
+        } else if (inet_pton(AF_INET6, admit[i], &next.addresses[i]) != 1)
+            return error_set(error, STATUS_INVALID, "'%.60s' is not a numeric address, so it can't be admitted",
                              admit[i]);
-        next.addresses[i] = ntohl(address.s_addr);
     }
-    program.len = make_filter(next.addresses, count, filter);
-    next.is_ours = setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof(program)) != 0;
-    if (next.is_ours && errno != EPERM)
+    int family = AF_INET;
+    (void)getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &family, &(socklen_t){sizeof(family)});
+    program.len = make_filter(filtered, filtered_count, filter);
+    next.is_ours = family != AF_INET || setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof(program)) != 0;
+    if (next.is_ours && family == AF_INET && errno != EPERM)
         return error_set_errno(error, STATUS_IO, errno, "a socket's filter");
     *fence = next;
     return STATUS_OK;
@@ -49,14 +60,18 @@ enum status link_fence(struct link_fence *fence, int fd, const char *const *admi
 
 bool link_fence_admits(const struct link_fence *fence, int accepted_fd)
 {
-    struct sockaddr_in from = {0};
+    union {
+        struct sockaddr_in6 v6;
+        struct sockaddr_in v4;
+    } from = {0};
     socklen_t length = sizeof(from);
     if (!fence->is_ours)
         return true;
-    if (getpeername(accepted_fd, (struct sockaddr *)&from, &length) != 0 || from.sin_family != AF_INET)
+    if (getpeername(accepted_fd, (struct sockaddr *)&from, &length) != 0)
         return false;
+    const struct in6_addr address = from.v4.sin_family == AF_INET ? mapped(from.v4.sin_addr) : from.v6.sin6_addr;
     size_t at = 0;
-    while (at < fence->count && fence->addresses[at] != ntohl(from.sin_addr.s_addr))
+    while (at < fence->count && !IN6_ARE_ADDR_EQUAL(&fence->addresses[at], &address))
         at++;
     return at < fence->count;
 }

@@ -42,8 +42,9 @@ static void names_become_numbers(void **state)
         const char *endpoint, *resolved;
     } cases[] = {{"tcp://localhost:7401", "tcp://127.0.0.1:7401"},
                  {"tcp://10.1.2.3:*", "tcp://10.1.2.3:*"},
-                 {"tcp://*:7401", "tcp://*:7401"},
-                 {"tcp://lo:7401", "tcp://lo:7401"}, /* an interface */
+                 {"tcp://*:7401", "tcp://0.0.0.0:7401"},
+                 {"tcp://[FD77:0::1]:7401", "tcp://[fd77::1]:7401"},
+                 {"tcp://lo:7401", "tcp://127.0.0.1:7401"}, /* an interface */
                  {"tcp://nonsense", "tcp://nonsense"}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         assert_int_equal(address_resolve_endpoint(cases[i].endpoint, text, sizeof(text), &error), STATUS_OK);

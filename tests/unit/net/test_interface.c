@@ -21,7 +21,7 @@ static void an_address_has_an_interface(void **state)
 static void what_is_no_address_of_ours_has_none(void **state)
 {
     (void)state;
-    static const char *const bad[] = {"203.0.113.7", "", "localhost", "::1", "127.0.0.1.1", "256.0.0.1"};
+    static const char *const bad[] = {"203.0.113.7", "", "localhost", "2001:db8::7", "127.0.0.1.1", "256.0.0.1"};
     char name[INTERFACE_NAME_MAX] = "x";
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         assert_false(interface_of(bad[i], name, sizeof(name)));

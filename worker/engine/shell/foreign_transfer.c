@@ -76,7 +76,7 @@ enum status foreign_transfer_open(struct foreign_transfer *transfer, const struc
     if (!interface_of(options->link_host, interface, sizeof(interface)) &&
         !interface_towards(options->link_host, interface, sizeof(interface))) {
         return error_set(error, STATUS_INVALID,
-                         "KV transfer needs an agent whose --host is an IPv4 address of its node, not %s",
+                         "KV transfer needs an agent whose --host is an address of its node, not %s",
                          options->link_host);
     }
     snprintf(transfer->devices, sizeof(transfer->devices), "%s%s%s", has_rdma ? options->fabric_devices : "",
