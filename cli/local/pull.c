@@ -98,7 +98,7 @@ static enum status take(const char *command, const char *model, enum hub_use use
     name.use = use;
     *path = listed_file(&hub, model);
     if (*path == NULL &&
-        (how != TAKE_PRESENT || use == HUB_FOR_OTHERS || use == HUB_FOR_ONNX || !find_present(&hub, &name, path)))
+        (how != TAKE_PRESENT || hub_is_for_others(use) || use == HUB_FOR_ONNX || !find_present(&hub, &name, path)))
         status = fetch(command, quiet, &hub, &name, path, error);
     hub_settings_free(&hub);
     return status;
@@ -169,6 +169,13 @@ static enum status take_any(const char *command, const char *model, enum hub_use
     if (is_doubtful && strstr(model, "://") == NULL)
         error_prefix(error, "no file here is called %.200s, and as a model name", model);
     return status;
+}
+
+enum hub_use pull_use_with(enum hub_use use, struct bytes before, struct bytes argument)
+{
+    const bool asks = bytes_is(argument, "--load-format=mistral") ||
+                      (bytes_is(before, "--load-format") && bytes_is(argument, "mistral"));
+    return use == HUB_FOR_OTHERS && asks ? HUB_FOR_MISTRAL : use;
 }
 
 enum hub_use pull_use_of(struct bytes engine)

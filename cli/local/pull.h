@@ -27,6 +27,8 @@ enum pull_form { PULL_TABLE, PULL_JSON, PULL_NAMES };
 int pull_show_local(enum pull_form form);
 /* What a model's files are wanted for, by its engine; empty: shoal's own. */
 enum hub_use pull_use_of(struct bytes engine);
+/* What an --engine-arg makes of that, after the argument `before`. */
+enum hub_use pull_use_with(enum hub_use use, struct bytes before, struct bytes argument);
 /* Names the GGUF at `path` on stderr, if `model` has left the choice to shoal. */
 void pull_tell_choice(const char *command, const char *model, const char *path);
 

@@ -12,6 +12,7 @@
 #include "cli/local/pull_watch.h"
 #include "cli/local/reviewing.h"
 #include "cli/models/model_survey.h"
+#include "hub/choose.h"
 #include "hub/listing.h"
 #include "hub/local/origin.h"
 #include "hub/remote.h"
@@ -49,7 +50,11 @@ enum hub_use model_files_use(const struct proto_view_model *record)
     if (settings_are_attached(record)) {
         return HUB_FOR_TOKENIZER;
     }
-    return pull_use_of(record->engine);
+    enum hub_use use = pull_use_of(record->engine);
+    for (size_t i = 0; i < record->engine_args_count; i++) {
+        use = pull_use_with(use, record->engine_args[i - (i > 0)].name, record->engine_args[i].name);
+    }
+    return use;
 }
 
 /* Routers know an ONNX model by its path alone, so the path and the engine must agree. */
@@ -163,6 +168,19 @@ static enum status fetch_on_node(struct model_survey *survey, const char *said, 
     return status;
 }
 
+static void tell_weights(const char *command, struct bytes list)
+{
+    struct hub_listing listing;
+    const bool is_read = hub_listing_read(list, false, &listing, NULL) == STATUS_OK;
+    for (size_t i = 0; is_read && i < listing.count; i++) {
+        if (hub_are_unusual_weights(listing.list[i].name)) {
+            fprintf(stderr, "shoal %s: chose the weights that begin with %s\n", command, listing.list[i].name);
+            break;
+        }
+    }
+    hub_listing_free(&listing);
+}
+
 enum status model_files_locate(const struct manage *manage, const struct proto_view_model *record, const char *said,
                                char **path, struct buf *list, struct error *error)
 {
@@ -172,6 +190,7 @@ enum status model_files_locate(const struct manage *manage, const struct proto_v
                                    : STATUS_AGAIN;
     if (status == STATUS_OK) {
         pull_tell_choice(manage->command, said, *path);
+        tell_weights(manage->command, buf_bytes(list));
     }
     return status == STATUS_AGAIN ? pull_served_model(manage->command, said, model_files_use(record), path, error)
                                   : status;
@@ -250,9 +269,9 @@ enum status model_files_complete(const struct manage *manage, struct proto_view_
     if (status == STATUS_OK && !is_adapter) {
         status = reviewing_check_path(path, NULL, model_files_use(record) != HUB_FOR_SHOAL, error);
     }
-    if (status == STATUS_OK && model_files_use(record) == HUB_FOR_OTHERS && record->files.length == 0 &&
+    if (status == STATUS_OK && hub_is_for_others(model_files_use(record)) && record->files.length == 0 &&
         file_exists(path)) {
-        status = hub_survey_check(path, error);
+        status = hub_survey_check(path, model_files_use(record), error);
     }
     const bool is_unlisted = status == STATUS_OK && record->files.length == 0;
     const bool needs_list =

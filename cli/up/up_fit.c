@@ -170,7 +170,7 @@ enum status up_check_fit(struct up *up, struct error *error)
             enum status reviewed = reviewing_check(desc, NULL, how.vocab_only, error);
             const bool is_attached = up->options->served.values[served_row("url")].list.count > 0;
             if (reviewed == STATUS_OK && how.vocab_only && !how.takes_onnx && !is_attached) {
-                reviewed = hub_survey_check(up->asked.model_path, error);
+                reviewed = hub_survey_check(up->asked.model_path, HUB_FOR_OTHERS, error);
             }
             status = up->asked.is_logged ? STATUS_OK : reviewed; /* a cluster that has served it starts again */
         }

@@ -34,6 +34,10 @@ enum status up_take_model(struct up *up, struct error *error)
     }
     const uint64_t begin_us = clock_mono_us();
     enum hub_use use = pull_use_of(bytes_of_text(asked->engine));
+    const struct opts_list *arguments = &up->options->served.values[served_row("engine-arg")].list;
+    for (size_t i = 0; i < arguments->count; i++) {
+        use = pull_use_with(use, bytes_of_text(arguments->items[i - (i > 0)]), bytes_of_text(arguments->items[i]));
+    }
     use = given_urls(up).count > 0 ? HUB_FOR_TOKENIZER : use;
     enum status status = pull_served_model("up", up->options->model, use, &path, error);
     if (status != STATUS_OK) {

@@ -49,8 +49,15 @@ static const char *const known[] = {
 
 /* What other inference servers read besides. Where a folder can be listed, they get all files with the endings below. */
 static const char *const known_to_others[] = {
-    "preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json",
-    "hf_quant_config.json",     "quantize_config.json",
+    "preprocessor_config.json",
+    "processor_config.json",
+    "video_preprocessor_config.json",
+    "hf_quant_config.json",
+    "quantize_config.json",
+    "params.json",
+    "tekken.json",
+    "consolidated.safetensors",
+    HUB_MISTRAL_INDEX,
 };
 static const char *const endings_of_others[] = {".json", ".py", ".model", ".tiktoken", ".jinja"};
 
@@ -78,7 +85,13 @@ const char *hub_known_file(size_t index, enum hub_use use)
     if (index < known_count(use))
         return known[index];
     index -= known_count(use);
-    return use == HUB_FOR_OTHERS && index < COUNT_OF(known_to_others) ? known_to_others[index] : NULL;
+    return hub_is_for_others(use) && index < COUNT_OF(known_to_others) ? known_to_others[index] : NULL;
+}
+
+bool hub_are_unusual_weights(const char *name)
+{
+    return fnmatch("*.safetensors", name, FNM_PATHNAME) == 0 && strncmp(name, "model", 5) != 0 &&
+           strcmp(name, known_of_adapters[1]) != 0;
 }
 
 void hub_choice_free(struct hub_choice *choice)
@@ -428,16 +441,21 @@ static bool is_for_others(const struct hub_choice *choice, const char *path)
     return i < COUNT_OF(endings_of_others);
 }
 
-static bool has_shards(const struct hub_files *files, const struct hub_choice *choice)
+/* Whether the file lies directly in the chosen folder, has such a name, and is not an adapter's. */
+static bool matches(const struct hub_choice *choice, const char *pattern, const char *path)
 {
-    char index[HUB_PATH_MAX], prefix[HUB_PATH_MAX];
+    const size_t length = strlen(choice->opens);
+    return is_below(path, choice->opens) &&
+           fnmatch(pattern, path + length + (length > 0), FNM_PATHNAME | FNM_PERIOD) == 0 &&
+           strcmp(basename(path), known_of_adapters[1]) != 0;
+}
+
+static bool has_match(const struct hub_files *files, const struct hub_choice *choice, const char *pattern)
+{
     bool found = false;
-    hub_choice_path(choice, "model.safetensors.index.json", index);
-    hub_choice_path(choice, "", prefix);
     for (size_t i = 0; i < files->count && !found; i++)
-        found = is_below(files->list[i].path, choice->opens) &&
-                fnmatch("*-of-*.safetensors", files->list[i].path + strlen(prefix), FNM_PATHNAME) == 0;
-    return found && hub_files_find(files, index) != NULL;
+        found = matches(choice, pattern, files->list[i].path);
+    return found;
 }
 
 static enum status choose_folder(const struct hub_files *files, enum hub_use use, struct hub_choice *out,
@@ -447,7 +465,8 @@ static enum status choose_folder(const struct hub_files *files, enum hub_use use
     enum status status = STATUS_OK;
     hub_choice_path(out, "model.safetensors", path);
     out->sharded = use != HUB_FOR_TOKENIZER && hub_files_find(files, path) == NULL;
-    out->ignores_shards = use != HUB_FOR_TOKENIZER && !out->sharded && has_shards(files, out);
+    out->ignores_shards = use != HUB_FOR_TOKENIZER && !out->sharded && has_match(files, out, "*-of-*.safetensors") &&
+                          has_match(files, out, "model.safetensors.index.json");
     for (size_t i = 0; i < known_count(use) && status == STATUS_OK; i++) {
         hub_choice_path(out, known[i], path);
         const struct hub_file *file = hub_files_find(files, path);
@@ -470,6 +489,33 @@ static bool has(const struct hub_files *files, const struct hub_choice *choice, 
     return hub_files_find(files, path) != NULL;
 }
 
+/* The weights that another server loads in place of model.safetensors, as a pattern; NULL: there are none. */
+static const char *other_weights(const struct hub_files *files, const struct hub_choice *choice, enum hub_use use)
+{
+    static const char *const consolidated[] = {"consolidated.safetensors", HUB_MISTRAL_INDEX,
+                                               "consolidated*.safetensors"};
+    const bool has_config = has(files, choice, "config.json");
+    for (size_t i = 0; i < COUNT_OF(consolidated) && (has_config || has(files, choice, "params.json")); i++) {
+        if (has_match(files, choice, consolidated[i]))
+            return consolidated[i];
+    }
+    return use != HUB_FOR_MISTRAL && has_config && has_match(files, choice, "*.safetensors") ? "*.safetensors" : NULL;
+}
+
+static enum status choose_matches(const struct hub_files *files, const char *weights, struct hub_choice *out,
+                                  struct error *error)
+{
+    enum status status = choose_folder(files, HUB_FOR_TOKENIZER, out, error);
+    out->sharded = out->is_consolidated = strcmp(weights, HUB_MISTRAL_INDEX) == 0;
+    for (size_t i = 0; i < files->count && status == STATUS_OK; i++) {
+        const struct hub_file *file = &files->list[i];
+        if ((is_for_others(out, file->path) || matches(out, weights, file->path)) &&
+            hub_files_find(&out->files, file->path) == NULL)
+            status = add(out, file, error);
+    }
+    return status;
+}
+
 /* Where there is nothing to run: why. */
 static enum status no_model(const struct hub_files *files, const struct hub_name *name, const struct hub_choice *choice,
                             struct error *error)
@@ -477,6 +523,9 @@ static enum status no_model(const struct hub_files *files, const struct hub_name
     if (has(files, choice, "adapter_config.json"))
         return error_set(error, STATUS_UNSUPPORTED,
                          "%s is an adapter for another model: add it with `shoal model add --base MODEL`", name->repo);
+    if (other_weights(files, choice, HUB_FOR_OTHERS) != NULL)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s has weights in a layout that shoal's engine doesn't read: pass --engine vllm", name->repo);
     if (has(files, choice, "config.json") && hub_graphs_exist(files))
         return error_set(error, STATUS_UNSUPPORTED, "%s has only ONNX weights: pass --engine onnx", name->repo);
     if (has(files, choice, "config.json"))
@@ -549,6 +598,16 @@ static enum status choose(const struct hub_files *files, const struct hub_name *
     const bool has_weights = has(files, out, "model.safetensors") || has(files, out, "model.safetensors.index.json");
     const bool has_words = name->use == HUB_FOR_TOKENIZER &&
                            (has(files, out, "tokenizer.json") || has(files, out, "tokenizer_config.json"));
+    const bool is_usual = (has_weights && has(files, out, "config.json")) ||
+                          best_gguf(files, out->opens, NULL) != NULL || name->tag[0] != '\0';
+    const char *others = name->use == HUB_FOR_MISTRAL || (name->use == HUB_FOR_OTHERS && !is_usual)
+                             ? other_weights(files, out, name->use)
+                             : NULL;
+    if (others != NULL)
+        return choose_matches(files, others, out, error);
+    if (name->use == HUB_FOR_MISTRAL)
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "%s has no consolidated*.safetensors: leave out --load-format=mistral", name->repo);
     if (name->use != HUB_FOR_ADAPTER && name->tag[0] == '\0' &&
         (has_words || (has_weights && has(files, out, "config.json"))))
         return choose_folder(files, name->use, out, error);
@@ -576,11 +635,11 @@ enum status hub_choose_shards(const struct json *index, const struct hub_files *
     void *iterator = NULL;
     char path[HUB_PATH_MAX];
     if (json_kind(map) != JSON_OBJECT || json_count(map) == 0)
-        return error_set(error, STATUS_INVALID, "model.safetensors.index.json lists no weights");
+        return error_set(error, STATUS_INVALID, "the safetensors index lists no weights");
     while (json_next(map, &iterator, NULL, &value)) {
         const char *name = json_text(value);
         if (name == NULL || !hub_path_is_safe(name) || strchr(name, '/') != NULL)
-            return error_set(error, STATUS_INVALID, "model.safetensors.index.json lists a file outside its folder");
+            return error_set(error, STATUS_INVALID, "the safetensors index lists a file outside its folder");
         hub_choice_path(choice, name, path);
         if (hub_files_find(&choice->files, path) != NULL)
             continue;

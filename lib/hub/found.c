@@ -29,7 +29,7 @@ enum status hub_found_shards(const char *snapshot, const struct hub_files *files
     char name[HUB_PATH_MAX];
     struct buf text;
     struct json *index = NULL;
-    hub_choice_path(choice, "model.safetensors.index.json", name);
+    hub_choice_path(choice, choice->is_consolidated ? HUB_MISTRAL_INDEX : "model.safetensors.index.json", name);
     buf_init(&text, INDEX_BYTES_MAX);
     enum status status = model_folder_read(snapshot, name, INDEX_BYTES_MAX, &text, error);
     if (status == STATUS_OK)

@@ -195,6 +195,26 @@ static bool ends_with(const char *text, size_t length, const char *end)
     return length > end_length && strncasecmp(text + length - end_length, end, end_length) == 0;
 }
 
+/* What follows hf://: [models/]owner/name[@REVISION][/PATH]. A revision may have slashes, so after one only a model's file is a path. */
+static bool take_uri(const char *text, struct hub_name *out)
+{
+    char head[HUB_REPO_MAX + HUB_REVISION_MAX];
+    text += strncmp(text, "models/", 7) == 0 && strchr(text + 7, '/') != NULL ? 7 : 0;
+    const char *end = strchrnul(text, '/');
+    end += *end != '\0' ? 1 + strcspn(end + 1, "/@") : 0;
+    if (*end == '@' && (ends_with(end, strlen(end), ".gguf") || ends_with(end, strlen(end), ".onnx"))) {
+        for (int parts = strncmp(end, "@refs/", 6) == 0 ? 3 : 1; parts > 0 && *end != '\0'; parts--)
+            end = strchrnul(end + 1, '/');
+    } else if (take_repo(text, out))
+        return true;
+    *out = (struct hub_name){.revision = "main"};
+    if (*end != '/')
+        return take_repo(text, out);
+    const struct bytes path = bytes_trim_end(bytes_of_text(end + 1), "/");
+    return decode(text, (size_t)(end - text), head, sizeof head) && take_repo(head, out) &&
+           decode(end + 1, path.length, out->path, sizeof out->path) && hub_path_is_safe(out->path);
+}
+
 static enum status take_address(const char *text, struct hub_name *out, struct error *error)
 {
     if (strncmp(text, "s3://", 5) == 0)
@@ -251,7 +271,7 @@ enum status hub_name_parse(const char *text, struct hub_name *out, struct error 
         return error_set(error, STATUS_INVALID, "%.200s is not a model: it is one of the hub's %.*s",
                          is_printable(text) ? text : "this", (int)strcspn(rest, "/"), rest);
     if (rest != NULL)
-        return take_repo(rest, out) ? STATUS_OK : no_name(text, error);
+        return (strncmp(text, "hf://", 5) == 0 ? take_uri : take_repo)(rest, out) ? STATUS_OK : no_name(text, error);
     const size_t first = strcspn(text, "/@:");
     const bool is_path = text[first] != '/' || text[first + 1 + strcspn(text + first + 1, "/@:")] == '/' ||
                          strchr("./~", text[0]) != NULL || ends_with(text, strlen(text), ".gguf") ||

@@ -18,8 +18,14 @@ enum hub_use {
     HUB_FOR_OTHERS,    /* another inference server, which may know what shoal doesn't */
     HUB_FOR_TOKENIZER, /* the weights are elsewhere: a folder needs none */
     HUB_FOR_ADAPTER,   /* it is a LoRA adapter */
-    HUB_FOR_ONNX       /* ONNX Runtime: one graph, and no other weights */
+    HUB_FOR_ONNX,      /* ONNX Runtime: one graph, and no other weights */
+    HUB_FOR_MISTRAL    /* another server that was told to load Mistral's own format */
 };
+
+static inline bool hub_is_for_others(enum hub_use use)
+{
+    return use == HUB_FOR_OTHERS || use == HUB_FOR_MISTRAL;
+}
 
 struct hub_name {
     char repo[HUB_REPO_MAX];         /* owner/name; "": an address */

@@ -243,6 +243,12 @@ static enum status pull_repo(struct pull *pull, char **path, struct error *error
     if (status == STATUS_OK && onnx_is_graph(pull->choice.opens))
         status = hub_graphs_add_data(snapshot, &pull->repo.files, &pull->choice, error);
     mem_free(snapshot);
+    for (size_t i = 0; status == STATUS_OK && i < pull->choice.files.count; i++) {
+        if (hub_are_unusual_weights(basename(pull->choice.files.list[i].path))) {
+            hub_watch_say(pull->watch, "chose the weights that begin with %s", pull->choice.files.list[i].path);
+            break;
+        }
+    }
     if (status == STATUS_OK && pull->choice.files.count > count)
         status = take_files(pull, count, error);
     if (status == STATUS_OK)

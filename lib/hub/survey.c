@@ -141,13 +141,14 @@ static enum status check_weights(const char *folder, const struct hub_files *fil
     return status;
 }
 
-enum status hub_survey_check(const char *path, struct error *error)
+enum status hub_survey_check(const char *path, enum hub_use use, struct error *error)
 {
     struct hub_choice choice = {0};
     char *folder = NULL;
-    enum status status = file_is_dir(path) ? find_folder(path, HUB_FOR_OTHERS, &choice, error)
-                                           : find_gguf(path, &folder, &choice.files, error);
-    if (folder == NULL && choice.files.count == 0) { /* the server may know a layout that we don't */
+    enum status status =
+        file_is_dir(path) ? find_folder(path, use, &choice, error) : find_gguf(path, &folder, &choice.files, error);
+    if (folder == NULL && choice.files.count == 0 &&
+        use != HUB_FOR_MISTRAL) { /* the server may know a layout that we don't */
         hub_cache_list(path, &choice.files);
         status = STATUS_OK;
     }
@@ -170,7 +171,7 @@ enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums
     struct hub_files listed = choice.files;
     while (use == HUB_FOR_ADAPTER && listed.count > 0 && hub_known_file(listed.count - 1, use) == NULL)
         listed.count--; /* nodes get only the files of its digest */
-    if (status == STATUS_OK && use == HUB_FOR_OTHERS)
+    if (status == STATUS_OK && hub_is_for_others(use))
         status = check_weights(is_folder ? path : folder, &listed, error);
     if (status == STATUS_OK)
         status = list(is_folder ? path : folder, &listed, !is_folder, sums, watch, out, error);

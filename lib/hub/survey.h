@@ -14,7 +14,7 @@
 MUST_CHECK enum status hub_survey(const char *path, enum hub_use use, struct hub_sums *sums,
                                   const struct hub_watch *watch, struct buf *out, struct error *error);
 /* Whether the weights for another inference server are all there, and whole. It reads only their headers. hub_survey does this, too. */
-MUST_CHECK enum status hub_survey_check(const char *path, struct error *error);
+MUST_CHECK enum status hub_survey_check(const char *path, enum hub_use use, struct error *error);
 /* Of what lies below an http address: the model `file`, or, with NULL, a folder's files. */
 MUST_CHECK enum status hub_survey_address(const char *url, const char *file, enum hub_use use,
                                           const struct hub_settings *settings, const struct hub_watch *watch,

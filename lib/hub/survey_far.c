@@ -130,19 +130,23 @@ static enum status read_shards(struct far *far, struct error *error)
 static enum status read_folder(struct far *far, enum hub_use use, struct error *error)
 {
     const char *name;
-    bool has_config = use == HUB_FOR_ADAPTER, has_weights = false;
+    bool has_config = use == HUB_FOR_ADAPTER, has_weights = use != HUB_FOR_SHOAL && !hub_is_for_others(use);
     for (size_t i = 0; (name = hub_known_file(i, use)) != NULL; i++) {
-        const bool is_index = strcmp(name, "model.safetensors.index.json") == 0;
-        if (is_index && has_weights)
+        const bool is_index = strstr(name, ".index.") != NULL, is_usual = strstr(name, "model.safetensors") == name;
+        const bool is_weights = is_usual || strstr(name, "consolidated") == name;
+        if ((is_weights && has_weights) || (is_usual && use == HUB_FOR_MISTRAL))
             continue;
         enum status status = read_file(far, name, is_index, error);
-        if (status == STATUS_OK && is_index)
-            status = read_shards(far, error);
-        if (status != STATUS_OK && (status != STATUS_NOT_FOUND || is_index || use == HUB_FOR_ADAPTER))
+        if (status == STATUS_NOT_FOUND && use != HUB_FOR_ADAPTER)
+            continue;
+        if (status != STATUS_OK || (is_index && (status = read_shards(far, error)) != STATUS_OK))
             return status;
-        has_config = has_config || (status == STATUS_OK && strcmp(name, "config.json") == 0);
-        has_weights = has_weights || (status == STATUS_OK && strcmp(name, "model.safetensors") == 0);
+        has_config = has_config || strcmp(name, "config.json") == 0 || strcmp(name, "params.json") == 0;
+        has_weights = has_weights || is_weights;
     }
+    if (!has_weights)
+        return error_set(error, STATUS_NOT_FOUND, "%s has no %s.safetensors, nor its index", far->url,
+                         use == HUB_FOR_MISTRAL ? "consolidated" : "model");
     return has_config ? STATUS_OK : error_set(error, STATUS_NOT_FOUND, "%s has no config.json", far->url);
 }
 

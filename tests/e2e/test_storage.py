@@ -141,3 +141,24 @@ def test_mistakes_name_the_node_and_no_secret(site, monkeypatch):
     assert "hidden" not in said
     written = [*site.folder.glob("*.log"), *site.folder.glob("c1/**/*")]
     assert not [path for path in written if path.is_file() and b"hidden" in path.read_bytes()]
+
+
+@pytest.mark.parametrize(("name", "kept", "flags", "chosen"), [
+    ("mistral", ["params.json", "consolidated-1.safetensors", "consolidated.safetensors.index.json"], [], "consolidated-1.safetensors"),
+    ("both", ["config.json", "model.safetensors", "params.json", "consolidated.safetensors"], ["--engine-arg=--load-format=mistral"],
+     "consolidated.safetensors"),
+    ("gptq", ["config.json", "gptq_model-4bit-128g.safetensors"], [], "gptq_model-4bit-128g.safetensors")])
+def test_another_server_gets_the_weights_that_it_loads(site, tmp_path, name, kept, flags, chosen):
+    TinyModel(1).write(tmp_path, "F32")
+    files = {path.name: path.read_bytes() for path in tmp_path.iterdir()}
+    by_ending = {".safetensors": files.pop("model.safetensors"), ".index.json": json.dumps({"weight_map": {"a": chosen}}).encode(),
+                 ".json": files.pop("config.json")}
+    site.hub.repos[f"team/{name}"] = files | {one: next(data for end, data in by_ending.items() if one.endswith(end)) for one in kept}
+    long_name = name.ljust(70, "x")  # too long for the path of a socket
+    assert chosen in site.shoal("model add", f"hf://models/team/{name}", "--name", long_name, "--engine", "vllm", *flags).stderr
+    assert [path.name for path in site.files("n3", chosen).parent.glob("*.safetensors")] == [chosen] and answer(site, long_name)
+    assert list(site.folder.glob("n3/jobs/.*/server.sock")), "a server in a container can open that"
+    if name == "gptq":
+        assert "no consolidated" in refusal(site, "model set", long_name, "--engine-arg=--load-format=mistral")
+    site.shoal("model remove", long_name, "--yes")
+    wait_for("the sockets' removal", lambda: not list(site.folder.glob("n3/jobs/.*")))

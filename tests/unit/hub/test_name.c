@@ -24,6 +24,13 @@ static void repositories(void **state)
         {"hf.co/a/b:UD-Q4_K_XL", "a/b", "main", "", "UD-Q4_K_XL"},
         {"huggingface.co/a/b", "a/b", "main", "", ""},
         {"hf://a/b", "a/b", "main", "", ""},
+        {"hf://models/a/b", "a/b", "main", "", ""},
+        {"hf://a/b/q/m.gguf", "a/b", "main", "q/m.gguf", ""},
+        {"hf://a/b/q/", "a/b", "main", "q", ""},
+        {"hf://a/b@v2/m.gguf", "a/b", "v2", "m.gguf", ""},
+        {"hf://a/b@refs/pr/3/m.gguf", "a/b", "refs/pr/3", "m.gguf", ""},
+        {"hf://a/b@fix%2Feos/m.gguf", "a/b", "fix/eos", "m.gguf", ""},
+        {"hf://a/b@fix/eos:Q8_0", "a/b", "fix/eos", "", "Q8_0"},
         {"https://huggingface.co/a/b", "a/b", "main", "", ""},
         {"https://huggingface.co/a/b/", "a/b", "main", "", ""},
         {"http://www.huggingface.co/a/b?library=x#y", "a/b", "main", "", ""},
@@ -71,6 +78,7 @@ static void others(void **state)
         enum status status;
     } rows[] = {
         {"https://example.org/m/x.gguf?key=1", STATUS_OK},
+        {"hf://a/b/../m.gguf", STATUS_INVALID},
         {"model.gguf", STATUS_NOT_FOUND}, /* paths */
         {"models/x.gguf", STATUS_NOT_FOUND},
         {"/models/x", STATUS_NOT_FOUND},

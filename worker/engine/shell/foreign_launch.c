@@ -12,6 +12,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/os/gpu.h"
 #include "net/interface.h"
@@ -26,7 +27,14 @@ static enum status name_sockets(struct foreign_launch *launch, const char *job, 
 {
     static const char scheme[] = "ipc://";
     char folder[FOLDER_BYTES_MAX];
-    if ((size_t)snprintf(folder, sizeof(folder), "%s", job) >= sizeof(folder) || job[0] != '/') {
+    bool fits = job[0] == '/' && (size_t)snprintf(folder, sizeof(folder), "%s", job) < sizeof(folder);
+    if (!fits && job[0] == '/') { /* a server in a container may not follow our descriptors in /proc */
+        fits = (size_t)snprintf(folder, sizeof(folder), "%.*s/.%012llx", (int)(strrchr(job, '/') - job), job,
+                                (unsigned long long)(hash_xx64(job, strlen(job), 0) >> 16)) < sizeof(folder) &&
+               file_make_dirs(folder, 0700, NULL) == STATUS_OK;
+        launch->short_folder = fits ? mem_strdup(folder) : NULL;
+    }
+    if (!fits) {
         launch->folder_fd = open(job, O_PATH | O_DIRECTORY | O_CLOEXEC);
         if (launch->folder_fd < 0) {
             return error_set_errno(error, STATUS_IO, errno, "can't open %s", job);
@@ -284,6 +292,10 @@ void foreign_launch_free(struct foreign_launch *launch)
     if (launch->folder_fd > 0) {
         close(launch->folder_fd);
     }
+    if (launch->short_folder != NULL && file_remove_tree(launch->short_folder, NULL) != STATUS_OK) {
+        LOG_D("engine", "sockets_not_removed", "path=%s", log_quoted(launch->short_folder));
+    }
+    mem_free(launch->short_folder);
     foreign_transfer_close(&launch->transfer);
     kind_words_free(&launch->arguments);
     kind_words_free(&launch->environment);

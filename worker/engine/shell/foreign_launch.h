@@ -12,6 +12,7 @@ struct foreign_launch {
     int folder_fd; /* stands for a job's folder whose name is relative, or too long for a socket; 0: it isn't */
     char socket_path[FOREIGN_PATH_BYTES], events_endpoint[FOREIGN_PATH_BYTES], replay_endpoint[FOREIGN_PATH_BYTES];
     char settings_path[FOREIGN_PATH_BYTES];
+    char *short_folder;          /* beside the job's, for those four; removed with the launch. NULL: none is needed */
     uint16_t port;               /* of 127.0.0.1; 0: it listens at socket_path */
     char key[FOREIGN_KEY_BYTES]; /* for the port */
     struct kind_words arguments, environment;
