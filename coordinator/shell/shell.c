@@ -93,6 +93,27 @@ static void on_stop(struct loop_signals *signals, int number)
     loop_stop(&shell->loop);
 }
 
+/* Other hosts resolve our name to another address than /etc/hosts may give it here. */
+static const char *listen_endpoint(const struct shell *shell, char out[ADDRESS_TEXT_MAX])
+{
+    const char *endpoint = shell->self->endpoint;
+    struct address own;
+    char number[ADDRESS_TEXT_MAX];
+    if (shell->options.listen != NULL) {
+        (void)snprintf(out, ADDRESS_TEXT_MAX, "tcp://%s", shell->options.listen);
+        return out;
+    }
+    if (address_read("endpoint", basename(endpoint), &own, NULL) != STATUS_OK ||
+        address_resolve(own.host, number, sizeof(number), NULL) != STATUS_OK ||
+        !address_is_local_alias(own.host, number)) {
+        return endpoint;
+    }
+    LOG_I("shell", "listens_everywhere", "detail=\"%s is a loopback address here; --listen chooses one address\"",
+          own.host);
+    (void)snprintf(out, ADDRESS_TEXT_MAX, "tcp://0.0.0.0:%u", own.port);
+    return out;
+}
+
 static enum status open_bus(struct shell *shell, struct error *error)
 {
     enum status status = bus_open(&shell->loop, &shell->identity.keys, &shell->bus, error);
@@ -100,8 +121,7 @@ static enum status open_bus(struct shell *shell, struct error *error)
         return status;
     }
     char listen[ADDRESS_TEXT_MAX];
-    (void)snprintf(listen, sizeof(listen), "tcp://%s", shell->options.listen != NULL ? shell->options.listen : "");
-    struct bus_server_config config = {.endpoint = shell->options.listen != NULL ? listen : shell->self->endpoint,
+    struct bus_server_config config = {.endpoint = listen_endpoint(shell, listen),
                                        .frame_bytes_max = PROTO_FRAME_BYTES_MAX,
                                        .answer_bytes_max = PROTO_STATE_BYTES_MAX,
                                        .queue_max = CLIENT_QUEUE_MAX,

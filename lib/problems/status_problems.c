@@ -71,6 +71,7 @@ struct search {
     size_t findings;
     struct bytes absent; /* a node or router that does not report */
     size_t absent_count;
+    bool spans_hosts; /* some node has an address other than loopback */
 };
 
 struct finding {
@@ -122,6 +123,21 @@ static const char *colon(struct bytes reason)
     return reason.length > 0 ? ": " : "";
 }
 
+static bool is_loopback(struct bytes host)
+{
+    return bytes_starts_with(host, BYTES_LITERAL("127.")) || bytes_is(host, "::1");
+}
+
+static bool spans_hosts(const struct proto_status *status)
+{
+    bool spans = false;
+    for (size_t i = 0; i < status->rows_count && !spans; i++) {
+        const struct proto_status_row *row = &status->rows[i];
+        spans = bytes_is(row->role, "node") && row->address.length > 0 && !is_loopback(row->address);
+    }
+    return spans;
+}
+
 static void check_member(struct search *search, const struct proto_status_row *row)
 {
     const enum kind kind = bytes_is(row->role, "node") ? NODE : bytes_is(row->role, "router") ? ROUTER : COORDINATOR;
@@ -139,6 +155,10 @@ static void check_member(struct search *search, const struct proto_status_row *r
     if (kind != COORDINATOR && value_choice("down|silent|suspect", TEXT(row->state)) >= 0) {
         search->absent = row->name;
         search->absent_count++;
+    }
+    if (kind == NODE && search->spans_hosts && is_loopback(row->address)) {
+        add(search, ABOUT(NODE, row->name, "node ls"),
+            "other hosts can't reach its loopback address; give its agent another --host");
     }
     if (row->wrong_clock_s != 0) {
         add(search, ABOUT(kind, row->name, "doctor --all", "clock", .is_critical = true),
@@ -186,7 +206,8 @@ static void check_replica(struct search *search, const struct proto_status_row *
             add(search, ABOUT(MODEL, row->model, "status @"), "all replicas are in doubt, and serve on; %s is %s",
                 TEXT(row->name), TEXT(row->reason));
         }
-    } else if (bytes_is(row->state, "ready") && row->reason.length > 0) {
+    } else if (bytes_is(row->state, "ready") && row->reason.length > 0 &&
+               !bytes_starts_with(row->reason, BYTES_LITERAL("note: "))) {
         add(search, ABOUT(REPLICA, row->name, "logs -n 50 @"), "%s", TEXT(row->reason));
     }
     if (row->pull_trouble.length > 0) {
@@ -439,7 +460,8 @@ static int by_urgency(const void *left, const void *right)
 
 struct status_problems status_problems_of(const struct proto_status *status, struct problem_rules rules)
 {
-    struct search search = {.status = status, .models = status_models_of(status), .rules = rules};
+    struct search search = {
+        .status = status, .models = status_models_of(status), .rules = rules, .spans_hosts = spans_hosts(status)};
     search.found.is_row_named = mem_new_array(bool, status->rows_count + 1);
     map_init(&search.groups, UINT32_MAX); /* the status's own limits bound it */
     for (size_t i = 0; i < status->rows_count; i++) {

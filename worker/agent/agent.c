@@ -400,6 +400,27 @@ void agent_fence(struct agent_engine *engine, const char *why, uint64_t now_us, 
     fence(engine, now_us, actions);
 }
 
+bool agent_applies_options(const struct agent *agent)
+{
+    bool applies = false;
+    for (size_t i = 0; i < agent->engines_count && !applies; i++) {
+        const struct agent_engine *engine = agent->engines[i];
+        applies = engine->wanted && engine->options != OPTIONS_CURRENT &&
+                  (engine->failures == 0 || (engine->adopted && engine->spent));
+    }
+    return applies;
+}
+
+void agent_compared(struct agent_engine *engine, bool differs, uint64_t now_us, struct agent_actions *actions)
+{
+    engine->options = differs ? OPTIONS_CHANGED : OPTIONS_CURRENT;
+    if (differs && engine->running.stages > 1) {
+        agent_fence(engine, "its agent's options have changed", now_us, actions);
+    } else if (differs) {
+        stop(engine, now_us, actions);
+    }
+}
+
 static void take_assignment(struct agent_engine *engine, const struct proto_assignment *from)
 {
     const bool has_job = engine->job.replica[0] != '\0';
@@ -620,6 +641,7 @@ enum status agent_report(struct agent *agent, const struct proto_engine_state *s
     engine->heard_us = now_us;
     if (state->report.state == PROTO_ENGINE_READY && engine->ready_us == 0) {
         engine->ready_us = now_us;
+        engine->options = engine->adopted ? engine->options : OPTIONS_CURRENT;
         engine->proven = agent_loads_alike(&engine->job, &engine->running);
     }
     engine->report = state->report;

@@ -145,6 +145,11 @@ struct agent_engine {
     unsigned exits;                        /* processes of the job's epoch that ended without being told to */
     char last_exit[481];                   /* why the last one did */
     bool adopted;
+    enum {
+        OPTIONS_CURRENT,
+        OPTIONS_UNKNOWN,
+        OPTIONS_CHANGED
+    } options;  /* of an adopted one, until a current one is ready */
     bool spent; /* a chain's stage that was started in its job's epoch already */
     struct agent_supply supply;
     struct agent_needs needs;
@@ -264,6 +269,10 @@ MUST_CHECK enum status agent_report(struct agent *agent, const struct proto_engi
 /* What the job's processes do, about every 50 ms. Fences the job when one of them is stopped, gone or hung. */
 void agent_watch(struct agent *agent, struct agent_engine *engine, const struct agent_process *processes, size_t count,
                  uint64_t now_us, struct agent_actions *actions);
+/* Whether some engine may yet restart for the agent's options, or does, and has not failed since. */
+bool agent_applies_options(const struct agent *agent);
+/* Of a LIVE engine with OPTIONS_UNKNOWN. If they differ it restarts; a stage of a chain fails, so that all stages do. */
+void agent_compared(struct agent_engine *engine, bool differs, uint64_t now_us, struct agent_actions *actions);
 /* The node leaves: nothing is wanted any more; go on ticking until engines_count is 0. The next agent asks anew. */
 void agent_stop_all(struct agent *agent, uint64_t now_us, struct agent_actions *actions);
 void agent_tick(struct agent *agent, uint64_t now_us, struct agent_actions *actions);

@@ -142,6 +142,7 @@ static bool load_engine(struct agent_engine *engine, const struct json *from, ui
         engine->pid = (int)pid;
         engine->start_ticks = start_ticks;
         engine->adopted = engine->measured = true;
+        engine->options = OPTIONS_UNKNOWN;
         engine->phase = AGENT_STARTING; /* until it reports to us */
     } else if (engine->spent) {
         engine->report.state = PROTO_ENGINE_FAILED;

@@ -63,6 +63,7 @@ PROPERTIES = ("LoadState", "ActiveState", "UnitFileState", "FragmentPath", "Main
               "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode")
 HAS_LEADER = ("leads", "following")  # how a coordinator's status then begins
 POLL_S = 0.2
+ENGINES_S = 3600
 USAGE = "2"  # the exit status of a program that can't run with these options, however often it is tried
 
 
@@ -150,6 +151,14 @@ class Program:
                                           f"meanwhile. First bring back {', '.join(silent) or 'the leader'}")
             time.sleep(POLL_S)
 
+    def wait_for_engines(self) -> None:
+        """Engines that disagree with a worker's new options restart, and should serve again before the next worker's do."""
+        deadline = time.monotonic() + ENGINES_S
+        while self.show()["StatusText"].startswith("applying options"):
+            if time.monotonic() > deadline:
+                self.fail(f"its engines are not ready with the new options after {ENGINES_S} s; see shoal status")
+            time.sleep(POLL_S)
+
     def is_founder(self) -> bool:
         """One of the coordinators that began the cluster. Those that joined later are told by the others whether to make a log."""
         with open(f"{ETC}/{self.name}.key", encoding="utf-8") as key, open(f"{ETC}/members.json", encoding="utf-8") as members:
@@ -170,6 +179,7 @@ class Program:
             self.control("daemon-reload")
         self.control("restart", "--no-block", self.unit)
         self.wait("InvocationID", state, "ready", HAS_LEADER if has_leader else ("",))
+        self.wait_for_engines()
         if first:
             os.unlink(DROP_IN)
             self.control("daemon-reload")

@@ -3,10 +3,12 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "net/address.h"
 #include "proto/settings.h"
 
 static const char *number_text(char *to, size_t to_size, uint64_t value)
@@ -46,6 +48,12 @@ static void add_mpirun(struct engine_command *command, const struct shell *shell
     add(command, command->launcher);
     add_text(command, "--mca", "prte_tmpdir_base"); /* and 5; either ignores the other's */
     add(command, command->launcher);
+    if (getenv("SLURM_JOB_ID") != NULL) { /* it would spread the ranks over all nodes of that job */
+        add_text(command, "--mca", "ras");
+        add(command, "^slurm");
+        add_text(command, "--mca", "plm");
+        add(command, "^slurm");
+    }
     add_number(command, "-n", ranks);
 }
 
@@ -116,7 +124,8 @@ static void add_server(struct engine_command *command, const struct shell *shell
 void engine_command_build(struct shell *shell, const struct agent_job *running, const char *job, uint16_t port,
                           const char *needs, struct engine_command *command)
 {
-    snprintf(command->listen, sizeof(command->listen), "tcp://%s:%u", shell->options.host, port);
+    snprintf(command->listen, sizeof(command->listen), "tcp://%.100s",
+             address_write(shell->host, port, (char[ADDRESS_TEXT_MAX]){0}));
     snprintf(command->launcher, sizeof(command->launcher), "%s/mpi", job);
     if (needs == NULL && agent_job_has_launcher(running) && shell->options.mpirun != NULL) {
         add_mpirun(command, shell, running->ranks);
@@ -173,4 +182,49 @@ void engine_command_build(struct shell *shell, const struct agent_job *running, 
     if (needs != NULL) {
         add_text(command, "--needs", needs);
     }
+}
+
+static const char *value_of(const struct buf *words, const char *flag, const char *otherwise)
+{
+    const char *before = "";
+    for (const char *at = buf_text(words); at < buf_text(words) + words->length; before = at, at += strlen(at) + 1) {
+        if (strcmp(before, flag) == 0) {
+            return at;
+        }
+    }
+    return otherwise;
+}
+
+const char *engine_command_outdated(const struct shell *shell, const struct buf *words)
+{
+    static const char *const devices[] = {"cpu", "cuda", "cuda-fast"};
+    const struct shell_options *options = &shell->options;
+    const char *url = value_of(words, "--url", NULL), *device = value_of(words, "--device", "cpu");
+    const char *key_file = url != NULL ? policy_key_file(&options->engine_keys, url) : NULL;
+    char tier[24], nice[24];
+    const struct {
+        const char *option, *flag, *wanted, *if_absent;
+    } rows[] = {
+        {"--host", "--link-host", shell->host, shell->host},
+        {"--links", "--links", options->links == LINKS_PLAIN ? "plain" : "", ""},
+        {"--fabric", "--fabric-devices", options->fabric == FABRIC_UCX ? options->fabric_devices : "", ""},
+        {"--kv-ports", "--kv-ports", options->kv_ports, options->kv_ports},
+        {"--tier-mib", "--tier-mib", number_text(tier, sizeof(tier), (uint64_t)options->tier_mib), "0"},
+        {"--engine-nice", "--nice", number_text(nice, sizeof(nice), (uint64_t)options->engine_nice), nice},
+        {"--engine-key-file", "--key-file", key_file != NULL ? key_file : "", ""},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        if (strcmp(value_of(words, rows[i].flag, rows[i].if_absent), rows[i].wanted) != 0) {
+            return rows[i].option;
+        }
+    }
+    struct address listen;
+    if (shell->ports.first != 0 && address_read("", value_of(words, "--listen", ""), &listen, NULL) == STATUS_OK &&
+        (listen.port < shell->ports.first || listen.port >= shell->ports.last)) { /* its link has the next one */
+        return "--ports";
+    }
+    if (url != NULL) {
+        return policy_may_dial(&options->engine_dials, url) ? NULL : "--engine-dial";
+    }
+    return bytes_is(bytes_of(device, strcspn(device, ":")), devices[options->device]) ? NULL : "--device";
 }

@@ -5,7 +5,7 @@
 #include "proto/settings.h"
 #include "worker/agent/shell/shell.h"
 
-enum { ENGINE_ARGS_MAX = 100 + 2 * (SETTING_ARGUMENTS_MAX + SETTING_VARIABLES_MAX), ENGINE_NUMBERS_MAX = 28 };
+enum { ENGINE_ARGS_MAX = 112 + 2 * (SETTING_ARGUMENTS_MAX + SETTING_VARIABLES_MAX), ENGINE_NUMBERS_MAX = 28 };
 
 struct engine_command {
     const char *argv[ENGINE_ARGS_MAX];
@@ -21,5 +21,7 @@ struct engine_command {
  * would take. *command is zeroed before, and has the words' memory. */
 void engine_command_build(struct shell *shell, const struct agent_job *running, const char *job, uint16_t port,
                           const char *needs, struct engine_command *command);
+/* The agent's option that no longer agrees with a running engine's words, each followed by a zero; NULL: all do. */
+const char *engine_command_outdated(const struct shell *shell, const struct buf *words);
 
 #endif

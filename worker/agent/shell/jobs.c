@@ -17,6 +17,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "worker/agent/shell/engine_command.h"
 #include "worker/agent/shell/segments.h"
 #include "worker/agent/shell/shell.h"
 
@@ -56,21 +57,30 @@ static bool runs_job(const struct buf *command, const char *job)
     return false;
 }
 
+/* Empty if it can't be read. The caller frees it. */
+static struct buf command_of(int pid)
+{
+    char path[64];
+    struct buf command;
+    snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
+    buf_init(&command, COMMAND_MAX);
+    if (file_read(path, COMMAND_MAX, &command, NULL) != STATUS_OK) {
+        buf_clear(&command);
+    }
+    return command;
+}
+
 size_t shell_job_pids(const char *job, int *pids, size_t pids_max)
 {
     size_t count = 0;
     struct file_names names = file_list("/proc");
     for (size_t i = 0; i < names.count && count < pids_max; i++) {
-        char path[64];
-        struct buf command;
-        struct error error;
         int pid = (int)strtol(names.items[i], NULL, 10);
         if (pid <= 0 || pid == getpid() || proc_start_ticks(pid) == 0) {
             continue;
         }
-        snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
-        buf_init(&command, COMMAND_MAX);
-        if (file_read(path, COMMAND_MAX, &command, &error) == STATUS_OK && runs_job(&command, job)) {
+        struct buf command = command_of(pid);
+        if (runs_job(&command, job)) {
             pids[count++] = pid;
         }
         buf_free(&command);
@@ -199,6 +209,18 @@ static void watch_segments(struct shell *shell)
     }
 }
 
+/* Its command line says what an earlier agent, of any release, has started it with. */
+static void follow_options(struct shell *shell, struct agent_engine *engine, struct agent_actions *actions)
+{
+    struct buf command = command_of(engine->pid);
+    const char *option = command.length > 0 ? engine_command_outdated(shell, &command) : NULL;
+    if (option != NULL) {
+        LOG_I("agent", "option_changed", "job=%s option=%s", engine->running.name, option);
+    }
+    agent_compared(engine, option != NULL, loop_now_us(&shell->loop), actions);
+    buf_free(&command);
+}
+
 void shell_watch_jobs(struct shell *shell)
 {
     struct agent_actions actions = {0};
@@ -214,6 +236,9 @@ void shell_watch_jobs(struct shell *shell)
         }
         uint64_t now_us = loop_now_us(&shell->loop);
         struct shell_engine *slot = shell_engine_of(shell, engine->running.name, true);
+        if (engine->phase == AGENT_LIVE && engine->options == OPTIONS_UNKNOWN) {
+            follow_options(shell, engine, &actions);
+        }
         if (!is_any_stopped && may_skip_look(engine, slot, now_us)) {
             continue;
         }

@@ -2,7 +2,7 @@
  *
  *   engine.log    all processes of the job append to it, with or without an agent. We add a line when one has ended
  *   previous.log  the last output of the last one that ended
- *   forwarded     under systemd: how much of engine.log we have copied to the journal
+ *   forwarded     under systemd or with --forward-logs: how much of engine.log we have copied to the journal, or standard error
  *
  * Of what the journal has, engine.log keeps only the end. The rest becomes a hole, so that offsets stay valid and no line is lost
  * to a rotation. Without a journal, a long engine.log is cut to its end, as by logrotate's copytruncate.
@@ -114,7 +114,9 @@ static void add_for_journal(struct buf *out, const char *job, struct bytes line)
                          : bytes_contains(head, "Z level=warn")  ? 4
                          : bytes_contains(head, "Z level=debug") ? 7
                                                                  : 6;
-    buf_printf(out, "<%d>", priority);
+    if (log_is_journal()) {
+        buf_printf(out, "<%d>", priority);
+    }
     buf_append_bytes(out, bytes_trim_end(line, "\r\n"));
     buf_printf(out, " job=%s\n", job);
 }
@@ -164,12 +166,17 @@ static void cut_if_long(const struct shell *shell, const char *job)
     mem_free(folder);
 }
 
+static bool forwards(const struct shell *shell)
+{
+    return log_is_journal() || shell->options.forward_logs;
+}
+
 void shell_logs_tick(struct shell *shell)
 {
     if (loop_now_us(&shell->loop) >= shell->logs_due_us) {
-        shell->logs_due_us = loop_now_us(&shell->loop) + (log_is_journal() ? FORWARD_EVERY_US : CUT_EVERY_US);
+        shell->logs_due_us = loop_now_us(&shell->loop) + (forwards(shell) ? FORWARD_EVERY_US : CUT_EVERY_US);
         for (size_t i = 0; i < shell->agent.engines_count; i++) {
-            if (log_is_journal()) {
+            if (forwards(shell)) {
                 (void)forward(shell, shell->agent.engines[i]->job.name);
             } else {
                 cut_if_long(shell, shell->agent.engines[i]->job.name);
@@ -203,7 +210,7 @@ void shell_logs_end_attempt(struct shell *shell, const char *job, const char *ho
         close_file(previous);
     }
     /* The job may be forgotten before the next tick. */
-    for (size_t i = 0; log.fd >= 0 && log_is_journal() && i < LOG_TAIL_BYTES / FORWARD_BYTES && forward(shell, job);
+    for (size_t i = 0; log.fd >= 0 && forwards(shell) && i < LOG_TAIL_BYTES / FORWARD_BYTES && forward(shell, job);
          i++) {
     }
     mem_free(data);

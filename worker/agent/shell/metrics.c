@@ -1,5 +1,6 @@
 /* worker/agent/shell/metrics.c: the page for --metrics: the node, what its preflight found, its clock, its engines. */
 #include "base/check.h"
+#include "base/mem.h"
 #include "base/metrics/process_facts.h"
 #include "worker/agent/agent_facts.h"
 #include "worker/agent/shell/shell.h"
@@ -27,6 +28,8 @@ static void tell_node(struct shell *shell, struct metrics *out)
     } facts[] = {
         {"shoal_node_cores", "CPU cores available to engines", (double)shell->agent.config.cores, true},
         {"shoal_node_memory_bytes", "memory of this node", (double)shell->agent.config.memory_bytes, true},
+        {"shoal_node_machine_memory_bytes", "memory of the machine, which several nodes may share",
+         (double)shell->inventory.memory_bytes, true},
         {"shoal_node_memory_free_bytes", "available memory on the machine", (double)shell->inventory.memory_free_bytes,
          true},
         {"shoal_node_contact_age_seconds", "time since the leader last responded", silent_s, shell->heard},
@@ -42,6 +45,36 @@ static void tell_node(struct shell *shell, struct metrics *out)
     }
 }
 
+struct job_usage {
+    struct metric *memory, *cpu;
+};
+
+static void add_process(void *context, int pid)
+{
+    const struct job_usage *usage = context;
+    metric_add(usage->memory, (double)proc_own_bytes(pid));
+    metric_add(usage->cpu, (double)proc_cpu_us(pid) / 1e6);
+}
+
+static void tell_processes(const struct shell *shell, const struct agent_engine *engine, struct metrics *out)
+{
+    struct job_usage usage = {
+        metrics_gauge(out, "shoal_engine_memory_bytes",
+                      "host memory of a replica's processes here, with shoal's weights and reserved KV pool", "replica",
+                      engine->running.replica),
+        metrics_counter(out, "shoal_engine_cpu_seconds_total", "CPU time of a replica's processes here", "replica",
+                        engine->running.replica)};
+    char *job = shell_job_folder(shell, engine->running.name);
+    metric_add(usage.memory, (double)(engine->needs.shared_bytes + engine->needs.pool_bytes));
+    if (!scope_visit(job, add_process, &usage)) {
+        add_process(&usage, engine->pid);
+    }
+    for (size_t i = 0; agent_job_has_launcher(&engine->running) && i < engine->ranks_count; i++) {
+        add_process(&usage, engine->ranks[i].pid);
+    }
+    mem_free(job);
+}
+
 static void print(void *context, struct buf *out)
 {
     struct shell *shell = context;
@@ -51,6 +84,11 @@ static void print(void *context, struct buf *out)
     tell_node(shell, now);
     tell_preflight(&shell->examination.exam, now);
     agent_facts(&shell->agent, now);
+    for (size_t i = 0; i < shell->agent.engines_count; i++) {
+        if (shell->agent.engines[i]->pid != 0) {
+            tell_processes(shell, shell->agent.engines[i], now);
+        }
+    }
     gpus_tell(shell->gpus, now);
     metrics_print(now, out);
     metrics_free(now);

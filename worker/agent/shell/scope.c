@@ -212,6 +212,25 @@ static void note_segments(const char *job, const struct json *scope, bool reads_
     ARRAY_FREE(&pids);
 }
 
+bool scope_visit(const char *job, void (*visit)(void *context, int pid), void *context)
+{
+    struct json *scope = read_scope(job);
+    struct pids pids = members_of(scope);
+    const size_t count = pids.count;
+    for (size_t i = 0; i < count; i++) {
+        size_t first = 0;
+        while (pids.items[first] != pids.items[i]) {
+            first++;
+        }
+        if (first == i) {
+            visit(context, pids.items[i]);
+        }
+    }
+    ARRAY_FREE(&pids);
+    json_free(scope);
+    return count > 0;
+}
+
 void scope_watch(const char *job)
 {
     struct json *scope = read_scope(job);

@@ -20,6 +20,8 @@
 MUST_CHECK enum status scope_open(const char *job, int leader, const char *cgroups, struct error *error);
 /* Sends SIGKILL to all that live, and returns how many that were (those in both cgroup and session count twice). */
 size_t scope_kill(const char *job);
+/* Calls `visit` once for each. False: there is none. */
+bool scope_visit(const char *job, void (*visit)(void *context, int pid), void *context);
 /* Notes the shared memory that they have open (segments.h), in case they die before scope_kill. */
 void scope_watch(const char *job);
 /* Once it is empty. Also removes the shared memory that it left. */

@@ -1,6 +1,7 @@
 /* worker/agent/shell/shell.c: start, timers and end of shoal-worker. */
 #include "worker/agent/shell/shell.h"
 
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -13,6 +14,7 @@
 #include "base/mem.h"
 #include "base/os/blocking.h"
 #include "net/address.h"
+#include "net/interface.h"
 #include "proto/proto.h"
 
 enum { HEARTBEAT_MS = 100, TICK_MS = 50, QUEUE_MAX = 256, STATE_FILE_MAX = 4 << 20, STOP_MAX_US = 8000000 };
@@ -51,7 +53,8 @@ static void tell_manager(struct shell *shell)
     } else if (shell->refused) {
         service_tell(&shell->service, false, "%s", identity_advice(&shell->identity, MEMBER_NODE, advice));
     } else if (shell->heard) {
-        service_tell(&shell->service, true, "%zu engines", shell->agent.engines_count);
+        service_tell(&shell->service, true, "%s%zu engines", /* Ansible waits for these words to go */
+                     agent_applies_options(&shell->agent) ? "applying options to " : "", shell->agent.engines_count);
     } else {
         service_tell(&shell->service, false, "waiting for the leader");
     }
@@ -135,10 +138,10 @@ static void on_stop(struct loop_signals *signals, int number)
         loop_stop(&shell->loop);
         return;
     }
-    if (shell->options.on_term == SHELL_TERM_DRAIN && shell->drain_end_us == 0) {
+    if (shell->options.on_term == SHELL_TERM_DRAIN && shell->drain_end_us == 0 && number != SIGINT) {
         shell->drain_heard_us = loop_now_us(&shell->loop);
         shell->drain_end_us = shell->drain_heard_us + (uint64_t)shell->options.drain_s * 1000000;
-    } else if (!shell->stopping) { /* SIGINT after SIGTERM cuts a drain short */
+    } else if (!shell->stopping) { /* SIGINT also cuts a drain short */
         stop_engines(shell);
     }
 }
@@ -209,7 +212,6 @@ static enum status open_agent(struct shell *shell, struct error *error)
     config.on_devices = shell->options.device != SHELL_DEVICE_CPU;
     config.cores = shell->options.cores > 0 ? (uint64_t)shell->options.cores : shell->inventory.cores;
     snprintf(config.node, sizeof(config.node), "%s", shell->identity.name);
-    snprintf(config.host, sizeof(config.host), "%s", shell->options.host);
     crypto_random(config.token_seed, sizeof(config.token_seed));
     agent_init(&shell->agent, &config);
     char *path = file_join(shell->options.state, "agent.json");
@@ -231,6 +233,44 @@ static enum status open_agent(struct shell *shell, struct error *error)
     return status;
 }
 
+/* The address from which this machine reaches the coordinators; loopback only if that holds for all of them. */
+static bool find_own_address(struct shell *shell)
+{
+    bool is_found = false;
+    for (size_t i = 0; i < shell->coordinators_count && (!is_found || address_is_loopback(shell->host)); i++) {
+        struct address to;
+        char number[sizeof(shell->host)], own[sizeof(shell->host)];
+        if (address_read("endpoint", basename(shell->coordinators[i]->one.endpoint), &to, NULL) == STATUS_OK &&
+            address_resolve(to.host, number, sizeof(number), NULL) == STATUS_OK &&
+            interface_source(number, own, sizeof(own))) {
+            snprintf(shell->host, sizeof(shell->host), "%s", own);
+            is_found = true;
+        }
+    }
+    return is_found;
+}
+
+/* Engines and links listen there, and tell others: that takes a number that other hosts can use. */
+static enum status choose_host(struct shell *shell, struct error *error)
+{
+    const char *given = shell->options.host != NULL ? shell->options.host : "*";
+    const enum status status = address_resolve(given, shell->host, sizeof(shell->host), error);
+    if (status != STATUS_OK) {
+        error_prefix(error, "--host");
+        return status;
+    }
+    const bool is_wildcard = strcmp(shell->host, "0.0.0.0") == 0 || strcmp(shell->host, "::") == 0;
+    if ((is_wildcard || address_is_local_alias(given, shell->host)) && !find_own_address(shell) &&
+        !shell->options.stop_engines) {
+        return error_set(error, STATUS_UNREACHABLE,
+                         "no coordinator can be resolved and routed to, so this node's address is unknown; check the "
+                         "network, or give its IP address as --host");
+    }
+    shell->options.host = shell->host;
+    snprintf(shell->agent.config.host, sizeof(shell->agent.config.host), "%s", shell->host);
+    return STATUS_OK;
+}
+
 enum status shell_open(struct shell *shell, const struct shell_options *options, struct error *error)
 {
     shell->options = *options;
@@ -248,12 +288,6 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     if (status != STATUS_OK) {
         return error_set(error, status, "libsodium can't be initialised");
     }
-    /* Engines and links listen there, and tell others: that takes numbers. */
-    if ((status = address_resolve(options->host, shell->host, sizeof(shell->host), error)) != STATUS_OK) {
-        error_prefix(error, "--host");
-        return status;
-    }
-    shell->options.host = shell->host;
     if ((status = identity_read(options->identity, &shell->identity, error)) != STATUS_OK ||
         (status = members_read(options->members, &shell->members, error)) != STATUS_OK ||
         (status = members_check_self(&shell->members, &shell->identity, MEMBER_NODE, options->members, error)) !=
@@ -264,7 +298,8 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
         (status = shell_open_engine_keys(shell, error)) != STATUS_OK ||
         (status = bus_open(&shell->loop, &shell->engines_identity.keys, &shell->bus, error)) != STATUS_OK ||
         (status = serve_engines(shell, error)) != STATUS_OK ||
-        (status = shell_dial_coordinators(shell, error)) != STATUS_OK) {
+        (status = shell_dial_coordinators(shell, error)) != STATUS_OK ||
+        (status = choose_host(shell, error)) != STATUS_OK) {
         return status;
     }
     shell_open_guests(shell);
@@ -287,9 +322,9 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     loop_timer_init(&shell->loop, &shell->tick_timer, shell, tick_due);
     loop_timer_start(&shell->heartbeat_timer, HEARTBEAT_MS, HEARTBEAT_MS);
     loop_timer_start(&shell->tick_timer, TICK_MS, TICK_MS);
-    LOG_I("agent", "started", "node=%s endpoint=%s cores=%llu engines=%zu", shell->identity.name,
-          bus_server_endpoint(shell->server), (unsigned long long)shell->agent.config.cores,
-          shell->agent.engines_count);
+    LOG_I("agent", "started", "node=%s endpoint=%s cores=%llu engines=%zu host=%s", shell->identity.name,
+          bus_server_endpoint(shell->server), (unsigned long long)shell->agent.config.cores, shell->agent.engines_count,
+          shell->host);
     if (options->stop_engines) {
         stop_engines(shell);
     }

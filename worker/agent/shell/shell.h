@@ -70,7 +70,7 @@ struct shell_options {
     int links;  /* LINKS_ENCRYPTED or LINKS_PLAIN */
     int fabric; /* FABRIC_TCP or FABRIC_UCX */
     const char *fabric_devices;
-    bool no_preflight;
+    bool no_preflight, forward_logs;
     int64_t cores;
     int64_t memory_mib;
     int64_t engine_nice;

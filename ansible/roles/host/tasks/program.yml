@@ -35,7 +35,21 @@
   delegate_to: "{{ host_operator }}"
   when: host_program != 'coordinator'
 
+- name: Check whether the worker must restart
+  shoal.fleet.program:
+    name: worker
+  check_mode: true
+  register: host_worker_needs
+  changed_when: false
+  when: host_program == 'worker'
+
+- name: Restart one worker at a time, since its engines may have to follow its options
+  shoal.fleet.program:
+    name: worker
+  throttle: 1
+  when: host_program == 'worker' and 'restarted' in host_worker_needs.done
+
 - name: Run the program
   shoal.fleet.program:
     name: "{{ host_program }}"
-  throttle: "{{ 0 if host_program == 'worker' else 1 }}" # a worker's engines serve on while it restarts
+  throttle: "{{ 0 if host_program == 'worker' else 1 }}"

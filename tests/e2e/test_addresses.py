@@ -1,0 +1,130 @@
+"""Members listen where other hosts reach them, in IPv4 or IPv6, and engines follow their agent's options."""
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import subprocess
+
+import openai
+import pytest
+
+from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.fleet import free_port
+from tests.e2e.lab import need_lab
+from tests.e2e.services import Host, Service
+from tests.e2e.tools import ran_without_network
+
+
+class Site(Host):
+    def __init__(self, folder, coordinator="127.0.0.1", router="127.0.0.1"):
+        super().__init__(folder)
+        self._add("nodes", "n2")
+        self._add("operators", "operator")
+        (folder / "operator/keys").mkdir(parents=True)
+        for path in (folder / "operator/keys/members.json", folder / "members.json"):
+            path.write_text(json.dumps(self.members).replace("127.0.0.1", coordinator))
+        (folder / "operator.key").rename(folder / "operator/keys/operator.key")
+        self.operator, self.second = Cluster(folder / "operator", ""), Service(folder, "n2", no_preflight="true")
+        self.router.write(listen=f"{router}:{free_port()}")
+
+    def shoal(self, *words):
+        return self.operator.shoal(*words, "--timeout", 90).stdout
+
+    def resolving(self, line):
+        """Words before a command, whose /etc/hosts then has that line."""
+        path = self.folder / f"hosts {line}"
+        path.write_text(line + "\n")
+        return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', path]
+
+    def start(self):
+        for service in (*self.coordinators, self.router, self.worker, self.second):
+            service.start()
+        wait_for("the nodes", lambda: len(self.operator.rows("node")) == 2)
+        self.shoal("tenant add", "team")
+        self.key = self.shoal("key create", "--tenant", "team").strip()
+
+    def ask(self, first="The"):
+        client = openai.OpenAI(base_url=f"http://{self.router.options['listen']}/v1", api_key=self.key, max_retries=0,
+                               http_client=openai.DefaultHttpxClient(trust_env=False))
+        return client.completions.create(model="tiny", prompt=f"{first} small fish " * 60, max_tokens=4, temperature=0).choices[0].text
+
+    def close(self):
+        for worker in (self.worker, self.second):
+            worker.stop()
+            worker.start("--stop-engines").process.wait()
+            worker.stop()
+        self.stop()
+
+
+@contextlib.contextmanager
+def interface(*addresses):
+    subprocess.run(["ip", "link", "add", "site0", "up", "type", "bridge"], check=True)
+    try:
+        for address in addresses:
+            subprocess.run(["ip", "address", "add", address, "dev", "site0", *["nodad"] * (":" in address)], check=True)
+        yield
+    finally:
+        subprocess.run(["ip", "link", "delete", "site0"], check=True)
+
+
+@pytest.mark.parametrize("layout", ["tp=1", pytest.param("pp=2", marks=pytest.mark.long)])
+def test_an_adopted_engine_follows_its_agents_options(tmp_path, tiny_model, layout):
+    with contextlib.closing(Site(tmp_path)) as site:
+        site.start()
+        site.shoal("model add", tiny_model, "--layout", layout)
+        expected, [row] = site.ask(), site.operator.ready(1)
+        worker, port = site.worker if row["node"] == "n1" else site.second, int(os.environ["SHOAL_FIRST_PORT"]) + 300
+        for options, address in (({"host": "127.0.0.3"}, "127.0.0.3:"), ({"ports": f"{port}-{port + 9}"}, f"127.0.0.3:{port}")):
+            worker.stop()
+            worker.write(**options)
+            worker.start().hear("STATUS=1 engines")
+            assert worker.log.read_text().rfind("event=engine_started") > worker.log.read_text().rfind("event=started")
+            wait_for(address, lambda address=address: address in site.operator.ready(1)[0]["address"])
+            assert site.ask() == expected
+        worker.stop()
+        worker.start("--ports", f"{port}-{port + 19}").hear("STATUS=1 engines")  # its port is still allowed
+        assert site.ask() == expected and worker.log.read_text().count("event=option_changed") == 2
+
+
+@pytest.mark.long
+def test_an_address_that_others_cannot_use_is_replaced_or_named(request, tmp_path):
+    need_lab()
+    if ran_without_network(request, tmp_path):
+        return
+    with interface("10.78.0.1/24"), contextlib.closing(Site(tmp_path, "h1")) as site:
+        site.coordinators[0].words[:0] = site.resolving("127.0.1.1 h1")
+        site.operator.within = site.resolving("10.78.0.1 h1\n127.0.1.1 gpu7")
+        for service in (site.router, site.worker, site.second):
+            service.words[:0] = site.operator.within
+        site.start()
+        for host, address in [(None, "10.78.0.1"), *(pair for name in ("gpu7", "0.0.0.0", "site0")
+                                                     for pair in (("127.0.0.1", "127.0.0.1"), (name, "10.78.0.1")))]:
+            site.worker.stop()
+            site.worker.start(*(["--host", host] if host else []))
+            wait_for(f"{host} to be {address}", lambda address=address: site.operator.rows("node")["n1"]["address"] == address)
+            assert ("loopback" in site.shoal("status")) == (host == "127.0.0.1")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("coordinator", "options"), [("[fd77::1]", ("--layout", "pp=2")), ("h1", ("--replicas", 2))])
+def test_ipv6_serves_on_every_plane(request, tmp_path, tiny_model, coordinator, options):
+    need_lab()
+    if ran_without_network(request, tmp_path):
+        return
+    with interface("fd77::1/64", "fd77::2/64"), contextlib.closing(Site(tmp_path, coordinator, "[fd77::1]")) as site:
+        site.operator.within = site.resolving("fd77::1 h1")
+        for service in (*site.coordinators, site.router, site.worker, site.second):
+            service.words[:0] = site.operator.within
+        site.second.write(host="fd77::2", ports="7500-7520")
+        site.start()
+        site.shoal("model add", "/nowhere/tiny.gguf", "--from", shutil.copytree(tiny_model.parent, tmp_path / "source"))
+        assert site.ask()
+        shutil.rmtree(tmp_path / "source")
+        site.shoal("model set", "tiny", *options)
+        assert site.ask() and all(row["address"].startswith("tcp://[fd77::") for row in site.operator.ready(1))
+        assert "event=gave" in site.worker.log.read_text() + site.second.log.read_text(), "files travel between members"
+        if "--replicas" in options:
+            site.shoal("model set", "tiny", "--roles", "prefill=1,decode=1")
+            wait_for("a KV transfer", lambda: site.ask(random.randrange(9999)) and any(row["pulled_tokens"] for row in site.operator.ready(2)))
