@@ -6,6 +6,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/format.h"
+#include "base/utf8.h"
 #include "worker/kinds/parts.h"
 
 static const char *const allowed_arguments[] = {NULL};
@@ -26,7 +28,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
 /* The context isn't part of OpenAI's answer, but vLLM, SGLang and llama-server add it. */
 static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
 {
-    const struct json *model = json_at(json_get(answer, "data"), 0);
+    const struct json *models = json_get(answer, "data"), *model = json_at(models, 0);
     const struct json *context = json_get(model, "max_model_len");
     const struct bytes name = json_string(json_get(model, "id"));
     if (name.length == 0 || name.length >= sizeof(facts->model)) {
@@ -34,6 +36,12 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
     }
     memcpy(facts->model, name.data, name.length);
     facts->model[name.length] = '\0';
+    for (size_t i = 0, used = 0; json_count(models) > 1 && i < json_count(models); i++, used = strlen(facts->listed)) {
+        const char *id = json_text(json_get(json_at(models, i), "id"));
+        (void)format_into(facts->listed + used, sizeof(facts->listed) - used, "%s%s", i > 0 ? ", " : "",
+                          id != NULL ? id : "");
+    }
+    facts->listed[utf8_valid_prefix(bytes_of_text(facts->listed))] = '\0';
     facts->context_tokens = parts_read_count(context != NULL ? context : json_get(json_get(model, "meta"), "n_ctx"));
     return STATUS_OK;
 }
@@ -111,8 +119,9 @@ const struct kind kind_completions = {
     .penalty_max = 2,
     .repetition_max = 100,
     .fallback = &basic,
-    .fallback_advice = "the server takes only text and OpenAI's basic fields: tenants share its prefix cache if it has "
-                       "one, and top_k, min_p and repetition_penalty have no effect",
+    .fallback_advice =
+        "note: the server takes only text and OpenAI's basic fields: tenants share its prefix cache if it has "
+        "one, and top_k, min_p and repetition_penalty have no effect",
     .command = command,
     .about_path = "/v1/models",
     .read_about = read_about,

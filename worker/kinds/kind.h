@@ -92,6 +92,7 @@ struct kind_words {
 struct kind_facts {
     char version[KIND_VERSION_MAX];
     char model[KIND_MODEL_MAX]; /* the name that it serves under */
+    char listed[160];           /* the names of all its models, if there are several */
     uint32_t context_tokens;    /* prompt and output that one request may have; 0: not told, as for the next */
     uint64_t pool_tokens;
     bool has_ranks;         /* data-parallel ones, each with such a pool */

@@ -29,10 +29,12 @@ static const char *const allowed_arguments[] = {
 /* clang-format on */
 
 /* Its usual page of one token is too small for the mirror. Most families that need another size override ours, but these
- * get theirs only if none is given. */
+ * get theirs only if none is given. So do hybrid models, which fail with any other. */
 static bool chooses_page_size(const char *model_class)
 {
-    static const char *const families[] = {"BailingMoeV3VL", "Inkling", "MiniMaxM3", "Step5"};
+    static const char *const families[] = {
+        "BailingMoeV3VL",  "GigaChat35",         "Inkling",   "InternS2Mobius", "JetNemotron", "JetVLM",
+        "Lfm2ForCausalLM", "Lfm2MoeForCausalLM", "MiniMaxM3", "Step5",          "Zaya"};
     bool chooses = false;
     for (size_t i = 0; model_class != NULL && i < COUNT_OF(families) && !chooses; i++) {
         chooses = strncmp(model_class, families[i], strlen(families[i])) == 0;
@@ -77,7 +79,8 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     } else {
         kind_words_split(arguments, "--incremental-streaming-output --sampling-defaults=openai "
                                     "--enable-priority-scheduling --schedule-low-priority-values-first");
-        if (!chooses_page_size(launch->model_class)) {
+        /* Beside that flag, a page size would cost it its fastest attention kernels. */
+        if (!chooses_page_size(launch->model_class) && !parts_has_flag(launch, "--speculative-eagle-topk")) {
             kind_words_add(arguments, "--page-size=16");
         }
         if (!parts_has_flag(launch, "--attn-dp-size")) { /* which makes several caches, too */

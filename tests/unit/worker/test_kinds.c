@@ -255,6 +255,11 @@ static void data_ranks_and_page_sizes_reach_the_command_line(void **state)
     assert_true(command_has("sglang", &launch, "|--page-size=16|"));
     launch.model_class = "MiniMaxM3SparseForConditionalGeneration";
     assert_false(command_has("sglang", &launch, "--page-size"));
+    launch.model_class = "Lfm2MoeForCausalLM";
+    assert_false(command_has("sglang", &launch, "--page-size"));
+    launch.model_class = NULL;
+    launch.arguments = (const char *[]){"--speculative-eagle-topk", "1"};
+    assert_false(command_has("sglang", &launch, "--page-size"));
 }
 
 static void ids_of_every_length_are_written_in_decimal(void **state)

@@ -483,6 +483,13 @@ static void take_canary(struct proxy *proxy, const struct proxy_result *result)
     struct error error = {0};
     if (result->error != NULL && (result->error->status != STATUS_FULL || proxy->phase == PROXY_WARMING)) {
         (void)error_set(&error, STATUS_IO, QUOTATION_OF_PROBE "%.400s", result->error->text);
+        if (proxy->phase == PROXY_WARMING && proxy->target->facts.listed[0] != '\0' &&
+            proxy->target->served_name[0] == '\0') {
+            error_prefix(&error, "the server lists %s; %s. With %.80s", proxy->target->facts.listed,
+                         proxy->config.is_attached ? "choose one with --served-name"
+                                                   : "have it list the right one first",
+                         proxy->target->facts.model);
+        }
         if (!fall_back(proxy, result->error->status)) {
             break_down(proxy, &error);
         }

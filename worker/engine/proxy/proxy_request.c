@@ -294,6 +294,8 @@ enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache
     stream->call = (struct proxy_call){.from = stream->request.stream.ids_count,
                                        .max_tokens = stream->dropped > 0 ? MIN_OF(stream->dropped, left) : left,
                                        .unstreamed = stream->dropped > 0};
+    stream->call.is_part = (kind->features & KIND_TEXT_PROMPTS) && stream->call.max_tokens > PROXY_PART_TOKENS;
+    stream->call.max_tokens = stream->call.is_part ? PROXY_PART_TOKENS : stream->call.max_tokens;
     stream->dropped = 0;
     const bool fits = written != STATUS_LIMIT && !text.overflow;
     if (fits) {

@@ -304,6 +304,10 @@ static enum proxy_next take_event(struct proxy_stream *stream, const struct kind
     if (next == PROXY_READ) {
         next = is_text ? take_text(stream, event->text, error) : take_ids(stream, event, error);
     }
+    if (next == PROXY_READ && stream->call.is_part && made_by_call(stream) > 0 &&
+        (event->end == KIND_LENGTH || made_by_call(stream) + stream->call.empty_events >= PROXY_PART_TAKEN)) {
+        return PROXY_CALL;
+    }
     return next == PROXY_READ && event->end != KIND_GOES_ON ? take_end(stream, event->end, error) : next;
 }
 

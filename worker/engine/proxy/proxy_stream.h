@@ -45,11 +45,15 @@ enum proxy_next {
     PROXY_FAILED, /* the error says why; there is no result for that yet */
 };
 
+/* A server that takes only text may compute on after we have closed the connection, so it is asked for a part at a time. The next
+ * call begins a little before a part's end: that may cut a character in two, and Triton reports it as the end of the answer. */
+enum { PROXY_PART_TOKENS = 512, PROXY_PART_TAKEN = 464 };
+
 struct proxy_call {
     uint32_t from; /* ids in its prompt */
     uint32_t max_tokens;
     uint32_t empty_events;
-    bool suppresses_ends, unstreamed;
+    bool suppresses_ends, unstreamed, is_part;
     bool is_finished; /* the server computes nothing more for it */
 };
 

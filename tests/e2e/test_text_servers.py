@@ -1,0 +1,60 @@
+"""A server with the habits of Triton's OpenAI front end: it takes only text, lists its helper models, ends every answer with
+"stop", and computes all that it was asked for, whether or not anybody reads it."""
+
+import contextlib
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import openai
+
+from tests.e2e.cluster import Cluster
+
+ANSWER = "".join(f"{number} " for number in range(300))  # a token for each character
+
+
+class Handler(BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def reply(self, status, text=""):
+        with contextlib.suppress(OSError):
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+    def do_GET(self):
+        self.reply(200, json.dumps({"data": [{"id": "postprocessing"}, {"id": "reef"}]}))
+
+    def do_POST(self):
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.path != "/v1/completions" or not isinstance(body["prompt"], str):
+            return self.reply(400)
+        if body["model"] != "reef":
+            return self.reply(500)
+        text = ANSWER[len(body["prompt"].partition("Count:")[2]):][:body["max_tokens"]]
+        self.server.asked.append(body["max_tokens"])
+        events = [{"choices": [{"text": one, "finish_reason": None if one else "stop"}]} for one in [*text, ""]]
+        return self.reply(200, "".join(f"data: {json.dumps(event)}\n\n" for event in events) + "data: [DONE]\n\n")
+
+
+def test_it_computes_little_that_nobody_reads_and_long_answers_are_whole(tmp_path, tiny_model):
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    server.asked = []
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    attached = ("--engine", "completions", "--url", f"http://127.0.0.1:{server.server_port}")
+    cluster = Cluster(tmp_path, tiny_model, "--nodes", 1, "--coordinators", 1, *attached, "--served-name", "reef").up()
+    try:
+        client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0)
+        for tokens, finish in ((1500, "stop"), (600, "length")):
+            [choice] = client.completions.create(model="tiny", prompt="Count:", max_tokens=tokens).choices
+            assert (choice.text, choice.finish_reason) == (ANSWER[:tokens], finish)
+        assert max(server.asked) == 512
+        assert "takes only text" not in cluster.shoal("status").stdout.partition("PROBLEMS")[2]
+        assert "note: the server takes only text" in cluster.ready(1)[0]["reason"]
+        said = cluster.shoal("model add", tiny_model, "--name", "other", *attached, check=False).stderr
+        assert "lists postprocessing, reef; choose one with --served-name" in " ".join(said.split())
+    finally:
+        cluster.down()
+        server.shutdown()
