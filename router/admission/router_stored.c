@@ -134,7 +134,8 @@ void stored_explain(struct router *router, const struct store_job *job, struct o
     const bool is_previous = job->op == STORE_LOAD_RESPONSES && job->record.data[0] != '\n';
     const char *param = is_previous ? "previous_response_id" : NULL;
     if (job->status == STATUS_NOT_FOUND) {
-        openai_fail(error, 404, is_previous ? "previous_response_not_found" : "response_not_found", param,
+        openai_fail(error, is_previous ? 400 : 404, is_previous ? "previous_response_not_found" : "response_not_found",
+                    param,
                     "Response not found: %.160s. It was not stored, has expired or was deleted. If there are several "
                     "routers, they need a shared --batches folder.",
                     job->error.text);

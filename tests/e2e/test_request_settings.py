@@ -64,7 +64,7 @@ def test_a_conversation_continues_on_another_router(cluster):
         assert other.input_tokens.count(model=cluster.model_name, **fields).input_tokens == whole.usage.input_tokens
     assert other.retrieve(first.id).to_dict() == first.to_dict()
     other.delete(first.id)
-    with pytest.raises(openai.NotFoundError, match="shared --batches folder"):
+    with pytest.raises(openai.BadRequestError, match="shared --batches folder"):
         one.create(previous_response_id=first.id, input=HELLO, **asked)
 
 

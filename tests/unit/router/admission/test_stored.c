@@ -135,7 +135,7 @@ static void conversations_continue_and_branch_in_linear_space(void **state)
     expect(call("GET", URL(1), "sk-1"), 200, buf_text(&lab_of(lab, first)->text));
     expect(call("DELETE", URL(2), "sk-1"), 200, "\"deleted\":true");
     expect(call("GET", URL(2), "sk-1"), 404, "shared --batches folder");
-    expect(post("sk-1", AFTER(3) "'input':'e'"), 404, DIGITS(2) ", an earlier turn");
+    expect(post("sk-1", AFTER(3) "'input':'e'"), 400, DIGITS(2) ", an earlier turn");
     turn(AFTER(4) "'input':'e'", "aACdDe", "E");
 }
 
@@ -144,12 +144,12 @@ static void only_its_own_tenant_reaches_a_response(void **state)
     (void)state;
     char url[256];
     turn("'input':'a'", NULL, "A");
-    expect(post("sk-2", AFTER(1) "'input':'b'"), 404, "previous_response_not_found");
+    expect(post("sk-2", AFTER(1) "'input':'b'"), 400, "previous_response_not_found");
     expect(post("sk-2", "'input':[" ITEM(1) "]"), 404, "response_not_found");
     expect(call("GET", URL(1), "sk-2"), 404, "");
     expect(call("DELETE", URL(1), "sk-2"), 404, "");
     (void)format_into(url, sizeof(url), "'input':'b','previous_response_id':'.%s'", strrchr(file_of(1), '/'));
-    expect(post("sk-1", url), 404, "");
+    expect(post("sk-1", url), 400, "");
     pair.tenants[0].within = BYTES_LITERAL("region=eu");
     pair_view(&pair);
     expect(call("GET", URL(1), "sk-1"), 503, "region=eu");
