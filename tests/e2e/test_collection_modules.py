@@ -261,11 +261,43 @@ def test_an_images_script_passes_the_driver_and_the_jobs_variables(host):
     host.program("bin/bwrap", 'printf "%s|" "$@"')
     host.lay("image/root/usr/bin/vllm")
     host.lay("image/config.json", json.dumps({"config": {"Env": ["MINE=the image's", "BOTH=image", "LD_LIBRARY_PATH=/cuda"]}}))
-    said = subprocess.run(["sh", "-c", images.script(host.folder / "image", "vllm", ["/opt/models"]), "vllm", "serve", "a b"],
+    said = subprocess.run(["sh", "-c", images.script(host.folder / "image", "vllm", ["/opt/models"], {}), "vllm", "serve", "a b"],
                           env={**os.environ, "BOTH": "job"}, capture_output=True, text=True, check=True).stdout
     assert said.count("libcuda") == 2 and "|--ro-bind|/lib/libcuda.so.1|/.driver/libcuda.so.1|" in said
     assert "|LD_LIBRARY_PATH|/.driver:/cuda|" in said and "|MINE|the image's|" in said and "BOTH" not in said
     assert "|--bind-try|/opt/models|/opt/models|" in said and said.endswith("|--|vllm|serve|a b|")
+
+
+@pytest.mark.parametrize("driver", ["570.1", "580.1"])
+def test_an_image_of_nvidias_gets_its_search_paths(host, driver):
+    images = load("module_utils/images")
+    images.ADD_DRIVER = images.ADD_DRIVER.replace("/sbin/ldconfig", "ldconfig")
+    (host.folder / "libcuda.so.1").symlink_to(host.lay(f"libcuda.so.{driver}"))
+    host.program("bin/ldconfig", f'for name in libcuda.so.1 libnvidia-nvvm70.so.4; do echo " $name (x86-64) => {host.folder}/$name"; done')
+    host.program("bin/bwrap", 'printf "%s|" "$@"')
+    host.lay("image/root/etc/shinit_v2")
+    host.lay("image/root/usr/local/cuda-13.2/compat/libcuda.so.595.1")
+    host.lay("image/config.json", json.dumps({"config": {"Env": ["CUDA_VERSION=13.2.0"]}}))
+    said = subprocess.run(["sh", "-c", images.script(host.folder / "image", "serve", [], {"LD_LIBRARY_PATH": "/mine"})],
+                          capture_output=True, text=True, check=True).stdout
+    assert said.split("|LD_LIBRARY_PATH|")[-1].startswith("/usr/local/cuda-13.2/compat:" * (driver == "570.1") + "/mine:/.driver|")
+    assert "|/.driver/libnvidia-nvvm70.so.4|" in said and "|LIBRARY_PATH|/.driver|" in said
+    assert said.endswith('|--|bash|-c|. /etc/shinit_v2 >&2; exec "$@"|bash|serve|')
+
+
+def test_an_image_that_needs_a_newer_driver_fails_its_check(host):
+    host.program("bin/nvidia-smi", SMI.format("570.1"))
+    for name in ("shoal-installed", "bin/vllm", "root/usr/bin/vllm", "config.json"):
+        host.lay(f"opt/vllm@new@{'a' * 12}/{name}", json.dumps({"config": {"Env": ["CUDA_VERSION=13.2.0"]}}))
+    build = {"image": f"vllm@sha256:{'a' * 64}", "program": None, "paths": [], "environment": {}}
+    assert "needs driver 580" in host.run("engine", name="vllm@new", build=build, folder=str(host.folder / "opt"), check=True, gpus=True)["msg"]
+
+
+def test_a_python_that_is_too_old_is_named(host):
+    host.get_bin_path = lambda name, **_: name
+    host.program("bin/old", 'case $2 in venv) cp $0 $3/bin/python;; "") echo Python 3.10.1;; '
+                            '*) echo "4.0.0 Requires-Python >=3.11; No matching distribution"; exit 1;; esac')
+    assert "needs Python >=3.11, not Python 3.10.1: set engine_python" in host.engine("4.0.0", python="old")["msg"]
 
 
 def test_each_host_gets_the_packages_of_its_architecture(tmp_path):

@@ -210,6 +210,23 @@ def install_nixl(server: Server, version: str) -> None:
     (server.folder / NIXL).write_text(version, encoding="utf-8")
 
 
+def advise_python(server: Server, said: str) -> str:
+    """To pip, a release for other versions of Python is one that does not exist."""
+    if not re.search("No matching distribution|requires a different Python", said):
+        return ""
+    has = run("Python", str(server.folder / "bin/python"), "--version").strip()
+    needs = re.search(rf"\b{re.escape(server.version)} Requires-Python ([^;\n]+)", said)
+    cause = f"It needs Python {needs[1]}, not {has}" if needs else f"If that version exists, it may have no wheel for {has}"
+    return f"\n{cause}: set engine_python to another, such as python3.11, and add its -venv and -dev packages to engine_packages"
+
+
+def check_image(folder: Path) -> None:
+    oldest, compat = images.cuda_needs(folder)
+    for driver in ask_driver("gpu=driver_version")[:1] if oldest and not compat else []:
+        if int(driver.split(".")[0]) < oldest:
+            raise Unfit(f"the image's CUDA needs driver {oldest} or later, but {driver} runs: change gpu_driver")
+
+
 def install(module: Any, server: Server) -> None:
     folder = server.folder
     shutil.rmtree(folder, ignore_errors=True)
@@ -224,9 +241,10 @@ def install(module: Any, server: Server) -> None:
             server.pip_install(server.kind if server.wheels else f"{server.kind}=={server.version}")
             if not os.access(folder / "bin" / server.program, os.X_OK):
                 raise Unfit(f"it has no program {server.program}; choose a later version")
-    except Unfit:
+    except Unfit as problem:
+        advice = advise_python(server, str(problem))
         shutil.rmtree(folder, ignore_errors=True)
-        raise
+        raise Unfit(f"{problem}{advice}") from None
     os.sync()  # the mark must not survive a power cut that the files don't
     (folder / COMPLETE).touch()
 
@@ -234,7 +252,8 @@ def install(module: Any, server: Server) -> None:
 def write_container(module: Any, server: Server) -> bool:
     """Returns whether its script has changed."""
     path = server.folder / "bin" / server.program
-    text = images.script(server.folder, server.build["program"] or server.program, module.params["paths"] + server.build["paths"])
+    text = images.script(server.folder, server.build["program"] or server.program, module.params["paths"] + server.build["paths"],
+                         server.build["environment"])
     is_new = text != read(path)
     if is_new:
         write_script(path, text)
@@ -281,6 +300,8 @@ def prepare(module: Any, server: Server) -> bool:
     if has_gpus:
         changed |= download_kernels(module, folder, server.variables)
     try:
+        if given["check"] and given["gpus"] and server.image:
+            check_image(folder)
         driver = "".join(ask_driver("gpu=driver_version")[:1]) if given["check"] and has_gpus else ""
         if given["check"] and read(folder / CHECKED) != driver + "\n":
             check(server.kind, folder, server.variables, given["user"], driver)
