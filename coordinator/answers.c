@@ -131,7 +131,7 @@ static const char *node_state(const struct fsm *fsm, const struct fsm_node *node
 {
     static const char *const names[] = {"up", "suspect", "down", "draining"}; /* nothing sends 1 */
     if (node->sleep != PROTO_SLEEP_NONE) {
-        return control_sleep_name(node);
+        return control_is_queued(control, node) ? "queued" : control_sleep_name(node);
     }
     if (node->stopping && node->state == PROTO_NODE_DOWN) {
         return "stopped";

@@ -37,7 +37,7 @@ static void add_summary(struct table *table, const char *name, const struct prot
     char found[CELL_BYTES], state[CELL_BYTES], cpu[CELL_BYTES];
     bytes_to_text(state, CELL_BYTES, node_view_state(node->state));
     bytes_to_text(cpu, CELL_BYTES, inventory->cpu);
-    if (strcmp(state, "asleep") == 0 || strcmp(state, "waking") == 0) {
+    if (strcmp(state, "asleep") == 0 || strcmp(state, "waking") == 0 || strcmp(state, "queued") == 0) {
         TABLE_ROW(table, name, "ok", "node", state, "");
         return;
     }

@@ -71,7 +71,8 @@ void control_step_power(struct control *control, const struct fsm *fsm, uint64_t
         const struct fsm_node *node = fsm_node(fsm, power->name);
         if (!is_managed(node)) {
             fsm_table_remove(&control->powers, power->name);
-        } else if (node->sleep == PROTO_SLEEP_WAKING) {
+        } else if (node->sleep == PROTO_SLEEP_WAKING &&
+                   !power_is_passed_over(&control->power, &power->clocks, now_us)) {
             is_calm = false;
         }
     }
@@ -87,8 +88,15 @@ void control_step_power(struct control *control, const struct fsm *fsm, uint64_t
             facts.is_spare = fsm_node_is_empty(fsm, node->name) && hosts(control, fsm, node) == NULL;
             power->verdict = power_step(&control->power, &power->clocks, &facts, now_us);
         }
+        power->has_replicas = facts.state != POWER_AWAKE && !fsm_node_is_empty(fsm, node->name);
+        if (power->has_replicas && power->verdict.state == facts.state && node->wish == PROTO_WISH_OPEN &&
+            !power_is_passed_over(&control->power, &power->clocks, now_us)) { /* they have found no other node */
+            power->verdict.state = POWER_WAKING;
+        }
+        const bool has_left = control->has_power_program && facts.is_silent && fsm_node_has_left(fsm, node);
+        power->verdict = has_left ? (struct power_verdict){.state = POWER_ASLEEP} : power->verdict;
         struct control_command *command = NULL;
-        if (power->verdict.state != facts.state && power->verdict.state != POWER_AWAKE &&
+        if ((has_left || power->verdict.state != facts.state) && power->verdict.state != POWER_AWAKE &&
             (command = control_add_command(commands, PROTO_CMD_NODE_SLEEP)) != NULL) {
             command->any.cmd_node_sleep =
                 (struct proto_cmd_node_sleep){.name = bytes_of_text(node->name),
@@ -108,6 +116,20 @@ void control_power_ended(struct control *control, const char *node, enum power_s
     }
 }
 
+void control_power_queued(struct control *control, const char *node, uint64_t now_us)
+{
+    struct control_power *power = fsm_table_find(&control->powers, node);
+    if (power != NULL) {
+        power_queued(&power->clocks, now_us);
+    }
+}
+
+bool control_is_queued(const struct control *control, const struct fsm_node *node)
+{
+    const struct control_power *power = fsm_table_find(&control->powers, node->name);
+    return power != NULL && power->clocks.is_queued;
+}
+
 bool control_is_awake(const struct control *control, const struct fsm_node *node)
 {
     const struct control_power *power = fsm_table_find(&control->powers, node->name);
@@ -118,7 +140,7 @@ bool control_may_wake(const struct control *control, const struct fsm_node *node
 {
     const struct control_power *power =
         node->sleep != PROTO_SLEEP_NONE ? fsm_table_find(&control->powers, node->name) : NULL;
-    return power != NULL && control->has_power_program &&
+    return power != NULL && control->has_power_program && !power->has_replicas &&
            !power_is_passed_over(&control->power, &power->clocks, control->stepped_us);
 }
 

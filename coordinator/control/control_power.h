@@ -13,13 +13,17 @@ enum { CONTROL_POWER_FAILURE_BYTES = 200, CONTROL_POWER_REASON_BYTES = 400 };
 struct control_power {
     char name[FSM_NAME_MAX + 1];
     struct power_clocks clocks;
-    struct power_verdict verdict;              /* of the last step */
+    bool has_replicas;            /* lost ones, while it is not awake: to placement it is down until they have moved */
+    struct power_verdict verdict; /* of the last step */
     char failure[CONTROL_POWER_FAILURE_BYTES]; /* of the program's last run; "": it succeeded */
 };
 
 /* `failure`: NULL if it succeeded. */
 void control_power_ended(struct control *control, const char *node, enum power_switch run, const char *failure,
                          uint64_t now_us);
+/* After control_power_ended, if "on" has said that the node waits in a queue. */
+void control_power_queued(struct control *control, const char *node, uint64_t now_us);
+bool control_is_queued(const struct control *control, const struct fsm_node *node);
 /* "asleep", "waking" or "stuck"; NULL: it is awake. */
 const char *control_sleep_name(const struct fsm_node *node);
 /* For status: why the node is not in the state that its power setting promises. False: it is. */

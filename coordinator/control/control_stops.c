@@ -15,7 +15,7 @@ void control_step_stops(const struct control *control, const struct fsm *fsm, st
         const struct control_node *heard = FSM_AT(control->nodes, control_node, i);
         const struct fsm_node *node = heard->stops_in_s != 0 ? fsm_node(fsm, heard->name) : NULL;
         if (node == NULL || node->incarnation != heard->incarnation || node->wish == PROTO_WISH_RESTING ||
-            (node->stopping && node->accepts_loss)) {
+            node->sleep != PROTO_SLEEP_NONE || (node->stopping && node->accepts_loss)) {
             continue;
         }
         const bool is_served = control_check_rest(control, fsm, node->name, &(struct error){0}) == STATUS_OK;
@@ -39,7 +39,7 @@ enum proto_stop_state control_stop_state(const struct control *control, const st
     if (heard == NULL || heard->stops_in_s == 0) {
         return PROTO_STOP_UNKNOWN;
     }
-    if (known == NULL) {
+    if (known == NULL || known->sleep != PROTO_SLEEP_NONE) { /* only an empty node is switched off */
         return PROTO_STOP_DRAINED;
     }
     if (known->wish == PROTO_WISH_RESTING) { /* its placements stay */

@@ -64,6 +64,9 @@ static void finish(struct shell *shell, const struct shell_switch *job)
               log_quoted(failure));
     }
     control_power_ended(&shell->control, job->node, job->run, has_failed ? failure : NULL, loop_now_us(&shell->loop));
+    if (!has_failed && bytes_starts_with(bytes_of_text(job->line), BYTES_LITERAL("queued"))) {
+        control_power_queued(&shell->control, job->node, loop_now_us(&shell->loop));
+    }
 }
 
 static struct shell_switch *start(struct shell *shell, struct control_power *power)

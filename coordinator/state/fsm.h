@@ -505,6 +505,8 @@ static inline const char *fsm_replica_node(const struct fsm_replica *replica)
 bool fsm_assign_is_current(const struct fsm *fsm, const char *node, uint64_t incarnation, uint64_t index);
 bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node);
 bool fsm_node_is_empty(const struct fsm *fsm, const char *node); /* no replica has a stage there */
+/* Its power is automatic, and its agent has exited in order, as in a preempted job: it may count as asleep. */
+bool fsm_node_has_left(const struct fsm *fsm, const struct fsm_node *node);
 /* A node of it rests: nothing of it runs, and its places are kept. */
 bool fsm_replica_rests(const struct fsm *fsm, const struct fsm_replica *replica);
 const struct fsm_tenant *fsm_tenant(const struct fsm *fsm, const char *name);

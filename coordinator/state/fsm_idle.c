@@ -72,6 +72,12 @@ bool fsm_node_is_empty(const struct fsm *fsm, const char *node)
     return fsm_replicas_on(fsm, node).count == 0;
 }
 
+bool fsm_node_has_left(const struct fsm *fsm, const struct fsm_node *node)
+{
+    return fsm->level >= 5 && node->stopping && node->state == PROTO_NODE_DOWN && node->power == PROTO_POWER_AUTO &&
+           node->wish_after == PROTO_WISH_OPEN;
+}
+
 static bool may_become(const struct fsm *fsm, const struct fsm_node *node, enum proto_sleep_state sleep)
 {
     switch (sleep) {
@@ -91,7 +97,10 @@ static bool may_become(const struct fsm *fsm, const struct fsm_node *node, enum 
 void fsm_apply_node_sleep(struct fsm *fsm, const struct proto_cmd_node_sleep *command, struct fsm_outcome *outcome)
 {
     struct fsm_node *node = fsm_need_node(fsm, command->name, outcome);
-    if (node != NULL && !may_become(fsm, node, (enum proto_sleep_state)command->sleep)) {
+    if (node != NULL && command->sleep == PROTO_SLEEP_ASLEEP && fsm_node_has_left(fsm, node)) {
+        node->sleep = PROTO_SLEEP_ASLEEP;
+        fsm_end_stop(fsm, node);
+    } else if (node != NULL && !may_become(fsm, node, (enum proto_sleep_state)command->sleep)) {
         fsm_refuse(outcome, STATUS_CONFLICT, "node %s has changed meanwhile", node->name);
     } else if (node != NULL) {
         node->sleep = (enum proto_sleep_state)command->sleep;

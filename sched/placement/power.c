@@ -13,6 +13,7 @@ static void enter(struct power_clocks *clocks, enum power_state state, uint64_t 
     clocks->state = state;
     clocks->state_us = clocks->spare_us = now_us;
     clocks->on_us = clocks->again_us = 0;
+    clocks->is_queued = false;
     clocks->failures = 0;
 }
 
@@ -36,7 +37,7 @@ static struct power_verdict shut_down(const struct power_config *config, struct 
 
 static struct power_verdict boot(const struct power_config *config, const struct power_clocks *clocks, uint64_t now_us)
 {
-    if (clocks->on_us != 0 &&
+    if (clocks->on_us != 0 && !clocks->is_queued &&
         (clocks->failures >= POWER_FAILURES_MAX || now_us - clocks->on_us >= config->timeout_us)) {
         return (struct power_verdict){.state = POWER_STUCK};
     }
@@ -80,14 +81,24 @@ void power_started(struct power_clocks *clocks, enum power_switch run, uint64_t 
 
 void power_ended(struct power_clocks *clocks, enum power_switch run, bool has_succeeded, uint64_t now_us)
 {
-    clocks->is_running = false;
+    clocks->on_us = clocks->is_queued ? now_us : clocks->on_us;
+    clocks->is_running = clocks->is_queued = false;
     clocks->is_off = clocks->is_off || (run == POWER_OFF && has_succeeded);
     clocks->failures = has_succeeded ? 0 : clocks->failures + 1;
     clocks->again_us = now_us + (!has_succeeded ? POWER_RETRY_US : run == POWER_ON ? POWER_REPEAT_US : 0);
 }
 
+void power_queued(struct power_clocks *clocks, uint64_t now_us)
+{
+    clocks->is_queued = clocks->state == POWER_WAKING && clocks->on_us != 0;
+    clocks->on_us = clocks->is_queued ? now_us : clocks->on_us;
+}
+
 bool power_is_passed_over(const struct power_config *config, const struct power_clocks *clocks, uint64_t now_us)
 {
+    if (clocks->is_queued) {
+        return now_us - clocks->state_us >= config->timeout_us;
+    }
     return clocks->state == POWER_STUCK &&
            now_us - clocks->state_us < MAX_OF(config->idle_us, (uint64_t)POWER_PASSED_OVER_MIN_US);
 }

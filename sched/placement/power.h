@@ -6,7 +6,10 @@
  * The state is in the log before the operator's program runs, so a new leader goes on from there and may run it again. A
  * machine that is shutting down still sends heartbeats and would ignore "on". So a node is only switched on once it has been
  * silent, and is only back when it is heard after that, or with a new agent. One that never falls silent is back, too: switching
- * it off has failed. A stuck node is passed over for the idle time, and may then be tried again. */
+ * it off has failed. A stuck node is passed over for the idle time, and may then be tried again.
+ *
+ * A WAKING node may be queued: a batch scheduler has yet to give it a machine. Its time to boot begins when that ends. It never
+ * gets stuck in the queue, but after the timeout placement looks elsewhere. */
 #ifndef SHOAL_SCHED_PLACEMENT_POWER_H
 #define SHOAL_SCHED_PLACEMENT_POWER_H
 
@@ -43,6 +46,7 @@ struct power_clocks {
     bool has_begun, was_auto;
     bool was_silent; /* since it went to sleep */
     bool is_running; /* the program */
+    bool is_queued;  /* as "on" said last */
     bool is_off;     /* "off" has succeeded */
     bool stayed_on;  /* it is back because it could not be switched off */
     unsigned failures;
@@ -64,6 +68,8 @@ struct power_verdict power_step(const struct power_config *config, struct power_
                                 const struct power_facts *facts, uint64_t now_us);
 void power_started(struct power_clocks *clocks, enum power_switch run, uint64_t now_us);
 void power_ended(struct power_clocks *clocks, enum power_switch run, bool has_succeeded, uint64_t now_us);
+/* After power_ended. */
+void power_queued(struct power_clocks *clocks, uint64_t now_us);
 
 /* Whether placement must not count on it. */
 bool power_is_passed_over(const struct power_config *config, const struct power_clocks *clocks, uint64_t now_us);

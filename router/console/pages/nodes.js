@@ -44,7 +44,7 @@ function gpuTile(device, i, placements, isUp) {
 }
 
 function nextForNode({ name, state }) {
-  if (["asleep", "waking", "stuck"].includes(state)) return `shoal node set ${word(name)} --power manual`;
+  if (["asleep", "waking", "queued", "stuck"].includes(state)) return `shoal node set ${word(name)} --power manual`;
   const verb = state === "cordoned" ? "uncordon" : ["draining", "drained", "resting"].includes(state) ? "undrain" : "drain";
   return state !== "down" && `shoal node ${verb} ${word(name)}`;
 }

@@ -33,7 +33,7 @@ struct idle_model {
 struct idle_machine {
     unsigned ons, offs;     /* runs of the program */
     uint64_t on_us, off_us; /* when it will have booted, or shut down; 0: it is doing neither */
-    bool is_dead, ignores_off;
+    bool is_dead, ignores_off, is_queued, drains;
     const char *failure; /* of the program */
 };
 
@@ -157,6 +157,13 @@ static inline void run_program(struct control_power *power)
     machine->offs += run == POWER_OFF;
     power_started(&power->clocks, run, cluster.now_us);
     control_power_ended(&cluster.control, power->name, run, machine->failure, cluster.now_us);
+    if (run == POWER_ON && machine->is_queued) {
+        control_power_queued(&cluster.control, power->name, cluster.now_us);
+        return;
+    }
+    if (run == POWER_OFF && machine->drains) {
+        cluster.nodes[node].stops_in_s = 300;
+    }
     if (machine->failure == NULL && run == POWER_OFF && !machine->ignores_off && machine->off_us == 0) {
         machine->off_us = cluster.now_us + SHUTDOWN_S * SECOND;
     }

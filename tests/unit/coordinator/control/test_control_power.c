@@ -224,6 +224,41 @@ static void a_snapshot_has_who_sleeps_and_rests(void **state)
     fsm_free(&copy);
 }
 
+static void a_node_that_drains_at_its_end_wakes_again(void **state)
+{
+    (void)state;
+    open_cluster(1);
+    idle.machines[0].drains = true;
+    set_power(0, PROTO_POWER_AUTO, 0);
+    pass(ASLEEP_AFTER_S * SECOND);
+    const struct idle_model *model = add_fixed(1, HALF);
+    pass((BOOT_S + 5) * SECOND);
+    assert_int_equal(ready(model), 1);
+    cluster.nodes[0].stops_in_s = 300; /* it is preempted, and killed while it has the last replica */
+    pass(SECOND);
+    little_cluster_kill_node(&cluster, 0);
+    pass(40 * SECOND);
+    assert_int_equal(idle.machines[0].ons, 2);
+    assert_int_equal(ready(model), 1);
+}
+
+static void a_queued_node_is_not_stuck_and_not_waited_for_too_long(void **state)
+{
+    (void)state;
+    open_asleep(2);
+    idle.machines[1].is_queued = true;
+    const struct idle_model *model = add_fixed(1, HALF);
+    pass((POWER_TIMEOUT_S - 1) * SECOND);
+    assert_int_equal(idle.machines[0].ons, 0);
+    pass(5 * POWER_TIMEOUT_S * SECOND);
+    assert_true(ready(model) == 1 && control_is_queued(&cluster.control, node_at(1)));
+    assert_false(
+        control_power_warns(&cluster.control, &cluster.fsm, node_at(1), (char[CONTROL_POWER_REASON_BYTES]){0}));
+    idle.machines[1] = (struct idle_machine){.is_dead = true}; /* its job starts, and fails */
+    pass(2 * POWER_TIMEOUT_S * SECOND);
+    assert_warns(1, "did not wake");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -235,6 +270,8 @@ int main(void)
         cmocka_unit_test_teardown(a_node_that_stays_on_is_used_again, close_cluster),
         cmocka_unit_test_teardown(nodes_are_filled_and_the_dearest_is_emptied_first, close_cluster),
         cmocka_unit_test_teardown(some_nodes_stay_on_and_manual_power_wakes_one, close_cluster),
+        cmocka_unit_test_teardown(a_node_that_drains_at_its_end_wakes_again, close_cluster),
+        cmocka_unit_test_teardown(a_queued_node_is_not_stuck_and_not_waited_for_too_long, close_cluster),
         cmocka_unit_test_teardown(a_snapshot_has_who_sleeps_and_rests, close_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
