@@ -42,6 +42,8 @@ install(FILES ../README.md ../CHANGELOG.md ../SECURITY.md ../CONTRIBUTING.md DES
 install(FILES monitoring/prometheus.yml monitoring/alerts.yml monitoring/alertmanager.yml monitoring/collector.yml
     monitoring/fleet.json monitoring/model.json monitoring/node.json monitoring/cost.json monitoring/quality.json
     DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/monitoring) # not with the documentation, which some hosts leave out
+install(PROGRAMS slurm/job slurm/power DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/slurm)
+install(PROGRAMS kubernetes/bootstrap DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/kubernetes)
 install(FILES proxies/nginx.conf proxies/haproxy.cfg proxies/envoy.yaml DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/proxies)
 
 # `cpack --config build/release/CPackConfig.cmake -G DEB` makes packages of it in the current folder, a component each; TGZ makes

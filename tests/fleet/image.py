@@ -51,9 +51,9 @@ def build(dockerfile, context, root):
         elif instruction in ("ARG", "ENV"):
             (arguments if instruction == "ARG" else image.environment).update(word.split("=", 1) for word in shlex.split(rest))
         elif instruction == "COPY":
-            pattern, folder = rest.split()
+            *patterns, folder = rest.split()
             (root / folder.lstrip("/")).mkdir(parents=True)
-            for path in context.glob(pattern):
+            for path in (path for pattern in patterns for path in context.glob(pattern)):
                 shutil.copy(path, root / folder.lstrip("/"))
         elif instruction == "RUN":
             done = subprocess.run(["unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", ENTER, root, KEPT / "packages",

@@ -141,7 +141,7 @@ class Pod:
         self.probed, self.failures, self.passed = {}, {}, set()
 
     def environment(self):
-        known = {"metadata.name": self.name, "status.podIP": self.address,
+        known = {"metadata.name": self.name, "metadata.namespace": self.path.split("/")[1], "status.podIP": self.address,
                  "requests.cpu": self.container["resources"]["requests"]["cpu"]}
 
         def value_of(source):
@@ -226,7 +226,7 @@ class Kubelet(threading.Thread):
 
     def write_hosts(self):
         """In place, because containers have it mounted, and always as long."""
-        names = "".join(f"{pod.address} {pod.name}.{pod.spec['subdomain']}\n" for pod in self.pods.values() if "subdomain" in pod.spec)
+        names = "".join(f"{pod.address} {pod.name}.{pod.spec['subdomain']} {pod.name}\n" for pod in self.pods.values() if "subdomain" in pod.spec)
         with open(self.folder / "hosts", "r+") as hosts:
             hosts.write(f"127.0.0.1 localhost\n{names}".ljust(2048, "\n"))
 

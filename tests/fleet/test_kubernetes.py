@@ -68,6 +68,14 @@ def dry_run(plane, text):
     return plane.sh("kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f -", text=text, check=False)
 
 
+def test_the_manifests_are_rendered_from_the_chart(plane, tmp_path):
+    shutil.copytree(FILES, tmp_path / "copy")
+    plane.sh(f"PATH={os.path.dirname(fetched_tool('helm'))}:$PATH {FILES}/render {tmp_path}/copy; diff -r {FILES} {tmp_path}/copy")
+    assert f"project(shoal VERSION {yaml.safe_load((FILES / 'chart/Chart.yaml').read_text())['version']} " in (ROOT / "CMakeLists.txt").read_text()
+    done = dry_run(plane, plane.sh(f"kubectl kustomize {overlay(tmp_path, components=['../components/bootstrap'])}").stdout)
+    assert done.returncode == 0 and "cronjob.batch/shoal-bootstrap created" in done.stdout, done.stderr
+
+
 def test_the_gpu_component_is_valid_and_restricted(plane, tmp_path):
     text = plane.sh(f"kubectl kustomize {overlay(tmp_path, components=['../components/apply', '../components/gpu'])}").stdout
     done = dry_run(plane, text)

@@ -1,4 +1,60 @@
-# Raft voters. Each makes its keys on its own volume, then waits until ../bootstrap has told it who the others are.
+# Written by packaging/kubernetes/render: change chart/templates/coordinator.yaml instead.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shoal-coordinator
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: coordinator}
+---
+# Gives each coordinator the name shoal-coordinator-N.shoal-coordinator, by which members dial one that has no Service below.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-coordinator
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # they become ready by finding each other
+  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: coordinator}
+  ports:
+    - {name: bus, port: 7401}
+    - {name: metrics, port: 7491}
+---
+# An address that outlasts the pod. Resolvers would keep the pod's own for half a minute after a restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-coordinator-0
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: shoal-coordinator-0}
+  ports:
+    - {name: bus, port: 7401}
+---
+# An address that outlasts the pod. Resolvers would keep the pod's own for half a minute after a restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-coordinator-1
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: shoal-coordinator-1}
+  ports:
+    - {name: bus, port: 7401}
+---
+# An address that outlasts the pod. Resolvers would keep the pod's own for half a minute after a restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-coordinator-2
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: shoal-coordinator-2}
+  ports:
+    - {name: bus, port: 7401}
+---
+# Raft voters. Each makes its keys on its own volume, then waits until bootstrap has told it who the others are.
 # Each also has an admin's key: kubectl exec shoal-coordinator-0 -- shoal status
 apiVersion: apps/v1
 kind: StatefulSet
@@ -70,7 +126,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
-            requests: {cpu: 500m, memory: 512Mi}
+            requests:
+              cpu: 500m
+              memory: 512Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -87,25 +145,3 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 10Gi}
----
-# Gives each coordinator the name shoal-coordinator-N.shoal-coordinator, by which all members dial it.
-apiVersion: v1
-kind: Service
-metadata:
-  name: shoal-coordinator
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true # they become ready by finding each other
-  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: coordinator}
-  ports:
-    - {name: bus, port: 7401}
-    - {name: metrics, port: 7491}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: shoal-coordinator
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: coordinator}

@@ -1,4 +1,5 @@
-# Only the API is open to everybody. Metrics name tenants, so they are for the namespace `monitoring`.
+# Written by packaging/kubernetes/render: change chart/templates/network-policy.yaml instead.
+# Only the API is open to everybody. Metrics name tenants, so they are for one namespace.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

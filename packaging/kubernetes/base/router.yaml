@@ -1,3 +1,23 @@
+# Written by packaging/kubernetes/render: change chart/templates/router.yaml instead.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shoal-router
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+---
+# The API: http://shoal:8000/v1
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal
+spec:
+  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
+  ports:
+    - {name: http, port: 8000, targetPort: http}
+---
 # Routers. Each pod joins under its own name, and the leader removes it some time after it is gone.
 apiVersion: apps/v1
 kind: Deployment
@@ -39,6 +59,8 @@ spec:
             - -ec
             - |
               trap 'exit 143' TERM
+              [ -s /etc/shoal/token ] || echo "waiting for the Secret shoal-tokens, which bootstrap makes"
+              until [ -s /etc/shoal/token ]; do sleep 1; done
               shoal join --if-needed --name "$POD_NAME" --out /var/lib/shoal/keys - </etc/shoal/token
               exec shoal-router "$@"
             - sh
@@ -47,7 +69,7 @@ spec:
             - --members=/var/lib/shoal/keys/members.json
             - --state=/var/lib/shoal/router
             - --listen=0.0.0.0:8000
-            - --advertise=http://$(POD_IP):8000
+            - --advertise=http://shoal.$(POD_NAMESPACE):8000
             - --metrics=0.0.0.0:7492
             - --leave-s=10 # until every node has taken the pod out of the Service
             - --drain-s=120
@@ -55,6 +77,8 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
           ports:
@@ -63,7 +87,7 @@ spec:
           startupProbe:
             httpGet: {path: /health, port: metrics}
             periodSeconds: 1
-            failureThreshold: 120
+            failureThreshold: 3600
           livenessProbe: # one that was removed while it was cut off joins again by restarting
             httpGet: {path: /member, port: metrics}
             timeoutSeconds: 5
@@ -72,7 +96,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
-            requests: {cpu: "1", memory: 1Gi}
+            requests:
+              cpu: "1"
+              memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -85,23 +111,5 @@ spec:
         - name: token
           secret:
             secretName: shoal-tokens
+            optional: true # the kubelet would wait for it with growing pauses
             items: [{key: router, path: token}]
----
-# The API: http://shoal:8000/v1
-apiVersion: v1
-kind: Service
-metadata:
-  name: shoal
-spec:
-  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
-  ports:
-    - {name: http, port: 8000, targetPort: http}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: shoal-router
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}

@@ -1,3 +1,24 @@
+# Written by packaging/kubernetes/render: change chart/templates/worker.yaml instead.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shoal-worker
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: worker}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shoal-worker
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: worker}
+  ports:
+    - {name: metrics, port: 7493}
+---
 # Nodes: an agent and its engines in one container. The volume keeps the node's key and the model files that it fetched.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -39,6 +60,8 @@ spec:
             - -ec
             - |
               trap 'exit 143' TERM
+              [ -s /etc/shoal/token ] || echo "waiting for the Secret shoal-tokens, which bootstrap makes"
+              until [ -s /etc/shoal/token ]; do sleep 1; done
               shoal join --if-needed --name "$POD_NAME" --out /var/lib/shoal/keys - </etc/shoal/token
               exec shoal-worker "$@"
             - sh
@@ -51,6 +74,7 @@ spec:
             - --cores=$(CORES) # the agent finds the memory limit by itself
             - --on-term=drain
             - --drain-s=300
+            - --forward-logs
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -63,7 +87,7 @@ spec:
           startupProbe:
             httpGet: {path: /health, port: metrics}
             periodSeconds: 1
-            failureThreshold: 120
+            failureThreshold: 3600
           livenessProbe: # one that was removed while it was cut off joins again by restarting
             httpGet: {path: /member, port: metrics}
             timeoutSeconds: 5
@@ -72,8 +96,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
-            requests: {cpu: "4", memory: 16Gi}
-            limits: {memory: 16Gi}
+            limits:
+              memory: 16Gi
+            requests:
+              cpu: "4"
+              memory: 16Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -87,6 +114,7 @@ spec:
         - name: token
           secret:
             secretName: shoal-tokens
+            optional: true # the kubelet would wait for it with growing pauses
             items: [{key: node, path: token}]
         - {name: tmp, emptyDir: {}}
         - {name: shm, emptyDir: {medium: Memory}} # ranks, NCCL and other servers outgrow the default 64 MiB
@@ -97,23 +125,3 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 100Gi}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: shoal-worker
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: worker}
-  ports:
-    - {name: metrics, port: 7493}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: shoal-worker
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: worker}

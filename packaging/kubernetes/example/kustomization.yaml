@@ -7,11 +7,12 @@ resources:
   - ../base
 components:
   - ../components/apply
+  # - ../components/bootstrap
   # - ../components/gpu
   # - ../components/keda
 images:
-  - {name: shoal, newName: registry.example/shoal, newTag: 0.3.0}
-  - {name: shoal-gpu, newName: registry.example/shoal-gpu, newTag: 0.3.0}
+  - {name: shoal, newName: registry.example/shoal, newTag: VERSION}
+  - {name: shoal-gpu, newName: registry.example/shoal-gpu, newTag: VERSION}
 configMapGenerator:
   - name: shoal-fleet
     files: [fleet.yaml]

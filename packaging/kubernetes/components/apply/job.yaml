@@ -1,3 +1,4 @@
+# Written by packaging/kubernetes/render: change chart/templates/apply.yaml instead.
 # Joins as an operator that may change models, tenants and keys but not members, and ends when the models serve.
 apiVersion: batch/v1
 kind: Job
@@ -28,10 +29,13 @@ spec:
             - -ec
             - |
               trap 'exit 143' TERM
+              [ -s /etc/shoal/token ] || echo "waiting for the Secret shoal-tokens, which bootstrap makes"
+              until [ -s /etc/shoal/token ]; do sleep 1; done
               shoal join --name "$POD_NAME" --timeout 300 - </etc/shoal/token
               echo "waiting for a worker"
               until shoal node ls -o json | grep -q '"state": *"up"'; do sleep 2; done
-              shoal apply "$@" &
+              # Pods may restart meanwhile. After an election (4), or without a router's confirmation (6), a second run waits for the models.
+              (shoal apply "$@" || case $? in 4 | 6) shoal apply "$@" ;; *) exit 1 ;; esac) &
               wait $!
             - sh
           args:
@@ -40,7 +44,9 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
+            requests:
+              cpu: 250m
+              memory: 256Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -54,6 +60,7 @@ spec:
         - name: token
           secret:
             secretName: shoal-tokens
+            optional: true # the kubelet would wait for it with growing pauses
             items: [{key: operator, path: token}]
         - name: fleet
           configMap: {name: shoal-fleet}
