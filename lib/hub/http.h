@@ -37,6 +37,7 @@ struct hub_ask {
     bool head;                  /* HEAD */
     bool is_plain; /* one request over HTTP/1.1: no redirect, no second try, and the body is taken whatever the code */
     struct bytes posted;  /* JSON, which goes there by POST; empty: GET */
+    bool is_protobuf;     /* instead of JSON */
     unsigned whole_s;     /* the exchange may take so long altogether; 0: as long as something comes */
     bool stay;            /* a redirect to another host ends it, with what is known by then */
     uint64_t from;        /* the first byte that is wanted */

@@ -16,6 +16,8 @@
 /* Of opentelemetry/proto/trace/v1: enum SpanKind and StatusCode. */
 enum { KIND_INTERNAL = 1, KIND_SERVER = 2, STATUS_CODE_ERROR = 2 };
 
+static const double AMOUNTS_PER_UNIT = 1e10;
+
 struct trace_span {
     size_t choice;
     enum span_part part;
@@ -37,7 +39,7 @@ struct spans {
     ARRAY(struct move) moves;
     size_t left_out;
     /* What was asked. */
-    bool stream;
+    bool stream, has_seed;
     uint32_t n, max_tokens;
     double temperature, top_p;
 };
@@ -64,6 +66,7 @@ void spans_take(struct spans *spans, const struct openai_request *asked)
 {
     if (spans != NULL) {
         spans->stream = asked->stream;
+        spans->has_seed = asked->sampling.has_seed;
         spans->n = asked->n;
         spans->max_tokens = asked->max_tokens;
         spans->temperature = asked->sampling.temperature;
@@ -164,7 +167,7 @@ static void write_text(struct json_writer *json, const char *key, const char *te
 static void write_integer(struct json_writer *json, const char *key, uint64_t value)
 {
     begin_attribute(json, key);
-    json_add_printf(json, "intValue", "%" PRIu64, value);
+    json_add_printf(json, "intValue", "%" PRId64, (int64_t)value);
     end_both(json);
 }
 
@@ -321,6 +324,17 @@ static void write_facts(struct json_writer *json, const struct spans *spans, con
         write_usage(json, usage);
         write_finishes(json, request);
     }
+    if (spans->has_seed && request->streams_count > 0) {
+        write_integer(json, "gen_ai.request.seed", request->seed);
+    }
+    if (request->account.amount > 0) {
+        write_real(json, "shoal.cost", (double)request->account.amount / AMOUNTS_PER_UNIT);
+        write_real(json, "llm.cost.total",
+                   (double)request->account.amount / AMOUNTS_PER_UNIT); /* OpenInference's name */
+    }
+    if (access->user[0] != '\0') {
+        write_text(json, "user.id", access->user);
+    }
     if (access->first_us != 0 && spans->stream) {
         write_real(json, "gen_ai.response.time_to_first_chunk", (double)(access->first_us - spans->now_us) / 1e6);
     }
@@ -355,7 +369,7 @@ size_t spans_write(const struct spans *spans, const struct request *request, con
     json_begin_array(&json, "events");
     write_moves(&json, spans, request);
     json_end(&json);
-    if (http_status >= 500) {
+    if (http_status >= 400) {
         buf_printf(json_add_raw(&json, "status"), "{\"code\":%d}", STATUS_CODE_ERROR);
     }
     json_end(&json);

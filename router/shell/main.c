@@ -26,11 +26,13 @@ static const struct opts_entry entries[] = {
      "within one of its labels"},
     SERVICE_METRICS_ENTRY(struct shell_options, "the API address then no longer serves /metrics"),
     {"traces", 0, OPTS_TEXT, offsetof(struct shell_options, traces), NULL, 0, 0, NULL, "URL",
-     "Send request spans to this OpenTelemetry collector, http://HOST:4318 (OTLP over HTTP)"},
+     "Send request spans to this OpenTelemetry collector, http://HOST:4318, by OTLP over HTTP (default: "
+     "$OTEL_EXPORTER_OTLP_ENDPOINT)"},
     {"traces-header", 0, OPTS_LIST, offsetof(struct shell_options, traces_headers), NULL, 0, 0, NULL, "HEADER",
      "Header for that collector, as 'Name: value' (default: those of $OTEL_EXPORTER_OTLP_HEADERS)"},
-    {"trace-share", 0, OPTS_REAL, offsetof(struct shell_options, trace_share), "0.01", 0, 1, NULL, "SHARE",
-     "Sampling ratio for new traces; incoming traces follow the caller's decision"},
+    {"trace-share", 0, OPTS_REAL, offsetof(struct shell_options, trace_share), NULL, 0, 1, NULL, "SHARE",
+     "Sampling ratio for new traces; incoming traces follow the caller's decision (default: by $OTEL_TRACES_SAMPLER, "
+     "else 0.01)"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct shell_options, tls.certificate), NULL, 0, 0, NULL, "FILE",
      "Serve HTTPS with this certificate chain (PEM, leaf first); reloaded on SIGHUP"},
     {"tls-key", 0, OPTS_TEXT, offsetof(struct shell_options, tls.key), NULL, 0, 0, NULL, "FILE",
@@ -153,7 +155,7 @@ static const struct opts options_table = {
 
 int main(int argc, char **argv)
 {
-    struct shell_options options = {0};
+    struct shell_options options = {.traces = tracer_default_url(), .trace_share = tracer_default_share()};
     struct error error = {0};
     int exit_code;
     terminal_fill_standard();

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/buf.h"
 #include "base/check.h"
@@ -14,8 +15,10 @@
 #include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "hub/http.h"
 #include "net/background.h"
+#include "router/request/otlp.h"
 
 enum {
     SOON_BYTES = 256 << 10, /* so much is sent at once */
@@ -40,6 +43,8 @@ struct tracer {
     struct tracer_config config;
     char *url;
     char *headers[HEADERS_MAX + 1]; /* ends with NULL */
+    struct json *resource;          /* its attributes, by key */
+    bool is_protobuf;               /* the thread's */
     bool has_arrived;               /* the thread's: `url` is known to be right */
     struct hub_http *http;          /* the thread's */
     bool is_down;                   /* the thread's: the last ones did not arrive */
@@ -52,6 +57,39 @@ struct tracer {
     size_t spans;        /* in it */
     uint64_t due_us;
 };
+
+/* To OpenTelemetry, an empty variable is one that is not set. */
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+    return value != NULL ? value : "";
+}
+
+#define EXPORTER(name)                                                                                                 \
+    variable(*variable("OTEL_EXPORTER_OTLP_TRACES_" name) != '\0' ? "OTEL_EXPORTER_OTLP_TRACES_" name                  \
+                                                                  : "OTEL_EXPORTER_OTLP_" name)
+
+/* The variables may be meant for other programs, so what we can't follow is not an error. */
+const char *tracer_default_url(void)
+{
+    const char *exporters = variable("OTEL_TRACES_EXPORTER"), *url = EXPORTER("ENDPOINT");
+    const bool is_off = strcasecmp(variable("OTEL_SDK_DISABLED"), "true") == 0 ||
+                        strcmp(variable("OTEL_TRACES_SAMPLER"), "always_off") == 0 ||
+                        (*exporters != '\0' && strstr(exporters, "otlp") == NULL) ||
+                        strcmp(EXPORTER("PROTOCOL"), "grpc") == 0;
+    return !is_off && tracer_check(url, &(struct opts_list){0}, NULL) == STATUS_OK ? url : NULL;
+}
+
+double tracer_default_share(void)
+{
+    const char *sampler = variable("OTEL_TRACES_SAMPLER"), *argument = variable("OTEL_TRACES_SAMPLER_ARG");
+    char *end;
+    const double ratio = strtod(argument, &end);
+    if (strstr(sampler, "traceidratio") != NULL) {
+        return end != argument && ratio >= 0 && ratio <= 1 ? ratio : 1;
+    }
+    return strstr(sampler, "always_") != NULL ? strstr(sampler, "always_on") != NULL : 0.01;
+}
 
 /* Adds "Name: value". */
 static enum status add_header(char **headers, const char *line, const char *source, struct error *error)
@@ -101,9 +139,8 @@ static enum status read_headers(const struct opts_list *given, char **headers, s
     for (size_t i = 0; i < given->count && status == STATUS_OK; i++) {
         status = add_header(headers, given->items[i], "--traces-header must be 'Name: value'", error);
     }
-    const char *pairs = getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS");
-    pairs = pairs != NULL && *pairs != '\0' ? pairs : getenv("OTEL_EXPORTER_OTLP_HEADERS");
-    while (given->count == 0 && pairs != NULL && *pairs != '\0' && status == STATUS_OK) {
+    const char *pairs = EXPORTER("HEADERS");
+    while (given->count == 0 && *pairs != '\0' && status == STATUS_OK) {
         struct buf line;
         const size_t length = strcspn(pairs, ",");
         buf_init(&line, HEADER_BYTES_MAX);
@@ -149,7 +186,8 @@ static char *whole_url(const char *url)
     static const char path[] = "/v1/traces";
     struct buf whole;
     const size_t length = strlen(url) - (url[strlen(url) - 1] == '/');
-    const bool has_path = bytes_ends_with(bytes_of(url, length), BYTES_LITERAL(path));
+    const bool has_path = bytes_ends_with(bytes_of(url, length), BYTES_LITERAL(path)) ||
+                          strcmp(url, variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")) == 0;
     buf_init(&whole, URL_MAX + 16);
     buf_printf(&whole, "%.*s%s", (int)(has_path ? strlen(url) : length), url, has_path ? "" : path);
     char *const text = mem_strdup(buf_text(&whole));
@@ -159,18 +197,49 @@ static char *whole_url(const char *url)
 
 /* ---- the thread -------------------------------------------------------------------------------------------------- */
 
+/* It replaces an earlier value of the key, unless it is empty or not UTF-8. */
+static void put_fact(struct json *resource, struct bytes key, const char *text)
+{
+    const struct bytes value = bytes_trim(bytes_of_text(text), " ");
+    if (value.length > 0 && utf8_valid_prefix(key) == key.length && utf8_valid_prefix(value) == value.length) {
+        json_put(resource, key, json_new_text(value));
+    }
+}
+
+static struct json *read_resource(const struct tracer_config *config)
+{
+    const char *const facts[][2] = {
+        {"service.name", "shoal-router"}, {"service.instance.id", config->name}, {"service.version", config->version}};
+    struct json *resource = json_new_object();
+    for (size_t i = 0; i < COUNT_OF(facts); i++) {
+        put_fact(resource, bytes_of_text(facts[i][0]), facts[i][1]);
+    }
+    for (const char *pairs = variable("OTEL_RESOURCE_ATTRIBUTES"); *pairs != '\0'; pairs += strspn(pairs, ", ")) {
+        struct buf line;
+        buf_init(&line, HEADER_BYTES_MAX);
+        decode_pair(bytes_of(pairs, strcspn(pairs, ",")), &line);
+        const char *key = buf_text(&line), *end = strstr(key, ": ");
+        if (end != NULL) {
+            put_fact(resource, bytes_of(key, (size_t)(end - key)), end + 2);
+        }
+        buf_free(&line);
+        pairs += strcspn(pairs, ",");
+    }
+    put_fact(resource, BYTES_LITERAL("service.name"), variable("OTEL_SERVICE_NAME"));
+    return resource;
+}
+
 static void write_resource(const struct tracer *tracer, struct buf *out)
 {
-    const char *const facts[][2] = {{"service.name", "shoal-router"},
-                                    {"service.instance.id", tracer->config.name},
-                                    {"service.version", tracer->config.version}};
+    struct bytes key;
+    const struct json *value;
     buf_append_text(out, "{\"resourceSpans\":[{\"resource\":{\"attributes\":[");
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
-    for (size_t i = 0; i < COUNT_OF(facts); i++) {
+    for (void *at = NULL; json_next(tracer->resource, &at, &key, &value);) {
         json_begin_object(&json, NULL);
-        json_add_text(&json, "key", facts[i][0]);
+        json_add_bytes(&json, "key", key);
         json_begin_object(&json, "value");
-        json_add_text(&json, "stringValue", facts[i][1]);
+        json_add_bytes(&json, "stringValue", json_string(value));
         json_end(&json);
         json_end(&json);
     }
@@ -181,21 +250,6 @@ static bool take_answer(void *context, struct bytes data)
 {
     buf_append_bytes(context, data); /* an overflow only leaves it unread */
     return true;
-}
-
-/* Spans that the collector did not want, of those that it took. */
-static size_t count_rejected(const struct buf *answer, size_t spans)
-{
-    struct json *root = NULL;
-    struct error error;
-    if (answer->length == 0 || json_parse(buf_bytes(answer), &root, &error) != STATUS_OK) {
-        return 0;
-    }
-    const struct json *const rejected = json_get(json_get(root, "partialSuccess"), "rejectedSpans");
-    const char *const text = json_text(rejected); /* 64-bit numbers may be either */
-    const int64_t count = text != NULL ? (int64_t)strtoull(text, NULL, 10) : json_integer(rejected, 0);
-    json_free(root);
-    return count > 0 ? MIN_OF((size_t)count, spans) : 0;
 }
 
 /* A change is told once. */
@@ -209,6 +263,22 @@ static void note(struct tracer *tracer, bool is_down, const char *why)
     tracer->is_down = is_down;
 }
 
+/* Posts ask.posted, which is JSON, in the encoding that the collector takes. */
+static enum status post_encoded(struct tracer *tracer, struct hub_ask ask, struct hub_head *head, struct error *error)
+{
+    enum status status = tracer->is_protobuf ? STATUS_OK : hub_http_ask(tracer->http, &ask, head, error);
+    if (tracer->is_protobuf || (status == STATUS_OK && head->code == 415)) {
+        struct buf binary;
+        buf_init(&binary, ask.posted.length);
+        ask.is_protobuf = otlp_encode(ask.posted, &binary);
+        ask.posted = ask.is_protobuf ? buf_bytes(&binary) : ask.posted;
+        status = hub_http_ask(tracer->http, &ask, head, error);
+        tracer->is_protobuf |= status == STATUS_OK && head->code / 100 == 2;
+        buf_free(&binary);
+    }
+    return status;
+}
+
 /* UNREACHABLE: it may go better later; *asked_s: not before then, says the collector. */
 static enum status post(struct tracer *tracer, struct bytes body, size_t count, int64_t *asked_s, struct error *error)
 {
@@ -220,12 +290,12 @@ static enum status post(struct tracer *tracer, struct bytes body, size_t count, 
                           .posted = body,
                           .context = &answer,
                           .received = take_answer};
-    enum status status = hub_http_ask(tracer->http, &ask, &head, error);
+    enum status status = post_encoded(tracer, ask, &head, error);
     if (status == STATUS_OK && head.code / 100 == 4 && head.code != 429 && !tracer->has_arrived &&
         strcmp(tracer->url, tracer->config.url) != 0) {
         struct hub_head other; /* the address may be that of a collector with a path of its own */
         ask.url = tracer->config.url;
-        if (hub_http_ask(tracer->http, &ask, &other, error) == STATUS_OK && other.code / 100 == 2) {
+        if (post_encoded(tracer, ask, &other, error) == STATUS_OK && other.code / 100 == 2) {
             head = other;
             mem_free(tracer->url);
             tracer->url = mem_strdup(tracer->config.url);
@@ -233,7 +303,7 @@ static enum status post(struct tracer *tracer, struct bytes body, size_t count, 
     }
     *asked_s = (int64_t)MIN_OF(head.wait_s, (uint64_t)ASKED_S_MAX);
     if (status == STATUS_OK && head.code / 100 == 2) {
-        const size_t rejected = count_rejected(&answer, count);
+        const size_t rejected = MIN_OF((size_t)otlp_rejected(buf_bytes(&answer)), count);
         tracer->has_arrived = true;
         metric_add(tracer->refused, (double)rejected);
         metric_add(tracer->sent, (double)(count - rejected));
@@ -317,8 +387,13 @@ static struct metric *dropped(struct metrics *metrics, const char *why)
 enum status tracer_open(const struct tracer_config *config, struct tracer **out, struct error *error)
 {
     struct tracer *tracer = mem_new(struct tracer);
-    const struct hub_http_config http = {
-        .silence_s = SILENCE_S, .head_silence_s = SILENCE_S, .context = tracer, .cancelled = must_end};
+    const unsigned long timeout_ms = MIN_OF(strtoul(EXPORTER("TIMEOUT"), NULL, 10), 1000UL * ASKED_S_MAX);
+    const char *certificates = EXPORTER("CERTIFICATE");
+    const struct hub_http_config http = {.certificates = *certificates != '\0' ? certificates : NULL,
+                                         .silence_s = timeout_ms > 0 ? (unsigned)(timeout_ms + 999) / 1000 : SILENCE_S,
+                                         .head_silence_s = SILENCE_S,
+                                         .context = tracer,
+                                         .cancelled = must_end};
     enum status status = read_headers(config->headers, tracer->headers, error);
     if (status != STATUS_OK || (status = hub_http_new(&http, &tracer->http, error)) != STATUS_OK) {
         free_headers(tracer->headers);
@@ -326,6 +401,8 @@ enum status tracer_open(const struct tracer_config *config, struct tracer **out,
         return status;
     }
     tracer->config = *config;
+    tracer->resource = read_resource(config);
+    tracer->is_protobuf = strcmp(EXPORTER("PROTOCOL"), "http/protobuf") == 0;
     tracer->url = whole_url(config->url);
     tracer->sent =
         metrics_counter(config->metrics, "shoal_spans_sent_total", "spans accepted by the collector", NULL, NULL);
@@ -360,6 +437,7 @@ void tracer_close(struct tracer *tracer)
     tracer->closing_us = clock_mono_us();
     background_close(tracer->thread);
     hub_http_free(tracer->http);
+    json_free(tracer->resource);
     buf_free(&tracer->gathered);
     free_headers(tracer->headers);
     mem_free(tracer->url);

@@ -1,4 +1,5 @@
-/* router/shell/tracer: sends spans to a collector: OTLP over HTTP, as JSON, through libcurl (hub/http).
+/* router/shell/tracer: sends spans to a collector: OTLP over HTTP, through libcurl (hub/http). They go as JSON,
+ * unless OpenTelemetry's variables ask for protobuf, or the collector answers 415.
  *
  * A thread of its own takes what has gathered in a second, or earlier when that is much, and sends it as one request; if
  * nobody answers, again for some seconds, or when its Retry-After says. What comes while TRACER_BYTES_MAX wait is dropped, as is what the collector
@@ -25,6 +26,9 @@ struct tracer_config {
     struct metrics *metrics;
 };
 
+/* The defaults of --traces (NULL: none) and --trace-share, by OpenTelemetry's variables. */
+const char *tracer_default_url(void);
+double tracer_default_share(void);
 /* What --traces, --traces-header and $OTEL_EXPORTER_OTLP_HEADERS take. No error quotes a header's value. */
 MUST_CHECK enum status tracer_check(const char *url, const struct opts_list *headers, struct error *error);
 /* UNSUPPORTED: there is no libcurl. */

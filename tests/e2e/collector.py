@@ -17,7 +17,8 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        data = self.rfile.read(int(self.headers["Content-Length"]))
+        body = json.loads(data) if "json" in self.headers["Content-Type"] else {"resourceSpans": [], "protobuf": data}
         self.server.may_answer.wait()
         if self.server.has_stopped:  # a connection that was kept ends with it
             self.close_connection = True

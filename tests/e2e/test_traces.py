@@ -72,6 +72,22 @@ def test_a_hosted_collector_gets_its_path_its_key_and_its_pause(tmp_path, tiny_m
     assert attributes(own)["gen_ai.response.model"] == "tiny"
 
 
+def test_opentelemetrys_variables_are_followed(tmp_path, tiny_model, collector, monkeypatch):
+    collector.path = "/exactly"
+    for name, value in {"EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.url}/exactly", "EXPORTER_OTLP_PROTOCOL": "http/protobuf",
+                        "SERVICE_NAME": "llm-prod", "RESOURCE_ATTRIBUTES": "service.name=lost, team=a%2Cb,broken",
+                        "TRACES_SAMPLER": "parentbased_always_on"}.items():
+        monkeypatch.setenv(f"OTEL_{name}", value)
+    fleet = Fleet(tmp_path, tiny_model, engines=1)
+    try:
+        fleet.complete("Once", max_tokens=1)
+        [(_, kind, body)] = wait_for("its spans", lambda: collector.asked)
+    finally:
+        fleet.stop()
+    assert kind == "application/x-protobuf" and len(collector.tried) == 1
+    assert b"service.name\x12\x0a\x0a\x08llm-prod" in body["protobuf"] and b"team\x12\x05\x0a\x03a,b" in body["protobuf"]
+
+
 def test_a_collector_may_have_a_path_of_its_own(tmp_path, tiny_model, collector):
     collector.path = "/spans"
     fleet = Fleet(tmp_path, tiny_model, engines=1,
