@@ -136,6 +136,22 @@ static void tell_demotion(struct metrics *out, const char *model, const char *al
         1);
 }
 
+static void tell_spending(const struct fsm *fsm, struct metrics *out)
+{
+    for (size_t i = 0, told = 0; i < fsm->windows.count && told < BUDGETS_MAX; i++) {
+        const struct fsm_window *window = FSM_AT(fsm->windows, fsm_window, i);
+        const struct fsm_budget *budget = fsm_budget(fsm, bytes_of_text(window->owner), window->kind);
+        if (budget != NULL && budget->limit > 0 && window->window == purse_window(window->kind, fsm->hour)) {
+            const struct metrics_label labels[] = {{"owner", window->owner}, {"budget", purse_kind_name(window->kind)}};
+            metric_set(metrics_series(out, METRIC_GAUGE, "shoal_budget_used_ratio",
+                                      "share of the budget that is spent in its current window, for up to 256 budgets",
+                                      labels, 2),
+                       (double)window->spent / (double)budget->limit);
+            told++;
+        }
+    }
+}
+
 /* Budgets that have reached a mark in their present window: few, or many tenants would be many series. */
 static void tell_budgets(const struct fsm *fsm, struct metrics *out)
 {
@@ -239,6 +255,7 @@ void facts_of_cluster(const struct fsm *fsm, const struct control *control, stru
     tell_idle(fsm, out);
     tell_prices(fsm, out);
     tell_budgets(fsm, out);
+    tell_spending(fsm, out);
     tell_tables(fsm, out);
     tell_tokens(fsm, out);
 }

@@ -25,6 +25,8 @@ class Panel:
     unit: str
     series: dict[str, str]
     signed: bool = False  # below 0, too
+    description: str = ""
+    single: bool = False  # one figure instead of a graph
 
 
 @dataclass(frozen=True)
@@ -49,14 +51,21 @@ def spread(histogram: str, by: str = "", where: str = "") -> dict[str, str]:
     return {f"{name}median": quantile(0.5, histogram, by, where), f"{name}p95": quantile(0.95, histogram, by, where)}
 
 
+CACHED = "Cached tokens are part of the input."
 FLEET = Dashboard("shoal: the fleet", {
+    "Now": [
+        Panel("Requests per second", "reqps", {"all": rate("shoal_model_requests_total")}, single=True),
+        Panel("Server errors", "percentunit",
+              {"5xx": rate("shoal_model_requests_total", where='{code=~"5.."}') + " / " + rate("shoal_model_requests_total")}, single=True),
+        Panel("TTFT, p95", "s", {"p95": quantile(0.95, "shoal_model_ttft_seconds")}, single=True),
+    ],
     "Traffic and latency": [
         Panel("Requests", "reqps", {"{{model}}": rate("shoal_model_requests_total", "model")}),
         Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code")}),
         Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", "model")),
         Panel("Inter-token latency (ITL)", "s", spread("shoal_itl_seconds")),
         Panel("Queue time, p90", "s", {"{{model}}": quantile(0.9, "shoal_queue_seconds", "model")}),
-        Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type")}),
+        Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type")}, description=CACHED),
     ],
     "Replicas": [
         Panel("Replicas", "short", {"{{model}} {{state}}": "max by (model, state) (shoal_replicas)",
@@ -81,9 +90,12 @@ FLEET = Dashboard("shoal: the fleet", {
     ],
     "Programs": [
         Panel("Programs up", "short", {"{{role}}": 'sum by (role) (up{job="shoal"})'}),
-        Panel("Memory by program", "bytes", {"{{instance}}": 'process_resident_memory_bytes{job="shoal"}'}),
+        Panel("Memory by program", "bytes", {"{{instance}}": 'process_resident_memory_bytes{job="shoal"}',
+                                             "{{instance}} {{replica}}": "shoal_engine_memory_bytes"},
+              description="Replicas on one machine may share their weights, which then count for each."),
         Panel("CPU usage by program", "short",
-              {"{{instance}}": 'rate(process_cpu_seconds_total{job="shoal"}[$__rate_interval])'}),
+              {"{{instance}}": 'rate(process_cpu_seconds_total{job="shoal"}[$__rate_interval])',
+               "{{instance}} {{replica}}": "rate(shoal_engine_cpu_seconds_total[$__rate_interval])"}, description="In cores."),
         Panel("Versions", "short", {"{{version}}": "count by (version) (shoal_build_info)"}),
     ],
 })
@@ -94,11 +106,12 @@ MODEL = Dashboard("shoal: a model", {
         Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code", OF_MODEL)}),
         Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", where=OF_MODEL)),
         Panel("Queue time", "s", spread("shoal_queue_seconds", where=OF_MODEL)),
-        Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type", OF_MODEL)}),
+        Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type", OF_MODEL)}, description=CACHED),
         Panel("Prefix cache hit rate", "percentunit", {
             "cached": rate("shoal_tokens_total", where='{model="$model", type="cached"}') + " / "
                       + rate("shoal_tokens_total", where='{model="$model", type="input"}')}),
-        Panel("Tokens per second by tenant", "short", {"{{tenant}}": rate("shoal_tokens_total", "tenant", OF_MODEL)}),
+        Panel("Tokens per second by tenant", "short",
+              {"{{tenant}}": rate("shoal_tokens_total", "tenant", '{model="$model", type!="cached"}')}, description="Input and output."),
     ],
     "Replicas": [
         Panel("Replicas", "short", {"{{state}}": f"max by (state) (shoal_replicas{OF_MODEL})",
@@ -119,7 +132,8 @@ MODEL = Dashboard("shoal: a model", {
 OF_NODE = '{instance="$node"}'
 NODE = Dashboard("shoal: a node", {
     "Machine": [
-        Panel("Memory", "bytes", {"all": f"shoal_node_memory_bytes{OF_NODE}", "free": f"shoal_node_memory_free_bytes{OF_NODE}"}),
+        Panel("Memory", "bytes", {"all": f"shoal_node_machine_memory_bytes{OF_NODE}", "free": f"shoal_node_memory_free_bytes{OF_NODE}",
+                                  "for this node's engines": f"shoal_node_memory_bytes{OF_NODE}"}),
         Panel("Disk", "bytes", {"all": f"shoal_disk_bytes{OF_NODE}", "free": f"shoal_disk_free_bytes{OF_NODE}"}),
         Panel("Preflight checks", "short", {"{{level}}": f"shoal_node_checks{OF_NODE}"}),
         Panel("Clock offset from the leader", "s", {"offset": f"shoal_node_clock_offset_seconds{OF_NODE}"}, signed=True),
@@ -150,6 +164,8 @@ COST = Dashboard("shoal: cost by tenant", {
     "Spending, in the currency of the prices": [
         Panel("Cost per hour, by tenant", "short", {"{{tenant}}": "sum by (tenant) (increase(shoal_cost_total[1h]))"}),
         Panel("Cost per hour, by model", "short", {"{{model}}": "sum by (model) (increase(shoal_cost_total[1h]))"}),
+        Panel("Budgets spent", "percentunit", {"{{owner}} {{budget}}": "max by (owner, budget) (shoal_budget_used_ratio)"},
+              description="Spending against the limit, in each budget's current window."),
         Panel("Budget alert thresholds reached", "percent", {"{{owner}} {{budget}}": "max by (owner, budget) (shoal_budget_percent)"}),
         Panel("Node cost and tenant spending per hour", "short", {
             "nodes": "sum(max by (node) (shoal_node_hour_price))", "tenants": "sum(increase(shoal_cost_total[1h]))"}),
@@ -196,7 +212,8 @@ def panel_json(panel: Panel, place: dict[str, int]) -> dict[str, Any]:
     defaults: dict[str, Any] = {"unit": panel.unit} if panel.signed else {"unit": panel.unit, "min": 0}
     targets = [{"refId": chr(ord("A") + number), "expr": expression, "legendFormat": legend, "datasource": SOURCE}
                for number, (legend, expression) in enumerate(panel.series.items())]
-    return {"type": "timeseries", "title": panel.title, "datasource": SOURCE, "gridPos": place,
+    return {"type": "stat" if panel.single else "timeseries", "title": panel.title, "datasource": SOURCE, "gridPos": place,
+            **({"description": panel.description} if panel.description else {}),
             "fieldConfig": {"defaults": defaults, "overrides": []}, "targets": targets}
 
 

@@ -10,7 +10,7 @@ static const char *const move_reasons[] = {"disconnected", "new_incarnation", "n
                                            "gap"};
 
 enum { MANY_MODELS = 256, SWEEP_US = 1000000, SWEPT_TENANTS_MAX = 8 /* each takes a pass over all series */ };
-static const unsigned failures[] = {503, 529, 500, 504}; /* the most likely first; 529 is 503 in Messages */
+static const unsigned failures[] = {503, 529, 500, 504, 429, 400}; /* by importance; 529 is 503 in Messages */
 
 static struct metric *moves(const struct router *router, const char *why)
 {

@@ -3,6 +3,7 @@ against any program's page."""
 
 import contextlib
 import json
+import re
 import subprocess
 import threading
 
@@ -38,6 +39,7 @@ def ask(cluster, key):
     used = client.completions.create(model="tiny", prompt="Once upon a time there was a fish", max_tokens=20,
                                      extra_body={"ignore_eos": True}).usage
     assert used.total_tokens == 40
+    return used
 
 
 @contextlib.contextmanager
@@ -82,6 +84,41 @@ def test_every_panel_shows_something(cluster, tmp_path):
             wait_for("a number in each panel", all_have_numbers, every=0.5)
     except NotYet as missing:
         raise NotYet(f"{missing}: {list(empty)}") from None
+    finally:
+        watchers.stop()
+
+
+@pytest.mark.long
+def test_the_figures_equal_what_clients_got(cluster, tmp_path):
+    cluster.shoal("tenant add", "counted")
+    cluster.shoal("budget set", "--tenant", "counted", "--tokens-total", 1000)
+    key = cluster.shoal("key create", "--tenant", "counted").stdout.strip()
+    watchers = Watchers(tmp_path / "watchers", cluster)
+
+    def shown(title, label):
+        """A rate is replaced by the area under it: what its counter has gained since Prometheus first saw it."""
+        totals = [re.sub(r"(?:rate|increase)\((.*?)\[\w+\]\)", r"(\1 - min_over_time(\1[1h]))", text)
+                  for name, text in queries() if name == title]
+        return [float(one["value"][1]) for text in totals for one in watchers.ask(text) if any(
+            label in value for value in one["metric"].values())]
+
+    try:
+        wait_for("a first scrape", lambda: shown("model: Tokens per second by tenant", "counted") == [0])
+        cached = sum(ask(cluster, key).prompt_tokens_details.cached_tokens for _ in range(5))
+        for _ in range(7):
+            with pytest.raises(openai.BadRequestError):
+                openai.OpenAI(base_url=cluster.url, api_key=key).completions.create(model="tiny", prompt="fish " * 50_000)
+        assert cached > 0
+        for title, label, figure in [
+                ("model: Responses by HTTP status", "400", 7), ("model: Responses by HTTP status", "200", 5),
+                ("model: Tokens per second by tenant", "counted", 200), ("model: Tokens per second", "cached", cached),
+                ("cost: Input tokens per hour", "counted", 100), ("cost: Output tokens per hour", "counted", 100),
+                ("cost: Share of input served from cache", "counted", cached / 100), ("cost: Cost per hour, by tenant", "counted", 0.2),
+                ("cost: Budgets spent", "counted", 0.2)]:
+            wait_for(f"{title}: {figure}", lambda title=title, label=label, figure=figure: shown(title, label) == [pytest.approx(figure)],
+                     timeout=30, every=0.5)
+        whole, free, _ = shown("node: Memory", "n1")
+        assert free <= whole and shown("fleet: Memory by program", "tiny/")[0] > 0 and shown("fleet: CPU usage by program", "tiny/")
     finally:
         watchers.stop()
 
