@@ -48,7 +48,8 @@ static const struct opts_entry entries[] = {
      "256"},
     {"requests-memory-mib", 0, OPTS_INT, offsetof(struct shell_options, requests_memory_mib), "0", 0, 1 << 24, NULL,
      "MIB",
-     "Estimated memory of open requests and their responses; beyond it, clients get 503; 0: half of the host's memory, "
+     "Estimated memory of open requests and their responses; beyond it, clients get 503; 0: half of the host's memory "
+     "less --turns-mib, "
      "at least 256"},
     {"connections-max", 0, OPTS_INT, offsetof(struct shell_options, connections_max), "10000", 1, 1000000, NULL, "N",
      "Maximum open connections; beyond it, new ones are closed at once"},
@@ -60,8 +61,9 @@ static const struct opts_entry entries[] = {
      "Memory for knowing what replicas have cached; beyond it, routing goes by a sample of the blocks"},
     {"quiet-reports-from", 0, OPTS_INT, offsetof(struct shell_options, quiet_from), "65", 1, 1 << 20, NULL, "N",
      "With this many replicas or more, those that this router does not use report only once a second"},
-    {"turns-mib", 0, OPTS_INT, offsetof(struct shell_options, turns_mib), "512", 0, 1 << 20, NULL, "MIB",
-     "Memory for the token IDs and block hashes of conversations, which their next turns reuse; 0: no reuse"},
+    {"turns-mib", 0, OPTS_INT, offsetof(struct shell_options, turns_mib), "768", 0, 1 << 20, NULL, "MIB",
+     "Memory for the parsed messages, token IDs and block hashes of conversations, which their next turns reuse; 0: no "
+     "reuse"},
     {"answers-mib", 0, OPTS_INT, offsetof(struct shell_options, answers_mib), "64", 0, 1 << 20, NULL, "MIB",
      "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
     {"batches", 0, OPTS_TEXT, offsetof(struct shell_options, batches), NULL, 0, 0, NULL, "FOLDER",

@@ -14,7 +14,9 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/file.h"
+#include "base/json/memo.h"
 #include "base/mem.h"
 #include "base/os/cgroup.h"
 #include "proto/files.h"
@@ -56,6 +58,7 @@ struct words {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     struct text_jobs jobs;
+    struct memo *memo;
     struct list done;
     struct swarm *swarm; /* gets files from nodes */
     sem_t opening;       /* only a few models are read at once, since that takes tens of MiB each */
@@ -238,6 +241,12 @@ static void work(struct job *job)
     }
 }
 
+static bool is_long_turn(const struct router_action *action)
+{
+    return (action->kind == ROUTER_PARSE || action->kind == ROUTER_ENCODE || action->kind == ROUTER_NEXT_TURN) &&
+           action->body_bytes >= MEMO_TEXT_BYTES_MIN && action->body_bytes <= TEXT_REUSE_LENGTH_MAX;
+}
+
 static void *run(void *context)
 {
     struct words *words = context;
@@ -249,7 +258,12 @@ static void *run(void *context)
             continue;
         }
         pthread_mutex_unlock(&words->lock);
-        work(CONTAINER_OF(order, struct job, order));
+        struct job *job = CONTAINER_OF(order, struct job, order);
+        if (is_long_turn(&job->action)) {
+            memo_begin(words->memo, job->action.tenant, clock_mono_us() / 1000000);
+        }
+        work(job);
+        memo_end();
         pthread_mutex_lock(&words->lock);
         text_jobs_done(order);
         list_push_back(&words->done, &order->node);
@@ -323,6 +337,7 @@ struct words *words_open(struct shell *shell)
 {
     struct words *words = mem_new(struct words);
     words->shell = shell;
+    words->memo = memo_new(((size_t)shell->options.turns_mib << 20) / 3);
     const long cores = (long)cgroup_cores("", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
     text_jobs_init(&words->jobs, (size_t)MIN_OF(MAX_OF(cores, THREADS_MIN), THREADS_MAX));
     list_init(&words->done);
@@ -374,11 +389,16 @@ void words_close(struct words *words)
     pthread_mutex_destroy(&words->lock);
     loop_wake_close(&words->wake);
     swarm_free(words->swarm);
+    memo_free(words->memo);
     loop_release(&words->shell->loop, words, mem_free);
 }
 
 void words_tick(struct words *words)
 {
+    metric_set(metrics_gauge(words->shell->metrics, "shoal_turns_parsed_bytes",
+                             "estimated memory of parsed and rendered messages, at most a third of --turns-mib", NULL,
+                             NULL),
+               (double)memo_counts(words->memo).bytes);
     struct buf frame;
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     while (swarm_ask(words->swarm, loop_now_us(&words->shell->loop), &frame)) {

@@ -311,7 +311,10 @@ static void prepare_next_turn(struct router *router, struct stream *stream)
 {
     struct next_turn *turn = stream->goes_on ? next_turns_add(&router->next_turns, stream) : NULL;
     if (turn != NULL) {
-        actions_open(router->actions, ROUTER_NEXT_TURN, turn->number)->next_turn = turn;
+        struct router_action *action = actions_open(router->actions, ROUTER_NEXT_TURN, turn->number);
+        action->next_turn = turn;
+        action->body_bytes = turn->bytes;
+        memcpy(&action->tenant, stream->request->keys.tenant_secret, sizeof(action->tenant));
     }
 }
 

@@ -1,9 +1,10 @@
 /* A chat template from a stranger's model: it is refused, or renders within its bounds; its client spans are sorted,
- * disjoint and within the text. */
+ * disjoint and within the text. What earlier renders have left in a memo changes nothing. */
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/check.h"
+#include "base/json/memo.h"
 #include "base/utf8.h"
 #include "text/chat/template.h"
 
@@ -25,6 +26,31 @@ static void check_spans(const struct template_result *result)
     CHECK(at <= result->text.length);
 }
 
+/* After a longer chat at another time. */
+static void check_replay(const struct template *template, const struct template_context *context,
+                         const struct template_result *fresh)
+{
+    struct memo *memo = memo_new(1 << 20);
+    struct json *longer;
+    struct template_result result;
+    CHECK(json_parse(BYTES_LITERAL(CONTEXT), &longer, NULL) == STATUS_OK);
+    CHECK(json_extend(longer, "messages", json_get(context->root, "messages")));
+    memo_begin(memo, 0, 0);
+    const enum status first =
+        template_render(template, &(struct template_context){.root = longer, .now_s = 1}, &result, NULL);
+    CHECK((first == STATUS_OK) == (result.fault == TEMPLATE_OK));
+    template_result_free(&result);
+    if (template_render(template, context, &result, NULL) != STATUS_LIMIT && fresh->fault != TEMPLATE_BOUNDS) {
+        CHECK(result.fault == fresh->fault && bytes_equal(buf_bytes(&result.text), buf_bytes(&fresh->text)));
+        CHECK(bytes_equal(bytes_of(result.spans, result.spans_count * sizeof *result.spans),
+                          bytes_of(fresh->spans, fresh->spans_count * sizeof *fresh->spans)));
+    }
+    template_result_free(&result);
+    memo_end();
+    memo_free(memo);
+    json_free(longer);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct json *root;
@@ -42,6 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else {
         CHECK(result.fault != TEMPLATE_OK && error.text[0] != '\0');
     }
+    check_replay(template, &context, &result);
     template_result_free(&result);
     template_free(template);
     return 0;

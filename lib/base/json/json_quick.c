@@ -7,16 +7,23 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
+#include "base/hash.h"
 #include "base/json/json_jansson.h"
+#include "base/json/memo.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/utf8.h"
 
 enum { INTEGER_DIGITS_MAX = 18 /* all of them fit int64_t */, NUMBER_BYTES_MAX = 64, KEY_BYTES_MAX = 256 };
+enum { SHARED_MAX = 8192 };
 
 struct reader {
     const uint8_t *at;
     const uint8_t *end;
     struct buf decoded; /* the last string, if it had escapes */
+    bool shares;        /* items, by json/memo */
+    struct map shared;  /* those that this text has got */
 };
 
 /* ---- text -------------------------------------------------------------------------------------------------------- */
@@ -253,13 +260,61 @@ static json_t *give_up(json_t *container)
     return NULL;
 }
 
+/* An object in an array that is a member of the root, such as a message or a tool. */
+struct item {
+    json_t *json;
+    uint64_t hash;
+    size_t length;
+    uint8_t text[];
+};
+
+static void drop_item(void *item)
+{
+    json_decref(((struct item *)item)->json);
+    mem_free(item);
+}
+
+/* Its end is not known yet, so an earlier one is found by its first bytes and by the item before it. No tree gets a node twice,
+ * because templates trace values by their addresses. */
+static json_t *read_item(struct reader *reader, size_t depth, uint64_t *hash_before)
+{
+    enum { NAMING_BYTES = 256 };
+    skip_blanks(reader);
+    const uint8_t *begin = reader->at;
+    const size_t left = (size_t)(reader->end - begin);
+    if (left == 0 || *begin != '{')
+        return read_value(reader, depth);
+    const struct memo_key key = {.kind = MEMO_PARSED,
+                                 .id = hash_xx64(begin, MIN_OF(left, (size_t)NAMING_BYTES), *hash_before)};
+    if (map_get_u64(&reader->shared, key.id) != NULL || map_put_u64(&reader->shared, key.id, reader) != STATUS_OK)
+        return read_value(reader, depth);
+    const struct item *known = memo_get(key);
+    if (known != NULL && known->length <= left && memcmp(known->text, begin, known->length) == 0) {
+        reader->at += known->length;
+        *hash_before = known->hash;
+        return json_incref(known->json);
+    }
+    json_t *json = read_value(reader, depth);
+    const size_t length = json != NULL ? (size_t)(reader->at - begin) : 0;
+    *hash_before = hash_xx64(begin, length, 0);
+    if (json != NULL && memo_has_room()) {
+        struct item *item = mem_realloc_array(NULL, sizeof *item + length, 1);
+        *item = (struct item){json_incref(json), *hash_before, length};
+        memcpy(item->text, begin, length);
+        memo_put(key, item, length + memo_tree_bytes((void *)json), drop_item);
+    }
+    return json;
+}
+
 static json_t *read_array(struct reader *reader, size_t depth)
 {
     json_t *array = json_array();
     if (array == NULL || comes(reader, ']'))
         return array;
+    uint64_t hash = 0;
     do {
-        if (json_array_append_new(array, read_value(reader, depth)) != 0)
+        json_t *item = depth == 2 && reader->shares ? read_item(reader, depth, &hash) : read_value(reader, depth);
+        if (json_array_append_new(array, item) != 0)
             return give_up(array);
     } while (comes(reader, ','));
     return comes(reader, ']') ? array : give_up(array);
@@ -331,11 +386,14 @@ struct json *json_quick_read(struct bytes text)
         return NULL;
     struct reader reader = {.at = text.data, .end = text.data + text.length};
     buf_init(&reader.decoded, text.length);
+    reader.shares = text.length >= MEMO_TEXT_BYTES_MIN && memo_is_on();
+    map_init(&reader.shared, SHARED_MAX);
     json_t *root = read_value(&reader, 0);
     if (root != NULL) {
         skip_blanks(&reader);
         root = reader.at == reader.end ? root : give_up(root);
     }
     buf_free(&reader.decoded);
+    map_free(&reader.shared);
     return (struct json *)(void *)root;
 }

@@ -4,9 +4,13 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/json/memo.h"
 #include "base/mem.h"
 #include "text/chat/template_content.h"
 #include "text/jinja/eval.h"
+#include "text/jinja/replay.h"
+
+enum { KEPT_ITEMS_MAX = 8192 };
 
 struct template
 {
@@ -71,6 +75,8 @@ enum status template_parse(struct bytes source, struct template **out, struct er
         template_free(template);
         return status;
     }
+    static _Atomic uint64_t serials;
+    template->jinja.serial = ++serials;
     template->content = content_form_of(&template->jinja);
     if (template->content == CONTENT_TEXT && template_names(template, "messages") && renders_parts(template))
         template->content = CONTENT_EITHER;
@@ -108,8 +114,14 @@ void template_result_free(struct template_result *result)
     *result = (struct template_result){0};
 }
 
+static bool fit_message(struct render *render, const struct value *message)
+{
+    const struct template *owner = (const void *)render->template; /* its first member */
+    return content_fit(render, owner->content, !owner->takes_null, message);
+}
+
 /* The context's members that the template names. */
-static bool load_globals(struct render *render, const struct template_context *context, const struct template *owner)
+static bool load_globals(struct render *render, const struct template_context *context)
 {
     const struct jinja_template *template = render->template;
     render->globals = render_alloc(render, template->symbols_count, sizeof *render->globals);
@@ -124,10 +136,8 @@ static bool load_globals(struct render *render, const struct template_context *c
         while (json_next(context->root, &iterator, &member, &value)) {
             if (!bytes_equal(member, name))
                 continue;
-            if (!value_from_json(render, value, global))
-                return false;
-            if (context->fit_content && bytes_equal(name, BYTES_LITERAL("messages")) &&
-                !content_fit(render, owner->content, !owner->takes_null, global))
+            const bool fits = context->fit_content && bytes_equal(name, BYTES_LITERAL("messages"));
+            if (!replay_load(render, value, fits ? fit_message : NULL, global))
                 return false;
             break;
         }
@@ -245,7 +255,7 @@ enum status template_render(const struct template *template, const struct templa
         .out = &out,
         .now_s = context->now_s,
         .traced = context->traced,
-        .hash_seed = (uint64_t)(uintptr_t)&out, /* the stack's place is random */
+        .hash_seed = (uint64_t)(uintptr_t) template, /* the heap's place is random */
         .loop_symbol = jinja_symbol(&template->jinja, "loop"),
         .caller_symbol = jinja_symbol(&template->jinja, "caller"),
         .varargs_symbol = jinja_symbol(&template->jinja, "varargs"),
@@ -255,8 +265,9 @@ enum status template_render(const struct template *template, const struct templa
     buf_init(&result->text, JINJA_OUTPUT_MAX);
     arena_init(&render.arena, JINJA_MEMORY_MAX);
     builder_init(&out, &render);
+    map_init(&render.kept, memo_is_on() ? KEPT_ITEMS_MAX : 0);
     out.home = &result->text;
-    bool ok = load_globals(&render, context, template) && load_own(&render, context) &&
+    bool ok = load_globals(&render, context) && load_own(&render, context) &&
               jinja_render_body(&render, &template->jinja.body);
     size_t length = out.length;
     if (ok && context->continue_final_message)
@@ -267,5 +278,6 @@ enum status template_render(const struct template *template, const struct templa
         buf_clear(&result->text);
     result->fault = render.fault;
     arena_free(&render.arena);
+    map_free(&render.kept);
     return render.status;
 }

@@ -121,22 +121,15 @@ static bool split_text(struct render *render, struct value *content)
     return true;
 }
 
-bool content_fit(struct render *render, enum content_form form, bool fill_null, const struct value *messages)
+bool content_fit(struct render *render, enum content_form form, bool fill_null, const struct value *message)
 {
-    if ((form == CONTENT_EITHER && !fill_null) || messages->kind != VALUE_LIST)
+    struct value *content =
+        message->kind == VALUE_DICT ? dict_get_name(message->as.dict, BYTES_LITERAL("content")) : NULL;
+    if (content == NULL)
         return true;
-    const struct list *list = messages->as.list;
-    for (size_t i = 0; i < list->count; i++) {
-        struct value *content =
-            list->items[i].kind == VALUE_DICT ? dict_get_name(list->items[i].as.dict, BYTES_LITERAL("content")) : NULL;
-        if (content == NULL)
-            continue;
-        if (fill_null && content->kind == VALUE_NONE && !value_from_bytes(render, bytes_of(NULL, 0), true, content))
-            return false;
-        if (form == CONTENT_TEXT && content->kind == VALUE_LIST && !join_parts(render, content))
-            return false;
-        if (form == CONTENT_PARTS && content->kind == VALUE_TEXT && !split_text(render, content))
-            return false;
-    }
-    return true;
+    if (fill_null && content->kind == VALUE_NONE && !value_from_bytes(render, bytes_of(NULL, 0), true, content))
+        return false;
+    if (form == CONTENT_TEXT && content->kind == VALUE_LIST)
+        return join_parts(render, content);
+    return form != CONTENT_PARTS || content->kind != VALUE_TEXT || split_text(render, content);
 }

@@ -14,7 +14,7 @@ enum content_form {
 };
 
 enum content_form content_form_of(const struct jinja_template *template);
-/* Makes every message's content that form, and null "" if it shall be; messages: as made from the request's JSON. */
-bool content_fit(struct render *render, enum content_form form, bool fill_null, const struct value *messages);
+/* Makes the message's content that form, and null "" if it shall be; message: as made from the request's JSON. */
+bool content_fit(struct render *render, enum content_form form, bool fill_null, const struct value *message);
 
 #endif

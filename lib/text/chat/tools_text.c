@@ -1,6 +1,8 @@
 /* tools_text: see tools_text.h. */
 #include "text/chat/tools_text.h"
 
+#include "base/json/memo.h"
+#include "base/mem.h"
 #include "text/chat/message.h"
 
 static const char INTRODUCTION[] = "You can call functions. They are described here, one a line, in JSON:\n<tools>\n";
@@ -121,6 +123,23 @@ static struct json *build_results(const struct json *messages, size_t *at, struc
     return remake(first, "user", content);
 }
 
+static void add_tools(struct buf *content, const struct json *tools)
+{
+    const struct memo_key key = {.kind = MEMO_TOOLS_TEXT, .json = tools};
+    const char *known = memo_get(key);
+    const size_t from = content->length;
+    if (known != NULL) {
+        buf_append_text(content, known);
+        return;
+    }
+    for (size_t i = 0; i < json_count(tools); i++) {
+        json_write_value(content, json_at(tools, i));
+        buf_append_u8(content, '\n');
+    }
+    if (memo_has_room() && !content->overflow)
+        memo_put(key, mem_strdup(buf_text(content) + from), content->length - from, mem_free);
+}
+
 /* The tools are said once: where the system speaks, or where the user first does. NULL: in a message of their own. */
 static struct json *build_introduced(const struct json *message, const struct json *tools,
                                      const struct toolcall_syntax *syntax, struct buf *content)
@@ -131,10 +150,7 @@ static struct json *build_introduced(const struct json *message, const struct js
         buf_append_text(content, content->length > 0 ? "\n\n" : "");
     }
     buf_append_text(content, INTRODUCTION);
-    for (size_t i = 0; i < json_count(tools); i++) {
-        json_write_value(content, json_at(tools, i));
-        buf_append_u8(content, '\n');
-    }
+    add_tools(content, tools);
     buf_append_text(content, INSTRUCTION);
     add_call(content, syntax, BYTES_LITERAL("NAME"), NULL);
     buf_append_text(content, "\nIts result comes in the next message.");

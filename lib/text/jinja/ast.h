@@ -142,6 +142,7 @@ struct jinja_template {
     struct node_list body;
     struct bytes *symbols; /* by symbol: the name */
     size_t symbols_count;
+    uint64_t serial; /* no other template of the process has had it */
 };
 
 /* STATUS_INVALID: a syntax error; STATUS_NOT_FOUND: no filter or test of that name;

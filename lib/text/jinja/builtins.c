@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "text/jinja/eval.h"
+#include "text/jinja/replay.h"
 #include "text/unicode/unicode.h"
 
 enum { RANGE_MAX = 100000 };
@@ -222,7 +223,8 @@ static bool test_in(struct render *render, const struct value *value, const stru
 static bool test_same(struct render *render, const struct value *value, const struct args *args, bool *out)
 {
     const struct value *other = &args->positional[0];
-    (void)render;
+    if (value->kind == other->kind && value->kind != VALUE_NONE && !value_is_number(value))
+        replay_spoil(render); /* addresses are not recorded */
     *out = value->kind == other->kind && (value->kind == VALUE_NONE || value->as.integer == other->as.integer);
     if (value->kind == VALUE_BOOL && other->kind == VALUE_BOOL)
         *out = value->as.boolean == other->as.boolean;
@@ -480,6 +482,7 @@ static bool global_strftime(struct render *render, const struct value *self, con
         return false;
     if (format == NULL)
         return render_fail(render, TEMPLATE_TYPE, "strftime_now() is missing an argument");
+    replay_spoil(render);
     return jinja_date(render, format, render->now_s, out);
 }
 

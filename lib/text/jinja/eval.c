@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "text/jinja/replay.h"
 
 bool jinja_enter(struct render *render, const struct node *node)
 {
@@ -432,9 +433,12 @@ static bool eval_node(struct render *render, const struct node *node, struct val
 
 bool jinja_eval(struct render *render, const struct node *node, struct value *out)
 {
+    bool done;
+    if (render->recording != NULL && replay_note_read(render, node, out, &done))
+        return done;
     if (!jinja_enter(render, node))
         return false;
-    bool done = eval_node(render, node, out);
+    done = eval_node(render, node, out);
     jinja_leave(render);
     return done;
 }

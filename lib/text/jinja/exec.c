@@ -7,9 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "text/jinja/eval.h"
-
-enum flow { FLOW_NEXT, FLOW_BREAK, FLOW_CONTINUE, FLOW_FAULT };
+#include "text/jinja/replay.h"
 
 static enum flow exec_list(struct render *render, const struct node_list *list);
 
@@ -25,7 +23,7 @@ static struct frame *push_frame(struct render *render, struct frame *parent)
     struct frame *frame = render_alloc(render, 1, sizeof *frame);
     if (frame == NULL)
         return NULL;
-    *frame = (struct frame){.parent = parent};
+    *frame = (struct frame){.parent = parent, .number = render->frames++};
     render->frame = frame;
     return frame;
 }
@@ -70,6 +68,8 @@ static bool assign_attribute(struct render *render, const struct target *target,
     struct value key;
     if (!find_namespace(render, target, &namespace))
         return false;
+    if (render->recording != NULL)
+        replay_note_store(render, target, value);
     const bool is_scalar = value->kind == VALUE_NONE || value_is_number(value);
     render->stores += !is_scalar || dict_get_name(namespace, target->attribute) == NULL;
     return value_from_bytes(render, target->attribute, false, &key) && dict_put(render, namespace, key, *value);
@@ -246,7 +246,7 @@ static enum flow run_loop(struct render *render, const struct node *node, const 
             return FLOW_FAULT;
         if (!value_truthy(&condition))
             continue;
-        flow = exec_list(render, &node->body);
+        flow = replay_iteration(render, loop, exec_list);
         if (flow == FLOW_FAULT)
             return FLOW_FAULT;
         completed |= flow == FLOW_NEXT;

@@ -55,8 +55,8 @@ static void *alloc_small(struct render *render, size_t bytes)
 
 void *render_alloc(struct render *render, size_t count, size_t size)
 {
-    const bool is_small =
-        count <= RENDER_SMALL_BYTES && size <= RENDER_SMALL_BYTES && count * size <= RENDER_SMALL_BYTES;
+    const bool is_small = !render->is_kept && count <= RENDER_SMALL_BYTES && size <= RENDER_SMALL_BYTES &&
+                          count * size <= RENDER_SMALL_BYTES;
     void *memory = is_small ? alloc_small(render, count * size) : arena_alloc_array(&render->arena, count, size);
     if (memory == NULL)
         render_fail(render, TEMPLATE_BOUNDS, "the template takes more than %d MiB", JINJA_MEMORY_MAX >> 20);
@@ -484,6 +484,8 @@ static bool equal_within(struct render *render, const struct value *a, const str
     } else if (a->kind == VALUE_DICT) {
         return equal_dicts(render, a->as.dict, b->as.dict, depth, equal);
     } else {
+        if (a->kind == VALUE_CALLABLE)
+            render->recording = NULL; /* addresses are not recorded (replay.h) */
         *equal = a->kind == VALUE_NONE || a->kind == VALUE_UNDEFINED || a->as.dict == b->as.dict;
     }
     return true;

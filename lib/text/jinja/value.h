@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/json/json.h"
+#include "base/map.h"
 #include "base/status.h"
 #include "text/jinja/ast.h"
 #include "text/jinja/fault.h"
@@ -101,6 +102,7 @@ struct dict {
     size_t count, capacity;
     uint32_t *index; /* from DICT_INDEX_MIN pairs on: open addressing, pair + 1 */
     size_t index_size;
+    uint64_t serial; /* of a message or tool that is kept between renders (replay.h); otherwise 0 */
 };
 
 /* Why something is undefined, for the error when it is used. */
@@ -120,6 +122,7 @@ struct variable {
 struct frame {
     struct frame *parent;
     struct variable *variables;
+    uint64_t number; /* in the order in which they were made */
 };
 
 struct builder;
@@ -147,6 +150,12 @@ struct render {
     unsigned tracing; /* a bit for each one that value_from_json is inside of */
     uint64_t hash_seed;
     int64_t now_s;
+    uint64_t frames;
+    bool is_kept;                /* it makes a value for later renders, and takes no chunks */
+    struct map kept;             /* such values that it uses, by serial */
+    struct recording *recording; /* of the iteration that is under way; NULL: none, or it is spoiled */
+    bool is_in_item;             /* an iteration over a kept value is under way */
+    size_t replay_tries;
     struct {
         uint8_t *data;
         size_t length, capacity;
