@@ -1,4 +1,4 @@
-/* outbox: see outbox.h. A request has a queue from when it spends until a tick finds the ledger committed. */
+/* outbox: see outbox.h. A request has a queue from when it spends or something is held, until a tick finds nothing held. */
 #include "router/shell/outbox.h"
 
 #include "base/check.h"
@@ -7,17 +7,19 @@
 #include "router/batches/store_job.h"
 #include "router/shell/shell.h"
 
-enum { STALLED_US = 2000000, BATCHES = 0 /* the target of STORE, and no request's number */ };
+enum { STALLED_US = 2000000, MERGED_BYTES_MAX = 8192 };
 
 struct queue {
     struct list node;
-    uint64_t request;
+    struct list due; /* in outbox.due, or alone */
+    bool has_spent, has_written;
+    uint64_t request; /* 0: the commits of batches */
     struct router_actions held;
 };
 
 struct outbox {
     struct shell *shell;
-    struct list queues;
+    struct list queues, due; /* all, and those that go out at the end of this turn of the loop */
     struct map by_request;
     size_t held_bytes;
     bool is_committed; /* since the last step */
@@ -66,6 +68,7 @@ static struct queue *queue_of(struct outbox *outbox, uint64_t request)
     if (queue == NULL) {
         queue = mem_new(struct queue);
         queue->request = request;
+        list_init(&queue->due);
         router_actions_init(&queue->held);
         list_push_back(&outbox->queues, &queue->node);
         CHECK(map_put_u64(&outbox->by_request, request, queue) == STATUS_OK);
@@ -83,6 +86,7 @@ static void remove_queue(struct outbox *outbox, struct queue *queue)
 {
     (void)map_remove_u64(&outbox->by_request, queue->request);
     list_remove(&queue->node);
+    list_remove(&queue->due);
     router_actions_free(&queue->held);
     mem_free(queue);
 }
@@ -90,7 +94,7 @@ static void remove_queue(struct outbox *outbox, struct queue *queue)
 static void hold(struct outbox *outbox, struct queue *queue, const struct router_action *action, struct bytes payload)
 {
     struct router_actions *held = &queue->held;
-    if (payload.length > OUTBOX_BYTES_MAX - outbox->held_bytes) {
+    if (queue->has_spent && payload.length > 0 && outbox->held_bytes + payload.length > OUTBOX_BYTES_MAX) {
         clear(outbox, queue);
         http_abort(outbox->shell->http, queue->request);
         shell_step(outbox->shell, &(struct router_event){.kind = ROUTER_CLIENT_GONE, .target = queue->request});
@@ -106,19 +110,26 @@ static void hold(struct outbox *outbox, struct queue *queue, const struct router
     outbox->held_bytes += payload.length;
 }
 
-static void release(struct outbox *outbox, struct queue *queue)
-{
-    for (size_t i = 0; i < queue->held.count; i++) {
-        const struct router_action *action = &queue->held.items[i];
-        perform(outbox->shell, action, router_action_payload(&queue->held, action), true);
-    }
-    clear(outbox, queue);
-}
-
 static bool commit(struct outbox *outbox)
 {
     outbox->is_committed = outbox->is_committed || ledger_commit(outbox->shell->ledger, false);
     return outbox->is_committed;
+}
+
+/* False: it must wait for the disk. */
+static bool release(struct outbox *outbox, struct queue *queue)
+{
+    if (!commit(outbox) && queue->has_spent) {
+        return false;
+    }
+    queue->has_spent = false;
+    for (size_t i = 0; i < queue->held.count; i++) {
+        const struct router_action *action = &queue->held.items[i];
+        perform(outbox->shell, action, router_action_payload(&queue->held, action), i + 1 < queue->held.count);
+        queue->has_written |= action->kind == ROUTER_STREAM_DATA;
+    }
+    clear(outbox, queue);
+    return !queue->has_spent; /* performing may have stepped the core */
 }
 
 void outbox_note_step(struct outbox *outbox)
@@ -126,7 +137,7 @@ void outbox_note_step(struct outbox *outbox)
     struct router_actions *actions = &outbox->shell->actions;
     for (size_t i = 0; i < actions->spendings.count; i++) {
         ledger_note(outbox->shell->ledger, actions->spendings.items[i].purse);
-        (void)queue_of(outbox, actions->spendings.items[i].request);
+        queue_of(outbox, actions->spendings.items[i].request)->has_spent = true;
     }
     actions->spendings.count = 0;
     outbox->is_committed = false;
@@ -146,15 +157,44 @@ void outbox_perform(struct outbox *outbox, const struct router_action *action, s
         ask_leader(outbox->shell, payload);
         return;
     }
-    struct queue *queue = map_get_u64(&outbox->by_request, action->target);
-    if (action->kind == ROUTER_STORE) { /* a commit's receipt is in the journal */
-        queue = action->job->op == STORE_COMMIT ? queue_of(outbox, BATCHES) : NULL;
+    const struct shell *shell = outbox->shell;
+    const bool is_commit =
+        action->kind == ROUTER_STORE && action->job->op == STORE_COMMIT; /* its receipt is in the journal */
+    const bool is_output =
+        action->kind != ROUTER_TAKE_BODY && action->kind != ROUTER_TAKE_PIECE && action->kind != ROUTER_STORE;
+    if (!is_output && !is_commit) {
+        perform(outbox->shell, action, payload, false);
+        return;
     }
-    const bool is_committed = commit(outbox);
-    if (queue != NULL && (!is_committed || queue->held.count > 0)) {
-        hold(outbox, queue, action, payload);
-    } else {
+    struct queue *queue = is_commit || shell->defers ? queue_of(outbox, action->target)
+                                                     : map_get_u64(&outbox->by_request, action->target);
+    if (queue == NULL) {
+        if (action->kind != ROUTER_ADD_HEADER) {
+            (void)commit(outbox);
+        }
         perform(outbox->shell, action, payload, may_wait);
+        return;
+    }
+    queue->has_spent |= is_commit;
+    const bool defers = shell->defers && queue->held.payload.length + payload.length <= MERGED_BYTES_MAX;
+    if (!defers && queue->held.count == 0 && (commit(outbox) || !queue->has_spent)) {
+        perform(outbox->shell, action, payload, may_wait);
+        return;
+    }
+    hold(outbox, queue, action, payload);
+    const bool merges = shell->is_very_busy && queue->has_written && action->kind == ROUTER_STREAM_DATA;
+    if (!defers) {
+        (void)release(outbox, queue);
+    } else if (!merges && list_empty(&queue->due)) {
+        list_push_back(&outbox->due, &queue->due);
+    }
+}
+
+void outbox_end_turn(struct outbox *outbox)
+{
+    LIST_FOR_EACH (node, &outbox->due) {
+        list_remove(node);
+        (void)release(outbox, LIST_ENTRY(node, struct queue, due));
     }
 }
 
@@ -169,10 +209,8 @@ void outbox_tick(struct outbox *outbox)
     }
     LIST_FOR_EACH (node, &outbox->queues) {
         struct queue *queue = LIST_ENTRY(node, struct queue, node);
-        if (commit(outbox)) {
-            release(outbox, queue);
-        }
-        if (outbox->is_committed) { /* the release has spent nothing more */
+        const bool is_idle = queue->held.count == 0;
+        if (release(outbox, queue) && is_idle) {
             remove_queue(outbox, queue);
         }
     }
@@ -188,6 +226,7 @@ struct outbox *outbox_open(struct shell *shell)
     struct outbox *outbox = mem_new(struct outbox);
     *outbox = (struct outbox){.shell = shell, .committed_us = loop_now_us(&shell->loop)};
     list_init(&outbox->queues);
+    list_init(&outbox->due);
     map_init(&outbox->by_request, SIZE_MAX); /* the core limits requests */
     return outbox;
 }

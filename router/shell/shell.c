@@ -28,13 +28,12 @@ enum {
     FACTS_EVERY_US = 1000000
 };
 
-/* A write costs more than making a token's event. So what one step has for a client leaves in one; and in a router that is
- * busy, all that a turn of the loop has, or it would fall behind for good. */
+/* A write costs more than making a token's event. So what one step has for a client leaves in one. */
 static bool may_wait(const struct shell *shell, size_t index)
 {
     const struct router_action *action = &shell->actions.items[index], *next = action + 1;
-    return shell->is_busy || (index + 1 < shell->actions.count && next->target == action->target &&
-                              (next->kind == ROUTER_STREAM_DATA || next->kind == ROUTER_STREAM_END));
+    return index + 1 < shell->actions.count && next->target == action->target &&
+           (next->kind == ROUTER_STREAM_DATA || next->kind == ROUTER_STREAM_END);
 }
 
 static void perform(struct shell *shell, const struct router_action *action, bool data_may_wait)
@@ -91,9 +90,26 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     }
 }
 
+static void perform_all(struct shell *shell)
+{
+    for (size_t i = 0; i < shell->actions.count; i++) {
+        const struct router_action action = shell->actions.items[i]; /* performing may step, and move the list */
+        perform(shell, &action, may_wait(shell, i));
+    }
+    router_actions_clear(&shell->actions);
+    shell->performing = shell->defers = false;
+    if (!shell->owes_turn && router_wants_turn(shell->router)) {
+        shell->owes_turn = true;
+        loop_timer_start(&shell->pause, 1, 0); /* with 0 ms, libuv would call back without polling sockets */
+    }
+}
+
 static void turn_is_over(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
+    shell->performing = true;
+    outbox_end_turn(shell->outbox);
+    perform_all(shell);
     shell->gathers_log = false;
     log_flush();
 }
@@ -123,16 +139,8 @@ void shell_step(struct shell *shell, struct router_event *event)
     if (event->kind == ROUTER_TICK) {
         outbox_tick(shell->outbox);
     }
-    for (size_t i = 0; i < shell->actions.count; i++) {
-        const struct router_action action = shell->actions.items[i]; /* performing may step, and move the list */
-        perform(shell, &action, may_wait(shell, i));
-    }
-    router_actions_clear(&shell->actions);
-    shell->performing = false;
-    if (!shell->owes_turn && router_wants_turn(shell->router)) {
-        shell->owes_turn = true;
-        loop_timer_start(&shell->pause, 1, 0); /* with 0 ms, libuv would call back without polling sockets */
-    }
+    shell->defers = shell->is_busy && event->kind == ROUTER_FRAME;
+    perform_all(shell);
 }
 
 static void stop_taking(struct shell *shell)
@@ -271,6 +279,7 @@ static void note_work(struct shell *shell, uint64_t now_us)
 {
     const uint64_t cpu_us = clock_thread_us();
     shell->is_busy = 2 * (cpu_us - shell->tick_cpu_us) > now_us - shell->tick_us;
+    shell->is_very_busy = 10 * (cpu_us - shell->tick_cpu_us) > 7 * (now_us - shell->tick_us);
     shell->tick_us = now_us;
     shell->tick_cpu_us = cpu_us;
 }
@@ -429,6 +438,7 @@ static void open_core(struct shell *shell)
 {
     struct host_memory memory;
     host_memory_read("", &memory);
+    const uint64_t turns_bytes = MIN_OF((uint64_t)shell->options.turns_mib << 20, memory.total / 4);
     shell->ledger = ledger_open(shell->options.state);
     const struct router_config config = {
         .name = shell->identity.name,
@@ -438,9 +448,9 @@ static void open_core(struct shell *shell)
         .metrics = shell->metrics,
         .requests_max = (size_t)shell->options.requests_max,
         .bodies_bytes_max = bytes_or(shell->options.requests_mib_max, memory.total / 16),
-        .memory_bytes_max = bytes_or(shell->options.requests_memory_mib, memory.total / 2),
+        .memory_bytes_max = bytes_or(shell->options.requests_memory_mib, memory.total / 2 - turns_bytes),
         .idle_us = (uint64_t)shell->options.idle_s * 1000000,
-        .chains_bytes_max = ((size_t)shell->options.turns_mib << 20) / 8 * 3,
+        .chains_bytes_max = ((size_t)shell->options.turns_mib << 20) / 4,
         .quiet_from = (size_t)shell->options.quiet_from,
         .index_bytes_max = (size_t)shell->options.prefix_index_mib << 20,
         .tie_seed = hash_xx64(shell->identity.name, strlen(shell->identity.name), 1),
@@ -463,7 +473,7 @@ static void open_core(struct shell *shell)
     router_actions_init(&shell->actions);
     shell->outbox = outbox_open(shell);
     map_init(&shell->links, LINKS_MAX);
-    text_pool_init(&shell->texts, ((size_t)shell->options.turns_mib << 20) / 8 * 5);
+    text_pool_init(&shell->texts, ((size_t)shell->options.turns_mib << 20) / 12 * 5);
     shell->words = words_open(shell);
     open_store(shell);
     char *path = file_join(shell->options.state, "view");

@@ -96,6 +96,8 @@ struct shell {
     struct outbox *outbox;
     uint64_t tick_us, tick_cpu_us; /* the last tick, and the loop's processor time then */
     bool is_busy;                  /* it worked for most of the time before that tick */
+    bool is_very_busy;             /* for over 70 % of it */
+    bool defers;                   /* the output of this step may wait for the end of the turn */
     struct loop_timer turn_end;    /* runs while a busy router gathers the lines of its log */
     bool gathers_log;
     struct loop_timer pause; /* until the next ROUTER_TURN */
