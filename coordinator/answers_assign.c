@@ -113,6 +113,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .never_drafts = model->spec->never_drafts,
             .adapter_mib = model->spec->adapter_mib,
             .stall_s = model->spec->stall_s,
+            .step_ms = model->spec->step_ms,
             .start_limit_s = start_limit_s(fsm, replica),
             .url = bytes_of_text(replica->url),
             .served_name = model->spec->served_name,

@@ -157,3 +157,28 @@ const struct bytes *recall_find(struct recall *recall, struct bytes owner, struc
     *common = at;
     return entry->parts;
 }
+
+static uint64_t check_of(struct bytes owner, const void *data, size_t length)
+{
+    return hash_xx64(data, length, hash_xx64(owner.data, owner.length, 1));
+}
+
+void recall_name(struct bytes owner, struct bytes string, uint8_t name[RECALL_NAME_BYTES])
+{
+    size_t count;
+    uint64_t *keys = keys_of(owner, string, &count);
+    CHECK(count > 0 && string.length % RECALL_STRIDE_BYTES == 0);
+    store_u64le(name, keys[count - 1]);
+    store_u64le(name + 8, check_of(owner, string.data, string.length));
+    mem_free(keys);
+}
+
+const void *recall_named(const struct recall *recall, struct bytes owner, struct bytes name, size_t length)
+{
+    const struct entry *entry =
+        name.length == RECALL_NAME_BYTES ? map_get_u64(&recall->by_key, load_u64le(name.data)) : NULL;
+    if (entry == NULL || !bytes_equal(entry->owner, owner) || entry->parts[0].length < length) {
+        return NULL;
+    }
+    return check_of(owner, entry->parts[0].data, length) == load_u64le(name.data + 8) ? entry->parts[0].data : NULL;
+}

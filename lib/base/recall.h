@@ -31,4 +31,11 @@ void recall_put(struct recall *recall, struct bytes owner, const struct bytes *p
  * valid until the next recall_put. NULL: there is none. */
 const struct bytes *recall_find(struct recall *recall, struct bytes owner, struct bytes string, size_t *common);
 
+/* A name by which another process finds a string among its own entries' prefixes: two hashes, seeded by the owner. The string's length
+ * is a multiple of RECALL_STRIDE_BYTES, and not 0. */
+enum { RECALL_NAME_BYTES = 16 };
+void recall_name(struct bytes owner, struct bytes string, uint8_t name[RECALL_NAME_BYTES]);
+/* The `length` bytes of that name, valid until the next recall_put; NULL: they are not here. */
+const void *recall_named(const struct recall *recall, struct bytes owner, struct bytes name, size_t length);
+
 #endif

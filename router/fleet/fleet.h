@@ -218,9 +218,6 @@ bool replica_is_within(const struct replica *replica, const char *within);
 /* The only way to an engine for a prompt, or for the names of its blocks or streams. A replica outside is the caller's bug. */
 void replica_send(const struct replica *replica, const struct residency *residency, enum proto_opcode opcode,
                   const void *message, struct router_actions *actions);
-/* The same for a submit, whose cache key gets the replica's generation. */
-void replica_submit(const struct replica *replica, const struct residency *residency, struct proto_submit message,
-                    struct router_actions *actions);
 /* Leading blocks of the ids that it holds, as its events said. */
 uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,
                         const uint8_t cache_key[32]);

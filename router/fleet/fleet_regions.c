@@ -57,16 +57,6 @@ void replica_send(const struct replica *replica, const struct residency *residen
     actions_send_any(actions, replica->link, opcode, message);
 }
 
-void replica_submit(const struct replica *replica, const struct residency *residency, struct proto_submit message,
-                    struct router_actions *actions)
-{
-    uint8_t key[32];
-    memcpy(key, message.cache_key.data, sizeof(key));
-    prefix_renew_key(key, replica->cache_generation);
-    message.cache_key = bytes_of(key, sizeof(key));
-    replica_send(replica, residency, PROTO_SUBMIT, &message, actions);
-}
-
 bool replica_starts_now(const struct replica *replica)
 {
     const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);

@@ -19,6 +19,7 @@
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_moves.h"
 #include "router/streams/router_queue.h"
+#include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 
 /* Enough of them without harm: if it was a suspect, the others' time has come. */
@@ -309,6 +310,10 @@ void answers_refused(struct router *router, struct replica *replica, const struc
                     BYTES_LITERAL("closed"))) { /* its client goes on elsewhere: resume_receive there */
         actions_open(router->actions, ROUTER_ABORT, stream->request->number);
         ends_abort(router, stream->request);
+        return;
+    }
+    if (submits_lacked_ids(message)) {
+        queue_enter(router, stream);
         return;
     }
     if (message->elsewhere) {

@@ -9,6 +9,7 @@
 #include "router/admission/router_shared.h"
 #include "router/request/record.h"
 #include "router/request/spans.h"
+#include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 
 static struct metric *count_of(const struct router *router, const char *won)
@@ -91,7 +92,7 @@ static void submit(struct router *router, struct stream *stream, struct replica 
     message.beside_tokens = overload_beside_tokens(router, stream);
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
-    replica_submit(replica, &stream->request->residency, message, router->actions);
+    submits_send(router, stream, replica, choice->uncached_tokens, &message);
     buf_free(&note.record);
     LOG_I("router", "hedge", "replica=%s second=%s waited_ms=%llu req=%s", stream->replica->name, replica->name,
           (unsigned long long)((router->now_us - stream->heard_us) / 1000), log_quoted(stream->request->access.id));

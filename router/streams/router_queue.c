@@ -19,6 +19,7 @@
 #include "router/streams/router_followers.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_holds.h"
+#include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 #include "router/streams/router_turns.h"
 #include "sched/routing/split.h"
@@ -322,7 +323,7 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
     images_send(router, stream, replica, stream->attempt);
-    replica_submit(replica, &stream->request->residency, message, router->actions);
+    submits_send(router, stream, replica, choice->uncached_tokens, &message);
     buf_free(&note.record);
     replica->submits++;
     stream->copies.holder[0] = '\0';

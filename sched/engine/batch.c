@@ -287,6 +287,7 @@ static void fill_stream(struct batch *batch, struct batch_stream *stream, const 
         .handle = request->handle,
         .arrival = batch->arrivals++,
         .priority = request->priority,
+        .queued_behind = request->queued_behind,
         .ignore_eos = request->ignore_eos,
         .apart = request->apart,
         .known = request->ids_count,
@@ -624,7 +625,7 @@ uint32_t batch_prompt_room(const struct batch *batch, const struct cost *cost, c
     const uint32_t decodes = MIN_OF(load->running, batch->config.step_tokens_max);
     const uint64_t position = load->queued_tokens > 0 ? load->queued_kv_tokens / load->queued_tokens : 0;
     const uint32_t room = cost_chunk_within(cost, decodes, load->decode_kv_tokens, (uint32_t)position,
-                                            batch->config.step_tokens_max - decodes, batch->config.step_budget_s);
+                                            batch->config.step_tokens_max - decodes, batch_budget_s(batch, cost));
     return MAX_OF(room, (uint32_t)KV_BLOCK_TOKENS);
 }
 

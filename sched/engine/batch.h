@@ -79,6 +79,7 @@ struct batch_config {
     struct prefix_kinds kinds;
     bool is_in_order;        /* no shorter prompt goes first, as in the servers that sim/ imitates */
     double step_budget_s;    /* predicted time of a step with prefill in it; 0: no bound */
+    bool lengthens_steps;    /* while prompts queue up: to what 256 prompt tokens take, at most tenfold */
     const uint32_t *end_ids; /* the model's own; copied */
     size_t end_ids_count;
     uint32_t vocab_size; /* ids at and above it are refused; 0: unchecked */
@@ -98,9 +99,10 @@ struct batch_request {
     const uint32_t *stop_ids;
     uint32_t stop_ids_count;
     uint8_t cache_key[32];
-    uint8_t priority; /* 0 is the most important */
-    bool ignore_eos;  /* the model's end ids do not end it; stop_ids do */
-    bool apart;       /* each token of its prompt is a row of its own, so that all of their logits are there */
+    uint32_t queued_behind; /* prompts that wait in its router for this engine */
+    uint8_t priority;       /* 0 is the most important */
+    bool ignore_eos;        /* the model's end ids do not end it; stop_ids do */
+    bool apart;             /* each token of its prompt is a row of its own, so that all of their logits are there */
     struct pins_mark marks[PINS_MARKS_MAX]; /* the shortest first */
     uint32_t marks_count;
     uint32_t pins_permille; /* with marks: the share of the pool that all pins may take from now on */

@@ -155,6 +155,30 @@ static void add_decodes(struct batch *batch)
         BATCH_STREAM(node)->passed_over = is_decode(BATCH_STREAM(node));
 }
 
+/* Short steps keep the decodes' pauses short, but a slow processor then takes in prompts so slowly that few streams decode at all.
+ * Prompts that could not run anyway, for lack of slots, are no reason for longer ones. */
+double batch_budget_s(const struct batch *batch, const struct cost *cost)
+{
+    enum { QUEUE_PROMPTS = 3, LONG_STEP_TOKENS = 256, LONG_STEP_FACTOR = 10 };
+    const double budget_s = batch->config.step_budget_s;
+    uint32_t prompts = 0, behind = 0;
+    uint64_t kv_tokens = cost_kv_tokens(0, LONG_STEP_TOKENS);
+    if (!batch->config.lengthens_steps)
+        return budget_s;
+    if (batch->waiting_count > 0)
+        behind = BATCH_STREAM(batch->waiting.prev)->queued_behind;
+    LIST_FOR_EACH (node, &batch->running) {
+        const struct batch_stream *stream = BATCH_STREAM(node);
+        prompts += batch_is_prefill(stream);
+        behind = batch_is_prefill(stream) ? MAX_OF(behind, stream->queued_behind) : behind;
+        kv_tokens += stream->planned;
+    }
+    if (prompts + MIN_OF((uint64_t)batch->waiting_count + behind, (uint64_t)batch->free_slots_count) < QUEUE_PROMPTS)
+        return budget_s;
+    const double long_s = cost_predict(cost, batch->running_count + LONG_STEP_TOKENS, kv_tokens);
+    return MAX_OF(budget_s, MIN_OF(long_s, LONG_STEP_FACTOR * budget_s));
+}
+
 void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan *out)
 {
     CHECK(batch->flights_count < batch->config.plans_max);
@@ -164,6 +188,7 @@ void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan 
     batch->plan = (struct batch_plan){.rows = flight->rows};
     batch->plans++;
     batch->step_cost = cost->model;
+    batch->budget_s = batch_budget_s(batch, cost);
     if (batch->turns_due)
         batch_deal_turns(batch);
     batch->admitting = batch->prefill_open = true;

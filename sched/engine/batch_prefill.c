@@ -47,7 +47,7 @@ static uint32_t chunk_of(const struct batch *batch, const struct cost *cost, con
     if (stream->state == BATCH_RUNNING)
         most = batch_kinds_room(batch, stream, most);
     uint32_t chunk =
-        cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, position, most, batch->config.step_budget_s);
+        cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, position, most, batch->budget_s);
     if (!batch->prefill_begun)
         chunk = MAX_OF(chunk, MIN_OF(most, (uint32_t)KV_BLOCK_TOKENS));
     if (chunk == left)
@@ -278,9 +278,8 @@ static struct batch_stream *shortest_prompt(struct batch *batch, const struct ba
 /* Half of what the step has for prompts, in whole blocks; one at least. */
 static uint32_t half_step(const struct batch *batch, const struct batch_stream *first, const struct cost *cost)
 {
-    const uint32_t fits =
-        cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, first->planned,
-                          batch->config.step_tokens_max - batch->plan.tokens, batch->config.step_budget_s);
+    const uint32_t fits = cost_chunk_within(cost, batch->plan.tokens, batch->plan.kv_tokens, first->planned,
+                                            batch->config.step_tokens_max - batch->plan.tokens, batch->budget_s);
     return MAX_OF(fits / KV_BLOCK_TOKENS / 2, 1u) * KV_BLOCK_TOKENS;
 }
 

@@ -22,6 +22,7 @@ struct batch_stream {
     enum batch_stream_state state;
     uint64_t handle;
     uint64_t arrival;
+    uint32_t queued_behind;
     double turn; /* among the streams of its priority, once has_turn: sched/fair */
     bool has_turn;
     uint8_t priority;
@@ -86,6 +87,7 @@ struct batch_bounds {
 
 struct batch {
     struct batch_config config;
+    double budget_s; /* of the plan that is being made */
     uint32_t *end_ids;
     struct kv kv;
     struct pins *pins;
@@ -154,7 +156,8 @@ struct batch_flight *batch_last_flight(const struct batch *batch);
 bool batch_is_end(const struct batch *batch, const struct batch_stream *stream, uint32_t id);
 /* The stream holds nothing any more: blocks, last to first, and the slot. */
 void batch_give_back(struct batch *batch, struct batch_stream *stream);
-void batch_preempt(struct batch *batch, struct batch_stream *stream); /* a running one waits again */
+double batch_budget_s(const struct batch *batch, const struct cost *cost); /* of the next step */
+void batch_preempt(struct batch *batch, struct batch_stream *stream);      /* a running one waits again */
 /* Kept blocks at the head of the chain become trusted, or are forgotten. */
 void batch_verify_kept(struct batch *batch, const uint8_t (*hashes)[PREFIX_HASH_BYTES], uint32_t count);
 /* It holds nothing, and its name is free again. */

@@ -48,6 +48,7 @@ struct engine_config {
     uint32_t waiting_max;     /* admitted but outside the batch; 0: 4 · streams_max */
     uint32_t step_tokens_max; /* 0: engine_defaults'; at least streams_max */
     uint64_t step_budget_us;  /* predicted time of a step with prefill in it: 100,000 when serving, 0: no bound */
+    bool lengthens_steps;     /* as in struct batch_config */
     uint64_t device_bytes;    /* that each rank may take of a shared device; 0: it has the whole one */
     uint64_t adapter_bytes;   /* for the LoRA adapters that it holds at once; 0: ENGINE_ADAPTER_BYTES */
     unsigned ranks, stages;   /* in-process group of threads, for tests; 0 means 1 */

@@ -68,6 +68,7 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
                                  .context_tokens = sizes->context_tokens +
                                                    (config->desc->pooling != MODEL_POOLING_NONE), /* nothing follows */
                                  .step_budget_s = (double)config->step_budget_us / 1e6,
+                                 .lengthens_steps = config->lengthens_steps,
                                  .end_ids = config->desc->eos_ids,
                                  .end_ids_count = config->desc->eos_count,
                                  .vocab_size = (uint32_t)config->desc->vocab_size,

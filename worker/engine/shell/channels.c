@@ -122,6 +122,8 @@ static enum status check_submit(const struct shell *shell, struct images *images
         return error_set(error, STATUS_CONFLICT, "the stream began in another numerics class");
     if (submit->cache_key.length != 32)
         return error_set(error, STATUS_INVALID, "a cache key has 32 bytes, not %zu", submit->cache_key.length);
+    if (submit->known_ids > 0)
+        return error_set(error, STATUS_NOT_FOUND, "the engine does not have the prompt's first ids");
     if (submit->grammar != PROTO_GRAMMAR_NONE &&
         (submit->grammar_from < submit->prompt_tokens || submit->grammar_from > submit->ids_count))
         return error_set(error, STATUS_INVALID, "a grammar from position %" PRIu64 " of %zu", submit->grammar_from,
@@ -138,8 +140,9 @@ static enum status check_submit(const struct shell *shell, struct images *images
 /* By its trace, whoever looks into a request finds it here. */
 static void log_submit(const struct shell_router *router, const struct proto_submit *submit)
 {
-    LOG_D("engine", "submitted", "router=%s traceparent=%.*s position=%zu attempt=%" PRIu64, router->name,
-          (int)submit->traceparent.length, (const char *)submit->traceparent.data, submit->ids_count, submit->attempt);
+    LOG_D("engine", "submitted", "router=%s traceparent=%.*s position=%zu attempt=%" PRIu64 "%s", router->name,
+          (int)submit->traceparent.length, (const char *)submit->traceparent.data, submit->ids_count, submit->attempt,
+          submit->known_name.length > 0 ? " ids=named" : "");
 }
 
 /* Only where a conversation that leaves the pool is known to be computed again. */
@@ -185,9 +188,10 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
     return error_set(error, STATUS_FULL, "the engine has no room for another stream");
 }
 
-static void take_submit(struct shell *shell, struct shell_router *router, const struct proto_submit *submit,
+static void take_submit(struct shell *shell, struct shell_router *router, struct proto_submit *submit,
                         struct bytes frame)
 {
+    void *ids = shell_complete_ids(shell, submit);
     struct error error = {0};
     struct shell_stream *old = find_stream(shell, router, submit->stream);
     const bool has_place = credits_take(&shell->credits, &router->credits);
@@ -204,6 +208,7 @@ static void take_submit(struct shell *shell, struct shell_router *router, const 
         credits_end(&shell->credits, &router->credits);
     if (status != STATUS_OK)
         shell_refuse(shell, router, submit->stream, submit->attempt, status, error.text);
+    mem_free(ids);
     share_places(shell);
 }
 
@@ -260,7 +265,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .cache_salt = bytes_of(shell->info.cache_salt, 32),
         .submits_end = credits_tell(&router->credits),
         .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS | PROTO_FEATURE_PROBES |
-                    (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
+                    PROTO_FEATURE_KNOWN_IDS | (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
                     (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | (shell->sees ? PROTO_FEATURE_IMAGES : 0),
         .lacks = (shell->kind != NULL ? PROTO_FEATURE_PROMPT_SCORES : 0) | (shell->sees ? 0 : PROTO_FEATURE_IMAGES),
         .engine = text_of(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),

@@ -8,6 +8,13 @@
 void keeps_begin(struct shell *shell, const struct proto_submit *submit, struct bytes frame, uint64_t handle)
 {
     if (submit->keep.length == KEEP_NAME_BYTES) {
+        if (submit->known_name.length > 0) { /* the other router needs all ids */
+            buf_clear(&shell->frame);
+            if (proto_encode(&shell->frame, PROTO_SUBMIT, submit, &(struct error){0}) != STATUS_OK) {
+                return;
+            }
+            frame = buf_bytes(&shell->frame);
+        }
         /* An engine has one model, so the key of its prefix cache differs only by tenant. */
         const uint64_t tenant = submit->cache_key.length >= sizeof(tenant) ? load_u64le(submit->cache_key.data) : 0;
         keep_begin(&shell->keep, submit->keep.data, tenant, handle, frame,

@@ -16,9 +16,11 @@
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
 #include "base/os/blocking.h"
+#include "base/recall.h"
 #include "worker/engine/shell/foreign.h"
 #include "worker/engine/threads/timeline.h"
 
+enum { PROMPTS_BYTES_MAX = 64 << 20, STEP_MS = 100 };
 enum {
     LOAD_MS = 100,
     IDLE_LOAD_MS = 1000, /* as often as the bus would beat anyway */
@@ -544,7 +546,9 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                          .streams_max = (uint32_t)options->streams,
                                          .waiting_max = WAITING_SHARE * (uint32_t)options->streams,
                                          .step_tokens_max = (uint32_t)options->step_tokens,
-                                         .step_budget_us = (uint64_t)options->step_ms * 1000,
+                                         .step_budget_us =
+                                             (uint64_t)(options->step_ms < 0 ? STEP_MS : options->step_ms) * 1000,
+                                         .lengthens_steps = options->step_ms < 0,
                                          .pool_file = open_pool_file(options->pool_file)};
     struct runner_link link = shell_runner_link(shell);
     link.adapters = options->adapters;
@@ -619,6 +623,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     list_init(&shell->held);
     working_set_init(&shell->working_set);
     keep_init(&shell->keep, KEEP_BYTES_MAX);
+    shell->prompts = recall_new(PROMPTS_BYTES_MAX);
     credits_init(&shell->credits, (1 + WAITING_SHARE) * (uint32_t)options->streams);
     enum status status = read_files(shell, error);
     if (status == STATUS_OK)
@@ -679,6 +684,7 @@ void shell_close(struct shell *shell)
     shell_forget_routers(shell);
     working_set_free(&shell->working_set);
     keep_free(&shell->keep);
+    recall_free(shell->prompts);
     mem_free(shell->tier_path);
     members_free(&shell->members);
     buf_free(&shell->frame);

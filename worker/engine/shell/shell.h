@@ -143,6 +143,7 @@ struct shell {
     struct map routers;                   /* by channel */
     struct map streams;                   /* by handle */
     struct credits credits;               /* who may send how many more */
+    struct recall *prompts;               /* long ones, which later submits may name */
     struct keep keep;                     /* streams that another router may ask for */
     struct working_set working_set;
     struct working_set_report working; /* as of the last tick */
@@ -204,6 +205,9 @@ bool shell_adapts(const struct shell *shell); /* whether it can apply LoRA adapt
 MUST_CHECK enum status shell_check_adapter(const struct shell *shell, const struct proto_submit *submit,
                                            struct error *error);
 struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle);
+/* Gives the submit the ids that it only names, and keeps its prompt; known_ids stays set if they are not here. Returns what the
+ * caller frees afterwards. */
+void *shell_complete_ids(struct shell *shell, struct proto_submit *submit);
 struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts); /* as the wire has them */
 
 /* keeps.c: streams that outlive their router. */

@@ -4,6 +4,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/recall.h"
 #include "proto/settings.h"
 #include "worker/engine/ranks.h"
 #include "worker/engine/shell/foreign_transfer.h"
@@ -61,6 +62,28 @@ enum status shell_check_adapter(const struct shell *shell, const struct proto_su
     return is_here ? STATUS_OK : error_set(error, STATUS_BUSY, "the adapter has not reached this node yet");
 }
 
+void *shell_complete_ids(struct shell *shell, struct proto_submit *submit)
+{
+    enum { KEPT_IDS_MIN = 4096 };
+    const size_t known_bytes = submit->known_ids * sizeof(*submit->ids);
+    const void *known = recall_named(shell->prompts, submit->cache_key, submit->known_name, known_bytes);
+    uint32_t *ids = NULL;
+    if (known != NULL) {
+        ids = mem_realloc_array(NULL, submit->known_ids + submit->ids_count, sizeof(*ids));
+        memcpy(mempcpy(ids, known, known_bytes), submit->ids_count > 0 ? submit->ids : known,
+               submit->ids_count * sizeof(*ids));
+        submit->ids = ids;
+        submit->ids_count += submit->known_ids;
+        submit->known_ids = 0;
+    }
+    if (submit->known_ids == 0 && submit->ids_count >= KEPT_IDS_MIN &&
+        submit->ids_count <= shell->info.context_tokens) {
+        const struct bytes prompt = bytes_of(submit->ids, submit->ids_count * sizeof(*ids));
+        recall_put(shell->prompts, submit->cache_key, &prompt, 1);
+    }
+    return ids;
+}
+
 struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle)
 {
     struct command *command =
@@ -85,6 +108,7 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
                                            .stop_ids = command->stop_ids,
                                            .stop_ids_count = (uint32_t)submit->stop_ids_count,
                                            .priority = (uint8_t)submit->priority,
+                                           .queued_behind = (uint32_t)submit->queued_behind,
                                            .ignore_eos = submit->ignore_eos},
                                 .sampling = {.temperature = (float)submit->sampling.temperature,
                                              .top_k = (uint32_t)submit->sampling.top_k,

@@ -414,11 +414,52 @@ static void test_kv_events_say_what_is_findable(void **state)
     driver_close(&driver);
 }
 
+/* The tokens of the first step, at 1 ms each and with a budget of 40 ms. */
+static uint32_t first_step(bool lengthens, uint32_t slots, uint32_t prompts, uint32_t queued_behind)
+{
+    const struct batch_config config = {.blocks = 128,
+                                        .slots = slots,
+                                        .streams_max = 8,
+                                        .step_tokens_max = 512,
+                                        .context_tokens = 256,
+                                        .step_budget_s = 0.04,
+                                        .lengthens_steps = lengthens};
+    struct driver driver;
+    uint32_t ids[200];
+    driver_open(&driver, &config);
+    for (uint32_t i = 1; i <= prompts; i++) {
+        driver_ids(ids, i, COUNT_OF(ids));
+        struct batch_request request = {.handle = i,
+                                        .ids = ids,
+                                        .ids_count = 200,
+                                        .prompt_tokens = 200,
+                                        .max_tokens = 1,
+                                        .queued_behind = queued_behind};
+        assert_int_equal(driver_request(&driver, &request), STATUS_OK);
+    }
+    driver_step(&driver);
+    const uint32_t tokens = driver.plan.tokens;
+    driver_run(&driver, 100);
+    driver_close(&driver);
+    return tokens;
+}
+
+static void test_steps_lengthen_only_while_prompts_queue_up(void **state)
+{
+    (void)state;
+    assert_int_equal(first_step(true, 8, 2, 0), 32);
+    assert_in_range(first_step(true, 8, 3, 0), 240, 272);
+    assert_int_equal(first_step(true, 8, 1, 2), 200); /* they wait in the router */
+    assert_int_equal(first_step(true, 1, 3, 9), 32);  /* for a slot */
+    assert_int_equal(first_step(false, 8, 3, 9), 32);
+}
+
 int main(void)
 {
     if (crypto_init() != STATUS_OK)
         return 1;
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_steps_lengthen_only_while_prompts_queue_up),
         cmocka_unit_test(test_a_prompt_is_computed_in_chunks_then_decoded),
         cmocka_unit_test(test_decodes_come_first_and_prefill_takes_the_rest),
         cmocka_unit_test(test_a_steps_predicted_time_bounds_prefill_but_never_starves_it),

@@ -1,0 +1,50 @@
+/* router_submits: see router_submits.h. */
+#include "router/streams/router_submits.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/recall.h"
+
+enum { STRIDE_IDS = RECALL_STRIDE_BYTES / sizeof(uint32_t), KNOWN_IDS_MIN = 4096, QUEUED_COUNTED_MAX = 256 };
+
+static uint64_t queued_per_replica(const struct router *router, const struct stream *stream)
+{
+    const struct queue *queue = router_queue(router, stream_model(stream));
+    if (queue == NULL) {
+        return 0;
+    }
+    size_t count = 0;
+    for (const struct list *node = queue->streams.next; node != &queue->streams && count < QUEUED_COUNTED_MAX;
+         node = node->next) {
+        count++;
+    }
+    const size_t replicas = count > 0 ? fleet_serving(&router->fleet, stream_model(stream)) : 0;
+    return replicas > 0 ? count / replicas : 0;
+}
+
+void submits_send(struct router *router, const struct stream *stream, const struct replica *replica,
+                  uint64_t uncached_tokens, const struct proto_submit *whole)
+{
+    struct proto_submit message = *whole;
+    uint8_t name[RECALL_NAME_BYTES], key[sizeof(stream->request->keys.cache)];
+    memcpy(key, stream->request->keys.cache, sizeof(key));
+    prefix_renew_key(key, replica->cache_generation);
+    message.cache_key = bytes_of(key, sizeof(key));
+    const size_t cached = message.ids_count - MIN_OF(uncached_tokens, message.ids_count);
+    const size_t known = MIN_OF(cached, stream->chain.resumed * PREFIX_BLOCK_TOKENS) / STRIDE_IDS * STRIDE_IDS;
+    if (message.attempt == 1 && known >= KNOWN_IDS_MIN && (replica->features & PROTO_FEATURE_KNOWN_IDS) != 0) {
+        recall_name(message.cache_key, bytes_of(message.ids, known * sizeof(*message.ids)), name);
+        message.known_name = bytes_of(name, sizeof(name));
+        message.known_ids = known;
+        message.ids += known;
+        message.ids_count -= known;
+    }
+    message.queued_behind = queued_per_replica(router, stream);
+    replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
+}
+
+bool submits_lacked_ids(const struct proto_refused *refused)
+{
+    return refused->attempt == 1 && bytes_equal(refused->status, bytes_of_text(status_name(STATUS_NOT_FOUND)));
+}
