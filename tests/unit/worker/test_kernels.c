@@ -313,6 +313,21 @@ static void matmul_with_a_fault(const struct backend_matmul *call, size_t first,
     memcpy(&call->y[5 * call->y_stride + 17], &bits, sizeof bits);
 }
 
+static void matmul_ten_times(const struct backend_matmul *call, size_t first, size_t last)
+{
+    for (int i = 0; i < 10; i++)
+        paths[paths_count - 1]->matmul(call, first, last);
+}
+
+static void test_a_slower_path_is_found(void **state)
+{
+    (void)state;
+    struct backend slow = *paths[paths_count - 1];
+    slow.matmul = matmul_ten_times;
+    assert_false(probe_is_faster(&slow, paths[paths_count - 1]));
+    assert_true(probe_is_faster(paths[paths_count - 1], &slow));
+}
+
 static void test_a_path_that_differs_in_a_bit_is_not_used(void **state)
 {
     (void)state;
@@ -672,6 +687,7 @@ int main(void)
         cmocka_unit_test(test_packed_weights_take_the_files_room),
         cmocka_unit_test(test_a_class_depends_on_the_models_own_types),
         cmocka_unit_test(test_a_path_that_differs_in_a_bit_is_not_used),
+        cmocka_unit_test(test_a_slower_path_is_found),
         cmocka_unit_test(test_quantisation_rounds_to_nearest),
         cmocka_unit_test(test_norm_is_near_float64),
         cmocka_unit_test(test_swiglu_is_near_float64),

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rng.h"
@@ -219,24 +220,25 @@ struct many {
     void *memory[8];
 };
 
-static void many_open(struct many *many, const struct backend *backend, struct rng *rng, enum model_type type)
+static void many_open(struct many *many, const struct backend *backend, struct rng *rng, enum model_type type,
+                      size_t tokens, size_t rows, size_t columns)
 {
-    const size_t columns = model_type_block(type) == 256 ? 512 : 288, blocks = columns / BACKEND_BLOCK;
-    const size_t bytes = MANY_ROWS * columns / model_type_block(type) * model_type_block_bytes(type);
-    const size_t tiles = backend_tiles_bytes(backend, MANY, columns);
-    void *const memory[] = {mem_alloc(weights_matrix_bytes(type, MANY_ROWS, columns) + 64),
-                            mem_new_array(int8_t, MANY * columns),
-                            mem_new_array(float, MANY * 2 * blocks),
-                            mem_new_array(int32_t, MANY * blocks),
-                            mem_alloc_array(MANY * blocks, sizeof *many->act.pairs),
+    const size_t blocks = columns / BACKEND_BLOCK;
+    const size_t bytes = rows * columns / model_type_block(type) * model_type_block_bytes(type);
+    const size_t tiles = backend_tiles_bytes(backend, tokens, columns);
+    void *const memory[] = {mem_alloc(weights_matrix_bytes(type, rows, columns) + 64),
+                            mem_new_array(int8_t, tokens * columns),
+                            mem_new_array(float, tokens * 2 * blocks),
+                            mem_new_array(int32_t, tokens * blocks),
+                            mem_alloc_array(tokens * blocks, sizeof *many->act.pairs),
                             mem_alloc(tiles + 64),
-                            mem_new_array(float, MANY *columns),
-                            mem_new_array(float, MANY *MANY_ROWS)};
+                            mem_new_array(float, tokens *columns),
+                            mem_new_array(float, tokens *rows)};
     memcpy(many->memory, memory, sizeof memory);
     many->act = (struct backend_act){.columns = columns,
                                      .q = memory[1],
                                      .d = memory[2],
-                                     .dsum = (float *)memory[2] + MANY * blocks,
+                                     .dsum = (float *)memory[2] + tokens * blocks,
                                      .sum = memory[3],
                                      .pairs = memory[4],
                                      .tiles = tiles > 0 ? backend_line(memory[5]) : NULL};
@@ -244,12 +246,12 @@ static void many_open(struct many *many, const struct backend *backend, struct r
     many->y = memory[7];
     uint8_t *raw = mem_alloc(bytes);
     probe_weights(rng, type, raw, bytes);
-    const struct model_tensor tensor = {.data = raw, .type = type, .rows = MANY_ROWS, .columns = columns};
+    const struct model_tensor tensor = {.data = raw, .type = type, .rows = rows, .columns = columns};
     weights_pack(&tensor, backend_line(memory[0]), &many->matrix);
     mem_free(raw);
-    for (size_t i = 0; i < MANY * columns; i++)
+    for (size_t i = 0; i < tokens * columns; i++)
         many->x[i] = (float)(rng_unit(rng) * 4.0 - 2.0);
-    for (size_t t = 0; t < MANY; t++)
+    for (size_t t = 0; t < tokens; t++)
         backend->quantize(&many->act, t, many->x + t * columns);
 }
 
@@ -292,7 +294,8 @@ const char *probe_difference(const struct backend *other, const struct backend *
     rng_init(&rng, 0x616c696b65);
     for (int type = 0; type < MODEL_TYPE_COUNT && difference == NULL; type++) {
         struct many many;
-        many_open(&many, other, &rng, (enum model_type)type);
+        many_open(&many, other, &rng, (enum model_type)type, MANY, MANY_ROWS,
+                  model_type_block((enum model_type)type) == 256 ? 512 : 288);
         if (!many_agree(&many, other, reference))
             difference = model_type_name((enum model_type)type);
         for (size_t i = 0; i < COUNT_OF(many.memory); i++)
@@ -300,4 +303,35 @@ const char *probe_difference(const struct backend *other, const struct backend *
     }
     float_mode_leave(mode);
     return difference;
+}
+
+bool probe_is_faster(const struct backend *other, const struct backend *reference)
+{
+    enum { TIMED_TOKENS = 64, TIMED_ROWS = 256, TIMED_COLUMNS = 1024, ROUNDS = 9 };
+    const struct backend *const paths[] = {other, reference};
+    uint64_t best_us[] = {UINT64_MAX, UINT64_MAX};
+    struct many inputs[2];
+    struct rng rng;
+    const unsigned mode = float_mode_enter();
+    rng_init(&rng, 1);
+    for (size_t i = 0; i < 2; i++)
+        many_open(&inputs[i], paths[i], &rng, MODEL_Q4_K, TIMED_TOKENS, TIMED_ROWS, TIMED_COLUMNS);
+    for (size_t i = 0; i < 2 * ROUNDS; i++) {
+        const struct many *many = &inputs[i % 2];
+        const struct backend_matmul call = {.matrix = &many->matrix,
+                                            .act = &many->act,
+                                            .x = many->x,
+                                            .x_stride = TIMED_COLUMNS,
+                                            .token_last = TIMED_TOKENS,
+                                            .y = many->y,
+                                            .y_stride = TIMED_ROWS};
+        const uint64_t begin_us = clock_thread_us();
+        paths[i % 2]->matmul(&call, 0, many->matrix.packs);
+        const uint64_t took_us = clock_thread_us() - begin_us;
+        best_us[i % 2] = MIN_OF(best_us[i % 2], took_us);
+    }
+    for (size_t i = 0; i < 2 * COUNT_OF(inputs->memory); i++)
+        mem_free(inputs[i % 2].memory[i / 2]);
+    float_mode_leave(mode);
+    return 11 * best_us[0] < 10 * best_us[1];
 }

@@ -21,6 +21,8 @@ uint64_t probe_mixers(const struct backend *backend, unsigned features, uint64_t
 /* Where the other path's bits differ from the reference's, in words; NULL: nowhere. Compares the classes of all types,
  * and products of so many tokens that every kernel of a path has its turn. Some milliseconds, most of them plain C's. */
 const char *probe_difference(const struct backend *other, const struct backend *reference);
+/* Whether it computes a prompt's product at least a tenth faster. Takes a few milliseconds. */
+bool probe_is_faster(const struct backend *other, const struct backend *reference);
 /* Random weights in the type's file form; scales are small halves. */
 struct rng;
 void probe_weights(struct rng *rng, enum model_type type, uint8_t *data, size_t bytes);

@@ -57,6 +57,9 @@ static const struct backend *best_of(const struct backend *const have[], size_t 
     static _Atomic(const struct backend *) found;
     const struct backend *best = atomic_load(&found);
     if (best == NULL) {
+        /* AMX must scale its sums after every block, which on some processors costs all that it gains. */
+        if (count > 1 && have[count - 1] == cpu_table_amx() && !probe_is_faster(have[count - 1], have[count - 2]))
+            count--;
         best = cpu_best_alike(have, count);
         atomic_store(&found, best);
     }
