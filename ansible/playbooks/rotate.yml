@@ -25,7 +25,8 @@
         name: shoal.fleet.host
         tasks_from: rotate
       vars:
-        host_program: router
+        host_program: "{{ item }}"
+      loop: "{{ ['router'] + range(2, router_count | default(1) | int + 1) | map('regex_replace', '^', 'router@') | list }}"
       when: "'routers' in group_names"
 
     - name: Rotate the worker's key

@@ -77,7 +77,8 @@
 
     - name: Hand over to the new router
       shoal.fleet.program:
-        name: router
+        name: "{{ item }}"
+      loop: "{{ ['router'] + range(2, router_count | default(1) | int + 1) | map('regex_replace', '^', 'router@') | list }}"
 
 - name: Upgrade the workers
   hosts: workers

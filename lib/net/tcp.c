@@ -406,6 +406,9 @@ static int open_socket(struct tcp_listener *listener, const struct addrinfo *add
 {
     int fd = handover_take(address->ai_addr), one = 1;
     if (fd >= 0) {
+        if (listener->config.reuse_port) { /* the predecessor may have had the port to itself */
+            (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one));
+        }
         CHECK(uv_tcp_init(&listener->loop->uv, &listener->uv) == 0);
         return uv_tcp_open(&listener->uv, fd);
     }

@@ -13,6 +13,7 @@ OPERATOR = os.path.expanduser("~root/.local/state/shoal")  # where `shoal` looks
 
 LEADER_S = "60"  # coordinators that have just started elect one first
 POLL_S = 0.5
+FURTHER_ROUTERS = [f"router@{number}" for number in range(2, 17)]  # of one host
 
 
 def key_file(program: str) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.shoal.fleet.plugins.module_utils.programs import ask_json, key_file, link_members
+from ansible_collections.shoal.fleet.plugins.module_utils.programs import FURTHER_ROUTERS, ask_json, key_file, link_members
 
 DOCUMENTATION = """
 module: keys
@@ -27,7 +27,9 @@ options:
     description: The programs that need keys.
     type: list
     elements: str
-    choices: [coordinator, router, worker, operator]
+    choices: [coordinator, router, worker, operator,
+      router@2, router@3, router@4, router@5, router@6, router@7, router@8, router@9,
+      router@10, router@11, router@12, router@13, router@14, router@15, router@16]
     required: true
 author: the authors of shoal
 """
@@ -47,7 +49,7 @@ public:
 
 def main() -> None:
     programs = {"type": "list", "elements": "str", "required": True,
-                "choices": ["coordinator", "router", "worker", "operator"]}
+                "choices": ["coordinator", "router", "worker", "operator", *FURTHER_ROUTERS]}
     module = AnsibleModule({"name": {"type": "str", "required": True}, "names": {"type": "dict", "default": {}},
                             "programs": programs}, supports_check_mode=True)
     public, made = {}, []

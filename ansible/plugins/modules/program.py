@@ -15,7 +15,7 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.shoal.fleet.plugins.module_utils.programs import ETC, ask
+from ansible_collections.shoal.fleet.plugins.module_utils.programs import ETC, FURTHER_ROUTERS, ask
 
 DOCUMENTATION = """
 module: program
@@ -28,7 +28,9 @@ options:
   name:
     description: The program.
     type: str
-    choices: [coordinator, router, worker]
+    choices: [coordinator, router, worker,
+      router@2, router@3, router@4, router@5, router@6, router@7, router@8, router@9,
+      router@10, router@11, router@12, router@13, router@14, router@15, router@16]
     required: true
   state:
     description: C(stopped) also stops a worker's engines.
@@ -202,7 +204,7 @@ class Program:
         is_active = state["ActiveState"] == "active"
         needs_start = not is_active or self.has_former_unit(state)
         if needs_start or self.is_outdated(state):
-            done.append("started" if not is_active else "restarted" if needs_start or self.name != "router" else "reloaded")
+            done.append("started" if not is_active else "restarted" if needs_start or not self.name.startswith("router") else "reloaded")
             if self.module.check_mode:
                 pass
             elif done == ["reloaded"]:
@@ -229,7 +231,7 @@ class Program:
 
 def main() -> None:
     module = AnsibleModule({
-        "name": {"type": "str", "choices": ["coordinator", "router", "worker"], "required": True},
+        "name": {"type": "str", "choices": ["coordinator", "router", "worker", *FURTHER_ROUTERS], "required": True},
         "state": {"type": "str", "choices": ["started", "stopped"], "default": "started"},
         "engines": {"type": "bool", "default": False},
         "timeout": {"type": "int", "default": 180},

@@ -13,6 +13,7 @@ firewall_kv_ports: "{{ (worker_options | default({}))['kv-ports'] | default('760
 
 firewall_metrics: >-
   {{ ((host_metrics.values() | list if host_watched else [])
+  + range(host_router_metrics_base + 2, host_router_metrics_base + router_count | default(1) | int + 1) | list
   + ([coordinator_options | default({}), router_options | default({}), worker_options | default({})]
   | selectattr('metrics', 'defined') | map(attribute='metrics') | list)) | map('regex_replace', '^.*:', '') | unique | list }}
 

@@ -74,8 +74,7 @@ argument_specs:
       host_program:
         type: str
         required: true
-        choices: [router, worker]
-        description: The program.
+        description: C(worker), C(router), or a further router such as C(router@2).
   program:
     short_description: Settings, membership and start of one program
     options:

@@ -6,6 +6,11 @@
     host_drain: drained
   when: "'workers' in group_names"
 
+- name: Remove its further routers
+  ansible.builtin.include_tasks: routers.yml
+  vars:
+    host_routers_kept: []
+
 - name: Stop its programs
   shoal.fleet.program:
     name: "{{ item }}"

@@ -38,7 +38,7 @@
 - name: Generate the keys of its programs
   shoal.fleet.keys:
     name: "{{ host_name }}"
-    names: "{{ host_names }}"
+    names: "{{ host_called }}"
     programs: "{{ host_programs }}"
   register: host_keys
 

@@ -21,7 +21,7 @@
     dest: "/etc/shoal/{{ host_program }}.conf"
     mode: "0644"
     validate: >-
-      shoal-{{ host_program }} --config %s --identity /etc/shoal/{{ host_program }}.key --members /etc/shoal/members.json
+      shoal-{{ host_kind }} --config %s --identity /etc/shoal/{{ host_program }}.key --members /etc/shoal/members.json
       --state /var/lib/shoal/{{ host_program }} --check
 
 - name: Let its unit allow what the settings need
@@ -29,7 +29,7 @@
 
 - name: Add the program as a member
   shoal.fleet.member:
-    role: "{{ 'node' if host_program == 'worker' else host_program }}"
+    role: "{{ 'node' if host_program == 'worker' else host_kind }}"
     name: "{{ host_member.names[host_program] }}"
     key: "{{ host_member['keys'][host_program] }}"
   delegate_to: "{{ host_operator }}"

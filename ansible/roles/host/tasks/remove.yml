@@ -1,5 +1,11 @@
 ---
 # Leaves no process, unit, file or user of shoal's.
+- name: Remove its further routers
+  ansible.builtin.include_tasks: routers.yml
+  vars:
+    host_routers_kept: []
+    host_has_cluster: false
+
 - name: Stop its programs
   shoal.fleet.program:
     name: "{{ item }}"

@@ -13,12 +13,18 @@ host_has_module: "{{ host_modules | length > 0 }}"
 host_debs: "{{ [{'key': '/var/cache/shoal.deb', 'value': host_package}] + host_modules }}"
 
 # What runs here.
+host_further_routers: >-
+  {{ range(2, router_count | default(1) | int + 1) | map('regex_replace', '^', 'router@') | list if 'routers' in group_names else [] }}
+host_kind: "{{ host_program.split('@')[0] }}"
 host_programs: >-
   {{ ({'coordinators': 'coordinator', 'routers': 'router', 'workers': 'worker'} | dict2items
-  | selectattr('key', 'in', group_names) | map(attribute='value') | list) + (['operator'] if 'coordinators' in group_names else []) }}
+  | selectattr('key', 'in', group_names) | map(attribute='value') | list) + (['operator'] if 'coordinators' in group_names else [])
+  + host_further_routers }}
 
 # What the cluster calls each of them.
-host_called: "{{ {'coordinator': host_name, 'router': host_name, 'worker': host_name, 'operator': host_name} | combine(host_names) }}"
+host_called: >-
+  {{ {'coordinator': host_name, 'router': host_name, 'worker': host_name, 'operator': host_name} | combine(host_names,
+  dict(host_further_routers | zip(host_further_routers | map('replace', 'router@', host_names.router | default(host_name) ~ '-r')))) }}
 
 # Where the operator's commands run: the first coordinator that this run has reached.
 host_operator: >-
@@ -27,6 +33,7 @@ host_operator: >-
 
 # Where programs offer their metrics, once there are hosts that read them.
 host_metrics: {coordinator: "0.0.0.0:7491", router: "0.0.0.0:7492", worker: "0.0.0.0:7493"}
+host_router_metrics_base: 7470
 host_watched: "{{ groups.monitoring | default([]) | length > 0 }}"
 
 host_variables: >-
@@ -36,7 +43,7 @@ host_variables: >-
 # What the unit of host_program has to allow: a folder outside of its state, a port below 1024, and a container's mounts.
 # RestrictSUIDSGID also forbids openat2, which newer versions of bubblewrap need.
 host_drop_in: /etc/systemd/system/shoal-{{ host_program }}.service.d/ansible.conf
-host_folder: "{{ host_options.models | default(host_options.batches) | default('') | regex_replace('^/var/lib/shoal/' ~ host_program ~ '/.*', '') }}"
+host_folder: "{{ host_options.models | default(host_options.batches) | default('') | regex_replace('^/var/lib/shoal/' ~ host_kind ~ '/.*', '') }}"
 host_has_low_port: >-
   {{ host_program != 'worker' and [host_options.listen, host_options.metrics | default('')] | map('regex_replace', '^.*:', '')
   | map('int') | select('in', range(1, 1024)) | list | length > 0 }}

@@ -1,6 +1,9 @@
 ---
 router_port: 8000
 
+# Router processes on each host, from 1 to 16. They share the port.
+router_count: 1
+
 # Where the router is, such as {region: eu}.
 router_labels: {}
 

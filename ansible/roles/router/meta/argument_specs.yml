@@ -7,6 +7,12 @@ argument_specs:
         type: int
         default: 8000
         description: API listen port.
+      router_count:
+        type: int
+        default: 1
+        description: >-
+          Router processes on each host, at most 16, which share the API port. From the second on, number N has its metrics on port
+          7470 + N.
       router_labels:
         type: dict
         default: {}

@@ -1,4 +1,9 @@
 ---
+- name: Check the number of routers
+  ansible.builtin.fail:
+    msg: "router_count must be from 1 to 16, not {{ router_count }}"
+  when: router_count | int not in range(1, 17)
+
 - name: Read the router's present settings
   ansible.builtin.slurp:
     src: /etc/shoal/router.conf
@@ -16,10 +21,23 @@
       without a key. Set router_metrics to private to close it, or to public to keep it without this warning
   when: router_metrics == 'auto' and router_is_public | bool and not router_is_watched and 'metrics' not in router_options
 
+- name: Find the host's memory
+  ansible.builtin.setup:
+    gather_subset: ['!all', '!min', hardware]
+  when: router_count | int > 1 and ansible_facts.memtotal_mb is not defined
+
 - name: Run the router
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: program
   vars:
     host_program: router
-    host_options: "{{ router_settings | combine(router_private, router_labelled, router_options) }}"
+    host_options: "{{ router_settings | combine(router_private, router_labelled, router_shared, router_options) }}"
+
+- name: Run the further routers
+  ansible.builtin.include_role:
+    name: shoal.fleet.host
+    tasks_from: routers
+  vars:
+    host_routers_kept: "{{ host_further_routers }}"
+    host_router_options: "{{ router_settings | combine(router_private, router_labelled, router_shared, router_options) }}"
