@@ -8,6 +8,8 @@ answer lengths of 32 to 96 tokens for both: once with prompts of 256 new tokens,
 512. The result is the generated tokens divided by the time of the whole run. Prompts are random words, so shoal runs without
 speculation. They go to /v1/completions, since ik_llama.cpp's server exits when a chat's answer is not UTF-8. The peer runs once
 for each --setting with the first load, and its best setting also serves the second.
+
+Without --llama-server, shoal's default steps are compared with steps of 100 ms. Each line has the pauses between tokens, too.
 """
 
 import argparse
@@ -45,16 +47,16 @@ def tokens_per_s(name: str, load: str, requests: int, *server: str) -> float:
     report = json.loads(subprocess.check_output([str(word) for word in words], stderr=subprocess.DEVNULL))
     assert report["requests"]["failed"] == 0, report["failures"]
     rate = float(report["tokens"]["answer"]["actual"]) * requests / (time.monotonic() - begin)
-    print(f"{load}: {rate:6.1f} tokens/s  {name}  {json.dumps(report['tokens'])}", flush=True)
+    print(f"{load}: {rate:6.1f} tokens/s  {name}  {json.dumps(report['tokens'])}  {json.dumps(report['pause_ms'])}", flush=True)
     return rate
 
 
-def measure_shoal(model: Path, load: str, requests: int) -> float:
+def measure_shoal(model: Path, load: str, requests: int, *options: str) -> float:
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(folder, model, "--nodes", 1, "--coordinators", 1, "--context", CONTEXT, "--pool-tokens", USERS * CONTEXT,
-                          "--speculation", "off").up()
+                          "--speculation", "off", *options).up()
         try:
-            return tokens_per_s("shoal", load, requests, "--dir", folder)
+            return tokens_per_s(" ".join(["shoal", *options]), load, requests, "--dir", folder)
         finally:
             cluster.down()
 
@@ -83,11 +85,17 @@ def measure_all(options: argparse.Namespace) -> dict[str, tuple[float, float]]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--llama-server", required=True, metavar="PROGRAM")
+    parser.add_argument("--llama-server", metavar="PROGRAM")
     parser.add_argument("--model", type=Path, metavar="GGUF")
     parser.add_argument("--setting", action="append")
     parser.add_argument("--requests", type=int, default=REQUESTS)
-    measure_all(parser.parse_args())
+    options = parser.parse_args()
+    if options.llama_server:
+        measure_all(options)
+        return
+    for load in LOADS:
+        now, fixed = (measure_shoal(options.model or default_model(), load, options.requests, *more) for more in ((), ("--step-ms", "100")))
+        print(f"{load}: the default gives {now / fixed:.2f} times the tokens/s")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy and SGLang's gateway.
 
-    .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [PROGRAMS ...]
+    tests/isolated .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [--dynamo PYTHON] [PROGRAMS ...]
 
 Each of PROGRAMS is a folder with shoal-router and shoal-engine (default: SHOAL_BIN). They and one thread of each peer stand before
 the same stub of vLLM, and get the same requests in turns. Medians of the rounds are printed. Only MODEL's vocabulary and template
@@ -11,6 +11,10 @@ are read. A conversation starts with 90 tools and 80 calls with results of 3 KB,
     marks   the same with four cache_control marks
     many    the next turns of 40 conversations that have the same tools
     small   chats of 1 KB
+    messages, responses   later turns through those APIs; the peers get the same conversation as a chat
+
+The gateway leaves rendering and tokenizing to the server. With --dynamo "$(tools/fetch-test-tool ai-dynamo)" and a Hugging Face folder as MODEL,
+Dynamo's front end is measured, too, and so is the whole path with what a server in Python then has to do (turns_peers.py).
 """
 
 import argparse
@@ -22,6 +26,7 @@ import json
 import os
 import random
 import statistics
+import subprocess
 import sys
 import tempfile
 import threading
@@ -30,18 +35,20 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import jinja2
+
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
-from tests.bench.other_engines import fetched  # noqa: E402
+from tests.bench.other_engines import fetched, get  # noqa: E402
 from tests.bench.router.router import TEXT, cpu_us, proxy  # noqa: E402
-from tests.e2e.cluster import BIN  # noqa: E402
-from tests.e2e.fleet import KEYS, Fleet  # noqa: E402
+from tests.e2e.cluster import BIN, wait_for  # noqa: E402
+from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
 
 TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS = 90, 80, 3000, 8, 40
 CODE = "".join(path.read_text() for path in sorted((ROOT / "lib/model").rglob("*.c")))
 PROSE = " ".join((ROOT / "LICENSE").read_text().split())
-WORKLOADS = ("first", "later", "marks", "many", "small")
+WORKLOADS = ("first", "later", "marks", "many", "small", "messages", "responses")
 MARK = {"cache_control": {"type": "ephemeral"}}
 Object = dict[str, Any]
 
@@ -94,7 +101,7 @@ def post(connection: http.client.HTTPConnection, path: str, body: bytes) -> byte
     connection.request("POST", path, body, {"Authorization": f"Bearer {KEYS['default']}", "Content-Type": "application/json"})
     response = connection.getresponse()
     answer = response.read()
-    assert response.status == 200 and b'"error"' not in answer, answer
+    assert response.status == 200 and b'"error"' not in answer.replace(b'"error":null', b""), answer
     return answer
 
 
@@ -126,6 +133,53 @@ def conversation(tools: list[Object], has_marks: bool = False) -> Iterator[bytes
                           tools=[*tools[:-1], tools[-1] | MARK] if has_marks else tools)
 
 
+def translated(body: bytes, api: str) -> bytes:
+    chat = json.loads(body)
+    system, question, *rest = chat.pop("messages")
+    functions, items = [tool["function"] for tool in chat.pop("tools")], [question]
+    for asked, result in zip(rest[::2], rest[1::2]):
+        call, name, text = asked["tool_calls"][0]["function"], result["tool_call_id"], result["content"]
+        if api == "responses":
+            items += [{"type": "function_call", "call_id": name, **call}, {"type": "function_call_output", "call_id": name, "output": text}]
+        else:
+            use = {"type": "tool_use", "id": name, "name": call["name"], "input": json.loads(call["arguments"])}
+            items += [{"role": "assistant", "content": [use]},
+                      {"role": "user", "content": [{"type": "tool_result", "tool_use_id": name, "content": text}]}]
+    if api == "responses":
+        chat.update(max_output_tokens=chat.pop("max_tokens"), instructions=system["content"], input=items, store=False,
+                    tools=[{"type": "function", "strict": False, **function} for function in functions])
+    else:
+        chat.update(system=system["content"], messages=items,
+                    tools=[{"input_schema": function.pop("parameters"), **function} for function in functions])
+    return json.dumps(chat).encode()
+
+
+@contextlib.contextmanager
+def dynamo(options: argparse.Namespace, folder: Path) -> Iterator[dict[int, dict[str, int]]]:
+    port = free_port()
+    words = [options.dynamo, Path(__file__).with_name("turns_peers.py"), options.model.resolve(), folder, str(port)]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
+        assert worker.stdout is not None
+        pid = int(worker.stdout.readline())
+        wait_for("Dynamo's front end", lambda: get(port, "/v1/models/tiny"), 180)
+        yield {port: {"Dynamo's front end": pid}}
+
+
+def print_whole_path(options: argparse.Namespace, ms: dict[str, float]) -> None:
+    """Of a later turn: a server parses, renders and tokenizes a chat, and only parses IDs."""
+    body, environment = next(conversation(new_tools())), jinja2.Environment(trim_blocks=True, lstrip_blocks=True)
+    environment.filters["tojson"] = json.dumps
+    template = environment.from_string(json.loads((options.model / "tokenizer_config.json").read_text())["chat_template"])
+    begin = time.thread_time()
+    text = template.render(json.loads(body), add_generation_prompt=True)
+    rendering = 1000 * (time.thread_time() - begin)
+    words = [options.dynamo, Path(__file__).with_name("turns_peers.py"), options.model]
+    tokenizing, reading = json.loads(subprocess.check_output(words, input=text.encode()))
+    print(f"== later, with the server's part\n{ms['sglang-router'] + rendering + tokenizing:7.1f} ms  sglang-router")
+    for programs in options.programs:
+        print(f"{ms[f'both of {programs}'] + reading:7.1f} ms  both of {programs}")
+
+
 def rounds_of(workload: str) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """For each round, the requests that prepare it and those that are measured."""
     tools = new_tools()
@@ -142,14 +196,18 @@ def rounds_of(workload: str) -> Iterator[tuple[list[bytes], list[bytes]]]:
             yield bodies[:2], bodies[2:]
 
 
-def spend(port: int, pids: dict[str, int], bodies: list[bytes]) -> dict[str, float]:
-    """Each process's milliseconds for a request."""
+def spend(port: int, pids: dict[str, int], bodies: list[bytes], workload: str) -> dict[str, float]:
+    """Each process's milliseconds for a request, and the sum of shoal's two."""
+    is_shoal, api = len(pids) == 2, "chat/completions"
+    if is_shoal and workload in ("messages", "responses"):
+        api, bodies = workload, [translated(body, workload) for body in bodies]
     before = {name: cpu_us(pid) for name, pid in pids.items()}
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
         for body in bodies:
-            post(connection, "/v1/chat/completions", body)
+            post(connection, f"/v1/{api}", body)
     time.sleep(0.03)  # what they do after an answer counts, too
-    return {name: (cpu_us(pid) - before[name]) / 1000 / max(len(bodies), 1) for name, pid in pids.items()}
+    ms = {name: (cpu_us(pid) - before[name]) / 1000 / max(len(bodies), 1) for name, pid in pids.items()}
+    return ms | {name.replace("router of", "both of", 1): sum(ms.values()) for name in ms if name.startswith("router of")}
 
 
 def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dict[str, float]:
@@ -157,12 +215,12 @@ def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dic
     for preparing, measured in itertools.islice(rounds_of(workload), rounds):
         runs.append({})
         for port, pids in sides.items():
-            spend(port, pids, preparing)
-            runs[-1] |= spend(port, pids, measured)
+            spend(port, pids, preparing, workload)
+            runs[-1] |= spend(port, pids, measured, workload)
     print(f"== {workload}: {len(measured[0]) / 1000:.0f} KB")
     for name in runs[0]:
         print(f"{statistics.median(run[name] for run in runs):7.3f} ms "
-              f"{statistics.median(run[name] / run['HAProxy'] for run in runs):6.1f} times HAProxy  {name}", flush=True)
+              f"{statistics.median(run[name] / run['sglang-router'] for run in runs):6.2f} times the gateway  {name}", flush=True)
     return {name: statistics.median(run[name] for run in runs) for name in runs[0]}
 
 
@@ -175,6 +233,8 @@ def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[
         haproxy = stack.enter_context(proxy("haproxy", fetched("fetch-test-tool", "haproxy"), folder, stub.server_port))
         sglang = stack.enter_context(proxy("sglang", fetched("fetch-test-tool", "sglang-router"), folder, stub.server_port))
         sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}}
+        if options.dynamo:
+            sides |= stack.enter_context(dynamo(options, folder))
         for programs in options.programs:
             fleet = Attached(Path(tempfile.mkdtemp(dir=folder)), options.model.resolve(), programs, stub.server_port)
             stack.callback(fleet.stop)
@@ -187,6 +247,7 @@ def main() -> None:
     parser.add_argument("programs", nargs="*", type=Path, default=[BIN])
     parser.add_argument("--model", type=Path, default=os.environ.get("SHOAL_DEMO_MODEL"))
     parser.add_argument("--only", default=",".join(WORKLOADS))
+    parser.add_argument("--dynamo", metavar="PYTHON")
     parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
     names = options.only.split(",")
@@ -194,7 +255,9 @@ def main() -> None:
         parser.error(f"--only: there is no workload '{min(unknown)}'")
     if options.model is None:
         parser.error("--model is needed")
-    measure_all(options, names)
+    found = measure_all(options, names)
+    if options.dynamo and "later" in names:
+        print_whole_path(options, found[names.index("later")])
 
 
 if __name__ == "__main__":
