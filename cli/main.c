@@ -34,6 +34,9 @@ static const struct command commands[] = {
     {"revert", "Roll back to an earlier revision", command_revert},
     {"tenant", "Manage tenants", NULL},
     {"key", "Manage API keys", NULL},
+    {"person", "List and block people", NULL},
+    {"login", "Sign in and get your own API key", command_login},
+    {"api", "Serve sign-in and the admin API", command_api},
     {"limit", "Manage rate and concurrency limits", NULL},
     {"budget", "Manage spending and token budgets", NULL},
     {"price", "Manage token prices", NULL},
@@ -90,7 +93,7 @@ static const struct {
               {"price", price_commands},   {"budget", budget_commands},     {"limit", limit_commands},
               {"node", node_commands},     {"member", member_commands},     {"coordinator", coordinator_commands},
               {"token", token_commands},   {"simulate", simulate_commands}, {"context", context_commands},
-              {"deploy", deploy_commands}, {"bench", bench_commands}};
+              {"deploy", deploy_commands}, {"bench", bench_commands},       {"person", person_commands}};
 
 /* What other tools have taught people to type. */
 static const struct {
@@ -100,7 +103,7 @@ static const struct {
 
 /* What stops or destroys something is never suggested: people run a suggestion without reading its help. */
 static const char destructive[] =
-    "down|rm|remove|revoke|restore|revert|apply|release|rotate|drain|rest|restart|abort|promote";
+    "down|rm|remove|revoke|restore|revert|apply|release|rotate|drain|rest|restart|abort|promote|block";
 
 const struct command *command_all(void)
 {

@@ -650,6 +650,8 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_awaited(fsm, &arena, &answer);
     add_full_tables(fsm, &arena, &answer);
     add_ending_tokens(fsm, &arena, &answer);
+    answer.issuer_faults = leader->issuer_faults;
+    answer.issuer_faults_count = leader->issuer_faults_count;
     struct proto_awaited_ledger holders[PURSES_HOLDERS_MAX];
     answer.silent_holders = holders;
     answer.silent_holders_count =

@@ -28,6 +28,8 @@ struct answer_leader {
     const struct purses *purses; /* NULL: nor are the leases of silent routers */
     struct proto_name *refused_keys;
     size_t refused_keys_count;
+    struct proto_issuer_fault *issuer_faults;
+    size_t issuer_faults_count;
     const char *level_held_by; /* who keeps the format level from rising; NULL: nobody */
 };
 MUST_CHECK enum status answer_status(const struct fsm *fsm, const struct control *control,

@@ -87,7 +87,7 @@ static struct bytes describe_model(struct arena *arena, struct proto_view_model 
 
 static struct proto_changed_thing summarize_thing(struct reading *reading, const struct proto_past_thing *thing)
 {
-    static const char *const kinds[] = {"model", "tenant", "key", "node", "defaults", "allowance"};
+    static const char *const kinds[] = {"model", "tenant", "key", "node", "defaults", "allowance", "issuer"};
     const struct proto_past_thing after = outcome(reading, thing);
     const bool stays = thing->thing >= PROTO_THING_NODE || (thing->existed && after.existed);
     struct proto_changed_thing told = {.kind = bytes_of_text(kinds[thing->thing]),

@@ -10,6 +10,7 @@
 #include "coordinator/state/commands.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
+#include "proto/people.h"
 #include "proto/settings.h"
 #include "proto/tenant_settings.h"
 
@@ -141,6 +142,8 @@ static void describe_key_put(struct note *note, const struct proto_cmd_key_put *
           key->id.length > 0 ? key->id : id_of(key->hash, id));
     add_text(note, "tenant", key->tenant);
     add_if_any(note, "label", key->label);
+    add_if_any(note, "issuer", key->issuer);
+    add_if_any(note, "claims", key->claims);
     add_word(note, "scope", SCOPE_WORDS, key->scope);
     add_word(note, "tier", TIER_WORDS, key->tier);
     if (key->expires_s != 0) {
@@ -149,6 +152,38 @@ static void describe_key_put(struct note *note, const struct proto_cmd_key_put *
     if (key->models_count > 0) {
         add_names(note, "models", key->models, key->models_count);
     }
+}
+
+static void describe_key_set(struct note *note, const struct proto_cmd_key_set *command)
+{
+    begin(note, "key.set", "key/", command->id);
+    if (command->sets_label) {
+        add_text(note, "label", command->key.label);
+    }
+    if (command->sets_expiry) {
+        add_number(note, "expires_s", command->key.expires_s);
+    }
+    if (command->sets_models) {
+        add_names(note, "models", command->key.models, command->key.models_count);
+    }
+}
+
+static void describe_person_key(struct note *note, const struct proto_cmd_person_key *command)
+{
+    char id[PEOPLE_KEY_ID_BYTES];
+    const struct bytes name = people_key_id(PROTO_ORIGIN_PERSON, command->key.tenant, command->key.person, id);
+    const char *action = fsm_keys_newest(&note->fsm->keys, id) != NULL ? "key.rotate" : "key.create";
+    begin(note, command->key.hash.length > 0 ? action : "key.renew", "key/", name);
+    add_text(note, "tenant", command->key.tenant);
+}
+
+static void describe_tenant_people(struct note *note, const struct proto_cmd_tenant_people *command)
+{
+    const struct proto_view_tenant *tenant = &command->tenant;
+    begin(note, "tenant.set", "tenant/", tenant->name);
+    add_names(note, "members", tenant->members, tenant->members_count);
+    add_names(note, "leads", tenant->leads, tenant->leads_count);
+    add_word(note, "each_person", "none|(set)", people_have_bounds(tenant));
 }
 
 static void describe_tenant_target(struct note *note, const struct proto_cmd_tenant_target *command)
@@ -267,7 +302,7 @@ static void describe_token_put(struct note *note, const struct proto_cmd_token_p
     begin(note, "token.create", "token/", id_of(command->key, id));
     add_text(note, "role", bytes_of_text(fsm_role_name((enum proto_member_role)command->role)));
     add_if_any(note, "name", command->name);
-    add_access(note, command->role, command->access);
+    add_access(note, command->role, PEOPLE_ACCESS_OF(command));
     add_number(note, "ttl_s", command->length_s);
     if (command->uses_max == FSM_USES_UNLIMITED) {
         add_text(note, "uses", BYTES_LITERAL("unlimited"));
@@ -285,7 +320,7 @@ static void describe_member_put(struct note *note, const struct proto_cmd_member
     const struct fsm_member *known =
         member->key.length == FSM_CURVE_KEY_BYTES ? fsm_member_of_key(note->fsm, member->key.data) : NULL;
     begin_member(note, "member.add", member->role, member->name);
-    add_access(note, member->role, known != NULL ? known->access : member->access);
+    add_access(note, member->role, known != NULL ? known->access : PEOPLE_ACCESS_OF(member));
     add_if_any(note, "key", bytes_of_text(command->replaces ? "replaced" : ""));
     add_if_any(note, "from", bytes_of_text(member->from_file ? "members.json" : ""));
 }
@@ -293,7 +328,7 @@ static void describe_member_put(struct note *note, const struct proto_cmd_member
 static void describe_member_access(struct note *note, const struct proto_cmd_member_access *command)
 {
     begin(note, "member.set", "operator/", command->name);
-    add_access(note, PROTO_MEMBER_OPERATOR, command->access);
+    add_access(note, PROTO_MEMBER_OPERATOR, PEOPLE_ACCESS_OF(command));
 }
 
 static void describe_member_remove(struct note *note, const struct proto_cmd_member_remove *command)
@@ -414,6 +449,17 @@ void note_open(struct note *note, const struct fsm *fsm, const struct proto_mess
         audit                                                                                                          \
     }
 #include "coordinator/state/commands.def"
+}
+
+void note_name_person(struct note *note, struct bytes person, struct bytes name)
+{
+    struct buf rest = note->detail;
+    buf_init(&note->detail, TEXT_BYTES_MAX);
+    add_if_any(note, "by", name);
+    add_if_any(note, "person", person);
+    buf_append_text(&note->detail, note->detail.length > 0 && rest.length > 0 ? " " : "");
+    buf_append_bytes(&note->detail, buf_bytes(&rest));
+    buf_free(&rest);
 }
 
 void note_close(struct note *note)

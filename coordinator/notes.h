@@ -15,6 +15,8 @@ struct note {
 
 /* Of a command that is about to be proposed, a hand_on or a backup_ask. A model is compared with what the state has. */
 void note_open(struct note *note, const struct fsm *fsm, const struct proto_message *message);
+/* Begins the detail with the person for whom the operator acts, if there is one. */
+void note_name_person(struct note *note, struct bytes person, struct bytes name);
 void note_close(struct note *note);
 struct proto_audit_note note_told(const struct note *note); /* its texts are the note's own */
 

@@ -20,6 +20,8 @@ enum {
     CAPACITY_ROTATED = 65536,     /* likewise; up to format level 4, with the revoked ones */
     CAPACITY_BUDGETS = 262144,
     CAPACITY_ALLOWANCES = 2048, /* pairs of a tenant or a key, and a model that it has limits or budgets for */
+    CAPACITY_ISSUERS = 16,
+    CAPACITY_BLOCKED = 16384, /* people */
     CAPACITY_ALERTS = 512
 };
 

@@ -220,6 +220,7 @@ void settings_copy_prices(struct proto_view_model *to, const struct proto_view_m
         }
     }
     to->batch_discount = from->batch_discount;
+    to->cached_follows = from->cached_follows;
 }
 
 uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t price)
@@ -501,4 +502,9 @@ struct proto_view_model *settings_clone(const struct proto_view_model *model)
 struct proto_view_tenant *settings_clone_tenant(const struct proto_view_tenant *tenant)
 {
     return clone_record(proto_table_of_opcode(PROTO_CMD_TENANT_PUT)->fields[0].record(), tenant);
+}
+
+struct proto_view_issuer *settings_clone_issuer(const struct proto_view_issuer *issuer)
+{
+    return clone_record(proto_table_of_opcode(PROTO_CMD_ISSUER_PUT)->fields[0].record(), issuer);
 }

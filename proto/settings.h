@@ -78,6 +78,8 @@ enum setting_syntax {
     SETTING_SHARE_OR_NONE,
     SETTING_SHARES,
     SETTING_DECIMAL,
+    SETTING_DATE,
+    SETTING_CLAIMS,        /* a JSON object of texts */
     SETTING_REQUEST_FIELDS /* a JSON object */
 };
 
@@ -212,7 +214,7 @@ MUST_CHECK enum status settings_check_engine(const struct proto_view_model *mode
 /* STATUS_INVALID: that model, which has the name of the adapter's base, can't run it. NULL: there is no such model. */
 MUST_CHECK enum status settings_check_base(const struct proto_view_model *adapter, const struct proto_view_model *base,
                                            struct error *error);
-/* STATUS_INVALID: the tenant can't be removed, since a later one of that name would get its adapters. */
+/* STATUS_INVALID: the tenant can't be removed, since a later one of that name would get its models. */
 MUST_CHECK enum status settings_check_owner(const struct proto_view_model *models, size_t count, struct bytes tenant,
                                             struct error *error);
 /* The enum setting_effect bits of all that differs, the list of files included. */
@@ -236,5 +238,6 @@ bool settings_equal(const struct proto_view_model *a, const struct proto_view_mo
 /* A deep copy in one allocation, for mem_free. Its texts are zero-terminated. */
 struct proto_view_model *settings_clone(const struct proto_view_model *model);
 struct proto_view_tenant *settings_clone_tenant(const struct proto_view_tenant *tenant);
+struct proto_view_issuer *settings_clone_issuer(const struct proto_view_issuer *issuer);
 
 #endif

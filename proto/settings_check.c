@@ -141,6 +141,12 @@ enum status settings_check_owner(const struct proto_view_model *models, size_t c
                                  struct error *error)
 {
     for (size_t i = 0; i < count; i++) {
+        if (settings_names_have(models[i].tenants, models[i].tenants_count, tenant)) {
+            return error_set(error, STATUS_INVALID,
+                             "the model %.*s lists tenant %.*s: take it out of the model's tenants first",
+                             (int)models[i].name.length, (const char *)models[i].name.data, (int)tenant.length,
+                             (const char *)tenant.data);
+        }
         if (bytes_equal(models[i].tenant, tenant)) {
             return error_set(error, STATUS_INVALID,
                              "tenant %.*s owns the adapter %.*s: remove that first, or give it another tenant",

@@ -7,6 +7,8 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/utc.h"
+#include "oidc/token.h"
 #include "proto/capacity.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
@@ -34,6 +36,7 @@
 #include "router/endpoints/router_facts.h"
 #include "router/endpoints/router_files.h"
 #include "router/fleet/fleet_index.h"
+#include "router/fleet/tokens.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_signals.h"
 #include "router/selection/router_traffic.h"
@@ -93,6 +96,7 @@ struct router *router_new(const struct router_config *config)
     set_defaults(&router->config);
     router->prepares = config->is_successor;
     view_init(&router->view);
+    router->tokens = tokens_open();
     const struct fleet_config fleet = {
         .router = router->config.name,
         .incarnation = router->config.incarnation,
@@ -170,6 +174,7 @@ void router_free(struct router *router)
     map_free(&router->requests_by_number);
     map_free(&router->streams_by_number);
     fleet_free(&router->fleet);
+    tokens_close(router->tokens);
     view_free(&router->view);
     mem_free(router);
 }
@@ -222,6 +227,7 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
     out->traffic = room;
     out->traffic_count = traffic_report(router, room, router->view.now.models_count);
     regions_report(router, out);
+    out->lacks_signing_key = tokens_lack_key(router->tokens, router->now_us);
 }
 
 size_t router_report_rollouts(const struct router *router, struct proto_rollout_report *out, size_t count_max)
@@ -453,11 +459,25 @@ static bool authenticate(struct router *router, const struct router_event *event
         error->code = "keys_stale";
         return false;
     }
-    if (!view_caller(&router->view, key, event->wall_s, caller)) {
-        api_wrong_key(error);
-        return false;
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    crypto_blake2b(hash, (struct bytes){0}, &key, 1);
+    if (view_caller_by_hash(&router->view, hash, event->wall_s, caller)) {
+        return true;
     }
-    return true;
+    if (router->view.now.issuers_count > 0 && token_is_meant(key)) {
+        const struct tokens_ask ask = {key, hash, api_header(event->http, "x-shoal-tenant"), event->now_us,
+                                       event->wall_s};
+        return tokens_caller(router->tokens, &router->view, &ask, caller, error);
+    }
+    const struct proto_view_key *ended = view_any_key(&router->view, key);
+    if (ended != NULL && ended->expires_s != 0 &&
+        ended->expires_s <= event->wall_s + 1) { /* the leader's clock may be ahead */
+        return openai_fail(error, 401, "invalid_api_key", NULL, "This API key %sexpired at %s.",
+                           ended->replaced ? "was rotated, and " : "",
+                           utc_text(ended->expires_s, (char[UTC_BYTES]){0}));
+    }
+    api_wrong_key(error);
+    return false;
 }
 
 static bool authorize(const struct router *router, const struct api_call *call, struct openai_error *error)

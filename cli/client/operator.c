@@ -51,6 +51,7 @@ struct operator_channel {
     struct coordinator coordinators[ASKING_PEERS_MAX];
     struct asking asking;
     uint64_t client_id, sequence;
+    struct bytes person, person_name;
     uint64_t seen_index;    /* the highest applied index that was heard of */
     uint64_t outcome_index; /* of the last command */
     char *helps;            /* the command that may tell why nobody answers; NULL: none is known */
@@ -607,6 +608,12 @@ static enum status see_index(struct operator_channel *channel, uint64_t timeout_
     return channel->seen_index != 0 ? STATUS_OK : operator_status(channel, timeout_ms, &answer, error);
 }
 
+void operator_act_for(struct operator_channel *channel, const char *person, const char *name)
+{
+    channel->person = bytes_of_text(person);
+    channel->person_name = bytes_of_text(name);
+}
+
 enum status operator_propose(struct operator_channel *channel, enum proto_opcode opcode, const void *command,
                              uint64_t timeout_ms, struct error *error)
 {
@@ -621,7 +628,9 @@ enum status operator_propose(struct operator_channel *channel, enum proto_opcode
                                                .sequence = ++channel->sequence,
                                                .command = buf_bytes(&encoded),
                                                .seen_index = channel->seen_index,
-                                               .level = PROTO_LEVEL};
+                                               .level = PROTO_LEVEL,
+                                               .person = channel->person,
+                                               .person_name = channel->person_name};
         status = ask(channel, PROTO_PROPOSE, &question, PROTO_OUTCOME, timeout_ms, error);
     }
     buf_free(&encoded);

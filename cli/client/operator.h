@@ -81,6 +81,8 @@ void operator_tell(struct operator_channel *channel, size_t to, enum proto_opcod
 /* Waits for so long, and listens. */
 void operator_rest(struct operator_channel *channel, uint64_t ms);
 
+/* The audit log names this person beside the operator, until the next call. The texts must last that long. */
+void operator_act_for(struct operator_channel *channel, const char *person, const char *name);
 /* Where the last command stands in the log. */
 uint64_t operator_index(const struct operator_channel *channel);
 /* As the operator's file has them: the cluster may have others by now. */

@@ -4,11 +4,11 @@
 
 #include "proto/settings.h"
 
-#define ACCESS_CHOICES "admin|operate|read" /* as enum proto_access */
+#define ACCESS_CHOICES "admin|operate|read|tenants" /* as enum proto_access */
 #define ACCESS_HELP                                                                                                    \
     "With read, an operator sees everything and changes nothing. operate also changes models, nodes, tenants and "     \
     "keys. "                                                                                                           \
-    "admin also manages members, join tokens and coordinators, and makes backups.\n"
+    "admin also manages members, join tokens and coordinators, and makes backups. tenants is for `shoal api`.\n"
 
 /* Empty: that role has none. */
 static inline struct bytes access_name(uint64_t role, uint64_t access)

@@ -14,6 +14,7 @@
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 #include "net/bus/identity.h"
+#include "proto/people.h"
 
 enum { NAME_BYTES = 80 };
 
@@ -79,8 +80,8 @@ static void add_members(struct list *list, const struct proto_members *members)
             char key[CURVE_TEXT_BYTES] = "";
             if (one->role == role && one->key.length == CURVE_KEY_BYTES) {
                 crypto_z85_encode(key, one->key.data);
-                add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere, access_name(role, one->access),
-                        one->former_key.length > 0, one->ephemeral_s != 0);
+                add_row(list, role_name(role), one->name, bytes_of_text(key), nowhere,
+                        access_name(role, PEOPLE_ACCESS_OF(one)), one->former_key.length > 0, one->ephemeral_s != 0);
             }
         }
     }
@@ -145,7 +146,7 @@ static enum status check_known(struct manage *manage, const struct member_option
     const enum status status = OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &members, error);
     const struct proto_member *known = status == STATUS_OK ? find(members, name) : NULL;
     command->replaces = options->replace && known != NULL; /* a new member needs no format level 4 */
-    return known == NULL || options->access < 0 || known->access == (uint64_t)options->access
+    return known == NULL || options->access < 0 || (int)PEOPLE_ACCESS_OF(known) == options->access
                ? status
                : error_set(error, STATUS_EXISTS, "%s exists with another access: change it with `shoal member set`",
                            name);
@@ -157,7 +158,7 @@ static enum status add(struct manage *manage, struct error *error)
     struct proto_cmd_member_put command = {.member = {.role = (uint64_t)options->role + PROTO_MEMBER_ROUTER,
                                                       .name = bytes_of_text(options->name),
                                                       .key = bytes_of(options->public_key, sizeof(options->public_key)),
-                                                      .access = (uint64_t)MAX_OF(options->access, 0)}};
+                                                      PEOPLE_ACCESS_FIELDS(options->access < 0 ? 0 : options->access)}};
     enum status status =
         options->access >= 0 || options->replace ? check_known(manage, options, &command, error) : STATUS_OK;
     if (status == STATUS_OK && (status = manage_propose(manage, PROTO_CMD_MEMBER_PUT, &command, error)) == STATUS_OK) {
@@ -324,8 +325,8 @@ static enum status set(struct manage *manage, struct error *error)
     if (member == NULL) {
         return say_unknown(members, name, error);
     }
-    const struct proto_cmd_member_access command = {.name = member->name, .access = (uint64_t)options->access};
-    const struct bytes access = access_name(PROTO_MEMBER_OPERATOR, command.access);
+    const struct proto_cmd_member_access command = {.name = member->name, PEOPLE_ACCESS_FIELDS(options->access)};
+    const struct bytes access = access_name(PROTO_MEMBER_OPERATOR, PEOPLE_ACCESS_OF(&command));
     if ((status = manage_propose(manage, PROTO_CMD_MEMBER_ACCESS, &command, error)) == STATUS_OK) {
         fprintf(stderr, "%s has %.*s access\n", name, (int)access.length, (const char *)access.data);
     }

@@ -18,6 +18,7 @@
 #include "cli/common/table.h"
 #include "net/bus/identity.h"
 #include "proto/directory.h"
+#include "proto/people.h"
 
 enum { ID_BYTES = 13, ID_KEY_BYTES = 6, TEXT_BYTES = 96, TTL_MAX_S = 31536000 };
 enum { USES_MAX = 1000000 };
@@ -133,7 +134,7 @@ static enum status create(struct manage *manage, struct error *error)
     const struct proto_cmd_token_put command = {.key = bytes_of(public_key, sizeof(public_key)),
                                                 .role = role,
                                                 .name = bytes_of_text(name),
-                                                .access = (uint64_t)MAX_OF(options->access, 0),
+                                                PEOPLE_ACCESS_FIELDS(options->access < 0 ? 0 : options->access),
                                                 .length_s = options->ttl_s,
                                                 .uses_max = options->uses_max,
                                                 .ephemeral_s = options->ephemeral_s};
@@ -254,7 +255,7 @@ static void show_json(const struct proto_members *members)
         json_add_text(json, "id", id);
         json_add_text(json, "role", role_name(token->role));
         json_add_optional(json, "name", token->name);
-        json_add_optional(json, "access", access_name(token->role, token->access));
+        json_add_optional(json, "access", access_name(token->role, PEOPLE_ACCESS_OF(token)));
         json_add_time(json, "created", token->created_s);
         json_add_time(json, "expires", token->expires_s);
         json_add_optional(json, "used_by", token->used_by);
@@ -275,7 +276,7 @@ static void show_table(const struct proto_members *members)
         const struct proto_token *token = &members->tokens[i];
         char id[ID_BYTES], expires[UTC_BYTES];
         crypto_hex(id, token->key.data, ID_KEY_BYTES);
-        const struct bytes access = access_name(token->role, token->access);
+        const struct bytes access = access_name(token->role, PEOPLE_ACCESS_OF(token));
         const char *role = table_cell(table, "%s%s%s%s%s%s", role_name(token->role), token->name.length > 0 ? "/" : "",
                                       table_bytes(table, token->name, ""), access.length > 0 ? ", " : "",
                                       table_bytes(table, access, ""), token->ephemeral_s != 0 ? ", ephemeral" : "");

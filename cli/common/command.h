@@ -51,7 +51,7 @@ int command_unknown(const struct command *group, const char *name);
 /* The groups' commands, each in the file of its name: cli/models/model.c. */
 extern const struct command model_commands[], tenant_commands[], key_commands[], price_commands[], budget_commands[],
     limit_commands[], node_commands[], member_commands[], token_commands[], coordinator_commands[], simulate_commands[],
-    context_commands[], deploy_commands[], bench_commands[];
+    context_commands[], deploy_commands[], bench_commands[], person_commands[];
 
 int command_up(int argc, char **argv);
 int command_down(int argc, char **argv);
@@ -62,6 +62,8 @@ int command_requests(int argc, char **argv);
 int command_env(int argc, char **argv);
 int command_ui(int argc, char **argv);
 int command_cost(int argc, char **argv);
+int command_api(int argc, char **argv);
+int command_login(int argc, char **argv);
 int command_identity(int argc, char **argv);
 int command_join(int argc, char **argv);
 int command_backup(int argc, char **argv);

@@ -160,6 +160,9 @@ void requests_view_story(const struct proto_request_record *one, const char *dir
     if (one->tenant.length > 0) {
         line("Tenant", "%s, key %s", TEXT(one->tenant), TEXT(one->key));
     }
+    if (one->alias.length > 0) {
+        line("Alias", "%s", TEXT(one->alias));
+    }
     if (one->user.length > 0) {
         line("User", "%s", TEXT(one->user));
     }
@@ -230,6 +233,7 @@ void requests_view_json(const struct proto_request_record *records, size_t count
         json_add_optional(json, "tenant", one->tenant);
         json_add_optional(json, "key", one->key);
         json_output_if_any(json, "user", one->user);
+        json_output_if_any(json, "alias", one->alias);
         json_add_optional(json, "model", one->model);
         json_add_optional(json, "path", one->path);
         json_output_nonzero(json, "status", one->status);

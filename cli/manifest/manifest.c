@@ -15,6 +15,7 @@
 #include "cli/client/key_secret.h"
 #include "cli/manifest/manifest_absent.h"
 #include "proto/allowance.h"
+#include "proto/people.h"
 
 enum { ARENA_BYTES = 1 << 30, MODEL_NAME_MAX = 96, OTHER_NAME_MAX = 64 };
 
@@ -79,10 +80,21 @@ bool manifest_is_revoked(const struct manifest *present, const struct manifest_i
            find(present, MANIFEST_KEY, item->name) == NULL;
 }
 
-bool manifest_is_console_key(const struct manifest_item *item)
+bool manifest_is_unlisted_key(const struct manifest_item *item)
 {
     const struct proto_view_key *key = &item->record.key;
-    return bytes_is(key->label, "shoal ui") && key->expires_s == key->created_s + API_ACCESS_KEY_LIFE_S;
+    return key->origin >= PROTO_ORIGIN_PERSON ||
+           (bytes_is(key->label, "shoal ui") && key->expires_s == key->created_s + API_ACCESS_KEY_LIFE_S);
+}
+
+bool manifest_has_alias(const struct manifest *manifest, struct bytes name)
+{
+    bool has = false;
+    for (size_t i = 0; !has && i < manifest->count && manifest->items[i].kind == MANIFEST_MODEL; i++) {
+        has = settings_names_have(manifest->items[i].record.model.aliases,
+                                  manifest->items[i].record.model.aliases_count, name);
+    }
+    return has;
 }
 
 /* ---- from the coordinators --------------------------------------------------------------------------------------- */
@@ -144,8 +156,11 @@ static void take_limits(struct manifest_record *record, uint64_t requests, uint6
     record->limits[LIMIT_STREAMS] = streams;
 }
 
-static void take_allowances(struct manifest *manifest, const struct proto_fleet *state)
+static void take_issuers_and_allowances(struct manifest *manifest, const struct proto_fleet *state)
 {
+    for (size_t i = 0; i < state->issuers_count; i++) {
+        add(manifest, MANIFEST_ISSUER, copy(manifest, state->issuers[i].name))->record.issuer = state->issuers[i];
+    }
     for (size_t i = 0; i < state->allowances_count; i++) {
         const struct proto_view_allowance *from = &state->allowances[i];
         struct manifest_record *record = &add_allowance(manifest, from->owner, from->model)->record;
@@ -202,7 +217,7 @@ void manifest_take(struct manifest *manifest, const struct proto_fleet *state)
     for (size_t i = 0; i < state->revoked_count; i++) {
         CHECK(map_put(&manifest->revoked, state->revoked[i].hash, &state->revoked[i]) == STATUS_OK);
     }
-    take_allowances(manifest, state);
+    take_issuers_and_allowances(manifest, state);
     manifest_sort(manifest);
     size_t kept = 0; /* `shoal up` may have put a rotated key's first hash back beside its newest */
     for (size_t i = 0; i < manifest->count; i++) {
@@ -246,19 +261,21 @@ static enum status unknown_field(const struct yaml *key, enum manifest_kind kind
     const struct manifest_fields *fields = manifest_fields(kind);
     const char *typed = (const char *)key->text.data;
     struct nearest nearest = nearest_begin(typed, key->text.length);
+    struct manifest_step steps[SETTINGS_MAX];
     for (size_t i = 0; i < fields->count; i++) {
-        const struct setting *field = &fields->list[i];
-        if (group == NULL) {
-            nearest_offer(&nearest, field->group != NULL ? field->group : field->name);
-        } else if (field->group != NULL && strcmp(field->group, group) == 0) {
-            nearest_offer(&nearest, field->name);
+        steps[i] = manifest_group_step(group, fields->list[i].group);
+        if (steps[i].closes == 0) {
+            nearest_offer(&nearest, steps[i].opens > 0 ? steps[i].names[0] : fields->list[i].name);
         }
     }
     if (group == NULL && extra[kind] != NULL) {
         nearest_offer(&nearest, extra[kind]);
         nearest_offer(&nearest, per_model(kind));
     }
-    const char *a = kind == MANIFEST_DEFAULTS ? "" : kind == MANIFEST_ALLOWANCE ? "a model's " : "a ";
+    const char *a = kind == MANIFEST_DEFAULTS    ? ""
+                    : kind == MANIFEST_ALLOWANCE ? "a model's "
+                    : kind == MANIFEST_ISSUER    ? "an "
+                                                 : "a ";
     return yaml_fault(key, error, "unknown key %.100s in %s%s%s%s%s%s%s", typed, group != NULL ? group : "",
                       group != NULL ? " of " : "", a, fields->name, nearest.word != NULL ? "; did you mean " : "",
                       nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
@@ -315,6 +332,7 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
 {
     const struct manifest_fields *fields = manifest_fields(item->kind);
     const struct setting *opens = NULL;
+    char inner[32];
     for (size_t i = 0; i < fields->count; i++) {
         const struct setting *field = &fields->list[i];
         const bool is_in =
@@ -324,7 +342,10 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
             return is_called(value->key, "engine") ? read_engine(manifest, item, i, value, error)
                                                    : read_value(manifest, item, field, value, error);
         }
-        if (group == NULL && is_called(value->key, field->group)) {
+        const struct manifest_step step = manifest_group_step(group, field->group);
+        if (step.closes == 0 && step.opens > 0 && is_called(value->key, step.names[0])) {
+            snprintf(inner, sizeof(inner), "%.15s%s%s", group != NULL ? group : "", group != NULL ? "." : "",
+                     step.names[0]);
             opens = opens != NULL ? opens : field;
             item->said |=
                 value->kind != YAML_MAP ? (manifest_field_set)1 << i : 0; /* null and a flag's text say all of it */
@@ -337,11 +358,12 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
                              : value->kind == YAML_TEXT && opens->flag != NULL   ? map_of_flag(value, &manifest->arena)
                                                                                  : NULL;
     if (map == NULL) {
-        return yaml_fault(value, error, "%s must be a map, such as {%s: …}", opens->group, opens->name);
+        return yaml_fault(value, error, "%s must be a map, such as {%s: …}", inner,
+                          strcmp(inner, opens->group) == 0 ? opens->name : opens->group + strlen(inner) + 1);
     }
     enum status status = STATUS_OK;
     for (const struct yaml *member = map->children; member != NULL && status == STATUS_OK; member = member->next) {
-        status = read_field(manifest, item, member, opens->group, error);
+        status = read_field(manifest, item, member, inner, error);
     }
     return status;
 }
@@ -423,6 +445,15 @@ static enum status read_keys(struct manifest *manifest, struct bytes tenant, con
             return status;
         }
         item = &manifest->items[position];
+        struct proto_view_key *record = &item->record.key;
+        if (record->hash.length == 0 && record->issuer.length + record->claims.length > 0) {
+            uint8_t *derived = arena_alloc(&manifest->arena, CRYPTO_HASH_BYTES);
+            if (derived == NULL || record->label.length == 0) {
+                return yaml_fault(key, error, "a key with claims needs a label, from which it gets its id");
+            }
+            people_key_hash(PROTO_ORIGIN_OPERATOR, tenant, record->label, derived);
+            record->hash = bytes_of(derived, CRYPTO_HASH_BYTES);
+        }
         const struct bytes hash = item->record.key.hash;
         if (hash.length == 0) {
             return yaml_fault(key, error, "a key needs its hash: `shoal key hash` computes it");
@@ -513,6 +544,9 @@ static bool is_written(const struct setting *field, const struct manifest_record
     if (field->is_always && field->effect == SETTING_SCALE && settings_are_of_adapter(&record->model)) {
         return false; /* it has no replicas */
     }
+    if (field->offset == offsetof(struct manifest_record, model.price_cached) && record->model.cached_follows) {
+        return false;
+    }
     return field->is_always || !manifest_field_is_default(field, record) ||
            (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
            (field->type == SETTING_PRICE && field->offset != offsetof(struct manifest_record, model.price_pinned) &&
@@ -535,23 +569,24 @@ static void write_fields(const struct manifest_item *item, const char *indent, b
         if (!is_written(field, &item->record)) {
             continue;
         }
-        if (open != NULL && (field->group == NULL || strcmp(field->group, open) != 0)) {
-            buf_append_text(out, "}\n");
-            open = NULL;
-        }
-        if (open != NULL) {
+        const struct manifest_step step = manifest_group_step(open, field->group);
+        buf_append(out, "}}", step.closes);
+        if (step.closes < manifest_group_step(open, NULL).closes) {
             buf_append_text(out, ", ");
         } else {
+            buf_append_text(out, open != NULL ? "\n" : "");
             begin_line(out, indent, &is_first);
-            if ((open = field->group) != NULL) {
-                buf_printf(out, "%s: {", open);
-            }
         }
+        for (size_t j = 0; j < step.opens; j++) {
+            buf_printf(out, "%s: {", step.names[j]);
+        }
+        open = field->group;
         buf_printf(out, "%s: ", field->name);
         manifest_field_write(field, &item->record, out);
         buf_append_text(out, open == NULL ? "\n" : "");
     }
-    buf_append_text(out, open != NULL ? "}\n" : "");
+    buf_append(out, "}}", manifest_group_step(open, NULL).closes);
+    buf_append_text(out, open != NULL ? "\n" : "");
 }
 
 /* indent: of the owner's fields, and four blanks more. */
@@ -562,7 +597,7 @@ static void write_allowances(const struct manifest *manifest, const struct manif
     const struct bytes name = name_owner(owner, text);
     size_t first = manifest->count;
     bool is_any = false;
-    while (first > 0 && manifest->items[first - 1].kind == MANIFEST_ALLOWANCE) {
+    while (first > 0 && manifest->items[first - 1].kind >= MANIFEST_ALLOWANCE) {
         first--;
     }
     for (size_t i = first; i < manifest->count; i++) {
@@ -593,7 +628,7 @@ static const struct manifest_item **sort_keys(const struct manifest *manifest)
     const struct manifest_item **keys = mem_new_array(const struct manifest_item *, manifest->count + 1);
     size_t count = 0;
     for (size_t i = 0; i < manifest->count; i++) {
-        if (manifest->items[i].kind == MANIFEST_KEY && !manifest_is_console_key(&manifest->items[i])) {
+        if (manifest->items[i].kind == MANIFEST_KEY && !manifest_is_unlisted_key(&manifest->items[i])) {
             keys[count++] = &manifest->items[i];
         }
     }

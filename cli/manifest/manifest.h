@@ -69,7 +69,8 @@ const struct manifest_item *manifest_find_owner(const struct manifest *manifest,
 const struct manifest_item *manifest_find(const struct manifest *manifest, enum manifest_kind kind, struct bytes name);
 /* Whether this item of a file is a key that the cluster no longer has, with a secret that was revoked or rotated. */
 bool manifest_is_revoked(const struct manifest *present, const struct manifest_item *item);
-/* Whether it is the temporary key of `shoal ui`, which is neither exported nor pruned. */
-bool manifest_is_console_key(const struct manifest_item *item);
+/* Whether it is a person's key, the key `members` or the temporary key of `shoal ui`, which are neither exported nor pruned. */
+bool manifest_is_unlisted_key(const struct manifest_item *item);
+bool manifest_has_alias(const struct manifest *manifest, struct bytes name);
 
 #endif

@@ -42,7 +42,8 @@ void manifest_absent_write(const struct manifest *manifest, struct buf *out)
     for (size_t i = 0; i < manifest->count; i++) {
         struct bytes name;
         for (size_t at = 0; (name = manifest_model_named(&manifest->items[i], at)).length > 0; at++) {
-            if (manifest_find(manifest, MANIFEST_MODEL, name) == NULL && map_get(&written, name) == NULL) {
+            if (manifest_find(manifest, MANIFEST_MODEL, name) == NULL && map_get(&written, name) == NULL &&
+                !(manifest->items[i].kind == MANIFEST_KEY && manifest_has_alias(manifest, name))) {
                 CHECK(map_put(&written, name, out) == STATUS_OK);
                 buf_append_text(out, is_any ? ", " : MANIFEST_ABSENT ": [");
                 yaml_write_text(out, name);

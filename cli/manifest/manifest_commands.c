@@ -10,6 +10,8 @@
 #include "base/mem.h"
 #include "cli/client/key_secret.h"
 #include "cli/manifest/manifest_changes.h"
+#include "proto/levels.h"
+#include "proto/people.h"
 #include "proto/tenant_settings.h"
 
 /* An operator's command has 1,044,480 bytes at most, and each that stands in a cmd_apply takes a few besides its own. */
@@ -20,7 +22,7 @@ struct writing {
     const struct proto_view_key **former; /* the state's replaced hashes, by id */
     size_t former_count, former_next;
     bool begins_item; /* the next command does */
-    uint64_t now_s;
+    uint64_t now_s, level;
     struct manifest_command *out;
     enum status status;
     struct error *error;
@@ -75,6 +77,9 @@ static void remove_item(struct writing *writing, const struct manifest_change *c
     case MANIFEST_TENANT:
         put(writing, PROTO_CMD_TENANT_REMOVE, &tenant);
         break;
+    case MANIFEST_ISSUER:
+        put(writing, PROTO_CMD_ISSUER_PUT, &(struct proto_cmd_issuer_put){.issuer.name = name_of(change)});
+        break;
     case MANIFEST_DEFAULTS:
         put(writing, PROTO_CMD_ALERT_PUT, &defaults);
         break;
@@ -113,6 +118,7 @@ static void put_model(struct writing *writing, const struct manifest_change *cha
                                           .policy = change->policy,
                                           .skips_gates = change->skips_gates};
     command.model.name = name_of(change);
+    command.model.cached_follows &= writing->level >= PROTO_FIELD_LEVEL(view_model, cached_follows);
     command.model.changed_index = 0; /* the coordinators' to say */
     command.model.created_s = change->present == NULL ? writing->now_s : command.model.created_s;
     if (change->present != NULL && !bytes_equal(change->present->record.model.base, command.model.base)) {
@@ -130,9 +136,11 @@ static void put_tenant(struct writing *writing, const struct manifest_change *ch
 {
     uint8_t secret[32];
     crypto_random(secret, sizeof(secret));
-    const struct proto_cmd_tenant_put command = {
-        .tenant = {.name = name_of(change), .secret = bytes_of(secret, sizeof(secret)), .created_s = writing->now_s},
-        .is_new = true};
+    const struct proto_cmd_tenant_put command = {.tenant = {.name = name_of(change),
+                                                            .secret = bytes_of(secret, sizeof(secret)),
+                                                            .created_s = writing->now_s,
+                                                            .from_api = change->record.tenant.from_api},
+                                                 .is_new = true};
     put(writing, PROTO_CMD_TENANT_PUT, &command);
     crypto_wipe(secret, sizeof(secret));
 }
@@ -174,7 +182,10 @@ static void put_key(struct writing *writing, const struct manifest_change *chang
                                                 .models_count = key->models_count,
                                                 .expires_s = key->expires_s,
                                                 .tier = key->tier,
-                                                .scope = key->scope},
+                                                .scope = key->scope,
+                                                .origin = change->present == NULL ? key->origin : 0,
+                                                .issuer = key->issuer,
+                                                .claims = key->claims},
                                         .is_new = change->present == NULL};
     command.key.created_s = change->present == NULL ? writing->now_s : 0;
     put(writing, PROTO_CMD_KEY_PUT, &command);
@@ -259,6 +270,11 @@ static void put_target(struct writing *writing, const struct manifest_change *ch
     }
     if (target.name.length > 0) {
         put(writing, PROTO_CMD_TENANT_TARGET, &target);
+    }
+    struct proto_cmd_tenant_people people = {.tenant.name = name_of(change)};
+    people_copy(&people.tenant, &change->record.tenant);
+    if (!people_equal(&people.tenant, &before->tenant)) {
+        put(writing, PROTO_CMD_TENANT_PEOPLE, &people);
     }
 }
 
@@ -346,6 +362,11 @@ static void write_step(struct writing *writing, enum step step, const struct man
             put_key(writing, change);
         }
         put_bounds(writing, change);
+    } else if (step == MODELS && kind == MANIFEST_ISSUER) {
+        struct proto_cmd_issuer_put command = {.issuer = change->record.issuer};
+        command.issuer.name = name_of(change);
+        command.issuer.keys = (struct bytes){0};
+        put(writing, PROTO_CMD_ISSUER_PUT, &command);
     } else if (step == NODES && kind == MANIFEST_NODE) {
         put_node(writing, change);
     } else if (step == DEFAULTS && kind == MANIFEST_DEFAULTS) {
@@ -357,7 +378,7 @@ static void write_step(struct writing *writing, enum step step, const struct man
 enum status manifest_changes_command(const struct manifest_changes *changes, const struct proto_fleet *state,
                                      uint64_t now_s, struct manifest_command *out, struct error *error)
 {
-    struct writing writing = {.now_s = now_s, .out = out, .error = error};
+    struct writing writing = {.now_s = now_s, .level = state->level, .out = out, .error = error};
     *out = (struct manifest_command){0};
     buf_init(&out->frames, FRAMES_BYTES_MAX);
     find_former(&writing, state);

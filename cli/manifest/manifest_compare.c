@@ -9,6 +9,7 @@
 #include "cli/client/manage.h"
 #include "cli/manifest/manifest_absent.h"
 #include "cli/manifest/manifest_changes.h"
+#include "proto/people.h"
 
 static bool has_price(const struct manifest_record *record)
 {
@@ -29,9 +30,12 @@ static bool is_said(const struct manifest_item *wanted, const void *field)
 /* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
 static void price_cached_input(const struct manifest_item *wanted, bool had_price, struct manifest_record *record)
 {
-    if (!had_price && is_said(wanted, &wanted->record.model.price_input) &&
-        !is_said(wanted, &wanted->record.model.price_cached)) {
+    const struct proto_view_model *said = &wanted->record.model;
+    if (is_said(wanted, &said->price_cached)) {
+        record->model.cached_follows = said->cached_follows; /* only the past says both */
+    } else if (!had_price || record->model.cached_follows) {
         record->model.price_cached = record->model.price_input;
+        record->model.cached_follows = has_price(record);
     }
 }
 
@@ -109,7 +113,10 @@ static void settle(const struct manifest_item *present, const struct manifest_it
                                              : !setting_equal(field, &change->record, &present->record);
         const bool is_kept = present != NULL && (said & bit) == 0 && field->type != SETTING_HASH &&
                              !manifest_field_is_default(field, &present->record) && !is_implied(field, change);
-        change->fields |= differs ? bit : 0;
+        const bool is_given_now = field->offset == offsetof(struct manifest_record, model.price_cached) &&
+                                  present != NULL && present->record.model.cached_follows &&
+                                  !change->record.model.cached_follows;
+        change->fields |= differs || is_given_now ? bit : 0;
         change->kept |= !differs && is_kept ? bit : 0;
     }
     if (present != NULL && wanted != NULL && kind == MANIFEST_KEY) {
@@ -140,6 +147,7 @@ static const struct manifest_item *inherit_prices(const struct manifest *present
     struct manifest_change base;
     settle(base_before, base_wanted, prune, &base);
     *priced = *item;
+    priced->record.model.cached_follows = base.record.model.cached_follows;
     for (size_t i = 0; has_price(&base.record) && i < fields->count; i++) {
         const struct setting *field = &fields->list[i];
         if (field->group != NULL && strcmp(field->group, "price") == 0 && (item->said >> i & 1) == 0) {
@@ -154,7 +162,9 @@ static enum manifest_action decide(const struct manifest_change *change, bool pr
 {
     if (change->present == NULL) {
         CHECK(change->wanted != NULL);
-        const bool is_nothing = change->wanted->kind >= MANIFEST_DEFAULTS && change->fields == 0;
+        const bool is_nothing =
+            (change->wanted->kind == MANIFEST_DEFAULTS || change->wanted->kind == MANIFEST_ALLOWANCE) &&
+            change->fields == 0;
         return is_nothing ? MANIFEST_STAY : MANIFEST_CREATE;
     }
     if (change->wanted == NULL && prune && change->present->kind != MANIFEST_NODE) {
@@ -178,7 +188,8 @@ static enum status check_models(const struct manifest *present, const struct man
     const struct proto_view_key *key = &change->record.key;
     for (size_t i = 0; i < key->models_count; i++) {
         const struct bytes name = key->models[i].name;
-        bool is_known = may_name(present, wanted, name);
+        bool is_known =
+            may_name(present, wanted, name) || manifest_has_alias(present, name) || manifest_has_alias(wanted, name);
         for (size_t j = 0; change->present != NULL && j < change->present->record.key.models_count && !is_known; j++) {
             is_known = bytes_equal(change->present->record.key.models[j].name, name);
         }
@@ -232,6 +243,42 @@ static enum status check_model(const struct manifest *present, const struct mani
                             why.text);
 }
 
+static bool has_issuer(const struct manifest *present, const struct manifest *wanted, struct bytes name,
+                       bool with_groups)
+{
+    const struct manifest_item *now = manifest_find(present, MANIFEST_ISSUER, name),
+                               *then = manifest_find(wanted, MANIFEST_ISSUER, name);
+    return (now != NULL && (!with_groups || now->record.issuer.groups.length > 0)) ||
+           (then != NULL && (!with_groups || then->record.issuer.groups.length > 0));
+}
+
+static enum status check_people(const struct manifest *present, const struct manifest *wanted,
+                                const struct manifest_change *change, struct error *error)
+{
+    const struct manifest_item *item = change->wanted;
+    const struct proto_view_tenant *tenant = &item->record.tenant;
+    const struct proto_view_key *key = &change->record.key;
+    struct proto_view_issuer issuer = change->record.issuer;
+    issuer.name = item->name;
+    if (item->kind == MANIFEST_ISSUER && people_issuer_fault(&issuer) != NULL) {
+        return yaml_fault(&item->at, error, "issuer %s %s", (const char *)item->name.data,
+                          people_issuer_fault(&issuer));
+    }
+    if (key->issuer.length + key->claims.length > 0 &&
+        (key->claims.length == 0 || !has_issuer(present, wanted, key->issuer, false))) {
+        return yaml_fault(&item->at, error, "a key for tokens needs both claims and an issuer from `issuers`");
+    }
+    for (size_t i = 0; i < tenant->members_count + tenant->leads_count; i++) {
+        const struct bytes group =
+            i < tenant->members_count ? tenant->members[i].name : tenant->leads[i - tenant->members_count].name;
+        if (!has_issuer(present, wanted, people_issuer_of(group), true)) {
+            return yaml_fault(&item->at, error, "%.*s must be ISSUER/GROUP, with an issuer that has `groups`",
+                              (int)group.length, (const char *)group.data);
+        }
+    }
+    return STATUS_OK;
+}
+
 static enum status check(const struct manifest *present, const struct manifest *wanted,
                          const struct manifest_change *change, struct error *error)
 {
@@ -250,6 +297,9 @@ static enum status check(const struct manifest *present, const struct manifest *
         manage_check_name(manifest_fields(item->kind)->name, (const char *)item->name.data, item->name.length, &why) !=
             STATUS_OK) {
         return yaml_fault(&item->at, error, "%s", why.text);
+    }
+    if (check_people(present, wanted, change, error) != STATUS_OK) {
+        return STATUS_INVALID;
     }
     return item->kind == MANIFEST_MODEL ? check_model(present, wanted, change, error)
            : item->kind == MANIFEST_KEY ? check_models(present, wanted, change, error)
@@ -328,7 +378,13 @@ void manifest_skip_nodes(struct manifest_changes *changes)
     changes->count = kept;
 }
 
-/* Leaves out the file's revoked keys, the console's keys that the file does not list, and the allowances of both. */
+static bool is_spared(const struct manifest_item *item)
+{
+    return manifest_is_unlisted_key(item) || item->record.key.origin == PROTO_ORIGIN_API ||
+           item->record.tenant.from_api;
+}
+
+/* Leaves out the file's revoked keys, what the file does not list and no operator has made, and the allowances of both. */
 static void skip_keys(const struct manifest *present, const struct manifest *wanted, struct manifest_changes *changes)
 {
     size_t kept = 0;
@@ -337,7 +393,8 @@ static void skip_keys(const struct manifest *present, const struct manifest *wan
         const bool is_listed = change->wanted != NULL;
         const struct manifest_item *item = is_listed ? change->wanted : change->present;
         item = item->kind == MANIFEST_ALLOWANCE ? manifest_find_owner(is_listed ? wanted : present, item->owner) : item;
-        if (item != NULL && (is_listed ? manifest_is_revoked(present, item) : manifest_is_console_key(item))) {
+        if (item != NULL && (is_listed ? manifest_is_revoked(present, item)
+                                       : is_spared(item) && manifest_find(wanted, item->kind, item->name) == NULL)) {
             changes->changing -= change->action != MANIFEST_STAY;
             changes->removing -= change->action == MANIFEST_REMOVE;
         } else {

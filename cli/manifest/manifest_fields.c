@@ -47,17 +47,41 @@ enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_
     LIMIT(LIMIT_TOKENS, "tokens", PER_MINUTE, "tokens per minute, input plus output"), \
     LIMIT(LIMIT_STREAMS, "streams", NULL, "concurrent responses")
 
-static const struct setting tenant_bounds[] = {BUDGETS, ALERT_URL, LIMITS};
+#define GROUPS(list, help_) \
+    {.name = #list, .type = SETTING_LIST, .offset = AT(tenant.list), .item_bytes_max = 128, .most = 16, .help = help_}
+#define PERSON(group_, name_, field, type_, ...) \
+    {.group = "each_person." group_, .name = name_, .type = SETTING_##type_, .offset = AT(tenant.person_##field), .most = VALUE_COUNT_MAX, __VA_ARGS__}
+
+static const struct setting tenant_bounds[] = {BUDGETS, ALERT_URL, LIMITS,
+    GROUPS(members, "ISSUER/GROUP: the people who may use the tenant, and get their own key"),
+    GROUPS(leads, "ISSUER/GROUP: members who also manage its keys"),
+    PERSON("budget", "month", month, MONEY, .is_plus_one = true, .help = "spending limit of each personal key, per month"),
+    PERSON("budget", "day", day, MONEY, .is_plus_one = true, .help = "spending limit of each personal key, per day"),
+    PERSON("budget", "tokens_month", month_tokens, NUMBER, .is_plus_one = true, .help = "token limit of each personal key, per month"),
+    PERSON("budget", "tokens_day", day_tokens, NUMBER, .is_plus_one = true, .help = "token limit of each personal key, per day"),
+    PERSON("limits", "requests", requests, NUMBER, .unit = PER_MINUTE, .help = "requests of each personal key, per minute"),
+    PERSON("limits", "tokens", tokens, NUMBER, .unit = PER_MINUTE, .help = "tokens of each personal key, per minute"),
+    PERSON("limits", "streams", streams, NUMBER, .help = "concurrent responses of each personal key")};
+static const struct setting issuer_fields[] = {
+    {.name = "url", .type = SETTING_URL, .offset = AT(issuer.url), .most = 256, .help = "the OpenID Connect provider, exactly as in its tokens' iss"},
+    {.name = "audience", .type = SETTING_TEXT, .offset = AT(issuer.audience), .most = 256, .help = "aud of the tokens that routers accept"},
+    {.name = "groups", .type = SETTING_TEXT, .offset = AT(issuer.groups), .most = 128, .help = "claim with a person's groups"},
+    {.name = "sign_in", .type = SETTING_URL, .offset = AT(issuer.sign_in), .most = 256, .help = "URL of `shoal api`, which routers tell people who need a key"},
+    {.name = "ca", .type = SETTING_TEXT, .offset = AT(issuer.ca), .most = 8192, .help = "certificate of the provider's private CA, as PEM text"},
+};
 static const struct setting key_fields[] = {
     {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
     {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},
     {.name = "models", .type = SETTING_LIST, .offset = NAMES_AT(key.models), .most = KEY_MODELS_MAX, .syntax = SETTING_NAME,
-     .help = "models that the key may use and see; none: all"},
+     .help = "models or aliases that the key may use and see; none: all"},
     {.name = "expires", .type = SETTING_TIME, .offset = AT(key.expires_s), .help = "2027-03-01 or 2027-03-01T09:30:00Z"},
     {.name = "tier", .type = SETTING_CHOICE, .offset = AT(key.tier), .words = "default|flex|priority",
      .help = "service tier under load: priority goes first; flex goes last and is shed first"},
     {.name = "scope", .type = SETTING_CHOICE, .offset = AT(key.scope), .words = "models|view",
      .help = "models: call models and read its own usage; view: also see the whole fleet in the web console"},
+    {.name = "issuer", .type = SETTING_TEXT, .offset = AT(key.issuer), .most = 32, .help = "issuer whose tokens act as this key, if they have its claims"},
+    {.name = "claims", .type = SETTING_TEXT, .offset = AT(key.claims), .most = 512, .syntax = SETTING_CLAIMS,
+     .help = "claims that a token must have, such as {sub: indexer}; the key then needs no hash"},
     BUDGETS, ALERT_URL, LIMITS};
 static const struct setting node_fields[] = {
     {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "hourly price, with at most four decimals"},
@@ -81,6 +105,7 @@ const struct manifest_fields *manifest_fields(enum manifest_kind kind)
         [MANIFEST_NODE] = {"node", "nodes", node_fields, COUNT_OF(node_fields)},
         [MANIFEST_DEFAULTS] = {"defaults", "defaults", defaults_fields, COUNT_OF(defaults_fields)},
         [MANIFEST_ALLOWANCE] = {"allowance", "per_model", allowance_fields, COUNT_OF(allowance_fields)},
+        [MANIFEST_ISSUER] = {"issuer", "issuers", issuer_fields, COUNT_OF(issuer_fields)},
     };
     if (all[MANIFEST_MODEL].count == 0) {
         for (size_t i = 0; i < tenant_settings_count; i++) {
@@ -98,6 +123,24 @@ const char *manifest_field_name(const struct setting *field, char out[32])
 {
     snprintf(out, 32, "%s%s%s", field->group != NULL ? field->group : "", field->group != NULL ? "." : "", field->name);
     return out;
+}
+
+struct manifest_step manifest_group_step(const char *from, const char *to)
+{
+    struct manifest_step step = {0};
+    from = from != NULL ? from : "";
+    to = to != NULL ? to : "";
+    while (*from != '\0' || *to != '\0') {
+        const struct bytes left = bytes_of(from, strcspn(from, ".")), entered = bytes_of(to, strcspn(to, "."));
+        const bool differs = step.closes + step.opens > 0 || !bytes_equal(left, entered);
+        step.closes += differs && left.length > 0;
+        if (differs && entered.length > 0) {
+            (void)bytes_to_text(step.names[step.opens++], sizeof(step.names[0]), entered);
+        }
+        from += left.length + (from[left.length] == '.');
+        to += entered.length + (to[entered.length] == '.');
+    }
+    return step;
 }
 
 bool manifest_field_is_default(const struct setting *field, const struct manifest_record *record)
@@ -119,7 +162,10 @@ bool manifest_field_is_per_minute(const struct setting *field)
 
 const char *manifest_field_warning(const struct setting *field, const struct manifest_record *record)
 {
-    if (field->offset >= AT(limits) && field->offset < AT(limits) + sizeof(record->limits)) {
+    if (field->offset == AT(model.tenants) && record->model.tenants_count == 0) {
+        return "an empty list means all tenants, not none; write null to say so";
+    }
+    if (field->group != NULL && strstr(field->group, "limits") != NULL) {
         return setting_number(field, record) == 0 ? "0 means no limit, not a ban; write null to say so" : NULL;
     }
     return field->offset == AT(key.models) && record->key.models_count == 0
@@ -164,7 +210,8 @@ void manifest_field_write(const struct setting *field, const struct manifest_rec
     switch (field->type) {
     case SETTING_TEXT:
     case SETTING_URL:
-        yaml_write_text(out, setting_text(field, record));
+        (field->syntax == SETTING_CLAIMS && record->key.claims.length > 0 ? buf_append_bytes : yaml_write_text)(
+            out, setting_text(field, record));
         break;
     case SETTING_WORD:
     case SETTING_SWITCH:
@@ -311,6 +358,20 @@ static enum status read_text(const struct setting *field, const struct yaml *val
                             field->name, 2 * CRYPTO_HASH_BYTES);
 }
 
+/* Each value is a text, however it looks. */
+static enum status write_claims(struct json_writer *json, const struct yaml *map, struct error *error)
+{
+    bool is_sound = map->kind == YAML_MAP && map->children != NULL;
+    json_begin_object(json, NULL);
+    for (const struct yaml *claim = map->children; is_sound && claim != NULL; claim = claim->next) {
+        is_sound = claim->kind == YAML_TEXT && claim->text.length > 0;
+        json_add_bytes(json, (const char *)claim->key->text.data, claim->text);
+    }
+    json_end(json);
+    return is_sound ? STATUS_OK
+                    : yaml_fault(map, error, "claims must be a map of at least one text, such as {sub: indexer}");
+}
+
 /* A map is stored as its flag has it: as JSON. */
 static enum status read_object(const struct setting *field, const struct yaml *map, struct arena *arena,
                                struct manifest_record *record, struct error *error)
@@ -318,7 +379,7 @@ static enum status read_object(const struct setting *field, const struct yaml *m
     struct buf text;
     buf_init(&text, field->most);
     struct json_writer json = json_writer_of(&text, JSON_SPACED);
-    if (manifest_defaults_write(&json, map, error) != STATUS_OK) {
+    if ((field->syntax == SETTING_CLAIMS ? write_claims : manifest_defaults_write)(&json, map, error) != STATUS_OK) {
         buf_free(&text);
         return STATUS_INVALID;
     }
@@ -414,7 +475,7 @@ enum status manifest_field_read(const struct setting *field, const struct yaml *
     if (field->syntax == SETTING_SHARES && value->kind == YAML_LIST) {
         return read_shares(field, value, arena, record, error);
     }
-    if (field->syntax == SETTING_REQUEST_FIELDS && value->kind == YAML_MAP) {
+    if (field->syntax == SETTING_CLAIMS || (field->syntax == SETTING_REQUEST_FIELDS && value->kind == YAML_MAP)) {
         return read_object(field, value, arena, record, error);
     }
     if (value->kind != YAML_TEXT) {

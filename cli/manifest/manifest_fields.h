@@ -29,6 +29,7 @@ enum manifest_kind {
     MANIFEST_NODE,
     MANIFEST_DEFAULTS,
     MANIFEST_ALLOWANCE,
+    MANIFEST_ISSUER,
     MANIFEST_KINDS
 };
 
@@ -36,11 +37,12 @@ enum manifest_kind {
 struct manifest_record {
     struct proto_view_model model;
     struct proto_view_key key;
-    struct proto_view_tenant tenant; /* only its rows of proto/tenant_settings count */
-    uint64_t budgets[BUDGET_KINDS];  /* the limit + 1; 0: none */
-    uint64_t limits[LIMIT_KINDS];    /* 0: none */
-    struct purse_grace grace;        /* of its budgets */
-    struct bytes alert_url;          /* of its budgets */
+    struct proto_view_tenant tenant; /* only its settings and its people count */
+    struct proto_view_issuer issuer;
+    uint64_t budgets[BUDGET_KINDS]; /* the limit + 1; 0: none */
+    uint64_t limits[LIMIT_KINDS];   /* 0: none */
+    struct purse_grace grace;       /* of its budgets */
+    struct bytes alert_url;         /* of its budgets */
     uint64_t price_hour;
     struct proto_name *labels; /* of a node */
     size_t labels_count;
@@ -63,6 +65,13 @@ struct manifest_fields {
 const struct manifest_fields *manifest_fields(enum manifest_kind kind);
 /* "budget.month"; returns `out`. */
 const char *manifest_field_name(const struct setting *field, char out[32]);
+
+/* From one field's group to the next one's, where a group may be in another: "each_person.budget". NULL is none. */
+struct manifest_step {
+    size_t closes, opens;
+    char names[2][16]; /* of those that it opens */
+};
+struct manifest_step manifest_group_step(const char *from, const char *to);
 
 bool manifest_field_is_default(const struct setting *field, const struct manifest_record *record);
 /* Whether "/min" may follow its number. */

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cli/manifest/manifest_view.h"
 #include "cli/tenants/owner.h"
+#include "proto/people.h"
 
 enum { HOUR_S = 3600 };
 
@@ -156,6 +157,27 @@ static void add_disowned(const struct manifest_change *change, struct buf *what)
     }
 }
 
+/* Likewise a model's tenants; and people can't get their secrets back. */
+static void add_access(const struct manifest_change *change, struct buf *what)
+{
+    if (change->action != MANIFEST_CHANGE) {
+        return;
+    }
+    const char *name = (const char *)change->present->name.data;
+    const struct proto_view_tenant *before = &change->present->record.tenant;
+    if (change->present->record.model.tenants_count > 0 && change->record.model.tenants_count == 0) {
+        buf_printf(what, "%sModel %s will be open to all tenants.", what->length > 0 ? "\n" : "", name);
+    }
+    for (size_t i = 0; i < before->members_count + before->leads_count; i++) {
+        const struct bytes group =
+            i < before->members_count ? before->members[i].name : before->leads[i - before->members_count].name;
+        if (!people_have_group(&change->record.tenant, group)) {
+            buf_printf(what, "%sThe people of %.*s will lose their keys in tenant %s.", what->length > 0 ? "\n" : "",
+                       (int)group.length, (const char *)group.data, name);
+        }
+    }
+}
+
 enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                const struct manifest_changes *changes, struct error *error)
 {
@@ -173,6 +195,7 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
     for (size_t i = 0; i < changes->count; i++) {
         add_unconfined(&changes->list[i], &what);
         add_disowned(&changes->list[i], &what);
+        add_access(&changes->list[i], &what);
         add_lower(guard, &changes->list[i], &what);
     }
     status = what.length > 0 ? manage_confirm(manage, buf_text(&what), error) : STATUS_OK;

@@ -73,8 +73,9 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
     was.budgets = arena_alloc_array(arena, count * BUDGET_KINDS + 1, sizeof(*was.budgets));
     was.alerts = arena_alloc_array(arena, count + 1, sizeof(*was.alerts));
     was.allowances = arena_alloc_array(arena, count + 1, sizeof(*was.allowances));
-    CHECK(was.alerts != NULL && was.allowances != NULL && was.models != NULL && was.tenants != NULL &&
-          was.keys != NULL && was.nodes != NULL && was.budgets != NULL);
+    was.issuers = arena_alloc_array(arena, count + 1, sizeof(*was.issuers));
+    CHECK(was.issuers != NULL && was.alerts != NULL && was.allowances != NULL && was.models != NULL &&
+          was.tenants != NULL && was.keys != NULL && was.nodes != NULL && was.budgets != NULL);
     for (size_t i = 0; i < past->things_count; i++) {
         const struct proto_past_thing *thing = &past->things[i];
         if (!thing->existed) {
@@ -88,6 +89,8 @@ static void take_past(struct arena *arena, const struct proto_past *past, struct
             was.keys[was.keys_count++] = thing->key;
         } else if (thing->thing == PROTO_THING_ALLOWANCE) {
             was.allowances[was.allowances_count++] = thing->allowance;
+        } else if (thing->thing == PROTO_THING_ISSUER) {
+            was.issuers[was.issuers_count++] = thing->issuer;
         } else if (thing->thing == PROTO_THING_NODE) {
             was.nodes[was.nodes_count++] = (struct proto_view_node){.name = thing->name,
                                                                     .price_hour = thing->price_hour,

@@ -247,20 +247,20 @@ static struct proto_view_model *models_after(const struct proto_fleet *state, co
 
 /* The model's tenant, if it has one, is there or comes with the changes. */
 static enum status check_tenant(const struct proto_fleet *state, const struct manifest_changes *changes,
-                                const struct proto_view_model *model, struct error *error)
+                                const struct proto_view_model *model, struct bytes tenant, struct error *error)
 {
-    bool is_known = model->tenant.length == 0;
+    bool is_known = tenant.length == 0;
     for (size_t i = 0; i < state->tenants_count && !is_known; i++) {
-        is_known = bytes_equal(state->tenants[i].name, model->tenant);
+        is_known = bytes_equal(state->tenants[i].name, tenant);
     }
     for (size_t i = 0; i < changes->count && !is_known; i++) {
         const struct manifest_item *item = item_of(&changes->list[i]);
-        is_known = item->kind == MANIFEST_TENANT && bytes_equal(item->name, model->tenant);
+        is_known = item->kind == MANIFEST_TENANT && bytes_equal(item->name, tenant);
     }
-    return is_known
-               ? STATUS_OK
-               : error_set(error, STATUS_INVALID, "adapter %s: there is no tenant %.*s; add it under `tenants`",
-                           (const char *)model->name.data, (int)model->tenant.length, (const char *)model->tenant.data);
+    return is_known ? STATUS_OK
+                    : error_set(error, STATUS_INVALID, "%s %s: there is no tenant %.*s; add it under `tenants`",
+                                settings_are_of_adapter(model) ? "adapter" : "model", (const char *)model->name.data,
+                                (int)tenant.length, (const char *)tenant.data);
 }
 
 enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
@@ -276,7 +276,10 @@ enum status manifest_check_adapters(const struct proto_fleet *state, const struc
         if (puts_model(change)) {
             status = model_adapters_check(
                 models, count, change->present != NULL ? &change->present->record.model : NULL, &model, error);
-            status = status == STATUS_OK ? check_tenant(state, changes, &model, error) : status;
+            for (size_t j = 0; j <= model.tenants_count && status == STATUS_OK; j++) {
+                status = check_tenant(state, changes, &model,
+                                      j < model.tenants_count ? model.tenants[j].name : model.tenant, error);
+            }
         } else if (item_of(change)->kind == MANIFEST_TENANT && change->action == MANIFEST_REMOVE) {
             status = settings_check_owner(models, count, item_of(change)->name, error);
         } else if (item_of(change)->kind == MANIFEST_MODEL && change->action == MANIFEST_REMOVE) {

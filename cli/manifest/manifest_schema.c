@@ -26,7 +26,7 @@ static const char *other_types(const struct setting *field)
 {
     const bool is_number =
         field->syntax == SETTING_SHARE || field->syntax == SETTING_SHARE_OR_NONE || field->syntax == SETTING_DECIMAL;
-    if (field->syntax == SETTING_REQUEST_FIELDS) {
+    if (field->syntax == SETTING_REQUEST_FIELDS || field->syntax == SETTING_CLAIMS) {
         return "\"object\", ";
     }
     return field->syntax == SETTING_SHARES ? "\"array\", \"number\", " : is_number ? "\"number\", " : "";
@@ -83,14 +83,14 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
     buf_append_text(out, "{\"type\": [\"object\", \"null\"], \"additionalProperties\": false, \"properties\": {");
     for (size_t i = 0; i < fields->count; i++) {
         const struct setting *field = &fields->list[i];
-        const bool is_same = open != NULL && field->group != NULL && strcmp(open, field->group) == 0;
-        buf_append_text(out, open != NULL && !is_same ? "}}" : "");
+        const struct manifest_step step = manifest_group_step(open, field->group);
+        buf_append(out, "}}}}", 2 * step.closes);
         buf_append_text(out, i > 0 ? ",\n  " : "\n  ");
-        if (field->group != NULL && !is_same) {
+        for (size_t j = 0; j < step.opens; j++) {
             buf_printf(
                 out,
                 "\"%s\": {\"type\": [\"object\", %s\"null\"], \"additionalProperties\": false, \"properties\": {\n  ",
-                field->group, field->flag != NULL ? "\"string\", " : "");
+                step.names[j], field->flag != NULL ? "\"string\", " : "");
         }
         open = field->group;
         buf_printf(out, "\"%s\": {\"description\": ", field->name);
@@ -99,7 +99,7 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
         write_type(field, out);
         buf_append_u8(out, '}');
     }
-    buf_append_text(out, open != NULL ? "}}" : "");
+    buf_append(out, "}}}}", 2 * manifest_group_step(open, NULL).closes);
     if (kind == MANIFEST_TENANT || kind == MANIFEST_KEY) {
         buf_append_text(out, ",\n  \"per_model\": {"
                              "\"type\": [\"object\", \"null\"], \"additionalProperties\": ");
@@ -114,12 +114,15 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
         buf_append_text(out, ",\n"
                              "  \"id\": {\"description\": \"id of a rotated key\", \"type\": \"string\"}");
     }
-    buf_append_text(out, kind == MANIFEST_KEY ? "}, \"required\": [\"hash\"]}" : "}}");
+    buf_append_text(out, kind == MANIFEST_KEY
+                             ? "}, \"if\": {\"required\": [\"claims\"]}, \"else\": {\"required\": [\"hash\"]}}"
+                             : "}}");
 }
 
 void manifest_schema_print(FILE *to)
 {
-    static const enum manifest_kind kinds[] = {MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_NODE, MANIFEST_DEFAULTS};
+    static const enum manifest_kind kinds[] = {MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_NODE, MANIFEST_DEFAULTS,
+                                               MANIFEST_ISSUER};
     struct buf out;
     buf_init(&out, SCHEMA_BYTES_MAX);
     buf_append_text(&out, "{\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n"

@@ -29,6 +29,9 @@ enum status yaml_fault(const struct yaml *at, struct error *error, const char *f
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
+    if (at->line == 0) {
+        return error_set(error, STATUS_INVALID, "%s", text);
+    }
     return error_set(error, STATUS_INVALID, "line %u, column %u: %s", at->line, at->column, text);
 }
 

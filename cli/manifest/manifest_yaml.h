@@ -36,7 +36,7 @@ MUST_CHECK enum status yaml_read(struct bytes text, struct arena *arena, const s
 /* A text as the list of its parts between `separators`, without blanks around them; each has the text's place. NULL: the
  * arena is full. */
 struct yaml *yaml_split(const struct yaml *text, const char *separators, struct arena *arena);
-/* Fails on behalf of that place. */
+/* Fails on behalf of that place. Line 0 is in no file, and is not named. */
 enum status yaml_fault(const struct yaml *at, struct error *error, const char *format, ...) PRINTF_LIKE(3, 4);
 /* As it is where every reader of YAML takes it for a text, else in quotes. Valid UTF-8 only. */
 void yaml_write_text(struct buf *out, struct bytes text);

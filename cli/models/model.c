@@ -149,9 +149,12 @@ static enum status check_adapters(struct manage *manage, const struct proto_view
         return error_set(error, STATUS_UNSUPPORTED, "adapters need every member to run shoal %s or newer",
                          proto_level_version(level));
     }
-    if (status == STATUS_OK && model->tenant.length > 0 && manage_find_tenant(wanted, model->tenant) == NULL) {
-        return manage_unknown("tenant", (const char *)model->tenant.data, wanted->tenants, sizeof(wanted->tenants[0]),
-                              wanted->tenants_count, error);
+    for (size_t i = 0; status == STATUS_OK && i <= model->tenants_count; i++) {
+        const struct bytes tenant = i < model->tenants_count ? model->tenants[i].name : model->tenant;
+        if (tenant.length > 0 && manage_find_tenant(wanted, tenant) == NULL) {
+            return manage_unknown("tenant", (const char *)tenant.data, wanted->tenants, sizeof(wanted->tenants[0]),
+                                  wanted->tenants_count, error);
+        }
     }
     const struct proto_view_model *base =
         status == STATUS_OK && before == NULL ? manage_find_model(wanted, model->base) : NULL;
@@ -206,7 +209,8 @@ static enum status add(struct manage *manage, struct error *error)
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     command.model.name = bytes_of_text(name);
-    if (status == STATUS_OK && (use == HUB_FOR_ADAPTER || command.model.tenant.length > 0)) {
+    if (status == STATUS_OK &&
+        (use == HUB_FOR_ADAPTER || command.model.tenant.length + command.model.tenants_count > 0)) {
         status = check_adapters(manage, NULL, &command.model, error);
     }
     if (status != STATUS_OK) {

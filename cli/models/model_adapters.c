@@ -61,10 +61,13 @@ enum status model_adapters_check(const struct proto_view_model *models, size_t c
     const bool reads = before == NULL || settings_change_weights(before, model);
     const struct proto_view_model *base = NULL;
     enum status status = STATUS_OK;
+    if (model->tenant.length > 0 && model->tenants_count > 0) {
+        return error_set(error, STATUS_INVALID, "give %.*s a tenant or tenants, not both", (int)model->name.length,
+                         (const char *)model->name.data);
+    }
     if (model->tenant.length > 0 && !settings_are_of_adapter(model)) {
         return error_set(error, STATUS_INVALID,
-                         "only an adapter can have a tenant, and %.*s has no base; to restrict a model, use `shoal key "
-                         "create --models`",
+                         "only an adapter can have a tenant, and %.*s has no base; to restrict a model, use `tenants`",
                          (int)model->name.length, (const char *)model->name.data);
     }
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {

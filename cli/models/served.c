@@ -341,6 +341,8 @@ const char *served_text_fault(const struct setting *setting, struct bytes text)
         return rollout_plan(&(struct rollout){0}, false, (struct bytes){0}, text);
     case SETTING_DECIMAL:
         return rollout_read_decimal(text, &number);
+    case SETTING_DATE:
+        return value_instant((const char *)text.data, &(uint64_t){0}) ? NULL : "is not a date such as 2027-03-01";
     case SETTING_REQUEST_FIELDS:
         return defaults_fault(text);
     default:

@@ -298,6 +298,8 @@ static enum status set(struct manage *manage, struct error *error)
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
         if (options->limits[kind] != NULL && !is_known[kind]) {
             status = put(manage, &whose, kind, error);
+            if (status == STATUS_OK)
+                fprintf(stderr, "  A first budget counts from zero: what was used without it does not count.\n");
             is_new = true;
         }
     }

@@ -22,7 +22,7 @@ struct range {
 
 struct cost_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *by, *since, *until, *currency;
+    const char *by, *since, *until, *currency, *tenant;
     struct range range; /* what these say, as the next */
     struct cost_view view;
 };
@@ -103,6 +103,10 @@ static enum status add_up(struct manage *manage, const struct range *range, stru
             return status;
         }
         for (size_t i = 0; i < answer->rows_count; i++) {
+            if (view->tenant != NULL && !bytes_is(answer->rows[i].tenant, view->tenant)) {
+                continue;
+            }
+            cost_labels_add(view->labels, answer->rows[i].key, answer->rows[i].label);
             const bool is_of_node = answer->rows[i].node.length > 0; /* an older coordinator has none */
             if (sum == NULL && answer->rows[i].sized_s > 0) {
                 cost_scaling_add(&view->scaling, &answer->rows[i]);
@@ -207,10 +211,9 @@ static bool any_scales(const struct proto_wanted *wanted)
     return i < wanted->models_count;
 }
 
-static enum status report(struct manage *manage, const struct cost_prices *prices, struct error *error)
+enum status cost_report(struct manage *manage, struct cost_view view, struct error *error)
 {
-    const struct cost_options *options = (const void *)manage->options;
-    struct cost_view view = options->view;
+    const struct range range = {view.since_s, view.until_s};
     const struct proto_wanted *wanted;
     struct cost_labels labels;
     enum status status = manage_wanted(manage, &wanted, error);
@@ -218,17 +221,17 @@ static enum status report(struct manage *manage, const struct cost_prices *price
         return status;
     }
     const bool is_priced = price_is_any(wanted);
-    const bool shows_scaling = any_scales(wanted) && (view.format == COST_TABLE || view.format == COST_JSON);
+    const bool shows_scaling =
+        view.tenant == NULL && any_scales(wanted) && (view.format == COST_TABLE || view.format == COST_JSON);
     cost_labels_read(wanted, &labels);
     view.labels = &labels;
-    view.prices = prices;
     for (size_t i = 0; i < wanted->models_count; i++) {
         view.prices_pins = view.prices_pins || wanted->models[i].price_pinned != 0;
     }
     cost_view_begin(&view);
-    status = show_all(manage, &options->range, &view, error);
+    status = show_all(manage, &range, &view, error);
     if (status == STATUS_OK && shows_scaling) {
-        status = add_up(manage, &options->range, NULL, &view, error);
+        status = add_up(manage, &range, NULL, &view, error);
     }
     cost_view_end(&view, status == STATUS_OK);
     cost_labels_free(&labels);
@@ -253,12 +256,14 @@ static enum status show(struct manage *manage, struct error *error)
     const struct proto_fleet *fleet;
     struct cost_prices prices;
     if (options->view.format != COST_FOCUS) {
-        return report(manage, NULL, error);
+        return cost_report(manage, options->view, error);
     }
     enum status status = operator_fleet(manage->channel, true, manage_ms_left(manage), &fleet, error);
     if (status == STATUS_OK) {
         cost_prices_read(fleet, &prices);
-        status = report(manage, &prices, error);
+        struct cost_view view = options->view;
+        view.prices = &prices;
+        status = cost_report(manage, view, error);
         cost_prices_free(&prices);
     }
     return status;
@@ -276,6 +281,7 @@ static enum status read_options(struct cost_options *options, struct error *erro
     *view = (struct cost_view){.format = (enum cost_format)options->manage.output,
                                .by = focus,
                                .currency = options->currency,
+                               .tenant = options->tenant,
                                .columns = terminal_columns(stdout, 0),
                                .to = stdout};
     if (view->format == COST_FOCUS && options->by != NULL) {
@@ -300,10 +306,13 @@ static enum status read_options(struct cost_options *options, struct error *erro
 int command_cost(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        {"by", 0, OPTS_TEXT, offsetof(struct cost_options, by), NULL, 0, 0, "hour|day|month|tenant|key|model|node",
-         "WHAT,WHAT",
-         "Group by any of hour, day, month, tenant, key, model (default: tenant,model); node: machine cost, per model "
+        {"by", 0, OPTS_TEXT, offsetof(struct cost_options, by), NULL, 0, 0,
+         "hour|day|month|tenant|key|model|alias|node", "WHAT,WHAT",
+         "Group by any of hour, day, month, tenant, key, model, alias (default: tenant,model); node: machine cost, per "
+         "model "
          "or idle"},
+        {"tenant", 't', OPTS_TEXT, offsetof(struct cost_options, tenant), NULL, 0, 0, NULL, "TENANT",
+         "Report only this tenant's usage"},
         {"since", 0, OPTS_TEXT, offsetof(struct cost_options, since), NULL, 0, 0, NULL, "TIME",
          "Start of the period: 30d, 12h, or a date, 2026-12-01 (default: the first day of this month)"},
         {"until", 0, OPTS_TEXT, offsetof(struct cost_options, until), NULL, 0, 0, NULL, "TIME",

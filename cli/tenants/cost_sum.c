@@ -11,7 +11,7 @@
 
 enum { HOUR_S = 3600, DAY_S = 86400, ARENA_MAX = 512 << 20, KEY_MAX = 512 };
 
-static const char *const names[COST_COLUMNS] = {"hour", "day", "month", "tenant", "key", "node", "model"};
+static const char *const names[COST_COLUMNS] = {"hour", "day", "month", "tenant", "key", "node", "model", "alias"};
 
 const char *cost_column_name(enum cost_column column)
 {
@@ -40,7 +40,7 @@ enum cost_column cost_by_time(const struct cost_by *by)
 static enum status complete(struct cost_by *by, struct cost_by *out, struct error *error)
 {
     const bool is_by_node = cost_by_has(by, COST_NODE);
-    if (is_by_node && (cost_by_has(by, COST_TENANT) || cost_by_has(by, COST_KEY))) {
+    if (is_by_node && (cost_by_has(by, COST_TENANT) || cost_by_has(by, COST_KEY) || cost_by_has(by, COST_ALIAS))) {
         return error_set(
             error, STATUS_INVALID,
             "--by node only combines with hour, day, month and model: node time is not attributed to tenants or keys");
@@ -62,10 +62,10 @@ enum status cost_by_read(const char *text, struct cost_by *out, struct error *er
             column++;
         }
         if (column == COST_COLUMNS) {
-            return error_set(
-                error, STATUS_INVALID,
-                "--by must be a comma-separated list of hour, day, month, tenant, key, model or node, not '%.*s'",
-                (int)MIN_OF(length, (size_t)64), at);
+            return error_set(error, STATUS_INVALID,
+                             "--by must be a comma-separated list of hour, day, month, tenant, key, alias, model or "
+                             "node, not '%.*s'",
+                             (int)MIN_OF(length, (size_t)64), at);
         }
         if (cost_by_has(&by, column)) {
             return error_set(error, STATUS_INVALID, "--by has %s twice", names[column]);
@@ -164,8 +164,11 @@ static struct cost_row *new_row(struct cost_sum *sum, struct bytes key, const st
 
 enum status cost_sum_add(struct cost_sum *sum, const struct proto_usage_row *row, struct error *error)
 {
-    const struct bytes all[COST_COLUMNS] = {
-        [COST_TENANT] = row->tenant, [COST_KEY] = row->key, [COST_NODE] = row->node, [COST_MODEL] = row->model};
+    const struct bytes all[COST_COLUMNS] = {[COST_TENANT] = row->tenant,
+                                            [COST_KEY] = row->key,
+                                            [COST_NODE] = row->node,
+                                            [COST_MODEL] = row->model,
+                                            [COST_ALIAS] = row->alias};
     struct cost_row like = {.begin_s = cost_begin(cost_by_time(&sum->by), row->hour * HOUR_S)};
     uint8_t room[KEY_MAX];
     like.price = sum->prices != NULL ? cost_prices_find(sum->prices, row) : NULL;

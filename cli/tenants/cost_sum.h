@@ -18,7 +18,17 @@ enum { COST_ROWS_MAX = 250000 };
 
 /* What --by may name. Times are in UTC; the finest comes first. By node, rows are those of nodes: what each did for which
  * model, and how long it stood idle, which is the row without a model. */
-enum cost_column { COST_HOUR, COST_DAY, COST_MONTH, COST_TENANT, COST_KEY, COST_NODE, COST_MODEL, COST_COLUMNS };
+enum cost_column {
+    COST_HOUR,
+    COST_DAY,
+    COST_MONTH,
+    COST_TENANT,
+    COST_KEY,
+    COST_NODE,
+    COST_MODEL,
+    COST_ALIAS,
+    COST_COLUMNS
+};
 
 struct cost_by {
     enum cost_column columns[COST_COLUMNS];

@@ -13,7 +13,7 @@
 #include "proto/capacity.h"
 
 enum {
-    LABELS_MAX = CAPACITY_KEYS,
+    LABELS_MAX = 4 * CAPACITY_KEYS,
     LABELS_BYTES_MAX = 64 << 20,
     ROW_BYTES_MAX = 64 << 10,
     CELL_BYTES = 128,
@@ -21,7 +21,7 @@ enum {
     TABLE_SHOWN_MAX = 1 << 18 /* a table is held in memory */
 };
 
-static const char *const heads[COST_COLUMNS] = {"HOUR", "DAY", "MONTH", "TENANT", "KEY", "NODE", "MODEL"};
+static const char *const heads[COST_COLUMNS] = {"HOUR", "DAY", "MONTH", "TENANT", "KEY", "NODE", "MODEL", "ALIAS"};
 
 enum number { REQUESTS, INPUT, CACHED, OUTPUT, PINNED, HOURS, PER_MILLION, AMOUNT };
 
@@ -56,12 +56,15 @@ void cost_labels_read(const struct proto_wanted *wanted, struct cost_labels *out
         const struct proto_view_key *key = &wanted->keys[i];
         char id[KEY_ID_BYTES];
         key_secret_id_of(key, id);
-        char *label =
-            key->label.length > 0 ? arena_strndup(&out->arena, (const char *)key->label.data, key->label.length) : NULL;
-        if (label != NULL && map_put(&out->by_id, bytes_of_text(id), label) != STATUS_OK) {
-            return; /* the ids of the others do, too */
-        }
+        cost_labels_add(out, bytes_of_text(id), key->label);
     }
+}
+
+void cost_labels_add(struct cost_labels *labels, struct bytes id, struct bytes label)
+{
+    const bool is_new = label.length > 0 && map_get(&labels->by_id, id) == NULL && labels->by_id.count < LABELS_MAX;
+    char *copy = is_new ? arena_strndup(&labels->arena, (const char *)label.data, label.length) : NULL;
+    CHECK(copy == NULL || map_put(&labels->by_id, id, copy) == STATUS_OK);
 }
 
 void cost_labels_free(struct cost_labels *labels)
@@ -206,7 +209,7 @@ static void add_to_table(struct cost_view *view, const struct cost_row *row)
 static void end_table(struct cost_view *view)
 {
     struct table *table = view->table;
-    const char *names[COST_COLUMNS] = {"total", "", "", "", "", "", ""};
+    const char *names[COST_COLUMNS] = {"total", "", "", "", "", "", "", ""};
     add_cells(view, names, &view->total);
     for (size_t row = 1; row < table->rows; row++) {
         char **cell = &table->cells[row][table->columns - 1], padded[MONEY_BYTES];

@@ -26,7 +26,9 @@ struct cost_labels {
 
 void cost_labels_read(const struct proto_wanted *wanted, struct cost_labels *out);
 void cost_labels_free(struct cost_labels *labels);
-/* Empty: it has none, or is gone. */
+/* For a key that is gone, takes the label that its usage has. */
+void cost_labels_add(struct cost_labels *labels, struct bytes id, struct bytes label);
+/* Empty: it has none. */
 struct bytes cost_labels_find(const struct cost_labels *labels, struct bytes id);
 
 struct cost_view {
@@ -34,7 +36,8 @@ struct cost_view {
     struct cost_by by;
     uint64_t since_index;             /* of the coordinators' first answer */
     const struct cost_prices *prices; /* for FOCUS; otherwise NULL */
-    const struct cost_labels *labels;
+    struct cost_labels *labels;
+    const char *tenant;          /* only its usage; NULL: all */
     struct cost_scaling scaling; /* tables and JSON have it at their end */
     const char *currency;        /* as ISO 4217 has it; FOCUS wants to know */
     uint64_t since_s, until_s;   /* what was asked for */
@@ -58,5 +61,9 @@ void cost_view_begin(struct cost_view *view);
 MUST_CHECK enum status cost_view_add(struct cost_view *view, const struct cost_row *row, struct error *error);
 /* Not whole: what could not be shown to its end gets none. */
 void cost_view_end(struct cost_view *view, bool is_whole);
+
+struct manage;
+/* In cost.c: asks for the view's time, and writes it. */
+MUST_CHECK enum status cost_report(struct manage *manage, struct cost_view view, struct error *error);
 
 #endif

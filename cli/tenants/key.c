@@ -13,6 +13,7 @@
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/tenants/key_list.h"
+#include "proto/settings.h"
 
 enum { LABEL_MAX = 64, KEY_MODELS_MAX = 256, NAME_BYTES = 97, KEY_TYPED_MIN = 32, KEY_TYPED_MAX = 256 };
 
@@ -72,7 +73,12 @@ static enum status take_models(const char *text, const struct proto_wanted *want
             return error_set(error, STATUS_LIMIT, "--models may list at most %d", KEY_MODELS_MAX);
         }
         models[*count].name = bytes_of(at, length);
-        if (!manage_find_model(wanted, models[*count].name)) {
+        bool is_known = manage_find_model(wanted, models[*count].name) != NULL;
+        for (size_t i = 0; i < wanted->models_count && !is_known; i++) {
+            is_known =
+                settings_names_have(wanted->models[i].aliases, wanted->models[i].aliases_count, models[*count].name);
+        }
+        if (!is_known) {
             char name[NAME_BYTES];
             snprintf(name, sizeof(name), "%.*s", (int)length, at);
             return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
@@ -140,7 +146,7 @@ static int key_create(int argc, char **argv)
         {"label", 'l', OPTS_TEXT, offsetof(struct key_options, label), NULL, 0, 0, NULL, "TEXT",
          "Description, shown by `shoal key ls`"},
         {"models", 'm', OPTS_TEXT, offsetof(struct key_options, models), NULL, 0, 0, NULL, "NAME,NAME",
-         "Models that the key may use and see (default: all)"},
+         "Models or aliases that the key may use and see (default: all)"},
         {"expires", 0, OPTS_TEXT, offsetof(struct key_options, expires), NULL, 0, 0, NULL, "TIME",
          "How long the key is valid, or until when: 90d, 12h, 2027-03-01 (default: until it is revoked)"},
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), "default", 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
@@ -205,7 +211,7 @@ static int key_ls(int argc, char **argv)
 
 /* "Key 1f2e… (ci) of tenant search": what is about to change. */
 static enum status find_key(struct manage *manage, const char *id_or_key, char id[KEY_ID_BYTES], char *what,
-                            size_t what_size, struct error *error)
+                            size_t what_size, uint64_t *expires_s, struct error *error)
 {
     const struct proto_wanted *wanted;
     struct key_list list;
@@ -222,6 +228,7 @@ static enum status find_key(struct manage *manage, const char *id_or_key, char i
         snprintf(what, what_size, "Key %s%s%.*s%s of tenant %.*s", id, label.length > 0 ? " (" : "", (int)label.length,
                  (const char *)label.data, label.length > 0 ? ")" : "", (int)tenant.length, (const char *)tenant.data);
         terminal_clean_line(what);
+        *expires_s = item->now->expires_s;
     }
     key_list_free(&list);
     return found;
@@ -232,10 +239,10 @@ static enum status rotate(struct manage *manage, struct error *error)
     const struct key_options *options = (const void *)manage->options;
     char key[KEY_SECRET_BYTES], id[KEY_ID_BYTES], what[256], what_goes[320], until[UTC_BYTES];
     uint8_t hash[CRYPTO_HASH_BYTES];
-    uint64_t overlap_s = 0;
+    uint64_t overlap_s = 0, expires_s = 0;
     enum status status = take_time("--overlap", options->overlap, &overlap_s, error);
     if (status == STATUS_OK) {
-        status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
+        status = find_key(manage, manage->words[0], id, what, sizeof(what), &expires_s, error);
     }
     if (status == STATUS_OK && overlap_s == 0) {
         snprintf(what_goes, sizeof(what_goes), "%s will be replaced at once: the current key will get 401.", what);
@@ -244,7 +251,8 @@ static enum status rotate(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    const uint64_t end_s = overlap_s > 0 ? clock_wall_us() / 1000000 + overlap_s : 0;
+    const uint64_t end_s =
+        overlap_s > 0 ? MIN_OF(clock_wall_us() / 1000000 + overlap_s, expires_s != 0 ? expires_s : UINT64_MAX) : 0;
     key_secret_draw(key);
     key_secret_hash(key, hash);
     const struct proto_cmd_key_rotate command = {
@@ -254,6 +262,9 @@ static enum status rotate(struct manage *manage, struct error *error)
         fprintf(stderr, "%s is rotated; the previous key %s%s. The new one, shown once:\n", what,
                 end_s > 0 ? "is valid until " : "is no longer valid", end_s > 0 ? utc_text(end_s, until) : "");
         print_key(key, id, options);
+        if (expires_s != 0 && expires_s == end_s) {
+            fprintf(stderr, "The new one expires then, too; to extend it: shoal key set %s --expires 90d\n", id);
+        }
         status = manage_tell_routers(manage, error);
     }
     crypto_wipe(key, sizeof(key));
@@ -284,13 +295,45 @@ static int key_rotate(int argc, char **argv)
     return manage_run(&opts, argc, argv, &options, rotate);
 }
 
+static bool has_details(const struct key_options *options)
+{
+    return options->label != NULL || options->models != NULL || options->expires != NULL;
+}
+
+static enum status set_details(struct manage *manage, const char *id, struct error *error)
+{
+    const struct key_options *options = (const void *)manage->options;
+    const struct proto_wanted *wanted;
+    struct proto_name models[KEY_MODELS_MAX];
+    struct proto_cmd_key_set command = {
+        .id = bytes_of_text(id),
+        .key = {.label = bytes_of_text(options->label != NULL ? options->label : ""), .models = models},
+        .sets_label = options->label != NULL,
+        .sets_models = options->models != NULL,
+        .sets_expiry = options->expires != NULL};
+    if (command.key.label.length > LABEL_MAX) {
+        return error_set(error, STATUS_INVALID, "--label may have at most %d bytes", LABEL_MAX);
+    }
+    enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    if (status == STATUS_OK && command.sets_models && strcmp(options->models, "*") != 0) {
+        status = take_models(options->models, wanted, models, &command.key.models_count, error);
+    }
+    if (status == STATUS_OK && command.sets_expiry && strcmp(options->expires, "never") != 0) {
+        status = take_expiry(options->expires, clock_wall_us() / 1000000, &command.key.expires_s, error);
+    }
+    return status == STATUS_OK ? manage_propose(manage, PROTO_CMD_KEY_SET, &command, error) : status;
+}
+
 static enum status set_key(struct manage *manage, struct error *error)
 {
     const struct key_options *options = (const void *)manage->options;
     char id[KEY_ID_BYTES] = "", what[256];
-    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
+    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), &(uint64_t){0}, error);
     const struct proto_cmd_key_scope scope = {.id = bytes_of_text(id), .scope = (uint64_t)options->scope};
     const struct proto_cmd_key_tier tier = {.id = bytes_of_text(id), .tier = (uint64_t)options->tier};
+    if (status == STATUS_OK && has_details(options)) {
+        status = set_details(manage, id, error);
+    }
     if (status == STATUS_OK && options->scope >= 0) {
         status = manage_propose(manage, PROTO_CMD_KEY_SCOPE, &scope, error);
     }
@@ -306,22 +349,27 @@ static enum status set_key(struct manage *manage, struct error *error)
 static int key_set(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
+        {"label", 'l', OPTS_TEXT, offsetof(struct key_options, label), NULL, 0, 0, NULL, "TEXT",
+         "Description, shown by `shoal key ls`"},
+        {"models", 'm', OPTS_TEXT, offsetof(struct key_options, models), NULL, 0, 0, NULL, "NAME,NAME",
+         "Models or aliases that the key may use and see; '*' for all"},
+        {"expires", 0, OPTS_TEXT, offsetof(struct key_options, expires), NULL, 0, 0, NULL, "TIME",
+         "How long the key is valid from now, or until when: 90d, 2027-03-01, never"},
         {"tier", 0, OPTS_CHOICE, offsetof(struct key_options, tier), NULL, 0, 0, KEY_TIERS, "TIER", KEY_TIER_HELP},
         {"scope", 0, OPTS_CHOICE, offsetof(struct key_options, scope), NULL, 0, 0, "models|view", "SCOPE",
          "With view, the key also sees the whole fleet in the web console"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {
-        .usage = "shoal key set [--tier TIER] [--scope SCOPE] [options] ID",
-        .summary = "Sets a key's service tier, which decides its priority under load, or its scope.",
-        .details = COMMAND_EXIT_CODES,
-        .examples = "  shoal key set --tier priority 9f2c41d07ab3\n"
-                    "  shoal key set --scope view 9f2c41d07ab3",
-        .entries = entries,
-        .entries_count = COUNT_OF(entries),
-        .positional_min = 1,
-        .positional_max = 1};
+    static const struct opts opts = {.usage = "shoal key set [options] ID",
+                                     .summary = "Changes a key's label, models, expiry, service tier or scope.",
+                                     .details = COMMAND_EXIT_CODES,
+                                     .examples = "  shoal key set --tier priority 9f2c41d07ab3\n"
+                                                 "  shoal key set --models chat --expires 90d 9f2c41d07ab3",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries),
+                                     .positional_min = 1,
+                                     .positional_max = 1};
     struct key_options options = {.tier = -1, .scope = -1};
     struct manage manage;
     struct error error = {0};
@@ -329,8 +377,8 @@ static int key_set(int argc, char **argv)
     if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code)) {
         return exit_code;
     }
-    if (options.tier < 0 && options.scope < 0) {
-        (void)error_set(&error, STATUS_INVALID, "--tier or --scope is required");
+    if (options.tier < 0 && options.scope < 0 && !has_details(&options)) {
+        (void)error_set(&error, STATUS_INVALID, "--label, --models, --expires, --tier or --scope is required");
         return command_fail_usage(manage.command, &error);
     }
     return manage_perform(&manage, set_key);
@@ -339,7 +387,7 @@ static int key_set(int argc, char **argv)
 static enum status revoke_key(struct manage *manage, struct error *error)
 {
     char id[KEY_ID_BYTES], what[256], what_goes[320];
-    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
+    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), &(uint64_t){0}, error);
     if (status == STATUS_OK) {
         snprintf(what_goes, sizeof(what_goes), "%s will be permanently revoked: requests with it will get 401.", what);
         status = manage_confirm(manage, what_goes, error);
@@ -373,7 +421,7 @@ static int key_revoke(int argc, char **argv)
 static enum status unblock_key(struct manage *manage, struct error *error)
 {
     char id[KEY_ID_BYTES] = "", what[256];
-    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), error);
+    enum status status = find_key(manage, manage->words[0], id, what, sizeof(what), &(uint64_t){0}, error);
     const struct proto_cmd_key_unblock command = {.id = bytes_of_text(id)};
     if (status == STATUS_OK && (status = manage_propose(manage, PROTO_CMD_KEY_UNBLOCK, &command, error)) == STATUS_OK) {
         fprintf(stderr, "%s is not blocked now; routers follow within a second\n", what);
@@ -440,7 +488,7 @@ static int key_hash(int argc, char **argv)
 const struct command key_commands[] = {
     {"create", "Create an API key for a tenant", key_create},
     {"ls", "List API keys, without their secrets", key_ls},
-    {"set", "Set a key's service tier", key_set},
+    {"set", "Change a key's settings", key_set},
     {"rotate", "Replace a key with a new one", key_rotate},
     {"revoke", "Revoke a key", key_revoke},
     {"unblock", "Unblock a key that crashed replicas", key_unblock},

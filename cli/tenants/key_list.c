@@ -134,6 +134,8 @@ static void show_json(const struct key_list *list)
         json_add_time(json, "former_expires", item->former != NULL ? item->former->expires_s : 0);
         json_add_optional(json, "tier", bytes_of_text(tier_name(key->tier)));
         json_add_text(json, "scope", key->scope == PROTO_SCOPE_VIEW ? "view" : "models");
+        json_output_if_any(json, "person", key->person);
+        json_output_if_any(json, "issuer", key->issuer);
         json_end(json);
     }
     json_output_print(json, stdout);
@@ -170,6 +172,10 @@ static void add_row(struct table *table, const struct key_item *item)
     char until[UTC_BYTES];
     struct buf note; /* each part begins with "; " */
     buf_init(&note, OUTPUT_MAX);
+    if (key->person.length + key->issuer.length > 0) {
+        buf_append_text(&note, key->person.length > 0 ? "; personal key of " : "; for tokens of ");
+        buf_append_bytes(&note, key->person.length > 0 ? key->person : key->issuer);
+    }
     if (key->scope == PROTO_SCOPE_VIEW) {
         buf_append_text(&note, "; scope view");
     }

@@ -12,6 +12,7 @@
 #include "cli/common/money.h"
 #include "cli/common/table.h"
 #include "cli/tenants/price.h"
+#include "proto/levels.h"
 #include "proto/settings.h"
 
 enum { PRICES_OUTPUT_MAX = 1 << 20 };
@@ -115,14 +116,15 @@ void price_warn_of_unpriced(const struct proto_wanted *wanted, const char *only)
 /* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
 static void apply(const struct prices *prices, struct proto_view_model *model)
 {
-    const bool is_first = !settings_have_price(model);
+    const bool follows = prices->cached == UINT64_MAX && (model->cached_follows || !settings_have_price(model));
     model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
     model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
     model->price_pinned = prices->pinned != UINT64_MAX ? prices->pinned : model->price_pinned;
     model->batch_discount = prices->batch_discount != UINT64_MAX ? prices->batch_discount : model->batch_discount;
     model->price_cached = prices->cached != UINT64_MAX ? prices->cached
-                          : is_first                   ? model->price_input
+                          : follows                    ? model->price_input
                                                        : model->price_cached;
+    model->cached_follows = follows && settings_have_price(model);
 }
 
 static const char *write_price(uint64_t price, char out[MONEY_BYTES])
@@ -136,6 +138,9 @@ static void say(const char *name, const struct proto_view_model *model)
     fprintf(stderr, "a million tokens of %s cost %s input, %s cached input, %s output\n", name,
             write_price(model->price_input, input), write_price(model->price_cached, cached),
             write_price(model->price_output, output));
+    if (model->price_cached > model->price_input) {
+        fprintf(stderr, "Warning: cached input costs more than other input; --cached changes that\n");
+    }
     if (model->price_pinned != 0) {
         fprintf(stderr, "pinning a million tokens for an hour costs %s\n", write_price(model->price_pinned, input));
     }
@@ -165,6 +170,7 @@ static enum status set(struct manage *manage, struct error *error)
         command = (struct proto_cmd_model_put){.model = *model, .expected_index = model->changed_index};
         command.model.changed_index = 0; /* the coordinators' to say */
         apply(&options->prices, &command.model);
+        command.model.cached_follows &= wanted->level >= PROTO_FIELD_LEVEL(view_model, cached_follows);
         status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
@@ -179,7 +185,7 @@ static int price_set(int argc, char **argv)
         {"input", 0, OPTS_TEXT, offsetof(struct price_options, input), NULL, 0, 0, NULL, "PRICE",
          "Price per million input tokens"},
         {"cached", 0, OPTS_TEXT, offsetof(struct price_options, cached), NULL, 0, 0, NULL, "PRICE",
-         "Price per million input tokens served from the prefix cache (initial default: same as --input)"},
+         "Price per million input tokens served from the prefix cache (until you give it, it follows --input)"},
         {"output", 0, OPTS_TEXT, offsetof(struct price_options, output), NULL, 0, 0, NULL, "PRICE",
          "Price per million output tokens"},
         {"pinned", 0, OPTS_TEXT, offsetof(struct price_options, pinned), NULL, 0, 0, NULL, "PRICE",

@@ -2,6 +2,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/accounting/purses.h"
+#include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/allowance.h"
 
@@ -147,6 +148,18 @@ enum status purses_report_briefly(const struct fsm *fsm, const struct proto_budg
     struct proto_budgets answer = {.request = ask->request, .budgets = budgets, .hour = fsm->hour};
     if (ask->owner.length > 0) {
         add_owners(fsm, ask->owner, &answer);
+        if (ask->with_keys && bytes_starts_with(ask->owner, BYTES_LITERAL("tenant/"))) {
+            size_t count;
+            const struct fsm_key **keys =
+                fsm_keys_of_tenant(&fsm->keys, bytes_of(ask->owner.data + 7, ask->owner.length - 7), &count);
+            for (size_t i = 0; i < count && answer.budgets_count < PURSES_BRIEF_MAX; i++) {
+                const struct fsm_owner owner = fsm_owner_of_key(keys[i]->id);
+                if (!keys[i]->replaced) {
+                    add_owners(fsm, bytes_of_text(owner.text), &answer);
+                }
+            }
+            mem_free(keys);
+        }
         return proto_encode(out, PROTO_BUDGETS, &answer, error);
     }
     for (unsigned mark = PURSE_MARKS; mark-- > 0;) {

@@ -8,6 +8,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "proto/people.h"
 
 void roster_free(struct roster *roster)
 {
@@ -34,7 +35,7 @@ void roster_add_seed(struct roster *roster, enum proto_member_role role, const c
 struct proto_member roster_told(const struct roster_member *member)
 {
     return (struct proto_member){.role = member->role,
-                                 .access = member->access,
+                                 PEOPLE_ACCESS_FIELDS(member->access),
                                  .ephemeral_s = member->ephemeral_s,
                                  .name = bytes_of_text(member->name),
                                  .key = bytes_of(member->key, sizeof(member->key)),

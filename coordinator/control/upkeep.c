@@ -130,6 +130,7 @@ static enum status check_model_put(const struct fsm *fsm, const struct proto_mes
     if (model != NULL) {
         whole.any.cmd_model_put.model = *model->spec;
         settings_copy_state(&whole.any.cmd_model_put.model, NULL); /* which no command can drop */
+        whole.any.cmd_model_put.model.cached_follows = false;      /* without it, the price counts as given */
     }
     const unsigned level = proto_level_of(&whole);
     return level <= MAX_OF(known, (uint64_t)1)

@@ -341,7 +341,7 @@ static enum status check_proposal(struct shell *shell, const char *who, const st
     if (status == STATUS_OK) {
         status = check_level(shell, level, once, error);
     }
-    if (status == STATUS_OK && !fsm_operator_may(&shell->fsm, who, opcode, &denial)) {
+    if (status == STATUS_OK && !fsm_operator_may_give(&shell->fsm, who, asked->command, &denial)) {
         status = error_set(error, denial.status, "%s", denial.detail);
     }
     if (status == STATUS_OK) {
@@ -381,6 +381,7 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     struct note note;
     enum status status = check_proposal(shell, who, asked, &once, &pending.removes_node, &error);
     open_note(shell, asked->command, &note);
+    note_name_person(&note, asked->person, asked->person_name);
     note.action = audits && note.action[0] == '\0' ? "unknown" : note.action;
     if (status == STATUS_OK) {
         status =

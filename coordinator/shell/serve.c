@@ -259,6 +259,7 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
     }
     shell_keep_channel(shell, from, channel);
     if (shell->leading) {
+        shell_hear_signing_key(shell, ask->router.lacks_signing_key);
         scaling_take(&shell->control.scaling, fsm, &ask->router, now_us);
         latency_take(&shell->control.latency, fsm, &ask->router, now_us);
     }
@@ -316,6 +317,7 @@ static void on_status_ask(struct shell *shell, uint64_t channel, const struct pr
                                    .peers = &shell->reports,
                                    .purses = &shell->purses,
                                    .level_held_by = obstacle.may_pass ? NULL : obstacle.text};
+    leader.issuer_faults = shell_issuer_faults(shell, &leader.issuer_faults_count);
     struct proto_name refused[BUS_REFUSALS_MAX];
     leader.refused_keys = refused;
     for (size_t i = 0; i < BUS_REFUSALS_MAX; i++) {
@@ -409,6 +411,7 @@ static void on_wanted_ask(struct shell *shell, uint64_t channel, const struct pr
     struct error error;
     buf_init(&frame, PROTO_STATE_BYTES_MAX);
     const union proto_any *any = &ask->any;
+    shell_hear_signing_key(shell, ask->opcode == PROTO_FLEET_ASK && any->fleet_ask.lacks_signing_key);
     const enum status status =
         ask->opcode == PROTO_FLEET_ASK   ? fsm_fleet(&shell->fsm, &any->fleet_ask, &frame, &error)
         : ask->opcode == PROTO_AUDIT_ASK ? fsm_audit_page(&shell->fsm, &any->audit_ask, &frame, &error)

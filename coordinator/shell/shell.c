@@ -75,6 +75,7 @@ static void control_tick(struct loop_timer *timer)
     shell_step_power(timer->context);
     shell_step_usage(timer->context);
     shell_step_alerts(timer->context);
+    shell_step_issuers(timer->context);
     shell_step_backup(timer->context);
     tell_manager(timer->context);
 }
@@ -205,6 +206,7 @@ void shell_close(struct shell *shell)
     }
     bus_close(shell->bus);
     shell_close_alerts(shell);
+    shell_close_issuers(shell);
     shell_close_power(shell);
     replog_close(shell->replog);
     hasher_stop(&shell->hasher);

@@ -141,6 +141,7 @@ struct shell {
     struct purses purses;
     struct limits limits;
     uint64_t purses_complained_us;
+    struct shell_issuers *issuers; /* NULL: it has never led a cluster that had one */
     struct alerts alerts;
     struct shell_post *post;                           /* of an alert, on its way; NULL: none */
     struct shell_switch *switches[SHELL_SWITCHES_MAX]; /* NULL: free */
@@ -293,6 +294,12 @@ MUST_CHECK enum status shell_check_release(struct shell *shell, struct bytes com
 /* alerts.c: tells who should know how much of a budget is used up; for the leader. */
 void shell_step_alerts(struct shell *shell);
 void shell_close_alerts(struct shell *shell);
+
+/* issuers.c: fetches signing keys; for the leader. The faults last until the next call. */
+void shell_step_issuers(struct shell *shell);
+void shell_hear_signing_key(struct shell *shell, bool is_lacking);
+struct proto_issuer_fault *shell_issuer_faults(struct shell *shell, size_t *count);
+void shell_close_issuers(struct shell *shell);
 
 /* power.c: runs --power-program; for the leader. */
 void shell_step_power(struct shell *shell);

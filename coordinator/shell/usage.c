@@ -42,6 +42,9 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
          i++) {
         report->rows[i].pinned_token_hours = 0; /* the log has no field for them yet, and no price */
     }
+    for (size_t i = 0; shell->fsm.level < PROTO_FIELD_LEVEL(usage_row, alias_mark) && i < report->rows_count; i++) {
+        report->rows[i].alias_mark = 0;
+    }
     const struct proto_cmd_usage command = {.ledger = report->ledger,
                                             .router = report->router,
                                             .number = report->number,

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "coordinator/state/commands.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 
@@ -24,6 +25,8 @@ void fsm_free(struct fsm *fsm)
     fsm_table_free(&fsm->servers);
     fsm_groups_free(fsm);
     fsm_tenants_free(fsm);
+    fsm_people_free(fsm);
+    fsm_table_free(&fsm->blocked);
     fsm_keys_free(&fsm->keys);
     fsm_revoked_free(&fsm->revoked);
     fsm_outcomes_free(fsm);

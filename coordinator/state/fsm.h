@@ -57,7 +57,7 @@ enum { FSM_TOKENS_MAX = 256, FSM_TOKEN_ID_BYTES = 6 };              /* those tha
 
 /* The last changes of what is wanted, with what was before: the oldest go when there are too many, or too many bytes. */
 enum { FSM_HISTORY_MAX = 256, FSM_HISTORY_BYTES_MAX = 2 << 20, FSM_PAST_BYTES_MAX = 256 << 10 };
-enum { FSM_THING_KINDS = PROTO_THING_ALLOWANCE + 1 };
+enum { FSM_THING_KINDS = PROTO_THING_ISSUER + 1 };
 
 /* The audit log: the oldest entries go when there are too many, or their texts and hashes take too many bytes. */
 enum { FSM_AUDIT_MAX = 65536, FSM_AUDIT_BYTES_MAX = 16 << 20 };
@@ -217,6 +217,11 @@ static inline const char *fsm_tenant_within(const struct fsm_tenant *tenant)
     return (const char *)tenant->spec->within.data;
 }
 
+struct fsm_issuer {
+    char name[FSM_NAME_MAX + 1];
+    struct proto_view_issuer *spec; /* from settings_clone_issuer */
+};
+
 /* What became of an operator's command. */
 struct fsm_recorded {
     uint64_t client, sequence; /* whose command, and which */
@@ -282,13 +287,15 @@ struct fsm_window {
     size_t purses_count;
 };
 
-/* What one key used of one model in an hour, or what a node did for it. Rows are sorted by their first five fields. */
+/* What one key used of one model in an hour, or what a node did for it. Rows are sorted by their first six fields. */
 struct fsm_usage {
     uint64_t hour;
     char tenant[65];
     char key[FSM_KEY_ID_MAX + 1];
     char model[97];
     char node[65];   /* "": the row is a key's */
+    char alias[97];  /* that was asked for */
+    char label[65];  /* of the key, when it was last counted */
     uint64_t serial; /* grows with each row that is made: askers page by it */
     uint64_t requests, input_tokens, cached_tokens, output_tokens, pinned_token_hours, amount;
     uint64_t node_us;
@@ -382,10 +389,11 @@ struct fsm {
     struct fsm_groups groups;
     struct fsm_keys keys;
     struct fsm_revoked revoked;
-    struct fsm_table formers;      /* struct fsm_model */
-    struct fsm_table rollouts;     /* struct fsm_rollout */
-    struct fsm_table servers;      /* struct fsm_server */
-    struct fsm_recorded *outcomes; /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */
+    struct fsm_table issuers, blocked, ended_keys; /* fsm_people.c */
+    struct fsm_table formers;                      /* struct fsm_model */
+    struct fsm_table rollouts;                     /* struct fsm_rollout */
+    struct fsm_table servers;                      /* struct fsm_server */
+    struct fsm_recorded *outcomes;                 /* a ring of FSM_OUTCOMES_MAX; NULL: none so far */
     size_t outcomes_first, outcomes_count;
     uint64_t forgotten_index; /* of the newest command whose outcome is forgotten */
     uint64_t hour;            /* since 1970, as a majority of the clocks had it; 0: not said yet */
@@ -575,6 +583,8 @@ bool fsm_is_operators_command(enum proto_opcode opcode);
 /* Whether that operator may give the command, or send the message. False: refused, with what it lacks. One that the log
  * does not know is from a members.json, and an admin. */
 bool fsm_operator_may(const struct fsm *fsm, const char *who, enum proto_opcode opcode, struct fsm_outcome *outcome);
+/* Likewise of an encoded command, whose content counts for the access `tenants`. */
+bool fsm_operator_may_give(const struct fsm *fsm, const char *who, struct bytes command, struct fsm_outcome *outcome);
 /* AUDIT: the next page of the entries that are asked for. */
 MUST_CHECK enum status fsm_audit_page(const struct fsm *fsm, const struct proto_audit_ask *ask, struct buf *out,
                                       struct error *error);

@@ -7,6 +7,7 @@
 
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 #include "proto/tenant_settings.h"
@@ -26,6 +27,7 @@ static void remove_key(struct fsm *fsm, const struct fsm_key *key)
     char id[FSM_KEY_ID_MAX + 1];
     const bool has_budgets = key->budgets != 0 || fsm->level >= FSM_TIDY_LEVEL; /* or only their alerts' address */
     memcpy(id, key->id, sizeof(id));
+    fsm_label_keep(fsm, key);
     fsm_keys_remove(&fsm->keys, key, fsm->index);
     if (has_budgets && fsm_keys_of_id(&fsm->keys, id, 0) == NULL) {
         fsm_budgets_remove(fsm, fsm_owner_of_key(id));
@@ -89,8 +91,10 @@ void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *co
         return;
     }
     const uint64_t created_s = command->tenant.created_s != 0 ? command->tenant.created_s : entry->wall_s;
-    struct proto_view_tenant after =
-        is_there ? *tenant->spec : (struct proto_view_tenant){.name = command->tenant.name, .created_s = created_s};
+    struct proto_view_tenant after = is_there ? *tenant->spec
+                                              : (struct proto_view_tenant){.name = command->tenant.name,
+                                                                           .created_s = created_s,
+                                                                           .from_api = command->tenant.from_api};
     if (!bytes_equal(after.secret, command->tenant.secret)) {
         after.secret = command->tenant.secret;
         change_tenant(fsm, tenant, &after);
@@ -209,15 +213,38 @@ static bool key_is_sound(const struct fsm *fsm, const struct proto_cmd_key_put *
            (known != NULL || key_fits(fsm, from->hash, outcome));
 }
 
+/* Only fsm_people.c makes people's keys, and they stay in their tenant. */
 void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command, const struct fsm_entry *entry,
                        struct fsm_outcome *outcome)
+{
+    char id[FSM_KEY_ID_MAX + 1];
+    const struct proto_view_key *from = &command->key;
+    const struct fsm_key *known = fsm_keys_find(&fsm->keys, from->hash);
+    const struct fsm_key *same =
+        known != NULL ? known : fsm_keys_of_id(&fsm->keys, bytes_to_text(id, sizeof(id), from->id), 0);
+    const bool is_peoples = same != NULL && same->origin >= PROTO_ORIGIN_PERSON;
+    if (from->origin >= PROTO_ORIGIN_PERSON || from->person.length + from->group.length > 0 ||
+        (is_peoples && (known == NULL || !bytes_is(from->tenant, known->tenant)))) {
+        fsm_refuse(outcome, STATUS_INVALID, "people get their keys by signing in");
+    } else if ((from->issuer.length > 0) != (from->claims.length > 0)) {
+        fsm_refuse(outcome, STATUS_INVALID, "a key needs both an issuer and claims, or neither");
+    } else {
+        fsm_key_store(fsm, command, entry->wall_s, outcome);
+    }
+}
+
+void fsm_key_store(struct fsm *fsm, const struct proto_cmd_key_put *command, uint64_t wall_s,
+                   struct fsm_outcome *outcome)
 {
     const struct proto_view_key *from = &command->key;
     if (from->hash.length != HASH_BYTES || from->tenant.length == 0) {
         fsm_refuse(outcome, STATUS_INVALID, "a key needs a hash of 32 bytes and a tenant");
         return;
     }
-    struct fsm_key key = {.created_s = from->created_s != 0 ? from->created_s : entry->wall_s};
+    struct fsm_key key = {.created_s = from->created_s != 0 ? from->created_s : wall_s,
+                          .origin = from->origin,
+                          .person = from->person,
+                          .group = from->group};
     memcpy(key.hash, from->hash.data, HASH_BYTES);
     crypto_hex(key.id, key.hash, FSM_KEY_ID_MAX / 2);
     const struct fsm_key *known = fsm_keys_find(&fsm->keys, from->hash);
@@ -238,6 +265,8 @@ void fsm_apply_key_put(struct fsm *fsm, const struct proto_cmd_key_put *command,
     key.replaced = from->replaced;
     key.tier = from->tier;
     key.scope = from->scope;
+    key.issuer = from->issuer;
+    key.claims = from->claims;
     key.models = from->models;
     key.models_count = from->models_count;
     put_key(fsm, &key);
@@ -287,6 +316,10 @@ void fsm_apply_key_rotate(struct fsm *fsm, const struct proto_cmd_key_rotate *co
     const struct fsm_key *present = fsm_keys_newest(&fsm->keys, id);
     if (present == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
+        return;
+    }
+    if (present->claims.length > 0 || present->origin == PROTO_ORIGIN_MEMBERS) {
+        fsm_refuse(outcome, STATUS_INVALID, "key %s stands for tokens, and has no secret to rotate", id);
         return;
     }
     if (command->hash.length != HASH_BYTES) {
@@ -345,6 +378,39 @@ static void change_key(struct fsm *fsm, struct bytes named, const uint64_t *tier
         struct fsm_key changed = *key;
         changed.tier = tier != NULL ? *tier : key->tier;
         changed.scope = scope != NULL ? *scope : key->scope;
+        put_key(fsm, &changed);
+    }
+}
+
+/* A rotated secret never lives longer than it was going to, nor longer than its key. */
+void fsm_apply_key_set(struct fsm *fsm, const struct proto_cmd_key_set *command, struct fsm_outcome *outcome)
+{
+    char id[FSM_KEY_ID_MAX + 1];
+    const struct proto_view_key *from = &command->key;
+    const struct fsm_key *key;
+    size_t hashes = 0;
+    FSM_SET(id, command->id);
+    while (fsm_keys_of_id(&fsm->keys, id, hashes) != NULL) {
+        hashes++;
+    }
+    if (hashes == 0) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such key");
+    } else if (models_fit(fsm, NULL, from->models, from->models_count, outcome) &&
+               fsm->keys.models + hashes * from->models_count > capacity_key_models(fsm->level)) {
+        fsm_refuse(outcome, STATUS_LIMIT, "no room for the models of the key's rotated secrets");
+    }
+    for (size_t i = 0; outcome->status == STATUS_OK && (key = fsm_keys_of_id(&fsm->keys, id, i)) != NULL; i++) {
+        struct fsm_key changed = *key;
+        if (command->sets_label) {
+            FSM_SET(changed.label, from->label);
+        }
+        if (command->sets_models) {
+            changed.models = from->models;
+            changed.models_count = from->models_count;
+        }
+        if (command->sets_expiry && (!key->replaced || (from->expires_s != 0 && from->expires_s < key->expires_s))) {
+            changed.expires_s = from->expires_s;
+        }
         put_key(fsm, &changed);
     }
 }

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "coordinator/state/commands.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/settings.h"
 
@@ -92,6 +93,7 @@ static void copy_tables(struct fsm *copy, const struct fsm *fsm)
     copy->windows = copy_table(&fsm->windows, sizeof(struct fsm_window)); /* their purses stay where they are */
     copy->alerts = copy_table(&fsm->alerts, sizeof(struct fsm_alert));
     copy->allowances = copy_table(&fsm->allowances, sizeof(struct fsm_allowance));
+    fsm_people_copy(copy, fsm);
 }
 
 static void free_tables(struct fsm *fsm)
@@ -101,6 +103,7 @@ static void free_tables(struct fsm *fsm)
     fsm_table_free(&fsm->replicas);
     fsm_groups_free(fsm);
     fsm_tenants_free(fsm);
+    fsm_people_free(fsm);
     fsm_table_free(&fsm->budgets);
     fsm_table_free(&fsm->windows);
     fsm_table_free(&fsm->alerts);

@@ -5,6 +5,7 @@
  *
  *   history, audit, events, outcomes, rotated secrets and member keys    rings that drop their oldest
  *   rollouts, servers    one for each model or URL, and removed with it
+ *   ended_keys           labels, each kept for a day
  *   windows              each has a lease, and leaves with its leases */
 #include <string.h>
 
@@ -52,6 +53,9 @@ size_t fsm_fills(const struct fsm *fsm, struct proto_table_fill out[FSM_FILLS_MA
         ROW("revoked_secrets", "revoked secrets", fsm->revoked.counts[FSM_REVOKED],
             fsm_secrets_room(fsm).of[FSM_REVOKED], "export",
             "Beyond that the oldest are forgotten: take them out of fleet files, and let short-lived keys expire"),
+        ROW("blocked_people", "blocked people", fsm->blocked.count, CAPACITY_BLOCKED, "person ls",
+            "Unblock those whose accounts the provider has closed"),
+        ROW("issuers", "issuers", fsm->issuers.count, CAPACITY_ISSUERS, "export", "Remove unused ones"),
         ROW("budgets", "budgets", fsm->budgets.count, capacity_budgets(fsm->level), "budget show",
             "Remove unused ones, or their keys"),
         ROW("model_limits", "limits and budgets for single models", fsm->allowances.count, CAPACITY_ALLOWANCES,

@@ -86,6 +86,11 @@ static void fill(struct looking *looking, const char *name, struct proto_past_th
         thing->existed = true;
         thing->allowance = fsm_allowance_told(fsm_allowance(looking->fsm, name));
         add_budgets(looking, owner, thing);
+    } else if (thing->thing == PROTO_THING_ISSUER) {
+        const struct fsm_issuer *issuer = fsm_table_find(&looking->fsm->issuers, name);
+        thing->existed = issuer != NULL;
+        thing->issuer = issuer != NULL ? *issuer->spec : thing->issuer;
+        thing->issuer.keys = (struct bytes){0};
     } else if (thing->thing == PROTO_THING_DEFAULTS) {
         add_alert(looking, FSM_EVERYBODY, thing);
         thing->existed = thing->alert_url.length > 0;

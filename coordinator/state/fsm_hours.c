@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_table.h"
 #include "coordinator/state/usage_block.h"
@@ -83,6 +84,7 @@ void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struc
     }
     fsm_budgets_turn(fsm);
     fsm_ledgers_tidy(fsm);
+    fsm_labels_tidy(fsm);
 }
 
 void fsm_apply_hour_reset(struct fsm *fsm, const struct proto_cmd_hour_reset *command, struct fsm_outcome *outcome)

@@ -203,6 +203,7 @@ static void unlink_entry(struct fsm_keys *keys, struct entry *entry)
 static struct entry *entry_new(const struct fsm_key *key)
 {
     size_t bytes = sizeof(struct entry) + key->models_count * sizeof(*key->models);
+    bytes += key->issuer.length + key->claims.length + key->person.length + key->group.length;
     for (size_t i = 0; i < key->models_count; i++) {
         bytes += key->models[i].name.length;
     }
@@ -216,6 +217,10 @@ static struct entry *entry_new(const struct fsm_key *key)
         entry->key.models[i].name = bytes_of(memcpy(text, name.data, name.length), name.length);
         text += name.length;
     }
+    struct bytes *const texts[] = {&entry->key.issuer, &entry->key.claims, &entry->key.person, &entry->key.group};
+    for (size_t i = 0; i < COUNT_OF(texts); text += texts[i++]->length) {
+        texts[i]->data = texts[i]->length > 0 ? memcpy(text, texts[i]->data, texts[i]->length) : NULL;
+    }
     return entry;
 }
 
@@ -225,7 +230,8 @@ static bool are_equal(const struct fsm_key *a, const struct fsm_key *b)
                  a->replaced == b->replaced && a->expires_s == b->expires_s && a->created_s == b->created_s &&
                  a->budgets == b->budgets && memcmp(a->limits, b->limits, sizeof(a->limits)) == 0 &&
                  a->grace.money == b->grace.money && a->grace.tokens == b->grace.tokens && a->tier == b->tier &&
-                 a->scope == b->scope && a->models_count == b->models_count;
+                 a->scope == b->scope && bytes_equal(a->issuer, b->issuer) && bytes_equal(a->claims, b->claims) &&
+                 bytes_equal(a->group, b->group) && a->models_count == b->models_count;
     for (size_t i = 0; equal && i < a->models_count; i++) {
         equal = bytes_equal(a->models[i].name, b->models[i].name);
     }

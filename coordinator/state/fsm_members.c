@@ -15,6 +15,7 @@
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
+#include "proto/people.h"
 
 static const struct {
     const char *name;
@@ -164,7 +165,7 @@ void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool repla
     member->role = (enum proto_member_role)from->role;
     member->from_file = from->from_file && (!was_there || member->from_file);
     if (!was_there && member->role == PROTO_MEMBER_OPERATOR) { /* a repeated put must not make an admin */
-        member->access = (enum proto_access)from->access;
+        member->access = PEOPLE_ACCESS_OF(from);
     }
     member->ephemeral_s = was_there ? member->ephemeral_s : from->ephemeral_s;
     if (was_there && fsm_member_of_key(fsm, from->key.data) == member) {
@@ -201,7 +202,7 @@ void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_acce
     char name[FSM_NAME_MAX + 1];
     struct fsm_member *member =
         name_of(PROTO_MEMBER_OPERATOR, command->name, name) ? fsm_table_find(&fsm->members, name) : NULL;
-    const bool demotes = command->access != PROTO_ACCESS_ADMIN;
+    const bool demotes = PEOPLE_ACCESS_OF(command) != PROTO_ACCESS_ADMIN;
     if (member == NULL) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such operator");
     } else if (demotes && is_last_admin(fsm, member)) {
@@ -209,7 +210,7 @@ void fsm_apply_member_access(struct fsm *fsm, const struct proto_cmd_member_acce
     } else if (demotes && entry->who != NULL && strcmp(entry->who, fsm_member_name(member)) == 0) {
         fsm_refuse(outcome, STATUS_DENIED, "%s can't lower its own access: let another admin do it", name);
     } else {
-        member->access = (enum proto_access)command->access;
+        member->access = PEOPLE_ACCESS_OF(command);
         member->ephemeral_s = demotes ? member->ephemeral_s : 0; /* admins don't expire */
         fsm->members_index = fsm->index;
     }
@@ -364,7 +365,7 @@ bool fsm_member_take(struct fsm *fsm, const struct proto_member *from)
     member->role = (enum proto_member_role)from->role;
     member->from_file = from->from_file;
     member->ephemeral_s = from->ephemeral_s;
-    member->access = (enum proto_access)from->access;
+    member->access = PEOPLE_ACCESS_OF(from);
     memcpy(member->key, from->key.data, sizeof(member->key));
     member->is_rotated = from->former_key.length == FSM_CURVE_KEY_BYTES;
     if (member->is_rotated) {
@@ -392,7 +393,7 @@ struct proto_member *fsm_members_told(const struct fsm *fsm, struct arena *arena
             .name = bytes_of_text(fsm_member_name(from)),
             .key = bytes_of(from->key, sizeof(from->key)),
             .from_file = from->from_file,
-            .access = from->access,
+            PEOPLE_ACCESS_FIELDS(from->access),
             .ephemeral_s = from->ephemeral_s,
             .former_key = from->is_rotated ? bytes_of(from->former_key, sizeof(from->former_key)) : (struct bytes){0}};
     }

@@ -25,8 +25,9 @@ static size_t texts_bytes(const struct proto_view_model *spec)
     }
     return spec->chat_template.length + spec->path.length + spec->golden.length + spec->source.length +
            spec->files.length + spec->served_name.length + spec->draft.length + spec->base.length +
-           spec->tenant.length + urls_bytes + settings_arguments_bytes(spec->engine_args, spec->engine_args_count) +
-           settings_variables_bytes(spec) + spec->request_defaults.length;
+           spec->tenant.length + 66 * spec->tenants_count + urls_bytes +
+           settings_arguments_bytes(spec->engine_args, spec->engine_args_count) + settings_variables_bytes(spec) +
+           spec->request_defaults.length;
 }
 
 size_t fsm_model_texts_bytes(const struct fsm *fsm)

@@ -73,7 +73,7 @@ static void perform(struct fsm *fsm, const struct proto_cmd_once *command, struc
         const struct bytes reason = audit_cut(command->note.reason, sizeof(outcome->detail) - 1);
         outcome->status = status != STATUS_COUNT ? status : STATUS_INVALID;
         FSM_SET(outcome->detail, reason);
-    } else if (fsm_operator_may(fsm, who, (enum proto_opcode)proto_peek_opcode(command->command), outcome)) {
+    } else if (fsm_operator_may_give(fsm, who, command->command, outcome)) {
         fsm_apply_frame(fsm, command->command, &entry, outcome);
         fsm_events_add(fsm, command->events, outcome->status == STATUS_OK ? command->events_count : 0);
     }

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_snapshot.h"
 #include "coordinator/state/usage_block.h"
@@ -186,7 +187,12 @@ static bool take_keys(struct fsm *fsm, const struct proto_view_key *list, size_t
                                          [LIMIT_STREAMS] = from->limit_streams},
                               .grace = {from->grace_money, from->grace_tokens},
                               .tier = from->tier,
-                              .scope = from->scope};
+                              .scope = from->scope,
+                              .origin = from->origin,
+                              .issuer = from->issuer,
+                              .claims = from->claims,
+                              .person = from->person,
+                              .group = from->group};
         memcpy(key.hash, from->hash.data, sizeof(key.hash));
         FSM_SET(key.tenant, from->tenant);
         FSM_SET(key.label, from->label);
@@ -354,7 +360,8 @@ static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
            take_outcomes(fsm, part->outcomes, part->outcomes_count) &&
            take_ledgers(fsm, part->ledgers, part->ledgers_count) && take_usage(fsm, part->usage, part->usage_count) &&
            take_segments(fsm, part->segments, part->segments_count) && take_budgets(fsm, part) &&
-           take_history(fsm, part->history, part->history_count) && take_members(fsm, part) && is_within_limits(fsm);
+           take_history(fsm, part->history, part->history_count) && take_members(fsm, part) &&
+           fsm_people_take(fsm, part) && is_within_limits(fsm);
 }
 
 static enum status damaged(struct error *error, const char *what)

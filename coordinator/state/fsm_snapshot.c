@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/crypto.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 
@@ -15,7 +16,8 @@
     LIST(allowances, CAPACITY_ALLOWANCES) LIST(outcomes, 1024) LIST(ledgers, 4096) LIST(usage, 2048) LIST(segments, 4096) \
     LIST(budgets, 4096) LIST(purses, 4096) LIST(alerts, 512) LIST(history, 3) LIST(members, 4096) \
     LIST(removed_keys, 4096) LIST(tokens, 256) LIST(formers, 15) LIST(rollouts, 64) LIST(audit, 320) \
-    LIST(events, 320) LIST(revoked, 16384) LIST(servers, 1024)
+    LIST(events, 320) LIST(revoked, 16384) LIST(servers, 1024) \
+    LIST(issuers, CAPACITY_ISSUERS) LIST(blocked, 2048) LIST(ended_keys, 4096)
 #define KIND(list, most) KIND_##list,
 #define MOST(list, most) most,
 #define COUNT(list, most) all->list##_count,
@@ -146,12 +148,21 @@ static size_t count_of(const struct proto_snapshot_part *all, enum kind kind)
     return counts[kind];
 }
 
-/* How many items the part has that begins at `at`. A key's size depends on the models that it names. */
+/* The part of an item's size that varies, in names of models. */
+static size_t names_in(const struct proto_snapshot_part *all, enum kind kind, size_t at)
+{
+    if (kind == KIND_keys) {
+        return all->keys[at].models_count + (all->keys[at].claims.length + all->keys[at].person.length > 0 ? 12 : 0);
+    }
+    return kind == KIND_tenants ? 2 * (all->tenants[at].members_count + all->tenants[at].leads_count) : 0;
+}
+
+/* How many items the part has that begins at `at`. */
 static size_t part_items(const struct proto_snapshot_part *all, enum kind kind, size_t at)
 {
     const size_t count = MIN_OF(count_of(all, kind) - at, part_items_max[kind]);
-    for (size_t i = 0, models = 0; kind == KIND_keys && i < count; i++) {
-        if ((models += all->keys[at + i].models_count) > CAPACITY_KEY_MODELS_LEVEL_1) {
+    for (size_t i = 0, models = 0; i < count; i++) {
+        if ((models += names_in(all, kind, at + i)) > CAPACITY_KEY_MODELS_LEVEL_1) {
             return i;
         }
     }
@@ -237,6 +248,7 @@ enum status fsm_snapshot(const struct fsm *fsm, struct buf *out, struct error *e
         fill_all(fsm, &view, &arena, &all);
         all.servers = fsm_servers_told(fsm, &arena);
         all.servers_count = fsm->servers.count;
+        fsm_people_save(fsm, &view, &arena, &all);
         status = append_all(fsm, &view, &all, out, error);
     }
     arena_free(&arena);

@@ -8,6 +8,7 @@
 
 #include "base/crypto.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/people.h"
 
 enum { KEPT_S = 86400, STANDING_S = 86400 };
 
@@ -86,7 +87,7 @@ void fsm_apply_token_put(struct fsm *fsm, const struct proto_cmd_token_put *comm
     if (token != NULL) {
         memcpy(token->key, command->key.data, sizeof(token->key));
         token->role = (enum proto_member_role)command->role;
-        token->access = (enum proto_access)command->access;
+        token->access = PEOPLE_ACCESS_OF(command);
         FSM_SET(token->member, command->name);
         token->created_s = entry->wall_s;
         token->expires_s = entry->wall_s + command->length_s;
@@ -112,7 +113,7 @@ static struct proto_member member_of(const struct fsm_token *token, const struct
     return (struct proto_member){.role = token->role,
                                  .name = command->name,
                                  .key = command->key,
-                                 .access = token->access,
+                                 PEOPLE_ACCESS_FIELDS(token->access),
                                  .ephemeral_s = token->ephemeral_s};
 }
 
@@ -226,7 +227,7 @@ bool fsm_token_take(struct fsm *fsm, const struct proto_token *from)
     struct fsm_token *token = fsm_table_put(&fsm->tokens, id, sizeof(*token));
     memcpy(token->key, from->key.data, sizeof(token->key));
     token->role = (enum proto_member_role)from->role;
-    token->access = (enum proto_access)from->access;
+    token->access = PEOPLE_ACCESS_OF(from);
     FSM_SET(token->member, from->name);
     token->created_s = from->created_s;
     token->expires_s = from->expires_s;
@@ -248,7 +249,7 @@ void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out)
         const bool is_used = from->used_by[0] != '\0';
         out[i] = (struct proto_token){.key = bytes_of(from->key, sizeof(from->key)),
                                       .role = from->role,
-                                      .access = from->access,
+                                      PEOPLE_ACCESS_FIELDS(from->access),
                                       .name = bytes_of_text(from->member),
                                       .created_s = from->created_s,
                                       .expires_s = from->expires_s,

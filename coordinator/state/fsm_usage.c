@@ -12,8 +12,11 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/usage_block.h"
+#include "proto/levels.h"
+#include "proto/people.h"
 
 enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id) };
 static const uint64_t HOUR_US = 3600000000;
@@ -28,6 +31,7 @@ static int compare(const struct fsm_usage *a, const struct fsm_usage *b)
     int order = strcmp(a->tenant, b->tenant);
     order = order != 0 ? order : strcmp(a->key, b->key);
     order = order != 0 ? order : strcmp(a->model, b->model);
+    order = order != 0 ? order : strcmp(a->alias, b->alias);
     return order != 0 ? order : strcmp(a->node, b->node);
 }
 
@@ -82,6 +86,7 @@ static struct fsm_usage *row_for(struct fsm *fsm, struct fsm_usage *sought)
             return insert(fsm, position, sought);
         }
         memset(sought->key, 0, sizeof(sought->key));
+        memset(sought->alias, 0, sizeof(sought->alias));
         if (coarseness >= 1) {
             forget_model(sought);
         }
@@ -125,6 +130,26 @@ static uint64_t amount_of(const struct fsm *fsm, const struct proto_usage_row *r
     return node != NULL ? part_of(node->price_hour, until_us) - part_of(node->price_hour, row->node_from_us) : 0;
 }
 
+static struct bytes alias_in(const struct fsm_model *model, uint64_t mark)
+{
+    for (size_t i = 0; model != NULL && i < model->spec->aliases_count; i++) {
+        if (people_alias_mark(model->spec->aliases[i].name) == mark) {
+            return model->spec->aliases[i].name;
+        }
+    }
+    return (struct bytes){0};
+}
+
+/* It is another model's if it has moved since, or if a fallback answered. */
+static struct bytes alias_of(const struct fsm *fsm, const char *model, uint64_t mark)
+{
+    struct bytes alias = alias_in(fsm_model(fsm, model), mark);
+    for (size_t i = 0; alias.length == 0 && i < fsm->models.count; i++) {
+        alias = alias_in(FSM_AT(fsm->models, fsm_model, i), mark);
+    }
+    return alias.length > 0 ? alias : BYTES_LITERAL("(removed)");
+}
+
 /* A router whose clock is ahead of the cluster's must not create rows that stay open for years. */
 static void count(struct fsm *fsm, const struct proto_usage_row *from)
 {
@@ -133,7 +158,15 @@ static void count(struct fsm *fsm, const struct proto_usage_row *from)
         sought.hour = fsm->hour;
     }
     const uint64_t amount = amount_of(fsm, from, sought.node);
+    const bool has_names = fsm->level >= PROTO_FIELD_LEVEL(usage_row, label) && from->node.length == 0;
+    if (has_names && from->alias_mark != 0) {
+        FSM_SET(sought.alias, alias_of(fsm, sought.model, from->alias_mark));
+    }
     struct fsm_usage *row = row_for(fsm, &sought);
+    const char *label = has_names ? fsm_label_of(fsm, row->key) : NULL;
+    if (label != NULL) {
+        FSM_SET(row->label, bytes_of_text(label));
+    }
     add(&row->requests, from->requests);
     add(&row->input_tokens, from->input_tokens);
     add(&row->cached_tokens, from->cached_tokens);
@@ -149,6 +182,8 @@ struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage)
                                     .tenant = bytes_of_text(usage->tenant),
                                     .key = bytes_of_text(usage->key),
                                     .model = bytes_of_text(usage->model),
+                                    .alias = bytes_of_text(usage->alias),
+                                    .label = bytes_of_text(usage->label),
                                     .requests = usage->requests,
                                     .input_tokens = usage->input_tokens,
                                     .cached_tokens = usage->cached_tokens,
@@ -165,6 +200,8 @@ struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage)
 bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from)
 {
     struct fsm_usage usage = usage_of(&from->row);
+    FSM_SET(usage.alias, from->row.alias);
+    FSM_SET(usage.label, from->row.label);
     const size_t position = lower_bound(fsm, &usage);
     if (from->serial == 0 || from->serial > fsm->usage_serial || fsm->usage_count >= 2 * FSM_USAGE_MAX ||
         (position < fsm->usage_count && compare(fsm->usage[position], &usage) == 0)) {

@@ -212,6 +212,7 @@ void fsm_version_amend(struct fsm *fsm, const struct fsm_model *model, const str
             setting_copy(setting, &amended, after);
         }
     }
+    amended.cached_follows = after->cached_follows && amended.price_cached == amended.price_input;
     amended.replicas = MAX_OF(amended.replicas, amended.prefill_replicas + amended.decode_replicas);
     if (settings_scale(&amended)) {
         amended.replicas_max = MAX_OF(amended.replicas_max, settings_replicas_floor(&amended));

@@ -6,6 +6,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 #include "proto/settings.h"
@@ -153,6 +154,11 @@ struct proto_view_key fsm_view_key(const struct fsm_key *from)
         .limit_streams = from->limits[LIMIT_STREAMS],
         .tier = from->tier,
         .scope = from->scope,
+        .origin = from->origin,
+        .issuer = from->issuer,
+        .claims = from->claims,
+        .person = from->person,
+        .group = from->group,
     };
 }
 
@@ -189,6 +195,7 @@ void fsm_fill_view(const struct fsm *fsm, bool with_keys, struct arena *arena, s
     fill_models(fsm, arena, view);
     fill_replicas(fsm, arena, view);
     fill_tenants(fsm, arena, view);
+    fsm_people_tell(fsm, arena, view);
     if (with_keys) {
         fill_keys(fsm, arena, view);
     }
@@ -232,11 +239,20 @@ static void hide_confined(struct proto_view *view)
     }
 }
 
-/* Likewise for an adapter's `tenant`: to such a router, the adapter has no base that could run it. */
-static void hide_private(struct proto_view *view)
+/* Likewise for an adapter's `tenant`: to such a router, the adapter has no base that could run it. To a
+ * router that does not know `tenants`, such a model belongs to a tenant that cannot exist. An adapter that names no tenant has its base's. */
+static void hide_private(const struct fsm *fsm, struct proto_view *view)
 {
     for (size_t i = 0; i < view->models_count; i++) {
         struct proto_view_model *model = &view->models[i];
+        const struct fsm_model *base = model->base.length > 0 ? fsm_model(fsm, (const char *)model->base.data) : NULL;
+        if (base != NULL && model->tenant.length + model->tenants_count == 0) {
+            model->tenants = base->spec->tenants;
+            model->tenants_count = base->spec->tenants_count;
+        }
+        if (model->tenants_count > 0) {
+            model->tenant = BYTES_LITERAL("some, not all");
+        }
         if (model->tenant.length > 0 && settings_are_of_adapter(model)) {
             model->private_base = model->base;
             model->base = model->name;
@@ -261,7 +277,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     fsm_fill_rollouts(fsm, &arena, &view);
     leave_out(&view);
     hide_confined(&view);
-    hide_private(&view);
+    hide_private(fsm, &view);
     fill_sources(view.models, view.models_count);
     fill_sources(view.formers, view.formers_count);
     for (size_t page = 0; page < KEY_PAGES; page++) {
@@ -407,6 +423,11 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
                                 .more_revoked_count = fsm->revoked.hashes.count - revoked_count,
                                 .alerts = alerts,
                                 .alerts_count = fsm->alerts.count,
+                                .issuers = view.issuers,
+                                .issuers_count = view.issuers_count,
+                                .blocked = view.blocked,
+                                .blocked_count = view.blocked_count,
+                                .view_index = fsm->view_index,
                                 .history_from = fsm->history_from,
                                 .history = fsm_history_told(fsm, &arena),
                                 .history_count = ask->history ? fsm->history_count : 0};

@@ -235,8 +235,9 @@ static struct curl_slist *head_lines(const struct hub_ask *ask, bool with_token)
     struct curl_slist *lines = lib.curl_slist_append(NULL, "Accept-Encoding: identity"); /* sizes are the files' own */
     buf_init(&line, 16 << 10);
     if (ask->posted.length > 0) {
-        lines = lib.curl_slist_append(lines, ask->is_protobuf ? "Content-Type: application/x-protobuf"
-                                                              : "Content-Type: application/json");
+        buf_printf(&line, "Content-Type: %s", ask->posted_type != NULL ? ask->posted_type : "application/json");
+        lines = lib.curl_slist_append(lines, buf_text(&line));
+        buf_clear(&line);
         lines = lib.curl_slist_append(lines, "Expect:"); /* else a server that knows no 100 costs a second */
     }
     for (size_t i = 0; with_token && ask->headers != NULL && ask->headers[i] != NULL; i++)

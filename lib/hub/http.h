@@ -36,14 +36,14 @@ struct hub_ask {
     const char *const *headers; /* "Name: value", to that host only; ends with NULL; NULL: none */
     bool head;                  /* HEAD */
     bool is_plain; /* one request over HTTP/1.1: no redirect, no second try, and the body is taken whatever the code */
-    struct bytes posted;  /* JSON, which goes there by POST; empty: GET */
-    bool is_protobuf;     /* instead of JSON */
-    unsigned whole_s;     /* the exchange may take so long altogether; 0: as long as something comes */
-    bool stay;            /* a redirect to another host ends it, with what is known by then */
-    uint64_t from;        /* the first byte that is wanted */
-    uint64_t until;       /* the first that is not; 0: all are. A server may send them nevertheless */
-    const char *only_if;  /* with from: the ETag of the bytes before it, NULL: unknown */
-    const char *if_match; /* an ETag; with another one, the server answers 412. NULL: any */
+    struct bytes posted;     /* JSON, which goes there by POST; empty: GET */
+    const char *posted_type; /* its media type, if it is not JSON */
+    unsigned whole_s;        /* the exchange may take so long altogether; 0: as long as something comes */
+    bool stay;               /* a redirect to another host ends it, with what is known by then */
+    uint64_t from;           /* the first byte that is wanted */
+    uint64_t until;          /* the first that is not; 0: all are. A server may send them nevertheless */
+    const char *only_if;     /* with from: the ETag of the bytes before it, NULL: unknown */
+    const char *if_match;    /* an ETag; with another one, the server answers 412. NULL: any */
     void *context;
     /* A 2xx answer's body; `begun` comes before it, also when it is empty. False ends the exchange. */
     bool (*begun)(void *context, const struct hub_head *head);

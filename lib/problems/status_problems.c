@@ -40,6 +40,7 @@ enum kind {
     USAGE,
     TABLE,
     JOIN_TOKEN,
+    ISSUER,
     CLUSTER
 };
 
@@ -60,6 +61,7 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [USAGE] = {"undelivered_usage", "Router", true},
                                             [TABLE] = {"table", NULL, false},
                                             [JOIN_TOKEN] = {"join_token", NULL, false},
+                                            [ISSUER] = {"issuer", NULL, false},
                                             [CLUSTER] = {"cluster", NULL, false}};
 
 struct search {
@@ -410,6 +412,12 @@ static void check_ageing(struct search *search, const struct proto_status *statu
         add(search, ABOUT(TABLE, one->name, TEXT(one->next), .is_critical = one->used >= one->capacity),
             "The cluster has %s of at most %s %s. %s", COUNT(one->used), COUNT(one->capacity), TEXT(one->what),
             TEXT(one->remedy));
+    }
+    for (size_t i = 0; i < status->issuer_faults_count; i++) {
+        const struct proto_issuer_fault *one = &status->issuer_faults[i];
+        add(search, ABOUT(ISSUER, one->name, "export", .is_critical = !one->has_keys),
+            "The leader can't fetch the signing keys of issuer %s, so %s: %s", TEXT(one->name),
+            one->has_keys ? "the last ones stay in use" : "its tokens get 503", TEXT(one->reason));
     }
     for (size_t i = 0; i < status->ending_tokens_count; i++) {
         const struct proto_token *one = &status->ending_tokens[i];

@@ -47,6 +47,7 @@ struct proto_usage_row book_row_message(const struct book_row *row)
                                     .tenant = bytes_of_text(row->whose.tenant),
                                     .key = bytes_of_text(row->whose.key),
                                     .model = bytes_of_text(row->whose.model),
+                                    .alias_mark = row->whose.alias_mark,
                                     .requests = row->requests,
                                     .input_tokens = row->input_tokens,
                                     .cached_tokens = row->cached_tokens,

@@ -30,7 +30,8 @@ enum {
 /* Of which hour, tenant, key and model; the rest of each text is zero, so that equal ones are equal bytes. */
 struct __attribute__((packed)) book_whose {
     uint64_t hour; /* since 1970 */
-    char tenant[72];
+    char tenant[68];
+    uint32_t alias_mark; /* as in usage_row; in what files of 0.5.0 have as zeros after the tenant */
     char key[16];
     char model[97];
 };

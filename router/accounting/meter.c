@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/log.h"
+#include "proto/people.h"
 #include "proto/settings.h"
 
 enum { SEAL_US = 1000000, HURRY_US = 200000 };
@@ -70,6 +71,11 @@ void meter_admit(struct meter_account *account, const struct view_caller *caller
     meter_key_id(caller->key, account->whose.key);
 }
 
+void meter_name_alias(struct meter_account *account, const char *alias)
+{
+    account->whose.alias_mark = alias[0] != '\0' ? people_alias_mark(bytes_of_text(alias)) : 0;
+}
+
 void meter_defer(struct meter_account *account, const struct proto_view_model *model, struct book_row *aside)
 {
     account->price_input = settings_batch_price(model, model->price_input);
@@ -106,6 +112,7 @@ static struct book_row *coarse_row(struct meter *meter, struct book_whose whose)
         LOG_W("router", "usage_coarse", "batch=%" PRIu64 " taken=%" PRIu64, batch->number, meter->book->head.taken);
     }
     memset(whose.key, 0, sizeof(whose.key));
+    whose.alias_mark = 0;
     struct book_row *row = find_or_add(meter, &whose, BOOK_ROWS / 8 * 7);
     if (row == NULL) {
         memset(whose.model, 0, sizeof(whose.model));
@@ -196,7 +203,7 @@ void meter_pins(struct meter *meter, struct meter_account *account, uint64_t hou
 
 void meter_add(struct meter *meter, const struct proto_usage_row *row)
 {
-    struct meter_account account = {.is_known = true};
+    struct meter_account account = {.is_known = true, .whose.alias_mark = (uint32_t)row->alias_mark};
     const struct book_row more = {.requests = row->requests,
                                   .input_tokens = row->input_tokens,
                                   .cached_tokens = row->cached_tokens,

@@ -42,6 +42,7 @@ void meter_open(struct meter *meter, struct book *book);
 void meter_close(struct meter *meter);
 
 void meter_admit(struct meter_account *account, const struct view_caller *caller, const struct proto_view_model *model);
+void meter_name_alias(struct meter_account *account, const char *alias); /* after that; "": none was asked for */
 /* After that, for a batch's line: it has the model's discount, and is counted in `aside`, which is zero. */
 void meter_defer(struct meter_account *account, const struct proto_view_model *model, struct book_row *aside);
 void meter_add(struct meter *meter, const struct proto_usage_row *row);

@@ -156,6 +156,7 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
                 units[fault->kind]);
     error->retry_after_s =
         fault->until_us > 0 ? (unsigned)((fault->until_us + 999999) / 1000000) : (unsigned)ROUTER_RETRY_AFTER_S;
+    error->retry_after_s = MIN_OF(error->retry_after_s, 60U); /* clients give up on a longer wait */
     return false;
 }
 

@@ -139,6 +139,7 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
     }
     request_set_model(request, entry);
     request->answer.model = asked->model.length > 0 ? model : bytes_of_text(request->model);
+    aliases_note_name(router, request, entry, model);
     return GATE_PASS;
 }
 
@@ -170,6 +171,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
                                                .is_foreign = settings_are_foreign(version)};
     signals_begin(router, request, caller.key);
     meter_admit(&request->account, &caller, entry);
+    meter_name_alias(&request->account, request->access.alias);
     money_admit(router, request, &caller);
     if (request->batch_charge != NULL) {
         meter_defer(&request->account, entry, request->batch_charge);

@@ -19,7 +19,7 @@ void anthropic_write_model(struct buf *out, const struct dialect_model *model)
     buf_append_text(out, ",\"created_at\":\"");
     utc_write(out, model->created_s);
     buf_append_text(out, "\",\"lifecycle\":\"active\"");
-    openai_write_modalities(out, model->takes_images);
+    openai_write_offer(out, model);
     if (model->context_tokens > 0) {
         buf_printf(out, ",\"max_input_tokens\":%" PRIu64 ",\"max_tokens\":%" PRIu64, model->context_tokens,
                    model->context_tokens);

@@ -72,6 +72,9 @@ void requests_receive(struct router *router, const struct router_event *event, c
     request->residency = view_residency(call->caller.tenant);
     memcpy(request->key_hash, call->caller.key->hash.data, sizeof(request->key_hash));
     request->access.logs_user = call->caller.tenant->logs_users;
+    if (call->caller.person != NULL && request->access.logs_user) {
+        (void)bytes_to_text(request->access.user, sizeof(request->access.user), bytes_of_text(call->caller.person));
+    }
     request->head = head;
     request->head.reads_stored = router->config.stores_responses && call->caller.tenant->store_responses_s > 0;
     request->head.may_store = request->head.reads_stored && !request->shared.wants_no_copy;

@@ -16,6 +16,7 @@
 #include "router/core/router_replies.h"
 #include "router/request/record.h"
 #include "router/request/resume_state.h"
+#include "router/selection/router_aliases.h"
 #include "router/selection/router_signals.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_queue.h"
@@ -116,11 +117,13 @@ static bool settle(struct router *router, struct request *request, const struct 
 {
     const struct proto_view_model *entry = view_model(&router->view, record->model);
     if (entry == NULL || (entry->base.length > 0) != (request->adapter.path != NULL) ||
-        !view_key_may_use(caller->key, entry)) {
+        !(view_key_may_use(caller->key, entry) || view_answers_to(caller->key, entry, request->answer.model))) {
         return false;
     }
     request_set_model(request, entry);
     meter_admit(&request->account, caller, entry);
+    aliases_note_name(router, request, entry, request->answer.model);
+    meter_name_alias(&request->account, request->access.alias);
     money_admit(router, request, caller);
     limits_admit(router, request, caller);
     request_set_keys(request, view_host(&router->view, entry));

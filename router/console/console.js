@@ -16,9 +16,10 @@ const PAGES = {
   costs: { show: costsPage, aside: () => choice("hours", ...Object.entries(RANGES)) },
   batches: { show: batchesPage },
   changes: { show: changesPage, asks: () => ({}) },
+  catalog: { show: catalogPage, ownTitle: "Models" },
   playground: { show: playgroundPage },
 };
-const pageNames = () => (seesFleet() ? Object.keys(PAGES) : ["costs", "tenants", "requests", "batches", "playground"]);
+const pageNames = () => (seesFleet() ? Object.keys(PAGES).filter((name) => name !== "catalog") : ["costs", "catalog", "tenants", "requests", "batches", "playground"]);
 const titleOf = (name) => (!seesFleet() && PAGES[name].ownTitle) || capital(name);
 
 function signInPage() {
@@ -40,7 +41,7 @@ function frame() {
   return h(".frame",
     h("button.button.skip", { "data-click": "skip" }, "Skip to content"),
     h("aside", brand(),
-      h("nav", pageNames().map((one) => h("a", { href: link(one), "aria-current": one === name && "page" }, icon(one), titleOf(one),
+      h("nav", pageNames().map((one) => h("a", { href: link(one), "aria-current": one === name && "page" }, icon(one === "catalog" ? "models" : one), titleOf(one),
         one === "overview" && problems.length > 0 && h(`span.count.${problems[0].tone}`, { title: "Problems" }, problems.length)))),
       h(".account", h("", h("b", me.tenant), h("small", { title: `Key ${me.id}` }, seesFleet() ? "view key" : "own usage")), tool("theme", "Switch between light and dark"), tool("out", "Sign out"))),
     h("main", { id: place(), tabindex: -1 },

@@ -74,6 +74,7 @@ struct router_metrics {
 struct router {
     struct router_config config;
     struct view view;
+    struct tokens *tokens;
     uint64_t fresh_us; /* a majority of the coordinators knew nothing newer then; 0: not in this process' life */
     bool ending;       /* it was told to end: nothing new shall come */
     bool prepares;     /* another process still is this router */

@@ -52,7 +52,7 @@ static const char *reason_of(const struct openai_error *error, char out[REASON_B
     return is_safe ? bytes_to_text(out, REASON_BYTES, bytes_of_text(error->message)) : out;
 }
 
-/* The client is told only that its key is incorrect. */
+/* The client is not told the label, or that its key was revoked. */
 static const char *why_invalid(const struct proto_view_key *key, uint64_t wall_s, char out[REASON_BYTES])
 {
     char when[64], label[65];
@@ -81,6 +81,7 @@ static struct proto_request_record record_of(const struct router *router, const 
                                          .tenant = text_of(access->tenant),
                                          .key = text_of(access->key),
                                          .user = text_of(access->user),
+                                         .alias = text_of(access->alias),
                                          .path = text_of(is_path ? access->path : NULL),
                                          .status = http_status,
                                          .total_us = router->now_us - MIN_OF(access->came_us, router->now_us)};
@@ -168,7 +169,13 @@ void recent_call(struct router *router, const struct router_event *event, const 
     struct proto_request_record record = record_of(router, &access, http_status);
     if (call->needs_key && call->caller.key == NULL) {
         record.gate = BYTES_LITERAL("key");
-        record.reason = text_of(has_secret && http_status == 401 ? why_invalid(key, event->wall_s, reason) : NULL);
+        const struct openai_error *error = error_of(router, event->target);
+        if (error != NULL && (http_status == 403 ||
+                              bytes_is(text_of(error->code), "invalid_token"))) { /* these quote nothing of the token */
+            record.reason = text_of(bytes_to_text(reason, sizeof(reason), bytes_of_text(error->message)));
+        } else if (has_secret && http_status == 401) {
+            record.reason = text_of(why_invalid(key, event->wall_s, reason));
+        }
     }
     keep(router, record, error_of(router, event->target));
 }

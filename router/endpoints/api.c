@@ -5,8 +5,12 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "router/calls/router_requests.h"
 #include "router/calls/router_resume.h"
+#include "router/console/console_files.h"
+#include "router/console/openapi.h"
+#include "router/core/router_replies.h"
 #include "router/dialects/dialects.h"
 #include "router/endpoints/router_asks.h"
 #include "router/endpoints/router_console.h"
@@ -15,6 +19,13 @@
 #include "router/endpoints/router_models.h"
 #include "router/selection/router_signals.h"
 
+static api_handler describe;
+
+/* clang-format off */
+#define OPERATIONS(...) .operations = (const struct openapi_operation[]){__VA_ARGS__, {0}}
+#define GET(path, id, summary, parameters, gives) {"GET", path, id, summary, parameters, NULL, gives}
+/* clang-format on */
+
 static const struct endpoint {
     const char *path; /* ending in '/': a prefix with a name behind it */
     const char *method;
@@ -22,32 +33,94 @@ static const struct endpoint {
     bool needs_key, needs_view;
     bool is_console; /* then the name behind a prefix may be empty */
     api_handler *answer;
-    api_handler *takes_head; /* of a POST, whose body is a form */
+    api_handler *takes_head;                    /* of a POST, whose body is a form */
+    const struct openapi_operation *operations; /* NULL: it is the console's, and not a stable API */
 } endpoints[] = {
-    {.path = "/v1/models", .method = "GET", .answer = models_list, .needs_key = true},
-    {.path = "/v1/models/", .method = "GET", .answer = models_tell, .needs_key = true},
-    {.path = "/v1/streams/", .method = "GET", .answer = resume_receive, .needs_key = true},
-    {.path = "/v1/usage", .method = "GET", .answer = asks_usage, .needs_key = true},
-    {.path = "/v1/feedback", .method = "POST", .answer = signals_feedback, .needs_key = true},
+    {.path = "/v1/models",
+     OPERATIONS(GET("/v1/models", "list_models", "List the models that the key may use", NULL, "Models")),
+     .method = "GET",
+     .answer = models_list,
+     .needs_key = true},
+    {.path = "/v1/models/",
+     OPERATIONS(GET("/v1/models/{model}", "get_model", "Show a model", NULL, "Model")),
+     .method = "GET",
+     .answer = models_tell,
+     .needs_key = true},
+    {.path = "/v1/streams/",
+     OPERATIONS(GET("/v1/streams/{id}", "resume_stream", "Resume a stream", "last_event", "text/event-stream")),
+     .method = "GET",
+     .answer = resume_receive,
+     .needs_key = true},
+    {.path = "/v1/usage",
+     OPERATIONS(GET("/v1/usage", "get_usage", "Show the key's usage by hour", "start_time|end_time|next", "Usage")),
+     .method = "GET",
+     .answer = asks_usage,
+     .needs_key = true},
+    {.path = "/v1/feedback",
+     OPERATIONS({"POST", "/v1/feedback", "rate", "Rate a response", NULL, "Feedback", "Feedback"}),
+     .method = "POST",
+     .answer = signals_feedback,
+     .needs_key = true},
     {.path = API_UPLOAD_PATH,
+     OPERATIONS(GET("/v1/files", "list_files", "List files", "after|limit", "Standard"),
+                {"POST", "/v1/files", "upload_file", "Upload a file", NULL, "multipart/form-data", "Standard"}),
      .method = "GET",
      .allow = "GET, HEAD, POST",
      .answer = files_files,
      .takes_head = files_upload_head,
      .needs_key = true},
-    {.path = "/v1/files/", .method = "GET", .allow = "GET, HEAD, DELETE", .answer = files_file, .needs_key = true},
-    {.path = "/v1/batches", .method = "GET", .allow = "GET, HEAD, POST", .answer = files_batches, .needs_key = true},
-    {.path = "/v1/batches/", .method = "GET", .allow = "GET, HEAD, POST", .answer = files_batch, .needs_key = true},
+    {.path = "/v1/files/",
+     OPERATIONS(GET("/v1/files/{id}", "get_file", "Show a file", NULL, "Standard"),
+                {"DELETE", "/v1/files/{id}", "delete_file", "Delete a file", NULL, NULL, "Standard"},
+                GET("/v1/files/{id}/content", "download_file", "Download a file", NULL, "*/*")),
+     .method = "GET",
+     .allow = "GET, HEAD, DELETE",
+     .answer = files_file,
+     .needs_key = true},
+    {.path = "/v1/batches",
+     OPERATIONS(GET("/v1/batches", "list_batches", "List batches", "after|limit", "Standard"),
+                {"POST", "/v1/batches", "create_batch", "Start a batch", NULL, "Standard", "Standard"}),
+     .method = "GET",
+     .allow = "GET, HEAD, POST",
+     .answer = files_batches,
+     .needs_key = true},
+    {.path = "/v1/batches/",
+     OPERATIONS(GET("/v1/batches/{id}", "get_batch", "Show a batch", NULL, "Standard"),
+                {"POST", "/v1/batches/{id}/cancel", "cancel_batch", "Cancel a batch", NULL, NULL, "Standard"}),
+     .method = "GET",
+     .allow = "GET, HEAD, POST",
+     .answer = files_batch,
+     .needs_key = true},
     {.path = "/v1/responses/",
+     OPERATIONS(GET("/v1/responses/{id}", "get_response", "Show a stored response", NULL, "Standard"),
+                {"DELETE", "/v1/responses/{id}", "delete_response", "Delete a stored response", NULL, NULL, "Standard"},
+                GET("/v1/responses/{id}/input_items", "list_input_items", "List its input", "after|limit", "Standard")),
      .method = "GET",
      .allow = "GET, HEAD, DELETE",
      .answer = files_response,
      .needs_key = true},
-    {.path = "/tokenizer_info", .method = "GET", .answer = models_tokenizer, .needs_key = true},
-    {.path = "/health", .method = "GET", .answer = facts_health},
-    {.path = "/ready", .method = "GET", .answer = facts_ready},
-    {.path = "/version", .method = "GET", .answer = facts_version},
-    {.path = "/metrics", .method = "GET", .answer = facts_metrics},
+    {.path = "/tokenizer_info",
+     OPERATIONS(GET("/tokenizer_info", "get_tokenizer", "Show a model's tokenizer", "of_model", "Standard")),
+     .method = "GET",
+     .answer = models_tokenizer,
+     .needs_key = true},
+    {.path = "/health",
+     OPERATIONS(GET("/health", "health", "Liveness", NULL, "Health")),
+     .method = "GET",
+     .answer = facts_health},
+    {.path = "/ready",
+     OPERATIONS(GET("/ready", "ready", "Readiness", "of_model", "Health")),
+     .method = "GET",
+     .answer = facts_ready},
+    {.path = "/version",
+     OPERATIONS(GET("/version", "version", "Show the version", NULL, "Version")),
+     .method = "GET",
+     .answer = facts_version},
+    {.path = "/metrics",
+     OPERATIONS(GET("/metrics", "metrics", "Prometheus metrics", NULL, "text/plain")),
+     .method = "GET",
+     .answer = facts_metrics},
+    {.path = "/openapi.json", .method = "GET", .answer = describe},
     {.path = "/ui", .method = "GET", .answer = console_page, .is_console = true},
     {.path = "/ui/key", .method = "GET", .answer = console_key, .is_console = true, .needs_key = true},
     {.path = "/ui/fleet",
@@ -73,6 +146,8 @@ static const struct endpoint {
     {.path = "/ui/budgets", .method = "GET", .answer = asks_budgets, .is_console = true, .needs_key = true},
     {.path = "/ui/batches", .method = "GET", .answer = files_survey, .is_console = true, .needs_key = true},
     {.path = "/ui/models", .method = "GET", .answer = console_models, .is_console = true, .needs_key = true},
+    {.path = "/ui/usage", .method = "GET", .answer = asks_usage, .is_console = true, .needs_key = true},
+    {.path = "/ui/catalog", .method = "GET", .answer = models_list, .is_console = true, .needs_key = true},
     {.path = "/ui/", .method = "GET", .answer = console_file, .is_console = true},
 };
 
@@ -85,6 +160,37 @@ static const struct endpoint tasks[] = {
     [DIALECT_LIVE] = {.method = "GET", .answer = facts_for_dialect},
     [DIALECT_READY] = {.method = "GET", .answer = facts_for_dialect},
 };
+
+static void describe(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    (void)call;
+    static const char who[] = "an API key, or a token of one of the cluster's issuers";
+    struct buf body;
+    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    struct openapi api = openapi_begin(&body, "shoal router", router->config.version);
+    for (size_t i = 0; i < COUNT_OF(endpoints); i++) {
+        for (const struct openapi_operation *one = endpoints[i].operations; one != NULL && one->path != NULL; one++) {
+            openapi_add(&api, one, endpoints[i].needs_key ? who : NULL);
+        }
+    }
+    for (const struct dialect *const *dialect = dialects; *dialect != NULL; dialect++) {
+        for (size_t i = 0; i < (*dialect)->endpoints_count; i++) {
+            char path[96];
+            const struct dialect_endpoint *one = &(*dialect)->endpoints[i];
+            const char *star = strchr(one->path, '*');
+            const bool calls = one->task == DIALECT_CALL;
+            (void)format_into(path, sizeof(path), "%.*s%s%s", (int)strcspn(one->path, "*"), one->path,
+                              star != NULL ? "{model}" : "", star != NULL ? star + 1 : "");
+            openapi_add(&api,
+                        &(struct openapi_operation){tasks[one->task].method, path, NULL,
+                                                    calls ? "Call a model" : "Metadata or readiness", NULL,
+                                                    calls ? "Standard" : NULL, "Standard"},
+                        tasks[one->task].needs_key ? who : NULL);
+        }
+    }
+    openapi_end(&api, console_file_json(), NULL);
+    replies_ok(router, event, "application/json", &body);
+}
 
 static const struct endpoint *find_endpoint(const struct api_http *http, struct bytes path)
 {

@@ -40,7 +40,7 @@ struct ask {
     uint64_t number; /* of the HTTP request, and on the wire; a relay's is number × PEERS_MAX + its peer */
     const struct dialect *dialect;
     struct access access;
-    bool is_console;
+    bool is_console, is_quiet;    /* it has the console's form; it is not traffic of the API */
     char key[METER_KEY_ID_BYTES]; /* "": it may see the whole fleet */
     uint8_t hash[CRYPTO_HASH_BYTES];
     struct proto_message question; /* whose texts are these: */
@@ -186,7 +186,8 @@ static bool read_ask(const struct router_event *event, const struct api_call *ca
     } else if (ask->question.opcode == PROTO_BUDGETS_ASK) {
         (void)format_into(ask->name, sizeof(ask->name), only == 1 ? "key/%s" : "tenant/%s",
                           only == 1 ? ask->key : ask->tenant);
-        any->budgets_ask = (struct proto_budgets_ask){.request = ask->number, .owner = bytes_of_text(ask->name)};
+        any->budgets_ask = (struct proto_budgets_ask){
+            .request = ask->number, .owner = bytes_of_text(ask->name), .with_keys = ask->key[0] == '\0'};
     } else if (ask->question.opcode == PROTO_REQUESTS_ASK) {
         any->requests_ask = (struct proto_requests_ask){.id = bytes_of_text(ask->name),
                                                         .tenant = bytes_of_text(ask->tenant),
@@ -225,7 +226,8 @@ static struct ask *begin(struct router *router, const struct router_event *event
     struct ask *ask = mem_new(struct ask);
     ask->number = event->target;
     ask->dialect = call->dialect;
-    ask->is_console = call->is_probe;
+    ask->is_quiet = call->is_probe;
+    ask->is_console = call->is_probe && (opcode != PROTO_USAGE_ASK || call->needs_view);
     ask->question.opcode = opcode;
     ask->since_us = router->now_us;
     buf_init(&ask->body, PROTO_STATE_BYTES_MAX);
@@ -269,6 +271,9 @@ static void write_row(struct json_writer *json, const struct proto_usage_row *ro
     json_add_count(json, "start_time", row->hour * HOUR_S);
     json_add_count(json, "end_time", (row->hour + 1) * HOUR_S);
     json_add_bytes(json, "model", row->model);
+    if (row->alias.length > 0) {
+        json_add_bytes(json, "alias", row->alias);
+    }
     json_add_count(json, "requests", row->requests);
     json_add_count(json, "input_tokens", row->input_tokens);
     json_add_count(json, "cached_tokens", row->cached_tokens);
@@ -299,7 +304,7 @@ static void write_rows(struct ask *ask, const struct proto_usage *usage)
 static void end(struct router *router, struct ask *ask, unsigned http_status)
 {
     router_count(router, http_status);
-    if (!ask->is_console) {
+    if (!ask->is_quiet) {
         counts_call(router, "", http_status);
         recent_late_call(router, ask->number, &ask->access, http_status);
         access_tell_answer(&ask->access, http_status);

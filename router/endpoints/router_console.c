@@ -11,14 +11,9 @@
 #include "router/console/console_tenants.h"
 #include "router/core/router_replies.h"
 #include "router/endpoints/router_asks.h"
+#include "router/endpoints/router_models.h"
 
 enum { ARENA_BYTES = 64 << 20, BODY_BYTES_MAX = 64 << 20, FIRST_ASK_US = 500000 };
-
-/* Scripts, styles and connections only from this router, and no way from a string to markup. */
-#define POLICY                                                                                                         \
-    "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "         \
-    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                                \
-    "require-trusted-types-for 'script'; trusted-types 'none'\r\n"
 
 /* The leader is asked in this order, so STATUS comes last and its age is that of all. */
 enum answer { NODES, LATENCY, CHANGES, BUDGETS, PLACEMENTS, STATUS, ANSWERS };
@@ -155,7 +150,7 @@ static void add_headers(struct router *router, const struct router_event *event,
 static void reply(struct router *router, const struct router_event *event, const char *type, struct buf *body)
 {
     add_headers(router, event,
-                POLICY
+                CONSOLE_POLICY
                 "X-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\nCache-Control: no-store\r\n");
     replies_ok(router, event, type, body);
 }
@@ -304,18 +299,7 @@ void console_tenants(struct router *router, const struct router_event *event, co
     reply(router, event, "application/json", &body);
 }
 
-static const char *task_of(const struct router *router, const struct proto_view_model *model)
-{
-    char name[97];
-    const struct router_model *found = router_model(router, bytes_to_text(name, sizeof(name), model->name));
-    if (found == NULL || found->texts.state != WORDS_READY) {
-        return model->base.length > 0 ? "chat" : "unknown";
-    }
-    const unsigned pooling = found->texts.words->desc->pooling;
-    return pooling == MODEL_POOLING_NONE ? "chat" : pooling == MODEL_POOLING_SCORE ? "rerank" : "embeddings";
-}
-
-/* What each name that the key may ask for is good for, which /v1/models does not say. */
+/* What each name that the key may ask for is good for. */
 void console_models(struct router *router, const struct router_event *event, const struct api_call *call)
 {
     struct buf body;
@@ -328,7 +312,8 @@ void console_models(struct router *router, const struct router_event *event, con
             const struct bytes name = j == 0 ? model->name : model->aliases[j - 1].name;
             if (view_model_for(&router->view, call->caller.key, name) == model) {
                 json_add_key(&json, name);
-                json_add_text(&json, NULL, task_of(router, model));
+                const char *task = model->base.length > 0 ? "chat" : models_task(router, model);
+                json_add_text(&json, NULL, task != NULL ? task : "unknown");
             }
         }
     }

@@ -10,6 +10,7 @@
 #include "router/core/router_replies.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_tokens.h"
+#include "router/selection/router_aliases.h"
 #include "router/selection/router_versions.h"
 
 /* The longest prompt and answer together that a replica takes; 0: none has said it yet. */
@@ -31,14 +32,47 @@ struct offers {
     size_t count;
 };
 
+static const struct text_model *loaded_words(const struct router *router, const struct proto_view_model *model)
+{
+    char name[97];
+    const struct router_model *found =
+        router_model(router, bytes_to_text(name, sizeof(name), model->base.length > 0 ? model->base : model->name));
+    return found != NULL && found->texts.state == WORDS_READY ? found->texts.words : NULL;
+}
+
+const char *models_task(const struct router *router, const struct proto_view_model *model)
+{
+    const struct text_model *words = loaded_words(router, model);
+    if (words == NULL) {
+        return NULL;
+    }
+    const unsigned pooling = words->desc->pooling;
+    return pooling == MODEL_POOLING_NONE ? "chat" : pooling == MODEL_POOLING_SCORE ? "rerank" : "embeddings";
+}
+
+/* A format's setting overrides what the chat template shows. */
+static bool has_format(struct bytes setting, bool is_in_template)
+{
+    return setting.length > 0 && !bytes_is(setting, "auto") ? !bytes_is(setting, "none") : is_in_template;
+}
+
 static struct dialect_model offer_of(const struct router *router, struct bytes name,
                                      const struct proto_view_model *model)
 {
-    return (struct dialect_model){.name = name,
-                                  .root = model->name,
-                                  .created_s = model->created_s,
-                                  .context_tokens = context_of(router, model),
-                                  .takes_images = images_why_not(router, versions_serving(router, model)) == NULL};
+    const struct proto_view_model *host = view_host(&router->view, model);
+    const struct text_model *words = loaded_words(router, model);
+    const bool chats = host != NULL && words != NULL && words->desc->pooling == MODEL_POOLING_NONE;
+    return (struct dialect_model){
+        .name = name,
+        .task = models_task(router, model),
+        .calls_tools = chats && has_format(host->tool_format, words->toolcall != TOOLCALL_NONE),
+        .reasons = chats && has_format(host->reasoning_format, words->reasoning != REASONING_NONE),
+        .priced = settings_have_price(model) || model->price_pinned != 0 ? model : NULL,
+        .retires_s = aliases_retires_s(model),
+        .root = model->name,
+        .created_s = model->created_s,
+        .context_tokens = context_of(router, model),
+        .takes_images = images_why_not(router, versions_serving(router, model)) == NULL};
 }
 
 static struct offers offers_for(const struct router *router, const struct proto_view_key *key)
@@ -66,7 +100,7 @@ void models_list(struct router *router, const struct router_event *event, const 
     const struct offers offers = offers_for(router, call->caller.key);
     struct openai_error error;
     struct buf body;
-    buf_init(&body, PROTO_FRAME_BYTES_MAX);
+    buf_init(&body, PROTO_STATE_BYTES_MAX);
     if (call->dialect->models(&body, offers.list, offers.count, call->query, &error)) {
         replies_ok(router, event, "application/json", &body);
     } else {

@@ -9,4 +9,7 @@ api_handler models_list, models_tell, models_tokenizer;
 const struct proto_view_model *models_named(const struct router *router, const struct api_call *call, char name[97],
                                             struct openai_error *error);
 
+/* "chat", "embeddings" or "rerank"; NULL: its files are not read yet. */
+const char *models_task(const struct router *router, const struct proto_view_model *model);
+
 #endif

@@ -7,6 +7,7 @@
 #include "base/crypto.h"
 #include "base/format.h"
 #include "proto/allowance.h"
+#include "proto/settings.h"
 
 /* Half a hash tells keys apart, and fits into the map's own slots; the whole is compared when it is found. */
 enum { VIEW_ARENA_BYTES_MAX = 256 << 20, VIEW_ENTRIES_MAX = 131072, HASH_PART_BYTES = 16 };
@@ -287,6 +288,9 @@ static bool key_allows(const struct proto_view_key *key, struct bytes model)
 
 static bool is_visible(const struct proto_view_key *key, const struct proto_view_model *model)
 {
+    if (model->tenants_count > 0) {
+        return settings_names_have(model->tenants, model->tenants_count, key->tenant);
+    }
     return model->tenant.length == 0 || bytes_equal(model->tenant, key->tenant);
 }
 
@@ -306,7 +310,9 @@ struct bytes view_only_model(const struct view *view, const struct proto_view_ke
             only = view->now.models[i].name;
         }
     }
-    return only;
+    const bool has_one_alias =
+        only.length == 0 && key->models_count == 1 && view_model_for(view, key, key->models[0].name) != NULL;
+    return has_one_alias ? key->models[0].name : only;
 }
 
 /* OWNER/NAME is in the path of the hub's cache, and in the address that the hub has a model's files at. */
@@ -356,6 +362,12 @@ bool view_answers_to(const struct proto_view_key *key, const struct proto_view_m
     return is_called && is_visible(key, model) && (key_allows(key, name) || key_allows(key, model->name));
 }
 
+bool view_is_alias(const struct view *view, struct bytes name)
+{
+    const struct proto_view_model *model = view_model(view, name);
+    return model != NULL && !bytes_equal(model->name, name);
+}
+
 const struct proto_view_model *view_model(const struct view *view, struct bytes name)
 {
     const struct view_called *first = view_called(view, name);
@@ -380,8 +392,11 @@ bool view_key_may_reach(const struct view *view, const struct proto_view_key *ke
 {
     bool may = key_allows(key, host);
     for (size_t i = 0; i < key->models_count && !may; i++) {
-        const struct proto_view_model *model = view_model(view, key->models[i].name);
-        may = model != NULL && is_visible(key, model) && bytes_equal(model->base, host);
+        for (const struct view_called *one = view_called(view, key->models[i].name); one != NULL && !may;
+             one = one->next) {
+            may = is_visible(key, one->model) &&
+                  (bytes_equal(one->model->base, host) || bytes_equal(one->model->name, host));
+        }
     }
     return may;
 }

@@ -57,6 +57,7 @@ const struct proto_view_key *view_keys(const struct view *view, size_t array, si
 struct view_caller {
     const struct proto_view_key *key;
     const struct proto_view_tenant *tenant;
+    const char *person; /* the name in a token that acts as the tenant's key `members`; else NULL */
 };
 
 /* Whose an API key is. False: nobody's, or it has expired. The key is hashed and found by its hash: how long that takes
@@ -69,7 +70,7 @@ bool view_caller(const struct view *view, struct bytes api_key, uint64_t wall_s,
 /* The same from the key's hash, for a request that was let in under an earlier view. */
 bool view_caller_by_hash(const struct view *view, const uint8_t hash[CRYPTO_HASH_BYTES], uint64_t wall_s,
                          struct view_caller *out);
-/* For operators only: also a key that has expired or was revoked. NULL: it is not known. */
+/* For messages only: also a key that has expired or was revoked. NULL: it is not known. */
 const struct proto_view_key *view_any_key(const struct view *view, struct bytes api_key);
 /* A model, by its name or an alias, that the key may use under that name or its own; of several, the first. NULL: there is
  * none of that name, or it is not for this key, which must not learn the difference. A name that is neither may be the
@@ -80,6 +81,7 @@ const struct proto_view_model *view_model_for(const struct view *view, const str
 struct bytes view_only_model(const struct view *view, const struct proto_view_key *key);
 /* Whether the key's list of models allows it, and it is not another tenant's. NULL: no. */
 bool view_key_may_use(const struct proto_view_key *key, const struct proto_view_model *model);
+bool view_is_alias(const struct view *view, struct bytes name);
 const struct proto_view_model *view_model(const struct view *view, struct bytes name);
 const struct view_called *view_called(const struct view *view, struct bytes name); /* NULL: none is */
 /* The model whose replicas run that one: an adapter's base, or else itself. NULL: the base is gone, or `model` is NULL. */

@@ -12,7 +12,7 @@
 
 struct trace_context;
 
-enum { API_TIMEOUT_MS_MAX = 86400000, API_BASIC_BYTES_MAX = 512 };
+enum { API_TIMEOUT_MS_MAX = 86400000, API_BASIC_BYTES_MAX = 17 << 10 /* for a token */ };
 
 /* A request as the shell's HTTP parser saw it; views. */
 struct api_http {

@@ -28,6 +28,7 @@ struct access {
     uint64_t came_us, came_wall_us; /* its head */
     char tenant[65], key[13];
     char path[65];
+    char alias[97]; /* that was asked for; "": none */
     bool logs_user; /* its tenant says so */
     char user[ACCESS_USER_MAX + 1];
     char replica[129];  /* the last one that had it */

@@ -2,7 +2,9 @@
 #include "router/selection/router_aliases.h"
 
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/rng.h"
+#include "base/utc.h"
 #include "proto/settings.h"
 #include "router/selection/router_regions.h"
 
@@ -109,4 +111,32 @@ const struct proto_view_model *aliases_draw(const struct router *router, const s
         drawn -= parts.list[i].weight;
     }
     return parts.list[i].model;
+}
+
+uint64_t aliases_retires_s(const struct proto_view_model *model)
+{
+    char text[48];
+    uint64_t time_s;
+    return model->retires.length > 0 && value_instant(bytes_to_text(text, sizeof(text), model->retires), &time_s)
+               ? time_s
+               : 0;
+}
+
+void aliases_note_name(struct router *router, struct request *request, const struct proto_view_model *model,
+                       struct bytes called)
+{
+    char date[UTC_BYTES];
+    const uint64_t retires_s = aliases_retires_s(model);
+    if (!bytes_equal(called, model->name) && view_is_alias(&router->view, called)) {
+        (void)bytes_to_text(request->access.alias, sizeof(request->access.alias), called);
+    }
+    if (retires_s != 0 && request_has_client(request)) {
+        (void)utc_text(retires_s, date);
+        const size_t month = (size_t)((date[5] - '0') * 10 + date[6] - '1');
+        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+        buf_printf(&router->actions->payload, "Sunset: %.3s, %.2s %.3s %.4s %.8s GMT\r\n",
+                   &"ThuFriSatSunMonTueWed"[retires_s / 86400 % 7 * 3], date + 8,
+                   &"JanFebMarAprMayJunJulAugSepOctNovDec"[month * 3], date, date + 11);
+        actions_close(router->actions);
+    }
 }

@@ -29,4 +29,10 @@ const struct proto_view_model *aliases_first(const struct router *router, const 
 const struct proto_view_model *aliases_draw(const struct router *router, const struct proto_view_key *key,
                                             const struct request *request, struct bytes alias);
 
+/* Keeps the name that was asked for, if it is an alias, and announces the model's end in a Sunset header (RFC 8594). */
+void aliases_note_name(struct router *router, struct request *request, const struct proto_view_model *model,
+                       struct bytes called);
+/* Since 1970; 0: none is announced. */
+uint64_t aliases_retires_s(const struct proto_view_model *model);
+
 #endif

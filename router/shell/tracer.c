@@ -270,8 +270,10 @@ static enum status post_encoded(struct tracer *tracer, struct hub_ask ask, struc
     if (tracer->is_protobuf || (status == STATUS_OK && head->code == 415)) {
         struct buf binary;
         buf_init(&binary, ask.posted.length);
-        ask.is_protobuf = otlp_encode(ask.posted, &binary);
-        ask.posted = ask.is_protobuf ? buf_bytes(&binary) : ask.posted;
+        if (otlp_encode(ask.posted, &binary)) {
+            ask.posted = buf_bytes(&binary);
+            ask.posted_type = "application/x-protobuf";
+        }
         status = hub_http_ask(tracer->http, &ask, head, error);
         tracer->is_protobuf |= status == STATUS_OK && head->code / 100 == 2;
         buf_free(&binary);

@@ -80,6 +80,10 @@ static const struct feature features[] = {
     {"shoal model set chat --fallback rare --detach;shoal tenant set shop --fallback on;shoal tenant set bank --fallback on",
      {"shoal model set $M --fallback $O --detach", "shoal tenant set $T --fallback {on|off}",
       "shoal model set $M --alias any --weight {1|9} --detach;client $T any $R 2000 plain"}},
+    /* models for some tenants, and a key for an alias */
+    {"shoal model set night --alias any --detach;shoal tenant add desk;key desk --label desk --models any;client desk any r1 2000 plain",
+     {"shoal model set $M --tenants={$T|shop,bank,desk|} --detach", "shoal model set $M --alias={any|} --detach",
+      "shoal key set desk {--models any|--models any,chat|--expires 90d|--expires never}"}},
     /* limits and prices */
     {"", {"shoal limit set --tenant $T {--model $M|} {--requests 20/min|--tokens 9k/min|--streams 1}",
           "shoal budget set --tenant $T {--model $M|} {--day 0.5|--month 0.1|--tokens-day 20k|--tokens-month 4k} --yes",
@@ -142,7 +146,7 @@ static const struct {
     {"replicas", "{1|2|3|0..1|0..3|1..4}"}, {"pool-tokens", "{2048|4096|6144}"}, {"context", "{1024|2048}"},
     {"roles", "prefill={0|1},decode=0"}, {"alias", "any"}, {"route-by-quality", "any"}, {"golden", "/models/golden.jsonl"},
     {"tool-calls", "{auto|none|hermes}"}, {"reasoning", "{auto|none|think}"}, {"gpu-memory", "{0|1GiB|3GiB}"},
-    {"start-limit", "{20s|1h}"}, {"chat-template", "{deepseek-v3.2|}"},
+    {"start-limit", "{20s|1h}"}, {"chat-template", "{deepseek-v3.2|}"}, {"retires", "{2031-03-01|}"}, {"tenants", NULL},
     {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
     {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL},
 };

@@ -19,6 +19,7 @@ enum placement {
 bool placement_exists(const char *tenant, const char *model, enum placement kind);
 /* Whether requests for `name`, which may be an alias or an adapter, run on that model's replicas. */
 bool placement_runs_on(const char *name, const char *model);
+bool placement_is_visible(const struct fsm_model *model, const char *tenant);
 bool placement_answers_to(const struct fsm_model *model, const char *name);
 bool placement_is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model);
 bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model); /* if it works */

@@ -141,6 +141,21 @@ static bool has_place(const struct fsm_model *model, const char *within, enum pl
     return false;
 }
 
+bool placement_is_visible(const struct fsm_model *model, const char *tenant)
+{
+    const struct proto_view_model *spec = model->spec;
+    const struct fsm_model *host = fsm_model(cluster_state(), fsm_host(cluster_state(), model->name));
+    if (spec->tenant.length > 0) {
+        return bytes_is(spec->tenant, tenant);
+    }
+    spec = spec->tenants_count == 0 && host != NULL ? host->spec : spec;
+    bool is_listed = spec->tenants_count == 0;
+    for (size_t i = 0; i < spec->tenants_count; i++) {
+        is_listed |= bytes_is(spec->tenants[i].name, tenant);
+    }
+    return is_listed;
+}
+
 /* A model that never ran may have files that can't. An alias may lead to any of its models. */
 bool placement_exists(const char *tenant, const char *model, enum placement kind)
 {
@@ -150,7 +165,7 @@ bool placement_exists(const char *tenant, const char *model, enum placement kind
     CLUSTER_EACH (fsm_model, named, state->models) {
         if (who != NULL && placement_answers_to(named, model)) {
             const struct fsm_model *host = fsm_model(state, fsm_host(state, named->name));
-            const bool is_hidden = named->spec->tenant.length > 0 && !bytes_is(named->spec->tenant, tenant);
+            const bool is_hidden = !placement_is_visible(named, tenant);
             if (host == NULL || is_hidden || !oracles_has_served(named->name) ||
                 !has_place(host, fsm_tenant_within(who), kind)) {
                 return false;

@@ -39,7 +39,7 @@ static bool is_open_to(const struct fsm_model *model, const struct client *clien
 {
     const char *only = client->tenant->only_model;
     return placement_answers_to(model, client->model) && (only == NULL || strcmp(only, model->name) == 0) &&
-           (model->spec->tenant.length == 0 || bytes_is(model->spec->tenant, client->tenant->name));
+           placement_is_visible(model, client->tenant->name);
 }
 
 /* A hash of the models that may answer it; 0: none may. */

@@ -29,6 +29,8 @@ ROOMS = {
     "eval": {"base", "text/unicode", "text/tokenizer"},
     "proto": {"base"},
     "problems": {"base", "proto"},
+    "oidc": {"base", "proto"},
+    "oidc/provider": {"base", "proto", "hub", "oidc"},
     "sched": {"base"},
     "sched/input": {"base", "proto", "sched"},
     "net": {"base"},
@@ -37,8 +39,8 @@ ROOMS = {
     "fabric/shell": {"base", "fabric"},
     "coordinator": {"base", "proto", "sched", "sched/input", "worker/kinds"},
     "coordinator/consensus": {"base", "proto", "sched"},
-    "coordinator/shell": {"base", "proto", "net", "hub", "coordinator", "coordinator/consensus"},
-    "router": {"base", "proto", "sched", "grammar", "eval", "model", "problems"} | TEXT,
+    "coordinator/shell": {"base", "proto", "net", "hub", "oidc", "oidc/provider", "coordinator", "coordinator/consensus"},
+    "router": {"base", "proto", "sched", "grammar", "eval", "model", "oidc", "problems"} | TEXT,
     "router/shell": {"base", "eval", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base", "proto"},
     "worker/agent": {"base", "proto", "sched"},
@@ -58,7 +60,7 @@ ROOMS = {
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
     "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
-            "optimise", "problems", "sched/input", "worker/kinds"} | TEXT | ENGINE,
+            "optimise", "problems", "oidc", "oidc/provider", "sched/input", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic", "kserve"]
@@ -73,7 +75,7 @@ LAYERS = {
     "proto": ". tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
-    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest up".split(),
+    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up".split(),
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, *"""dialects fleet accounting request batches console
         core selection admission streams calls endpoints""".split()],
@@ -95,6 +97,7 @@ ANYTHING = ("tests/", "chaos/")
 THIRD_PARTY = [
     (r"jansson\.h", r"base/json/json_jansson\.h"),
     (r"sodium\.h", r"base/crypto\.c"),
+    (r"cjose/.*", r"oidc/token\.c"),
     (r"curl/curl\.h", r"hub/http\.c"),
     (r"xxh(ash|_x86dispatch)\.h", r"base/hash\.c"),
     (r"zlib\.h", r"base/input/gzip\.c"),

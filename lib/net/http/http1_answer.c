@@ -10,6 +10,7 @@ static const char *reason_of(unsigned status)
     } reasons[] = {
         {100, "Continue"},
         {200, "OK"},
+        {201, "Created"},
         {204, "No Content"},
         {308, "Permanent Redirect"},
         {400, "Bad Request"},
@@ -19,6 +20,7 @@ static const char *reason_of(unsigned status)
         {405, "Method Not Allowed"},
         {408, "Request Timeout"},
         {409, "Conflict"},
+        {412, "Precondition Failed"},
         {413, "Content Too Large"},
         {414, "URI Too Long"},
         {415, "Unsupported Media Type"},

@@ -22,6 +22,7 @@ struct tls_files {
     const char *certificate; /* PEM: the server's own first, then those that lead to a root */
     const char *key;         /* PEM, without a passphrase, unreadable for others (net/bus/identity.h) */
     const char *client_ca;   /* PEM; clients need a certificate of one of these. NULL: they need none */
+    bool only_http1;         /* no protocol is offered, so clients speak HTTP/1.1 */
 };
 
 /* The error's sentence says which file is at fault, and why. */

@@ -171,7 +171,7 @@ static enum status want_clients(SSL_CTX *context, const char *ca, struct error *
 enum status tls_server_open(const struct tls_files *files, struct tls_side **out, struct error *error)
 {
     struct tls_side *side = side_new(TLS_server_method());
-    SSL_CTX_set_alpn_select_cb(side->context, choose_protocol, NULL);
+    SSL_CTX_set_alpn_select_cb(side->context, files->only_http1 ? NULL : choose_protocol, NULL);
     /* For TLS 1.2; RFC 9113, 9.2.2, prohibits HTTP/2 over the others. */
     CHECK(SSL_CTX_set_cipher_list(side->context, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1);
     (void)SSL_CTX_set_num_tickets(side->context, 1);

@@ -36,11 +36,12 @@ const shareOf = ({ spent = 0, limit }) => (limit ? spent / limit : 1);
 const byUse = (a, b) => shareOf(b) - shareOf(a);
 const budgetMeter = (budget) => meter(shareOf(budget), percent(shareOf(budget)), shareOf(budget) >= 0.95 ? "bad" : shareOf(budget) >= 0.8 ? "warn" : "");
 
-function budgetsCard(budgets) {
+function budgetsCard(budgets, keys = []) {
   const row = (budget) => {
     const { kind = 0, model, spent = 0, limit = 0 } = budget, [, whose, name] = ownerOf(budget).match(/^(\w+)\/(.*)$/s);
+    const label = whose === "key" ? keys.find((key) => key.id === name)?.label : null;
     const amount = (n) => (kind < 3 ? money(n / MONEY_UNIT) : short(n));
-    return [[whose === "tenant" ? tenantLink(name) : h("b.id", name), h("small", model ? `${whose}, on ${model}` : whose)], BUDGETS[kind], amount(spent), amount(limit), budgetMeter(budget),
+    return [[whose === "tenant" ? tenantLink(name) : h(label ? "b" : "b.id", label ?? name), h("small", whose, label && ` ${name}`, model && `, on ${model}`)], BUDGETS[kind], amount(spent), amount(limit), budgetMeter(budget),
       ...(seesFleet() ? [command(`shoal budget set --${whose} ${word(name)}${model ? ` --model ${word(model)}` : ""} --${BUDGETS[kind]} AMOUNT`)] : [])];
   };
   return card("Budgets", null, !budgets.length ? empty("No budgets are set.")
@@ -66,7 +67,7 @@ function costsPage(fleet) {
     stats(...common, ["Cost of nodes", money(cost(nodes)), `${short(nodeHours(nodes))} node hours`],
       ["Idle cost", money(cost(idle)), nodes.length ? `idle ${percent(nodeHours(idle) / nodeHours(nodes))} of the time` : "no node has reported yet"]),
     h(".columns", spending, costChart(costs, ["Node hours, busy and idle", "Cost of nodes, busy and idle"], [["busy", busy, 0], ["idle", idle, 5]], nodeHours)),
-    fleet && budgetsCard(fleet.budgets),
+    fleet && budgetsCard(fleet.budgets, use("ui/tenants", {}, { every: COSTS_MS }).data?.keys),
     usageCard("Tenants", "tenant", groups),
     usageCard("Models", "model", ranked(used, (row) => row.model, measure)),
     commands("shoal cost --by node", "shoal node set NODE --price 2.10", "shoal node set NODE --power auto")];
@@ -86,7 +87,7 @@ async function loadCosts(hours, tenant, last) {
     costs.nodes = merged("nodes", nodes.flatMap((page) => page.rows));
     costs.missing = [...tenants, ...nodes].find((page) => page.missing)?.missing;
   } else {
-    const rows = (await getAll("v1/usage", query)).flatMap((page) => page.data);
+    const rows = (await getAll("ui/usage", query)).flatMap((page) => page.data);
     costs.tenants = merged("tenants", rows.map((row) => ({ ...row, hour: row.start_time / 3600, amount: row.cost * MONEY_UNIT })));
   }
   return costs;

@@ -43,12 +43,11 @@ function tenantPage(fleet, name) {
   const slowly = { every: SLOW_POLL_MS }, source = use("ui/tenants", { name }, slowly), tenant = source.data?.tenants[0];
   const budgets = use("ui/budgets", { tenant: name }, slowly), usage = useCosts(24, name), costs = usage.data, used = costs?.tenants ?? [];
   if (!tenant) return source.data ? h(".card", empty("There is no such tenant.")) : waiting(source);
-  const ofKeys = seesFleet() ? fleet?.budgets.filter((budget) => source.data.keys.some((key) => ownerOf(budget) === `key/${key.id}`))
-    : use("ui/budgets", { only: 1 }, { ...slowly, name: "own budgets" }).data;
+  const ofKeys = seesFleet() ? [] : use("ui/budgets", { only: 1 }, { ...slowly, name: "own budgets" }).data;
   const counts = fleet?.counts.filter((one) => one.tenant === name), day = seesFleet() ? "in 24 hours" : "by this key in 24 hours";
   return [!budgets.error && costsBanner(usage), stats(...(counts ? requestStats(counts, { tenant: name }) : []), ["Tokens", costs ? short(tokens(used)) : "–", day], ["Spent", costs ? money(cost(used)) : "–", day]),
     counts && problemsCard(failureProblems(fleet, counts)),
-    budgets.data && !budgets.error ? budgetsCard([...budgets.data, ...(ofKeys ?? [])]) : waiting(budgets),
+    budgets.data && !budgets.error ? budgetsCard([...budgets.data, ...(ofKeys ?? [])], source.data.keys) : waiting(budgets),
     keysCard(source.data, Map.groupBy(used, (row) => (seesFleet() ? row.key : state.me.id))),
     card("Settings", more("Batches", link("batches", { tenant: name })), facts(["Rate limits", [limitsOf(tenant) || "none", allowancesOf(source.data, `tenant/${tenant.name}`)]],
       ["Region", tenant.within ?? "any"], ["TTFT target", tenant.ttft_ms ? millis(tenant.ttft_ms) : "each model's own"], ["Fallback", tenant.takes_fallback ? "on" : "off"],

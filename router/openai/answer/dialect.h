@@ -64,6 +64,8 @@ struct dialect_endpoint {
     unsigned record_kind;         /* and finds the endpoint by this number: unique, and never changed once released */
 };
 
+struct proto_view_model;
+
 /* A model as a client may ask for it. */
 struct dialect_model {
     struct bytes name; /* its own, or an alias */
@@ -71,8 +73,12 @@ struct dialect_model {
     uint64_t created_s;
     uint64_t context_tokens; /* 0: not known */
     bool takes_images;
-    size_t vector_length; /* of its embeddings; 0: it has none. Only for DIALECT_MODEL, */
-    bool only_ranks;      /* like this one: it is a reranker */
+    const char *task; /* chat, embeddings or rerank; NULL: not known, nor are the next two */
+    bool calls_tools, reasons;
+    const struct proto_view_model *priced; /* NULL: it is free */
+    uint64_t retires_s;                    /* 0: no end is announced */
+    size_t vector_length;                  /* of its embeddings; 0: it has none. Only for DIALECT_MODEL, */
+    bool only_ranks;                       /* like this one: it is a reranker */
 };
 
 struct dialect_rate_limit {

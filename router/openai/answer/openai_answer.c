@@ -6,8 +6,11 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/input/money.h"
 #include "base/json/json.h"
 #include "base/json/writer.h"
+#include "proto/proto.h"
+#include "router/openai/answer/dialect.h"
 
 static void write_head(struct buf *out, const struct openai_answer *answer, const char *object)
 {
@@ -328,24 +331,42 @@ void openai_write_models_begin(struct buf *out)
     buf_append_text(out, "{\"object\":\"list\",\"data\":[");
 }
 
-void openai_write_model(struct buf *out, bool first, struct bytes name, struct bytes root, uint64_t created_s,
-                        uint64_t context, bool takes_images)
+void openai_write_model(struct buf *out, bool first, const struct dialect_model *model)
 {
     buf_append_text(out, first ? "{\"id\":" : ",{\"id\":");
-    json_write_string(out, name);
-    buf_printf(out, ",\"object\":\"model\",\"created\":%" PRIu64 ",\"owned_by\":\"shoal\",\"root\":", created_s);
-    json_write_string(out, root);
-    openai_write_modalities(out, takes_images);
-    if (context > 0) {
-        buf_printf(out, ",\"max_model_len\":%" PRIu64, context);
+    json_write_string(out, model->name);
+    buf_printf(out, ",\"object\":\"model\",\"created\":%" PRIu64 ",\"owned_by\":\"shoal\",\"root\":", model->created_s);
+    json_write_string(out, model->root);
+    openai_write_offer(out, model);
+    if (model->context_tokens > 0) {
+        buf_printf(out, ",\"max_model_len\":%" PRIu64, model->context_tokens);
     }
     buf_append_u8(out, '}');
 }
 
-void openai_write_modalities(struct buf *out, bool takes_images)
+void openai_write_offer(struct buf *out, const struct dialect_model *model)
 {
-    buf_append_text(out,
-                    takes_images ? ",\"input_modalities\":[\"text\",\"image\"]" : ",\"input_modalities\":[\"text\"]");
+    char text[MONEY_BYTES];
+    struct json_writer json = {.out = out, .needs_comma = true, .depth = 1, .closers = "}"};
+    buf_append_text(json_add_raw(&json, "input_modalities"),
+                    model->takes_images ? "[\"text\",\"image\"]" : "[\"text\"]");
+    if (model->task != NULL) {
+        json_add_text(&json, "task", model->task);
+        json_add_bool(&json, "tools", model->calls_tools);
+        json_add_bool(&json, "reasoning", model->reasons);
+    }
+    if (model->priced != NULL) {
+        json_begin_object(&json, "price");
+        json_add_text(&json, "input", money_write(model->priced->price_input * 1000000, 0, text));
+        json_add_text(&json, "cached", money_write(model->priced->price_cached * 1000000, 0, text));
+        json_add_text(&json, "output", money_write(model->priced->price_output * 1000000, 0, text));
+        json_add_text(&json, "pinned", money_write(model->priced->price_pinned * 1000000, 0, text));
+        json_add_count(&json, "batch_discount", model->priced->batch_discount);
+        json_end(&json);
+    }
+    if (model->retires_s != 0) {
+        json_add_time(&json, "retires", model->retires_s);
+    }
 }
 
 void openai_write_models_end(struct buf *out)

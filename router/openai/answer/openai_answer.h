@@ -87,12 +87,12 @@ void openai_write_done(struct buf *out);
  * same. */
 void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call);
 
-/* {"object": "list", "data": [...]}: begin, one model after the other, end. `root` is what the model itself is called;
- * context: in tokens; 0: not known. */
+/* {"object": "list", "data": [...]}: begin, one model after the other, end. */
 void openai_write_models_begin(struct buf *out);
-void openai_write_model(struct buf *out, bool first, struct bytes name, struct bytes root, uint64_t created_s,
-                        uint64_t context, bool takes_images);
-void openai_write_modalities(struct buf *out, bool takes_images); /* a further member of a model */
+struct dialect_model;
+void openai_write_model(struct buf *out, bool first, const struct dialect_model *model);
+void openai_write_offer(struct buf *out,
+                        const struct dialect_model *model); /* further members: abilities, prices, end */
 void openai_write_models_end(struct buf *out);
 
 /* Of an engine's cache salt, which covers its weights, KV type and numerics class, and of the model's list of files; 0: it has

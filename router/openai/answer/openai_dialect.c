@@ -108,8 +108,7 @@ bool openai_dialect_models(struct buf *out, const struct dialect_model *models, 
     (void)error;
     openai_write_models_begin(out);
     for (size_t i = 0; i < count; i++) {
-        openai_write_model(out, i == 0, models[i].name, models[i].root, models[i].created_s, models[i].context_tokens,
-                           models[i].takes_images);
+        openai_write_model(out, i == 0, &models[i]);
     }
     openai_write_models_end(out);
     return true;
@@ -117,8 +116,7 @@ bool openai_dialect_models(struct buf *out, const struct dialect_model *models, 
 
 void openai_dialect_model(struct buf *out, const struct dialect_model *model)
 {
-    openai_write_model(out, true, model->name, model->root, model->created_s, model->context_tokens,
-                       model->takes_images);
+    openai_write_model(out, true, model);
 }
 
 const struct dialect openai_dialect = {

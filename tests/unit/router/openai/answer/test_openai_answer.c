@@ -1,6 +1,7 @@
 /* Answers in OpenAI's shapes, byte by byte, and against recordings of the real API: same members, same order of events.
  */
 #include "base/file.h"
+#include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
 #include "tests/support/shared_data.h"
 #include "tests/unit/router/support.h"
@@ -180,8 +181,14 @@ static void the_list_of_models(void **state)
     struct buf out;
     buf_init(&out, 1 << 16);
     openai_write_models_begin(&out);
-    openai_write_model(&out, true, BYTES_LITERAL("a"), BYTES_LITERAL("a"), 1, 0, false);
-    openai_write_model(&out, false, BYTES_LITERAL("b"), BYTES_LITERAL("a"), 2, 8192, true);
+    openai_write_model(&out, true,
+                       &(struct dialect_model){.name = BYTES_LITERAL("a"), .root = BYTES_LITERAL("a"), .created_s = 1});
+    openai_write_model(&out, false,
+                       &(struct dialect_model){.name = BYTES_LITERAL("b"),
+                                               .root = BYTES_LITERAL("a"),
+                                               .created_s = 2,
+                                               .context_tokens = 8192,
+                                               .takes_images = true});
     openai_write_models_end(&out);
     assert_string_equal(buf_text(&out),
                         "{\"object\":\"list\",\"data\":["

@@ -1,0 +1,346 @@
+/* oidc/token.c: see token.h. */
+#include "oidc/token.h"
+
+#include <cjose/cjose.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/check.h"
+#include "base/format.h"
+#include "base/json/writer.h"
+#include "base/mem.h"
+#include "base/utf8.h"
+#include "proto/settings.h"
+
+enum { EARLY_S = 60 /* by which a provider's clock may be ahead */, SUBJECT_BYTES_MAX = 255, KEY_BYTES_MAX = 1000 };
+
+struct token_keys {
+    struct json *list;
+    cjose_jwk_t *imported[TOKEN_KEYS_MAX]; /* NULL: it can't be used */
+};
+
+const char token_unknown_key[] =
+    "names an unknown signing key. If the provider has just added it, try again in a minute";
+const char token_overage[] =
+    "has no groups, because this person has too many for the provider (Entra's group overage). Have it send "
+    "only the groups that are assigned to the application";
+const char token_bad_signature[] = "has a wrong signature";
+
+/* ---- signing keys ------------------------------------------------------------------------------------------------ */
+
+/* NULL: the key is for something else, or would be weak or slow. */
+static const char *algorithm_of(const struct json *key)
+{
+    const char *named = json_text(json_get(key, "alg"));
+    const size_t modulus = json_string(json_get(key, "n")).length, exponent = json_string(json_get(key, "e")).length;
+    if (json_get(key, "use") != NULL && !json_is_string(json_get(key, "use"), "sig")) {
+        return NULL;
+    }
+    if (json_is_string(json_get(key, "kty"), "RSA") && modulus > 0 && exponent > 0 && exponent <= 8) {
+        named = named != NULL ? named : "RS256";
+        return setting_word_position("RS256|RS384|RS512|PS256", bytes_of_text(named)) >= 0 ? named : NULL;
+    }
+    const bool is_p256 = json_is_string(json_get(key, "kty"), "EC") && json_is_string(json_get(key, "crv"), "P-256") &&
+                         json_string(json_get(key, "x")).length == 43 && json_string(json_get(key, "y")).length == 43;
+    return is_p256 && (named == NULL || strcmp(named, "ES256") == 0) ? "ES256" : NULL;
+}
+
+/* Initialises `text` with the key's public members. NULL: it can't be used. */
+static cjose_jwk_t *import(const struct json *key, struct buf *text)
+{
+    static const char *const members[] = {"kid", "kty", "n", "e", "crv", "x", "y"};
+    const char *algorithm = algorithm_of(key);
+    cjose_err why;
+    buf_init(text, KEY_BYTES_MAX);
+    struct json_writer json = json_writer_of(text, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    for (size_t i = 0; i < COUNT_OF(members); i++) {
+        if (json_text(json_get(key, members[i])) != NULL) {
+            json_add_text(&json, members[i], json_text(json_get(key, members[i])));
+        }
+    }
+    json_add_text(&json, "alg", algorithm);
+    json_end(&json);
+    cjose_jwk_t *jwk =
+        algorithm != NULL && !text->overflow ? cjose_jwk_import(buf_text(text), text->length, &why) : NULL;
+    if (jwk != NULL && algorithm[0] != 'E' && cjose_jwk_get_keysize(jwk, &why) < 2048) {
+        (void)cjose_jwk_release(jwk);
+        return NULL;
+    }
+    return jwk;
+}
+
+size_t token_keys_select(const struct json *set, struct buf *out)
+{
+    const struct json *list = json_get(set, "keys");
+    char *texts[TOKEN_KEYS_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < json_count(list) && count < TOKEN_KEYS_MAX; i++) {
+        struct buf text;
+        cjose_jwk_t *jwk = import(json_at(list, i), &text);
+        if (jwk != NULL) {
+            texts[count++] = mem_strdup(buf_text(&text));
+            (void)cjose_jwk_release(jwk);
+        }
+        buf_free(&text);
+    }
+    qsort((void *)texts, count, sizeof(texts[0]), array_compare_text);
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(out, "%s%s%s", i == 0 ? "[" : ",", texts[i], i + 1 == count ? "]" : "");
+        mem_free(texts[i]);
+    }
+    return count;
+}
+
+struct token_keys *token_keys_new(struct bytes selected)
+{
+    struct token_keys *keys = mem_new(struct token_keys);
+    const bool is_read = selected.length > 0 && json_parse(selected, &keys->list, &(struct error){0}) == STATUS_OK;
+    for (size_t i = 0; is_read && i < json_count(keys->list) && i < TOKEN_KEYS_MAX; i++) {
+        struct buf text;
+        keys->imported[i] = import(json_at(keys->list, i), &text);
+        buf_free(&text);
+    }
+    return keys;
+}
+
+void token_keys_free(struct token_keys *keys)
+{
+    for (size_t i = 0; keys != NULL && i < TOKEN_KEYS_MAX; i++) {
+        if (keys->imported[i] != NULL) {
+            (void)cjose_jwk_release(keys->imported[i]);
+        }
+    }
+    json_free(keys != NULL ? keys->list : NULL);
+    mem_free(keys);
+}
+
+/* ---- tokens ------------------------------------------------------------------------------------------------------ */
+
+bool token_is_meant(struct bytes text)
+{
+    return text.length > 0 && text.data[0] == 'e' && bytes_contains(text, ".e"); /* '{' in base64 */
+}
+
+/* Takes the text up to the next dot from *rest. */
+static bool read_part(struct bytes *rest, struct json **out)
+{
+    const uint8_t *dot = memchr(rest->data, '.', rest->length);
+    const size_t length = dot != NULL ? (size_t)(dot - rest->data) : 0;
+    uint8_t *text = NULL;
+    size_t text_length = 0;
+    cjose_err why;
+    if (length == 0 || !cjose_base64url_decode((const char *)rest->data, length, &text, &text_length, &why)) {
+        return false;
+    }
+    const enum status status = json_parse(bytes_of(text, text_length), out, &(struct error){0});
+    cjose_get_dealloc()(text);
+    *rest = bytes_of(dot + 1, rest->length - length - 1);
+    return status == STATUS_OK && json_kind(*out) == JSON_OBJECT;
+}
+
+bool token_read(struct bytes text, struct token *out)
+{
+    *out = (struct token){0};
+    bool is_sound = text.length > 0 && text.length <= TOKEN_BYTES_MAX;
+    for (size_t i = 0; is_sound && i < text.length; i++) { /* cjose indexes a table by signed characters */
+        const int byte = text.data[i], letter = byte | 0x20;
+        is_sound = (letter >= 'a' && letter <= 'z') || (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
+                   byte == '.';
+    }
+    return is_sound && read_part(&text, &out->header) && read_part(&text, &out->claims) && text.length > 0 &&
+           !bytes_contains(text, ".");
+}
+
+void token_free(struct token *token)
+{
+    json_free(token->header);
+    json_free(token->claims);
+    *token = (struct token){0};
+}
+
+/* Whether the value is that text, or a list with it. An empty text matches nothing. */
+static bool holds(const struct json *value, struct bytes text)
+{
+    bool found = bytes_equal(json_string(value), text);
+    for (size_t i = 0; !found && json_kind(value) == JSON_ARRAY && i < json_count(value); i++) {
+        found = bytes_equal(json_string(json_at(value, i)), text);
+    }
+    return found && text.length > 0;
+}
+
+bool token_is_from(const struct token *token, const struct proto_view_issuer *issuer)
+{
+    return issuer->url.length > 0 && bytes_equal(json_string(json_get(token->claims, "iss")), issuer->url);
+}
+
+bool token_is_for(const struct token *token, struct bytes audience)
+{
+    return holds(json_get(token->claims, "aud"), audience);
+}
+
+const char *token_time_fault(const struct token *token, uint64_t now_s)
+{
+    const struct json *expiry = json_get(token->claims, "exp"), *start = json_get(token->claims, "nbf");
+    if (!json_is_number(expiry)) {
+        return "has no expiry (exp)";
+    }
+    if (start != NULL && (!json_is_number(start) || json_number(start, 0) > (double)(now_s + EARLY_S))) {
+        return "is not valid yet (nbf)";
+    }
+    return json_number(expiry, 0) <= (double)now_s ? "has expired" : NULL;
+}
+
+static const char *signature_fault(const struct token *token, struct bytes text, const struct token_keys *keys)
+{
+    const struct json *id = json_get(token->header, "kid");
+    const char *fault = token_unknown_key;
+    for (size_t i = 0; i < TOKEN_KEYS_MAX; i++) {
+        const struct json *key = keys->imported[i] != NULL ? json_at(keys->list, i) : NULL;
+        if (key == NULL || !(id != NULL ? holds(json_get(key, "kid"), json_string(id)) : json_count(keys->list) == 1)) {
+            continue;
+        }
+        if (!json_is_string(json_get(token->header, "alg"), algorithm_of(key))) {
+            fault = "names another algorithm than its signing key has";
+            continue;
+        }
+        cjose_err why;
+        cjose_jws_t *jws = cjose_jws_import((const char *)text.data, text.length, &why);
+        const bool is_signed = jws != NULL && cjose_jws_verify(jws, keys->imported[i], &why);
+        cjose_jws_release(jws);
+        return is_signed ? NULL : token_bad_signature;
+    }
+    return fault;
+}
+
+/* Subjects and names go into logs and onto terminals. */
+static bool is_printable(struct bytes text)
+{
+    size_t i = 0;
+    while (i < text.length && text.data[i] >= ' ' && text.data[i] != '"' && text.data[i] != 0x7f) {
+        i++;
+    }
+    return i > 0 && i == text.length;
+}
+
+static const char *name_person(struct token *token, const struct proto_view_issuer *issuer)
+{
+    static const char *const names[] = {"name", "preferred_username", "email"}; /* the last that it has */
+    const struct bytes subject =
+        json_string(json_get(token->claims, json_get(token->claims, "sub") != NULL ? "sub" : "client_id"));
+    struct bytes name = subject;
+    if (!is_printable(subject) || subject.length > SUBJECT_BYTES_MAX) {
+        return "has no valid subject (sub)";
+    }
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        const struct bytes one = json_string(json_get(token->claims, names[i]));
+        name = is_printable(one) ? one : name;
+    }
+    name.length = utf8_valid_prefix(bytes_of(name.data, MIN_OF(name.length, sizeof(token->name) - 1)));
+    (void)bytes_to_text(token->name, sizeof(token->name), name);
+    (void)format_into(token->person, sizeof(token->person), "%.*s/%s", (int)issuer->name.length,
+                      (const char *)issuer->name.data, (const char *)subject.data);
+    return NULL;
+}
+
+const char *token_verify(struct token *token, struct bytes text, const struct proto_view_issuer *issuer,
+                         struct bytes audience, const struct token_keys *keys, uint64_t now_s)
+{
+    if (!token_is_from(token, issuer)) {
+        return "is from another issuer (iss)";
+    }
+    if (!token_is_for(token, audience)) {
+        return "is for another audience (aud)";
+    }
+    const char *fault =
+        json_get(token->header, "crit") != NULL ? "needs an extension (crit)" : token_time_fault(token, now_s);
+    fault = fault != NULL ? fault : name_person(token, issuer);
+    return fault != NULL ? fault : signature_fault(token, text, keys);
+}
+
+/* ---- claims ------------------------------------------------------------------------------------------------------ */
+
+/* By its name, or as OUTER.INNER, as Keycloak's realm_access.roles. */
+static const struct json *claim_of(const struct json *claims, struct bytes path)
+{
+    char name[512];
+    const struct json *found = json_get(claims, bytes_to_text(name, sizeof(name), path));
+    char *dot = strrchr(name, '.');
+    return found != NULL || dot == NULL
+               ? found
+               : json_get(claim_of(claims, bytes_of(path.data, (size_t)(dot - name))), dot + 1);
+}
+
+bool token_has_claims(const struct token *token, const struct json *claims)
+{
+    struct bytes name;
+    const struct json *wanted;
+    bool has_all = json_kind(claims) == JSON_OBJECT && json_count(claims) > 0;
+    for (void *at = NULL; has_all && json_next(claims, &at, &name, &wanted);) {
+        has_all = holds(claim_of(token->claims, name), json_string(wanted));
+    }
+    return has_all;
+}
+
+bool token_has_group(const struct token *token, const struct proto_view_issuer *issuer, struct bytes group)
+{
+    const struct json *groups = issuer->groups.length > 0 ? claim_of(token->claims, issuer->groups) : NULL;
+    const struct bytes joined = json_string(groups); /* some providers write one text, with commas */
+    for (size_t at = 0, start = 0; joined.length > 0 && at <= joined.length; at++) {
+        if (at == joined.length || joined.data[at] == ',') {
+            if (at > start && bytes_equal(bytes_of(joined.data + start, at - start), group)) {
+                return true;
+            }
+            start = at + 1;
+        }
+    }
+    return holds(groups, group);
+}
+
+struct bytes token_group_among(const struct token *token, const struct proto_view_issuer *issuer,
+                               const struct proto_name *groups, size_t count)
+{
+    const size_t prefix = issuer->name.length + 1;
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes name = groups[i].name;
+        if (name.length > prefix && bytes_equal(people_issuer_of(name), issuer->name) &&
+            token_has_group(token, issuer, bytes_of(name.data + prefix, name.length - prefix))) {
+            return name;
+        }
+    }
+    return (struct bytes){0};
+}
+
+struct bytes token_group_in(const struct token *token, const struct proto_view_issuer *issuer,
+                            const struct proto_view_tenant *tenant)
+{
+    const struct bytes group = token_group_among(token, issuer, tenant->members, tenant->members_count);
+    return group.length > 0 ? group : token_group_among(token, issuer, tenant->leads, tenant->leads_count);
+}
+
+const char *token_groups_fault(const struct token *token, const struct proto_view_issuer *issuer)
+{
+    if (issuer->groups.length > 0 && claim_of(token->claims, issuer->groups) != NULL) {
+        return NULL;
+    }
+    if (claim_of(json_get(token->claims, "_claim_names"), issuer->groups) != NULL ||
+        json_get(token->claims, "hasgroups") != NULL) {
+        return token_overage;
+    }
+    return "lacks the claim that the issuer's `groups` names";
+}
+
+void token_write_challenge(struct bytes verifier, struct buf *out)
+{
+    struct crypto_sha256 sha;
+    uint8_t hash[32];
+    char *text = NULL;
+    size_t length = 0;
+    cjose_err why;
+    crypto_sha256_init(&sha);
+    crypto_sha256_update(&sha, verifier.data, verifier.length);
+    crypto_sha256_final(&sha, hash);
+    CHECK(cjose_base64url_encode(hash, sizeof(hash), &text, &length, &why));
+    buf_append(out, text, length);
+    cjose_get_dealloc()(text);
+}

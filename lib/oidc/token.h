@@ -1,0 +1,56 @@
+/* oidc/token: JSON Web Tokens (RFC 7519) of the cluster's issuers, checked as RFC 8725 advises.
+ *
+ * Issuer, audience and expiry are required. The algorithm is the signing key's, and a token can't bring or point to a key. cjose
+ * checks signatures; no other file sees its header. Faults are constants that follow "The token ". Pure; one thread for each set
+ * of keys. */
+#ifndef SHOAL_OIDC_TOKEN_H
+#define SHOAL_OIDC_TOKEN_H
+
+#include "base/buf.h"
+#include "base/json/json.h"
+#include "proto/people.h"
+
+enum { TOKEN_BYTES_MAX = 16 << 10, TOKEN_KEYS_MAX = 32, TOKEN_KEYS_BYTES_MAX = 32768, TOKEN_NAME_BYTES = 65 };
+
+/* From a provider's JWK Set to view_issuer.keys: only the keys that can be used, in a fixed order. Returns their number. */
+size_t token_keys_select(const struct json *set, struct buf *out);
+struct token_keys *token_keys_new(struct bytes selected);
+void token_keys_free(struct token_keys *keys); /* NULL: nothing */
+
+struct token {
+    struct json *header, *claims;
+    char person[PEOPLE_PERSON_BYTES]; /* ISSUER/SUBJECT; these two are from token_verify */
+    char name[TOKEN_NAME_BYTES];      /* to show, never to decide by */
+};
+
+/* Whether a credential looks like a token, and not like an API key. */
+bool token_is_meant(struct bytes text);
+/* Nothing in *out can be trusted before token_verify. To be freed also on failure. */
+bool token_read(struct bytes text, struct token *out);
+void token_free(struct token *token);
+
+bool token_is_from(const struct token *token, const struct proto_view_issuer *issuer);
+bool token_is_for(const struct token *token, struct bytes audience);
+const char *token_time_fault(const struct token *token, uint64_t now_s);
+/* All checks, the signature last. NULL: it is valid. */
+const char *token_verify(struct token *token, struct bytes text, const struct proto_view_issuer *issuer,
+                         struct bytes audience, const struct token_keys *keys, uint64_t now_s);
+extern const char token_unknown_key[], token_bad_signature[]; /* two of its faults */
+
+/* Whether it has all of a job's claims, of which there must be one. */
+bool token_has_claims(const struct token *token, const struct json *claims);
+bool token_has_group(const struct token *token, const struct proto_view_issuer *issuer, struct bytes group);
+/* The first of these ISSUER/GROUP that the token has, or the first of the tenant's members and leads; empty: none. */
+struct bytes token_group_among(const struct token *token, const struct proto_view_issuer *issuer,
+                               const struct proto_name *groups, size_t count);
+struct bytes token_group_in(const struct token *token, const struct proto_view_issuer *issuer,
+                            const struct proto_view_tenant *tenant);
+/* Why it says nothing of groups; NULL: it does. */
+const char *token_groups_fault(const struct token *token, const struct proto_view_issuer *issuer);
+
+extern const char token_overage[]; /* one of those: the person has groups, which the provider left out */
+
+/* A PKCE challenge (RFC 7636), by the method S256. */
+void token_write_challenge(struct bytes verifier, struct buf *out);
+
+#endif

@@ -1,0 +1,323 @@
+"""Tokens as keys, and the admin API, with an issuer that signs whatever a test asks for. test_sign_in.py has a real provider."""
+
+import base64
+import hmac
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import openai
+import pytest
+import yaml
+
+from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.people import Signer, admin_api, apply, b64, call, certificate_in, complete, free_port, listed, public_jwk, whose
+from tests.e2e.tools import fetched_tool
+
+TENANTS = {
+    "search": {"members": ["company/search"], "leads": ["company/search-leads"], "budget": {"month": 500},
+               "each_person": {"budget": {"month": 50}, "limits": {"requests": 1000}},
+               "keys": [{"label": "indexer", "issuer": "company", "claims": {"sub": "indexer", "run.id": 7}}]},
+    "legal": {"members": ["company/legal"], "log_users": "on"}}
+
+
+@pytest.fixture(scope="module")
+def signer():
+    with Signer() as signer:
+        yield signer
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, tiny_model, signer):
+    cluster = Cluster(tmp_path_factory.mktemp("people"), tiny_model, "--nodes", 1, "--coordinators", 1).up()
+    try:
+        cluster.fleet = {"issuers": {"company": {**signer.issuer, "sign_in": "https://keys.example.com"}}, "tenants": TENANTS}
+        apply(cluster, cluster.fleet)
+        wait_for("the signing keys", lambda: complete(cluster, signer.token("lee", "legal")).status == 200)
+        with admin_api(cluster, free_port()) as cluster.api:
+            yield cluster
+    finally:
+        cluster.down()
+
+
+@pytest.fixture(scope="module")
+def as_(cluster, signer):
+    def person(sub, *groups, **claims):
+        token = signer.token(sub, *groups, **{"aud": "shoal-api", **claims})
+        return lambda method, path, body=None, headers=None: call(method, f"{cluster.api}/v1/{path}", token, body, headers)
+
+    return person
+
+
+def id_of(cluster, label):
+    return next(key["id"] for key in listed(cluster, "key ls") if key["label"] == label)
+
+
+def audit(cluster):
+    return cluster.shoal("audit", "-o", "json").stdout
+
+
+# ---- tokens at routers
+
+
+def test_a_jobs_token_is_its_key_in_every_dialect(cluster, signer):
+    token, base = signer.token("indexer", kid="ec", run={"id": "7"}), cluster.url.removesuffix("/v1")
+    assert whose(cluster, token) == id_of(cluster, "indexer")
+    chat = {"model": "tiny", "max_tokens": 2, "messages": [{"role": "user", "content": "hi"}]}
+    basic = {"Authorization": "Basic " + base64.b64encode(f"any:{token}".encode()).decode()}
+    assert call("POST", f"{base}/v1/chat/completions", token, chat).status == 200
+    assert call("POST", f"{base}/v1/messages", None, chat, {"x-api-key": token}).status == 200
+    assert call("POST", f"{base}/v1/responses", token, {"model": "tiny", "input": "hi", "max_output_tokens": 16}).status == 200
+    assert call("POST", f"{base}/v2/models/tiny/generate", None, {"text_input": "hi", "parameters": {"max_tokens": 2}}, basic).status == 200
+    assert "matches no key" in whose(cluster, signer.token("indexer", run={"id": "8"}))
+    assert whose(cluster, signer.token("indexer", "legal", run={"id": "7"}), tenant="legal").startswith("403")
+    assert "no secret" in cluster.shoal("key rotate", "indexer", check=False).stderr
+
+
+def test_bad_tokens_are_refused_with_their_reason(cluster, signer):
+    def token(**changes):
+        return signer.token("lee", "legal", **changes)
+
+    good = token()
+    head, claims, signature = good.split(".")
+    symmetric = f"{b64({'alg': 'HS256', 'kid': 'rsa'})}.{claims}"
+    public = json.dumps(public_jwk("rsa", signer.keys["rsa"])).encode()
+    assert whose(cluster, good) == whose(cluster, token(aud=["other", "shoal"])) == id_of(cluster, "members")
+    for bad, reason in [
+            (token(aud=None), "(aud)"), (token(aud="other"), "(aud)"), (token(aud=["shoal2"]), "(aud)"), (token(aud="shoal-api"), "(aud)"),
+            (token(iss=None), "(iss)"), (token(iss=signer.url + "/"), "(iss)"), (token(exp=None), "(exp)"), (token(exp="9999999999"), "(exp)"),
+            (token(exp=int(time.time()) - 1), "expired"), (token(nbf=int(time.time()) + 600), "(nbf)"), (signer.token(None, "legal"), "(sub)"),
+            (signer.token("lee\0x", "legal"), "(sub)"), (token(header={"crit": ["x"]}), "(crit)"), (token(pad="x" * 16384), "16 KiB"),
+            (f"{b64({'alg': 'none', 'kid': 'rsa'})}.{claims}.", "not a signed"), (token(header={"alg": "none"}), "algorithm"),
+            (f"{symmetric}.{b64(hmac.digest(public, symmetric.encode(), 'sha256'))}", "algorithm"),
+            (token(kid="weak", header={"kid": "rsa", "jwk": public_jwk("rsa", signer.keys["weak"])}), "signature"), (token(kid="weak"), "unknown signing key"),
+            (good[:-8], "signature"), (good[:-8] + "A" * 8, "signature"),  # they begin as one that is cached
+            (f"{head}.{signer.token('eve', 'legal').split('.')[1]}.{signature}", "signature"),
+            (f"{token(kid='ec').rsplit('.', 1)[0]}.{b64(bytes(64))}", "signature")]:
+        said = whose(cluster, bad)
+        assert said.startswith("401") and reason in said, (reason, said)
+    assert "(aud)" in cluster.shoal("requests", complete(cluster, token(aud="other")).headers["x-request-id"]).stdout
+
+
+def test_a_persons_tenant_is_never_guessed(cluster, signer, as_):
+    both = signer.token("pat", "search", "legal")
+    assert whose(cluster, both, tenant="legal") == id_of(cluster, "members")
+    assert "x-shoal-tenant" in whose(cluster, both)
+    assert whose(cluster, both, tenant="default").startswith("403")
+    assert "sign in at https://keys.example.com" in whose(cluster, both, tenant="search")
+    own = as_("pat", "search")("POST", "tenants/search/my-key").body
+    assert whose(cluster, both, tenant="search") == whose(cluster, own["secret"]) == own["id"]
+    assert "sign in" in whose(cluster, signer.token("another", "search", email="pat@example.com"))
+    assert "pat@example.com" in cluster.shoal("requests", complete(cluster, both, x_shoal_tenant="legal").headers["x-request-id"]).stdout
+    overage = {"_claim_names": {"groups": "src1"}}
+    assert "overage" in whose(cluster, signer.token("pat", **overage))
+    assert "overage" in as_("pat", **overage)("POST", "me/renew").body["error"]["message"]
+    assert whose(cluster, own["secret"]) == own["id"]
+
+
+def test_a_batch_belongs_to_the_key_and_not_to_the_token(cluster, signer):
+    first, second = (openai.OpenAI(base_url=cluster.url, api_key=signer.token("indexer", run={"id": "7"}, jti=jti)) for jti in "ab")
+    line = {"custom_id": "a", "method": "POST", "url": "/v1/completions", "body": {"model": "tiny", "prompt": "hi", "max_tokens": 2}}
+    file = first.files.create(file=("in.jsonl", json.dumps(line).encode()), purpose="batch")
+    batch = first.batches.create(input_file_id=file.id, endpoint="/v1/completions", completion_window="24h")
+    wait_for("its line", lambda: second.batches.retrieve(batch.id).request_counts.completed == 1)
+
+
+def test_a_fleet_file_has_issuers_and_people(cluster):
+    exported = cluster.shoal("export").stdout
+    assert "each_person: {budget: {month: 50.00}, limits: {requests: 1000}}" in exported and "label: members" not in exported
+    apply(cluster, exported, "--prune", command="plan")
+    apply(cluster, cluster.fleet, command="plan")
+    assert "issuer company" in cluster.shoal("history").stdout
+    for fleet, said in [
+            ("issuers: {x: {url: 'http://id.example.com', audience: a}}", "https://"), ("issuers: {x: {url: 'https://id.example.com'}}", "audience"),
+            ("issuers: {x: {url: 'http://localhost.example.com', audience: a}}", "https://"), ("tenants: {x: {members: [search]}}", "ISSUER/GROUP"),
+            ("tenants: {x: {keys: [{label: a, issuer: company, claims: {}}]}}", "at least one"), ("tenants: {x: {keys: [{label: a, issuer: company}]}}", "both"),
+            ("tenants: {x: {each_person: {budget: {monht: 1}}}}", "did you mean month")]:
+        assert said in apply(cluster, fleet, command="plan", check=False).stderr
+
+
+@pytest.mark.long
+def test_routers_go_on_without_the_provider_and_the_leader(tmp_path, tiny_model):
+    certificate = certificate_in(tmp_path)
+    cluster = Cluster(tmp_path / "c", tiny_model, "--nodes", 1, "--coordinators", 1).up()
+    try:
+        with Signer(certificate) as signer:
+            def works(**changes):
+                return complete(cluster, signer.token("lee", "legal", **changes)).status == 200
+
+            def status():
+                return " ".join(cluster.shoal("status", check=False).stdout.split())
+
+            apply(cluster, {"issuers": {"company": signer.issuer}, "tenants": {"legal": TENANTS["legal"]}})
+            wait_for("the private CA in status", lambda: "give the issuer its `ca`" in status())
+            assert complete(cluster, signer.token("lee", "legal")).status == 503
+            apply(cluster, {"issuers": {"company": {"ca": certificate[0].read_text()}}})
+            wait_for("the keys", works)
+            apply(cluster, cluster.shoal("export").stdout, command="plan")
+            retired = signer.token("lee", "legal", kid="ec")
+            signer.keys["new"], signer.is_down = signer.keys.pop("ec"), True
+            assert not works(kid="new")
+            wait_for("the failure in status", lambda: "the last ones stay in use" in status())
+            assert complete(cluster, retired).status == 200
+            signer.is_down = False
+            wait_for("the new key", lambda: works(kid="new"))
+            assert complete(cluster, retired).status == 401 and "issuer" not in status() and signer.fetches == 2
+            with admin_api(cluster, free_port()) as api:
+                own = call("POST", f"{api}/v1/tenants/legal/my-key", signer.token("lee", "legal", aud="shoal-api")).body
+        wait_for("the saved view", lambda: any(own["id"].encode() in path.read_bytes() for path in (cluster.folder / "r1").glob("view*") if not path.suffix))
+        cluster.kill(cluster.child("c1"), signal.SIGSTOP)
+        cluster.kill(cluster.child("r1"))
+        wait_for("a new router", lambda: cluster.metric_or_none("any") is not None)
+        assert whose(cluster, signer.token("lee", "legal", jti="fresh")) == whose(cluster, own["secret"]) == own["id"] and works()
+    finally:
+        cluster.kill(cluster.child("c1"), signal.SIGCONT)
+        cluster.down()
+
+
+# ---- the admin API
+
+# Who may, in their own tenant. In another, members and leads are strangers.
+MAY = {"get_me": "stranger member lead finance admin", "renew_my_keys": "stranger member lead finance admin",
+       "list_tenants": "finance admin", "get_tenant": "lead finance admin", "put_tenant": "admin", "create_my_key": "member lead",
+       "list_keys": "lead admin", "put_key": "lead admin", "get_key": "lead admin", "rotate_key": "lead admin", "delete_key": "lead admin",
+       "get_tenant_costs": "lead finance admin", "get_costs": "finance admin", "get_costs_csv": "finance admin",
+       "list_blocks": "admin", "block": "admin", "unblock": "admin", "delete_tenant": "admin"}
+
+
+def test_every_role_against_every_operation(cluster, as_):
+    described = {one["operationId"]: (method.upper(), path) for path, methods in call("GET", f"{cluster.api}/openapi.json").body["paths"].items()
+                 for method, one in methods.items() if one["security"]}
+    assert set(described) == set(MAY)
+    every = ("own", "own-leads", "finance", "platform")
+    callers = {"stranger": as_("s", "unrelated"), "member": as_("m", "own"), "lead": as_("l", "own-leads"), "finance": as_("f", "finance"),
+               "blocked": as_("b", *every), "401 for routers": as_("a", *every, aud="shoal"), "401 for both": as_("a", *every, aud=["shoal-api", "shoal"]),
+               "401 expired": as_("a", *every, exp=1), "401 key": lambda method, path, body: call(method, f"{cluster.api}/v1/{path}", cluster.api_key, body),
+               "admin": as_("a", "platform")}
+    cluster.shoal("person block", "company/b", "--yes")
+    for tenant in ("own", "other"):
+        body = {"members": [f"company/{tenant}"], "leads": [f"company/{tenant}-leads"]}
+        assert callers["admin"]("PUT", f"tenants/{tenant}", body).status == 201
+    for tenant in ("other", "own"):
+        for role, ask in callers.items():
+            for operation, roles in MAY.items():
+                method, path = described[operation]
+                acts_as = "stranger" if tenant == "other" and role in ("member", "lead") else role
+                answer = ask(method, path[4:].format(tenant=tenant, key="k", subject="x"), {} if method == "PUT" else None)
+                expected = (200, 201, 204) if acts_as in roles.split() else (401,) if role.startswith("401") else (403,)
+                assert answer.status in expected, (tenant, role, operation, answer)
+
+
+def test_a_lead_gains_no_rights(cluster, as_):
+    lead, keys = as_("lea", "search-leads"), "tenants/search/keys"
+    for body in ({"tier": "priority"}, {"scope": "view"}, {"issuer": "company", "claims": {"aud": "shoal"}}):
+        assert lead("PUT", f"{keys}/more", body).status == 403
+    for body in ({"hash": "0" * 64}, {"tenant": "legal"}, {"budget": {"alert_url": "https://example.com"}}, {"budget": {"grace": 1}}):
+        assert lead("PUT", f"{keys}/more", body).status == 400
+    viewer, others = (listed(cluster, "key create", "--tenant", *more)["id"] for more in (("search", "--scope", "view"), ("legal",)))
+    own = lead("POST", "tenants/search/my-key").body["id"]
+    for key, status in ((viewer, 403), (own, 403), (id_of(cluster, "indexer"), 403), (others, 404)):
+        assert lead("POST", f"{keys}/{key}/rotate").status == lead("PUT", f"{keys}/{key}", {"budget": {"month": 999}}).status == status
+    assert lead("DELETE", f"{keys}/{others}").status == 404
+    assert {row["tenant"] for row in lead("GET", "tenants/search/costs").body["rows"]} <= {"search"}
+    assert "by=lea@example.com person=company/lea" in audit(cluster)
+
+
+def test_the_services_own_key_changes_only_tenants(cluster):
+    service = Cluster(next(cluster.folder.glob("api-*")), cluster.model)
+    for words in (("model remove", "tiny", "--yes"), ("tenant set", "legal", "--record", "1d"), ("tenant set", "legal", "--within", "")):
+        assert "has tenants access" in service.shoal(*words, check=False).stderr
+    assert "has tenants access" in apply(service, {"tenants": {"x": None}, "issuers": {"company": {"audience": "x"}}}, check=False).stderr
+
+
+def test_put_can_be_repeated_read_back_and_guarded(cluster, as_):
+    admin, before = as_("a", "platform"), cluster.shoal("export").stdout
+    for path, body in (("tenants/portal", {"budget": {"month": 12.5}, "each_person": {"limits": {"streams": 2}}, "log_users": True}),
+                       ("tenants/portal/keys/ci", {"models": ["tiny"], "expires": "2099-01-01", "budget": {"tokens_day": 0}})):
+        first = admin("PUT", path, body, {"If-None-Match": "*"})
+        assert first.status == 201 and bool(first.body.pop("secret", None)) == ("keys" in path)
+        log, tag = audit(cluster), {"If-Match": first.headers["ETag"]}
+        assert admin("PUT", path, body)[:2] == admin("GET", path)[:2] == admin("PUT", path, first.body, tag)[:2] == (200, first.body)
+        assert audit(cluster) == log
+        assert admin("PUT", path, body, {"If-None-Match": "*"}).status == 412
+        assert not any(admin("PUT", path, {}, tag).body["budget"].values())
+        assert admin("PUT", path, body, tag).status == admin("DELETE", path, None, tag).status == 412
+    apply(cluster, before, "--prune", command="plan")
+    page = admin("GET", "tenants?limit=2").body
+    rest = admin("GET", f"tenants?after={page['next']}").body
+    assert [one["name"] for one in page["data"] + rest["data"]] == list(yaml.safe_load(cluster.shoal("export").stdout)["tenants"]) and rest["next"] is None
+
+
+def test_a_new_secret_is_no_new_budget(cluster, as_):
+    as_("a", "platform")("PUT", "tenants/thrifty", {"members": ["company/thrifty"], "each_person": {"budget": {"tokens_month": 20}}})
+    ask = as_("tom", "thrifty")
+    first = ask("POST", "tenants/thrifty/my-key").body
+    wait_for("an answer", lambda: complete(cluster, first["secret"]).status == 200)
+    wait_for("a spent budget", lambda: "insufficient_quota" in str(complete(cluster, first["secret"]).body))
+    rotated = ask("POST", "tenants/thrifty/my-key").body
+    assert (complete(cluster, first["secret"]).status, complete(cluster, rotated["secret"]).status) == (401, 429)
+    cluster.shoal("key revoke", first["id"], "--yes")
+    again = ask("POST", "tenants/thrifty/my-key").body
+    assert again["id"] == first["id"] and complete(cluster, again["secret"]).status == 429
+    apply(cluster, {"tenants": {"thrifty": {"each_person": {"budget": {"tokens_month": 2000}}}}})
+    wait_for("the higher budget", lambda: complete(cluster, again["secret"]).status == 200)
+
+
+def test_leavers_lose_their_keys_and_sign_ins_store_nothing(cluster, as_):
+    apply(cluster, {"tenants": {"old": {"members": ["company/old"]}}})
+    ask = as_("max", "search", "legal", "old")
+    secrets = [ask("POST", f"tenants/{tenant}/my-key").body["secret"] for tenant in ("search", "legal", "old")]
+    log = audit(cluster)
+    assert all(one["expires"] for one in ask("POST", "me/renew").body["tenants"]) and audit(cluster) == log
+    as_("max", "search", "old")("POST", "me/renew")
+    apply(cluster, {"tenants": {"old": {"members": []}}})
+    assert [whose(cluster, secret).startswith("401 ") for secret in secrets] == [False, True, True]
+
+
+def test_the_service_speaks_https(cluster, tmp_path):
+    certificate, key = certificate_in(tmp_path)
+    with admin_api(cluster, free_port(), "--tls-cert", certificate, "--tls-key", key) as url:
+        assert call("GET", f"{url}/health").status == 400
+        subprocess.run(["curl", "-sSf", "--noproxy", "*", "--cacert", certificate, url.replace("http", "https") + "/health"], check=True)
+    assert "needs https" in subprocess.run([BIN / "shoal", "login", "http://keys.invalid"], capture_output=True, text=True).stderr
+
+
+CLIENT = """
+import sys
+from made import AuthenticatedClient
+from made.api.default import delete_tenant, get_costs, get_tenant, list_keys, put_key, put_tenant
+from made.models import Key, Tenant, TenantBudget
+client = AuthenticatedClient(sys.argv[1], token=sys.argv[2])
+assert put_tenant.sync("made", client=client, body=Tenant(budget=TenantBudget(month=5))).budget.month == "5.00"
+read = get_tenant.sync_detailed("made", client=client)
+assert put_tenant.sync_detailed("made", client=client, body=read.parsed, if_match=read.headers["etag"]).status_code == 200
+assert put_key.sync("made", "ci", client=client, body=Key()).secret.startswith("sk-shoal-")
+assert [key.label for key in list_keys.sync("made", client=client).data] == ["ci"]
+assert get_costs.sync(client=client, month="2001-01").total.requests == 0
+assert delete_tenant.sync_detailed("made", client=client).status_code == 204
+"""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("service", ["admin", "router"])
+def test_the_openapi_description_is_valid_and_true(cluster, signer, tmp_path, service):
+    tools = Path(fetched_tool("schemathesis")).parent
+    url, token = (cluster.api, signer.token("fuzzer", "platform", aud="shoal-api")) if service == "admin" else (cluster.url.removesuffix("/v1"), cluster.api_key)
+
+    def run(program, *words):
+        subprocess.run([tools / program, *words], cwd=tmp_path, check=True, stderr=sys.stdout, env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}"})
+
+    (tmp_path / "api.json").write_text(json.dumps(call("GET", f"{url}/openapi.json").body))
+    run("openapi-spec-validator", "api.json")
+    if service == "admin":
+        run("openapi-python-client", "generate", "--path", "api.json", "--meta", "none", "--output-path", "made", "--fail-on-warning")
+        run("python", "-c", CLIENT, url, token)
+    # This issuer signs nobody in, and /ready answers 503 for an unknown model, as routers answer 501 for an unknown method.
+    run("schemathesis", "run", "api.json", "--url", url, "-H", f"Authorization: Bearer {token}", "--seed", "1", "--max-examples", "15",
+        "--phases", "coverage,fuzzing" if service == "admin" else "fuzzing", "--exclude-path-regex", "sign-in|^/ready", "--suppress-health-check", "all",
+        "--checks", "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,ignored_auth")

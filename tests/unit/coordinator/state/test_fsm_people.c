@@ -1,0 +1,106 @@
+/* Personal keys and blocks, also after a snapshot; and what a router that doesn't know `tenants` is told. */
+#include "proto/people.h"
+#include "tests/unit/coordinator/commands.h"
+
+static void start_with_people(struct fsm *fsm)
+{
+    static const uint8_t secret[32] = {1};
+    const struct proto_view_tenant tenant = {.name = BYTES_LITERAL("search"),
+                                             .members = &(struct proto_name){BYTES_LITERAL("c/search")},
+                                             .members_count = 1,
+                                             .person_month = 51};
+    const struct proto_cmd_tenant_put put = {
+        .tenant = {.name = tenant.name, .secret = bytes_of(secret, sizeof(secret))}};
+    const struct proto_cmd_issuer_put issuer = {{.name = BYTES_LITERAL("c"),
+                                                 .url = BYTES_LITERAL("https://id.example.com"),
+                                                 .audience = BYTES_LITERAL("shoal")}};
+    start(fsm);
+    assert_int_equal(apply(fsm, PROTO_CMD_ISSUER_PUT, &issuer), STATUS_OK);
+    assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PUT, &put), STATUS_OK);
+    assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PEOPLE, &(struct proto_cmd_tenant_people){tenant}), STATUS_OK);
+}
+
+static enum status get_key(struct fsm *fsm, const char *person, const char *group)
+{
+    const uint8_t hash[32] = {(uint8_t)fsm->index};
+    const struct proto_cmd_person_key command = {{.hash = bytes_of(hash, sizeof(hash)),
+                                                  .tenant = BYTES_LITERAL("search"),
+                                                  .label = bytes_of_text(person),
+                                                  .person = bytes_of_text(person),
+                                                  .group = bytes_of_text(group)}};
+    return apply(fsm, PROTO_CMD_PERSON_KEY, &command);
+}
+
+static void blocks_and_owners_outlast_a_snapshot(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    struct buf snapshot;
+    struct error error;
+    uint8_t before[32], after[32];
+    start_with_people(&fsm);
+    assert_int_equal(get_key(&fsm, "c/ada", "c/search"), STATUS_OK);
+    assert_int_equal(get_key(&fsm, "c/bob", "c/search"), STATUS_OK);
+    assert_int_equal(get_key(&fsm, "c/eve", "c/other"), STATUS_DENIED);
+    assert_int_equal(get_key(&fsm, "d/eve", "c/search"), STATUS_DENIED);
+    assert_int_equal(
+        apply(&fsm, PROTO_CMD_PERSON_BLOCK, &(struct proto_cmd_person_block){.person = BYTES_LITERAL("c/ada")}),
+        STATUS_OK);
+    buf_init(&snapshot, 1 << 20);
+    assert_int_equal(fsm_snapshot(&fsm, &snapshot, &error), STATUS_OK);
+    fsm_hash(&fsm, before);
+    fsm_free(&fsm);
+    fsm_init(&fsm);
+    assert_int_equal(fsm_restore(&fsm, buf_bytes(&snapshot), &error), STATUS_OK);
+    buf_free(&snapshot);
+    fsm_hash(&fsm, after);
+    assert_memory_equal(before, after, sizeof(before));
+
+    assert_int_equal(get_key(&fsm, "c/ada", "c/search"), STATUS_DENIED);
+    assert_int_equal(fsm_keys_count_of_tenant(&fsm.keys, BYTES_LITERAL("search")), 1);
+    assert_true(bytes_is(key_at(&fsm, 0)->person, "c/bob"));
+    assert_int_equal(get_key(&fsm, "c/bob", "c/search"), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_ISSUER_PUT, &(struct proto_cmd_issuer_put){{.name = BYTES_LITERAL("c")}}),
+                     STATUS_OK);
+    assert_int_equal(fsm_keys_count_of_tenant(&fsm.keys, BYTES_LITERAL("search")), 0);
+    fsm_free(&fsm);
+}
+
+static void an_older_router_serves_a_model_for_some_tenants_to_nobody(void **state)
+{
+    (void)state;
+    const struct proto_cmd_model_put put = {.model = {.name = BYTES_LITERAL("m"),
+                                                      .path = BYTES_LITERAL("/m"),
+                                                      .replicas = 1,
+                                                      .memory_bytes = 1000,
+                                                      .kv_type = BYTES_LITERAL("f16"),
+                                                      .tenants = &(struct proto_name){BYTES_LITERAL("search")},
+                                                      .tenants_count = 1}};
+    struct fsm fsm;
+    struct buf frame;
+    struct arena arena;
+    struct error error;
+    struct proto_message message;
+    start_with_people(&fsm);
+    buf_init(&frame, 1 << 20);
+    arena_init(&arena, 1 << 20);
+    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
+    assert_int_equal(fsm_view(&fsm, false, &frame, &error), STATUS_OK);
+    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
+    struct proto_cmd_tenant_put owner = {
+        .tenant = {.name = message.any.view.models[0].tenant, .secret = message.any.view.tenants[0].secret}};
+    assert_true(owner.tenant.name.length > 0);
+    assert_int_equal(apply(&fsm, PROTO_CMD_TENANT_PUT, &owner), STATUS_INVALID);
+    arena_free(&arena);
+    buf_free(&frame);
+    fsm_free(&fsm);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(blocks_and_owners_outlast_a_snapshot),
+        cmocka_unit_test(an_older_router_serves_a_model_for_some_tenants_to_nobody),
+    };
+    return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
+}
