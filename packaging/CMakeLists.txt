@@ -19,7 +19,7 @@ if(TARGET shoal-ucx)
 endif()
 
 # The programs print their own pages, and the prefix is known only now.
-set(units shoal-coordinator.service shoal-router.service shoal-worker.service shoal-engines.service)
+set(units shoal-coordinator.service shoal-router.service shoal-worker.service shoal-engines.service shoal-api.service)
 list(TRANSFORM units PREPEND ${CMAKE_CURRENT_BINARY_DIR}/ OUTPUT_VARIABLE unit_files)
 install(CODE "
     execute_process(COMMAND \"${CMAKE_COMMAND}\" --build \"${CMAKE_BINARY_DIR}\" --target share
@@ -38,7 +38,7 @@ install(CODE "
 install(FILES ${unit_files} ${CMAKE_CURRENT_BINARY_DIR}/shoal-router@.service DESTINATION lib/systemd/system)
 install(FILES shoal.sysusers DESTINATION lib/sysusers.d RENAME shoal.conf)
 install(DIRECTORY ${CMAKE_BINARY_DIR}/share/ DESTINATION ${CMAKE_INSTALL_DATADIR})
-install(FILES coordinator.conf router.conf worker.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(FILES coordinator.conf router.conf worker.conf api.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 # The manual keeps the source tree's layout, so that its links, and the paths in messages, hold.
 install(DIRECTORY ../docs ../examples DESTINATION ${CMAKE_INSTALL_DOCDIR} PATTERN generate EXCLUDE PATTERN __pycache__ EXCLUDE)
 install(FILES ../README.md ../CHANGELOG.md ../SECURITY.md ../CONTRIBUTING.md DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -50,5 +50,13 @@
   roles:
     - role: shoal.fleet.model
 
+- name: Run sign-in and the admin API
+  hosts: coordinators:routers:workers
+  become: true
+  gather_facts: false
+  roles:
+    - role: shoal.fleet.api
+      when: "'api' in group_names"
+
 - name: Set up monitoring
   ansible.builtin.import_playbook: monitoring.yml

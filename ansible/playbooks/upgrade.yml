@@ -116,5 +116,10 @@
         tasks_from: unit
       when: upgrade_filter.stat.exists
 
+    - name: Restart sign-in and the admin API
+      shoal.fleet.program:
+        name: api
+      when: "'api' in group_names"
+
 - name: Install the new version's alerts and dashboards
   ansible.builtin.import_playbook: monitoring.yml

@@ -14,7 +14,7 @@ from tests.releases import LAST
 
 pytestmark = pytest.mark.outside
 
-EXPOSED_MAX = {"shoal-coordinator": 1.5, "shoal-router": 1.5, "shoal-router@": 1.5, "shoal-worker": 3, "shoal-engines": 3}
+EXPOSED_MAX = {"shoal-api": 1.5, "shoal-coordinator": 1.5, "shoal-router": 1.5, "shoal-router@": 1.5, "shoal-worker": 3, "shoal-engines": 3}
 # The CUDA module as it is built already: the one for all architectures takes minutes (unit.gpu.spills-package builds it).
 QUICK = {**os.environ, "SHOAL_TEST_QUICK_CUDA": "1"}
 

@@ -27,7 +27,7 @@ options:
     description: The programs that need keys.
     type: list
     elements: str
-    choices: [coordinator, router, worker, operator,
+    choices: [coordinator, router, worker, operator, api,
       router@2, router@3, router@4, router@5, router@6, router@7, router@8, router@9,
       router@10, router@11, router@12, router@13, router@14, router@15, router@16]
     required: true
@@ -49,7 +49,7 @@ public:
 
 def main() -> None:
     programs = {"type": "list", "elements": "str", "required": True,
-                "choices": ["coordinator", "router", "worker", "operator", *FURTHER_ROUTERS]}
+                "choices": ["coordinator", "router", "worker", "operator", "api", *FURTHER_ROUTERS]}
     module = AnsibleModule({"name": {"type": "str", "required": True}, "names": {"type": "dict", "default": {}},
                             "programs": programs}, supports_check_mode=True)
     public, made = {}, []

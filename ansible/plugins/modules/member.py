@@ -28,6 +28,9 @@ options:
   endpoint:
     description: Address at which other members reach a coordinator, as HOST:PORT.
     type: str
+  access:
+    description: Access level of a new operator; admin by default.
+    type: str
   state:
     description: Whether it should be a member.
     type: str
@@ -63,6 +66,7 @@ def forget(module: AnsibleModule, role: str, name: str) -> None:
 
 def admit(module: AnsibleModule, role: str, name: str, key: str) -> None:
     what = ["coordinator", "add", "--endpoint", module.params["endpoint"]] if role == "coordinator" else ["member", "add", "--role", role]
+    what += ["--access", module.params["access"]] if module.params["access"] else []
     ask(module, *what, "--name", name, f"--key={key}", "--timeout", LEADER_S)
 
 
@@ -72,6 +76,7 @@ def main() -> None:
         "name": {"type": "str", "required": True},
         "key": {"type": "str", "no_log": False},
         "endpoint": {"type": "str"},
+        "access": {"type": "str"},
         "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
     }, supports_check_mode=True, required_if=[("state", "present", ["key"])])
     role, name, key = (module.params[option] for option in ("role", "name", "key"))

@@ -28,7 +28,7 @@ options:
   name:
     description: The program.
     type: str
-    choices: [coordinator, router, worker,
+    choices: [coordinator, router, worker, api,
       router@2, router@3, router@4, router@5, router@6, router@7, router@8, router@9,
       router@10, router@11, router@12, router@13, router@14, router@15, router@16]
     required: true
@@ -111,14 +111,14 @@ class Program:
         return found
 
     def is_outdated(self, state: dict[str, str]) -> bool:
-        if state["MainPID"] in self.replaced() or (self.module.params["engines"] and self.replaced("shoal-engine")):
+        if state["MainPID"] in self.replaced("shoal") or (self.module.params["engines"] and self.replaced("shoal-engine")):
             return True
         files = [f"{ETC}/{self.name}.conf", f"{ETC}/members.json", *[f"{ETC}/environment"] * (self.name == "worker")]
         return any(os.stat(path).st_ctime > seconds(state["ExecMainStartTimestamp"]) for path in files if os.path.exists(path))
 
     def has_former_unit(self, state: dict[str, str]) -> bool:
         """systemd hands a key over, and sets the sandbox up, when it starts a unit; reloading keeps both."""
-        files = (f"{ETC}/{self.name}.key", self.drop_in)
+        files = (f"{ETC}/{self.name}.key", self.drop_in, *[f"{ETC}/api.secret", f"{ETC}/api.pem"] * (self.name == "api"))
         return any(os.stat(path).st_ctime > seconds(state["ActiveEnterTimestamp"]) for path in files if os.path.exists(path))
 
     # ---- start and stop
@@ -231,7 +231,7 @@ class Program:
 
 def main() -> None:
     module = AnsibleModule({
-        "name": {"type": "str", "choices": ["coordinator", "router", "worker", *FURTHER_ROUTERS], "required": True},
+        "name": {"type": "str", "choices": ["coordinator", "router", "worker", "api", *FURTHER_ROUTERS], "required": True},
         "state": {"type": "str", "choices": ["started", "stopped"], "default": "started"},
         "engines": {"type": "bool", "default": False},
         "timeout": {"type": "int", "default": 180},

@@ -15,7 +15,7 @@
   shoal.fleet.program:
     name: "{{ item }}"
     state: stopped
-  loop: [worker, router]
+  loop: [api, worker, router]
 
 - name: Remove them from the cluster's members
   shoal.fleet.member:
@@ -24,6 +24,14 @@
     state: absent
   loop: [worker, router]
   delegate_to: "{{ groups.coordinators[0] }}"
+
+- name: Remove the operator of its admin API
+  shoal.fleet.member:
+    role: operator
+    name: "{{ host_called.operator }}-api"
+    state: absent
+  delegate_to: "{{ groups.coordinators[0] }}"
+  when: "'api' in group_names"
 
 - name: Remove its coordinator from the voters
   shoal.fleet.member:

@@ -10,7 +10,7 @@
   shoal.fleet.program:
     name: "{{ item }}"
     state: stopped
-  loop: [router, worker, coordinator]
+  loop: [api, router, worker, coordinator]
 
 - name: Look for its packet filter
   ansible.builtin.stat:

@@ -1,0 +1,4 @@
+---
+api_options: {}
+api_client_secret: ""
+api_tls_pem: ""
