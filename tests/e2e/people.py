@@ -170,10 +170,12 @@ class Glewlwyd:
         self.api = f"http://127.0.0.1:{port}/api"
         self.url = f"{self.api}/oidc"
         self.admin = self.session("admin")
-        users = self.ask(self.admin, "GET", "mod/user/database")
-        users["parameters"]["data-format"]["groups"] = {"multiple": True, "read": True, "write": True}
-        self.ask(self.admin, "PUT", "mod/user/database", users)
-        self.ask(self.admin, "PUT", "mod/user/database/reset/")
+        for path in ("mod/user/database", "mod/client/database"):
+            module = self.ask(self.admin, "GET", path)
+            module["parameters"]["data-format"]["groups"] = {"multiple": True, "read": True, "write": True}
+            module["parameters"]["pbkdf2-iterations"] = 10  # the default takes seconds on a busy machine
+            self.ask(self.admin, "PUT", path, module)
+            self.ask(self.admin, "PUT", f"{path}/reset/")
         key = rsa.generate_private_key(65537, 2048)
         numbers = key.private_numbers()
         private = {"d": numbers.d, "p": numbers.p, "q": numbers.q, "dp": numbers.dmp1, "dq": numbers.dmq1, "qi": numbers.iqmp}

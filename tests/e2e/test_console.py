@@ -286,7 +286,7 @@ def test_an_ordinary_key_sees_its_own_usage_alone(tab, cluster):
     complete(cluster, cluster.marked_key)
     sign_in(tab, cluster, cluster.marked_key)
     tab.go("nodes", "with this key", cluster.model_name)
-    assert tab.text("nav").split() == ["Costs", "Limits", "Requests", "Batches", "Playground"] and "default" not in tab.text()
+    assert tab.text("nav").split() == ["Costs", "Models", "Limits", "Requests", "Batches", "Playground"] and "default" not in tab.text()
     for page, text in (("tenants", "Rate limits"), ("requests", "4 out"), ("batches", "There are none")):
         tab.go(page, text)
         assert "default" not in tab.text()

@@ -316,7 +316,7 @@ def test_streams_that_a_routers_death_cuts_pay_for_what_came(cluster: Cluster) -
 
 
 @pytest.mark.parametrize(("command", "words", "said", "code"), [
-    ("cost", ["--by", "team"], "--by must be a comma-separated list of hour, day, month, tenant, key, model", 2),
+    ("cost", ["--by", "team"], "--by must be a comma-separated list of hour, day, month, tenant, key, alias, model", 2),
     ("cost", ["--since", "30"], "--since must be a duration before now, such as 30d", 2),
     ("cost", ["--since", "2026-02-30"], "--since must be a duration before now", 2),
     ("cost", ["--since", "1d", "--until", "2d"], "--since must be before --until", 2),

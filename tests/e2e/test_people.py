@@ -317,7 +317,8 @@ def test_the_openapi_description_is_valid_and_true(cluster, signer, tmp_path, se
     if service == "admin":
         run("openapi-python-client", "generate", "--path", "api.json", "--meta", "none", "--output-path", "made", "--fail-on-warning")
         run("python", "-c", CLIENT, url, token)
-    # This issuer signs nobody in, and /ready answers 503 for an unknown model, as routers answer 501 for an unknown method.
+    (tmp_path / "schemathesis.toml").write_text('[phases.coverage]\nunexpected-methods = ["PATCH"]\n')  # an unknown one rightly gets 501
+    # This issuer signs nobody in, and /ready answers 503 for an unknown model.
     run("schemathesis", "run", "api.json", "--url", url, "-H", f"Authorization: Bearer {token}", "--seed", "1", "--max-examples", "15",
         "--phases", "coverage,fuzzing" if service == "admin" else "fuzzing", "--exclude-path-regex", "sign-in|^/ready", "--suppress-health-check", "all",
         "--checks", "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,ignored_auth")

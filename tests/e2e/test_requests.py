@@ -84,7 +84,7 @@ def test_an_expired_key_is_named_after_the_leader_has_removed_it(cluster, rita):
     cluster.shoal("key create", "--tenant", "late", "--label", "successor")
     status, refused, body = send(cluster, "r1", key)
     story = requests(rita, refused).stdout
-    assert status == 401 and "expired" not in body
+    assert status == 401 and "expired at 20" in body and "nightly" not in body
     assert 'The API key "nightly" expired at 20' in story and "successor" in follow_advice(rita, story)
 
 
