@@ -105,7 +105,7 @@ def test_every_program_tells_of_itself(cluster):
     wanted.remove("shoal_runbook")  # a label of Prometheus
     wanted -= {"shoal_certificate_expires_seconds", "shoal_gpu_up", "shoal_gpu_driver_up", "shoal_node_gpus_out"}  # need TLS, or a GPU
     # These have a series only while their state lasts or their setting is on.
-    occasional = {"shoal_model_rest", "shoal_wake_refusals_total", "shoal_node_sleep", "shoal_model_demoted",
+    occasional = {"shoal_model_rest", "shoal_replica_sick", "shoal_wake_refusals_total", "shoal_node_sleep", "shoal_model_demoted",
                   "shoal_rollout_failed", "shoal_tenant_requests_total", "shoal_tenant_requests_in_time_total", "shoal_tenant_unserved",
                   "shoal_model_background", "shoal_join_token_expires_seconds"}
     assert occasional <= set(re.findall(r"^\| `(\w+)`", (ROOT / "docs/reference/metrics.md").read_text(), re.M))

@@ -43,7 +43,7 @@ keeps_alive (after so many streams it closes a connection, unannounced; each add
 crash (a line to die with at the start); faults ({name of a fault: how many requests of several tokens get it}, counted by
 each server); deadly ({a text in the prompt: how the server dies of it}: "exit", "hang", or "error", after which it answers
 every stream with an error, as vLLM does before it exits). Each such death adds its text as a line to the file `deaths`.
-The vocabulary must spell the text byte by byte, as it does "☠1☠". The keys step_s, tells_seeds and faults leave routers' probes alone.
+The vocabulary must spell the text byte by byte, as it does "☠1☠". A router's probe gets no fault, and its steps take 50 ms at most.
 """
 
 import asyncio
@@ -187,7 +187,7 @@ class Server:
         yield EOS
 
     async def compute(self, prompt, count, biases, grammar, seed, images=()):
-        script = {} if self.is_probe(prompt) else self.script
+        script = {"step_s": min(self.script.get("step_s", 0), 0.05)} if self.is_probe(prompt) else self.script
         step_s, quick = script.get("step_s", 0), script.get("quick", 0)
         seed = None if seed is None else seed + len(prompt)
         if script.get("tells_seeds"):
