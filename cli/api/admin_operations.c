@@ -309,6 +309,11 @@ static bool put(struct admin_call *call, struct target *target)
     }
     item.owner = call->tenant->name;
     key->label = key->label.length > 0 || is_id(call->name) ? key->label : bytes_of_text(call->name);
+    for (size_t i = 0; i < key->label.length; i++) { /* operators' terminals show it */
+        if (key->label.data[i] < ' ' || key->label.data[i] == 0x7f) {
+            return admin_fail(call, 400, "invalid", "A key's label can't have control characters.");
+        }
+    }
     key->origin = PROTO_ORIGIN_API;
     if (target->item == NULL) {
         key->hash = draw_secret(target);

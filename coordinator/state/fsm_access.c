@@ -77,7 +77,8 @@ void fsm_apply_tenant_put(struct fsm *fsm, const struct proto_cmd_tenant_put *co
                           struct fsm_outcome *outcome)
 {
     char name[FSM_NAME_MAX + 1];
-    if (!fsm_name_of(command->tenant.name, name) || command->tenant.secret.length != SECRET_BYTES) {
+    if (!fsm_name_of(command->tenant.name, name) || strcmp(name, FSM_NO_TENANT) == 0 ||
+        command->tenant.secret.length != SECRET_BYTES) {
         fsm_refuse(outcome, STATUS_INVALID, "a tenant needs a name and a secret of 32 bytes");
         return;
     }

@@ -7,6 +7,8 @@
 
 #include "coordinator/state/fsm_rules.h"
 
+#define FSM_NO_TENANT "some, not all" /* a name that none can have: see hide_private in fsm_view.c */
+
 void fsm_people_free(struct fsm *fsm); /* all but `blocked`, which no cmd_apply changes */
 void fsm_people_copy(struct fsm *copy, const struct fsm *fsm);
 void fsm_people_tell(const struct fsm *fsm, struct arena *arena, struct proto_view *view);

@@ -251,7 +251,7 @@ static void hide_private(const struct fsm *fsm, struct proto_view *view)
             model->tenants_count = base->spec->tenants_count;
         }
         if (model->tenants_count > 0) {
-            model->tenant = BYTES_LITERAL("some, not all");
+            model->tenant = BYTES_LITERAL(FSM_NO_TENANT);
         }
         if (model->tenant.length > 0 && settings_are_of_adapter(model)) {
             model->private_base = model->base;

@@ -227,6 +227,14 @@ def test_a_lead_gains_no_rights(cluster, as_):
     assert "by=lea@example.com person=company/lea" in audit(cluster)
 
 
+def test_names_harm_no_terminal_and_no_spreadsheet(cluster, as_):
+    admin = as_("a", "platform")
+    for path in ("a%20b", "search/keys/a%1Bb"):
+        assert admin("PUT", f"tenants/{path}", {}).status == 400, path
+    assert complete(cluster, admin("PUT", "tenants/legal/keys/sum", {"label": "=1+1"}).body["secret"]).status == 200
+    assert "'=1+1" in wait_for("the bill", lambda: "=1+1" in (text := admin("GET", "costs.csv").body) and text)
+
+
 def test_the_services_own_key_changes_only_tenants(cluster):
     service = Cluster(next(cluster.folder.glob("api-*")), cluster.model)
     for words in (("model remove", "tiny", "--yes"), ("tenant set", "legal", "--record", "1d"), ("tenant set", "legal", "--within", "")):

@@ -61,7 +61,7 @@ static unsigned status_of(const char *text, uint64_t now_us, uint64_t wall_s)
     struct openai_error error;
     const struct tokens_ask ask = {.text = bytes_of_text(text), .hash = hash, .now_us = now_us, .wall_s = wall_s};
     crypto_blake2b(hash, (struct bytes){0}, &ask.text, 1);
-    return tokens_caller(tokens, &view, &ask, &(struct view_caller){0}, &error) ? 200 : error.status;
+    return tokens_caller(tokens, &view, &ask, &(struct view_caller){0}, &error) ? 200 : error.http_status;
 }
 
 static void a_known_token_follows_the_clock_and_the_view(void **state)
