@@ -26,7 +26,7 @@ static const struct {
     const char *called, *kinds;
 } meanings[] = {
     {"--name|--served-name|--trace-model|tenant add|context add", "NAME", ""},
-    {"--tenant|tenant", "NAME", "TENANT"},
+    {"--tenant|--tenants|tenant", "NAME", "TENANT"},
     {"model restart", "NAME", "MODEL|REPLICA"},
     {"--alias", "NAME", "ALIAS"},
     {"--model|--against-model|--sent-to|model|deploy", "NAME", "MODEL"},

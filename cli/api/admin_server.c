@@ -280,7 +280,7 @@ static enum status serve(struct server *server, const struct address *address, c
 #define ENTRY(name, kind, field, otherwise, value, help) \
     {name, 0, OPTS_##kind, offsetof(struct admin_options, field), otherwise, 0, 0, NULL, value, help}
 static const struct opts_entry entries[] = {
-    ENTRY("issuer", TEXT, issuer, NULL, "NAME", "Issuer of the fleet file at which people sign in"),
+    ENTRY("issuer", TEXT, issuer, NULL, "ISSUER", "Issuer of the fleet file at which people sign in"),
     ENTRY("client-id", TEXT, client_id, NULL, "CLIENT", "This service's client at the provider; not the routers' audience"),
     ENTRY("url", TEXT, url, NULL, "URL", "Where people reach this service; with a last slash, it is the client's redirect URI"),
     ENTRY("router-url", TEXT, router_url, NULL, "URL", "Where people reach the routers"),
@@ -302,13 +302,15 @@ static const struct opts_entry entries[] = {
 
 int command_api(int argc, char **argv)
 {
+    static const struct opts_section sections[] = {{"admins", "Roles"}, {"listen", "Service"}, {0}};
     static const struct opts opts = {
-        .usage = "shoal api --issuer NAME --client-id CLIENT --url URL --router-url URL [options]",
+        .usage = "shoal api [options]",
         .summary = "Serves sign-in, personal keys and the admin API. Serving models never needs it.",
-        .examples = "  shoal api --issuer company --client-id shoal-api --url https://keys.example.com --router-url "
-                    "https://llm.example.com",
+        .details = "The first four options are required, here or in the --config file.",
+        .examples = "  shoal api --config api.conf",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
+        .sections = sections,
         .needed = 4,
         .has_config = true};
     static struct server server;
