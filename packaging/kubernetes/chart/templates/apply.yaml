@@ -29,8 +29,9 @@ spec:
               shoal join --name "$POD_NAME" --timeout 300 - </etc/shoal/token
               echo "waiting for a worker"
               until shoal node ls -o json | grep -q '"state": *"up"'; do sleep 2; done
-              # Pods may restart meanwhile. After an election (4), or without a router's confirmation (6), a second run waits for the models.
-              (shoal apply "$@" || case $? in 4 | 6) shoal apply "$@" ;; *) exit 1 ;; esac) &
+              # Pods may restart meanwhile. It waits for a leader (4); without a router's confirmation (6), a second run waits for the models.
+              apply() { until shoal apply "$@"; do code=$?; [ $code = 4 ] || return $code; sleep 2; done; }
+              (apply "$@" || { [ $? = 6 ] && apply "$@"; }) &
               wait $!
             - sh
           args:
