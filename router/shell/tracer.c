@@ -18,7 +18,7 @@
 #include "base/utf8.h"
 #include "hub/http.h"
 #include "net/background.h"
-#include "router/request/otlp.h"
+#include "router/otlp/otlp.h"
 
 enum {
     SOON_BYTES = 256 << 10, /* so much is sent at once */

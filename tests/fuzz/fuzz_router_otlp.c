@@ -1,5 +1,5 @@
 /* Fuzzes what reads a collector's response, and the conversion of JSON to protobuf. */
-#include "router/request/otlp.h"
+#include "router/otlp/otlp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -77,7 +77,7 @@ LAYERS = {
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up".split(),
     "coordinator": "state control accounting".split(),
-    "router": ["openai", *DIALECTS, *"""dialects fleet accounting request batches console
+    "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request batches console
         core selection admission streams calls endpoints""".split()],
     "router/openai": ". answer".split(),
 }

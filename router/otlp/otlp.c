@@ -1,5 +1,5 @@
-/* router/request/otlp.c: see otlp.h. */
-#include "router/request/otlp.h"
+/* router/otlp/otlp.c: see otlp.h. */
+#include "router/otlp/otlp.h"
 
 #include <stdlib.h>
 #include <string.h>

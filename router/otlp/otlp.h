@@ -1,9 +1,9 @@
-/* router/request/otlp: OTLP's binary encoding, for collectors that take no JSON.
+/* router/otlp/otlp: OTLP's binary encoding, for collectors that take no JSON.
  *
- * Spans are written once, as JSON (spans.h), and converted by a table of the fields that we use. The numbers are those of
+ * Spans are written once, as JSON (router/request/spans), and converted by a table of the fields that we use. The numbers are those of
  * OpenTelemetry's protocol, version 1. Pure. */
-#ifndef SHOAL_ROUTER_REQUEST_OTLP_H
-#define SHOAL_ROUTER_REQUEST_OTLP_H
+#ifndef SHOAL_ROUTER_OTLP_OTLP_H
+#define SHOAL_ROUTER_OTLP_OTLP_H
 
 #include "base/buf.h"
 
