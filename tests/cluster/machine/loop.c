@@ -156,6 +156,7 @@ void proc_detach(struct proc *proc) {}
 char **proc_environment(const char *const *added) { UNREACHABLE(); }
 char proc_state(int pid) { UNREACHABLE(); }
 uint64_t proc_own_bytes(int pid) { return 0; }
+uint64_t proc_cpu_us(int pid) { return 0; }
 size_t proc_reap_orphans(struct loop *loop) { return 0; }
 void service_ignore_hangup(void) {}
 void service_heed_term(void) {}
