@@ -5,6 +5,8 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "base/json/memo.h"
+#include "base/mem.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
@@ -353,6 +355,49 @@ static bool add_message(const struct json *message, size_t index, struct json *l
            add_others(message, kind, at, made, &request->ignored, error);
 }
 
+/* It holds `given`, so no other message gets that address. */
+struct kept_message {
+    struct json *given, *made;
+    struct census arguments;
+};
+
+static void drop_message(void *value)
+{
+    struct kept_message *kept = value;
+    json_free(kept->given);
+    json_free(kept->made);
+    mem_free(kept);
+}
+
+/* For a message that the JSON reader shares between turns; another dialect's are new each time. One with an image or an ignored
+ * field changes the request, and is not kept. */
+static bool reuse_message(const struct json *message, size_t index, struct json *list, struct openai_request *request,
+                          struct openai_error *error)
+{
+    const struct memo_key key = {.kind = MEMO_MESSAGE, .id = (uintptr_t)message};
+    const struct kept_message *kept = request->original == NULL ? memo_get(key) : NULL;
+    struct census *arguments = &request->arguments;
+    if (kept != NULL) {
+        json_push(list, json_share(kept->made));
+        arguments->values += kept->arguments.values;
+        arguments->items += kept->arguments.items;
+        return count_arguments(NULL, arguments, error);
+    }
+    const struct census before = *arguments;
+    const size_t others = request->ignored.count + request->images.count + request->images.dropped.count;
+    const bool ok = add_message(message, index, list, request, error);
+    if (ok && request->original == NULL && memo_has_room() &&
+        others == request->ignored.count + request->images.count + request->images.dropped.count) {
+        const struct kept_message made = {
+            json_share(message),
+            json_share(json_at(list, index)),
+            {.values = arguments->values - before.values, .items = arguments->items - before.items}};
+        memo_put(key, mem_dup(&made, sizeof(made)), memo_tree_bytes(message) + memo_tree_bytes(made.made),
+                 drop_message);
+    }
+    return ok;
+}
+
 struct json *openai_messages_build(const struct json *messages, struct openai_request *request,
                                    struct openai_error *error)
 {
@@ -368,7 +413,7 @@ struct json *openai_messages_build(const struct json *messages, struct openai_re
     }
     struct json *list = json_new_array();
     for (size_t i = 0; i < json_count(messages); i++) {
-        if (!add_message(json_at(messages, i), i, list, request, error)) {
+        if (!reuse_message(json_at(messages, i), i, list, request, error)) {
             json_free(list);
             return NULL;
         }

@@ -27,12 +27,12 @@ def test_a_second_router_joins_one_that_was_reloaded(tmp_path, tiny_model):
             self.router_options = ("--config", config, "--metrics", f"127.0.0.1:{ports[number]}")
             super().start_router(number)
 
-    fleet = Routers(tmp_path, tiny_model, engines=1, routers=2)
+    fleet = Routers(tmp_path, tiny_model, engines=1, routers=2, coordinators=1)
     try:
         fleet.kill("r2")
         config.write_text("reuse-port = true\n")
         fleet.kill("r1", signal.SIGUSR2)
-        assert fleet.processes["r1"].wait(60) == 0
+        assert fleet.processes["r1"].wait(20) == 0
         fleet.router_ports[1] = fleet.router_port
         fleet.start_router(1)
         wait_for("both routers", lambda: all(metric(port, "shoal_replicas_serving") for port in ports), 20)

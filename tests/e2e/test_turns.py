@@ -27,7 +27,8 @@ def test_an_engine_gets_the_ids_that_it_lacks(tmp_path):
         return (tmp_path / "e0.log").read_text()
 
     try:
-        turn(4500)
+        turn(4400)
+        turn(4500)  # a router hashes a prompt only once a replica holds it
         right = said(turn(5000, "other")[1])
         assert "ids=named" not in log()
         stream, events = turn(5000)

@@ -13,7 +13,7 @@
 
 enum { MEMO_KEPT_S = 120, MEMO_TEXT_BYTES_MIN = 16 << 10 /* of a request that is worth a session */ };
 
-enum memo_kind { MEMO_PARSED, MEMO_TOOLS_TEXT, MEMO_VALUE, MEMO_ITERATION, MEMO_KINDS };
+enum memo_kind { MEMO_PARSED, MEMO_MESSAGE, MEMO_TOOLS_TEXT, MEMO_VALUE, MEMO_ITERATION, MEMO_KINDS };
 
 struct memo_key {
     enum memo_kind kind;

@@ -47,6 +47,7 @@ struct mirror {
     size_t held, held_max;                      /* the sum of all holders */
     size_t block_tokens;                        /* of the server, as last seen */
     uint64_t computed_tokens;
+    bool has_images; /* some guess has had image_tokens */
     struct recall *chains;
     struct kv_event *changes;
     size_t changes_count, changes_capacity;
@@ -163,12 +164,34 @@ size_t mirror_whole_blocks(const struct mirror *mirror, size_t tokens)
     return tokens / mirror->block_tokens * mirror->block_tokens;
 }
 
-/* Every block is looked up, since a server may drop one and keep its children. */
+static struct ours *find_guess(const struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES])
+{
+    struct ours *block = find(mirror, hash);
+    return block != NULL && !list_empty(&block->recent) ? block : NULL;
+}
+
+/* How many of the chain's first `count` blocks are guesses. Those have no gaps. */
+static size_t count_guessed(const struct mirror *mirror, const struct route_chain *chain, size_t count)
+{
+    size_t low = 0;
+    while (low < count) {
+        const size_t middle = low + (count - low) / 2;
+        if (find_guess(mirror, chain->hashes[middle]) != NULL)
+            low = middle + 1;
+        else
+            count = middle;
+    }
+    return low;
+}
+
+/* Every other block is looked up, since a server may drop one and keep its children. */
 size_t mirror_cached_tokens(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count)
 {
     struct route_chain chain = {0};
     size_t held = 0;
     route_chain_resume(&chain, mirror->chains, ids, ids_count, cache_key);
+    if (!mirror->has_images && chain.count > 0)
+        held = count_guessed(mirror, &chain, chain.count - 1);
     uint32_t image_tokens = 0;
     for (const struct ours *block; (held + 1) * PREFIX_BLOCK_TOKENS < ids_count; held++) {
         block = find(mirror, route_chain_of(&chain, ids, held + 1, cache_key, mirror->cache_salt)[held]);
@@ -319,12 +342,6 @@ enum status mirror_apply(struct mirror *mirror, struct bytes batch, struct error
 
 /* ---- guesses */
 
-static struct ours *find_guess(const struct mirror *mirror, const uint8_t hash[PREFIX_HASH_BYTES])
-{
-    struct ours *block = find(mirror, hash);
-    return block != NULL && !list_empty(&block->recent) ? block : NULL;
-}
-
 static struct ours *oldest_guess(const struct mirror *mirror)
 {
     return list_empty(&mirror->recent_guesses) ? NULL : LIST_ENTRY(mirror->recent_guesses.next, struct ours, recent);
@@ -361,6 +378,7 @@ void mirror_guess_images(struct mirror *mirror, const uint8_t cache_key[32], con
         block->guessed_at = mirror->computed_tokens;
         last = block;
     }
+    mirror->has_images |= image_tokens > 0;
     size_t images_end = image_tokens > 0 ? ids_count : 0;
     while (images_end > 0 && !image_is_id(ids[images_end - 1]))
         images_end--;

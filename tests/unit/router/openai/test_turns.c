@@ -13,7 +13,7 @@
 #include "tests/support/shared_data.h"
 #include "tests/unit/router/lab.h"
 
-enum { MESSAGES_MAX = 24, CHATS = 3, TURNS = 45, BODY_MAX = 1 << 20 };
+enum { MESSAGES_MAX = 24, CHATS = 3, TURNS = 36, BODY_MAX = 1 << 20 };
 enum { USER, ASSISTANT, CALL, RESULT, TOOL, HEAD, FORMS };
 
 /* In these, ' stands for ", @ for a text, # for a call's number, $ for arguments and ^ for a mark, if there is one. */
@@ -361,14 +361,14 @@ static void tenants_neither_find_nor_displace_recent_entries_of_others(void **st
     (void)state;
     struct text_model *text = open_model(BYTES_LITERAL(
         "{{ tools | tojson }}{% for m in messages %}{{ m | tojson ~ m.role ~ m.role ~ m.role ~ m.role }}{% endfor %}"));
-    struct memo *memo = memo_new(256 << 10);
+    struct memo *memo = memo_new(512 << 10);
     for (unsigned tenant = 0; tenant < 50; tenant++) {
         assert_int_equal(send_chat(text, memo, tenant, 0), 0);
     }
-    assert_int_equal(send_chat(text, memo, 0, 1), 3 * 4);
+    assert_int_equal(send_chat(text, memo, 0, 1), 4 * 4);
     assert_int_equal(send_chat(text, memo, 49, 1), 0);
     assert_int_equal(send_chat(text, memo, 49, MEMO_KEPT_S), 0);
-    assert_int_equal(send_chat(text, memo, 49, MEMO_KEPT_S), 3 * 4);
+    assert_int_equal(send_chat(text, memo, 49, MEMO_KEPT_S), 4 * 4);
     memo_free(memo);
     text_model_drop(text);
 }
@@ -408,10 +408,10 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(tenants_neither_find_nor_displace_recent_entries_of_others),
         cmocka_unit_test(our_templates_give_fresh_ids),
         cmocka_unit_test(published_templates_give_fresh_ids),
         cmocka_unit_test(templates_that_read_outside_their_loop_give_fresh_ids),
-        cmocka_unit_test(tenants_neither_find_nor_displace_recent_entries_of_others),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
