@@ -20,6 +20,7 @@ struct responses *responses_new(const struct openai_request *asked)
     buf_init(&responses->text, TEXT_BYTES_MAX);
     buf_init(&responses->scores, JSON_LENGTH_MAX);
     buf_init(&responses->output, JSON_LENGTH_MAX);
+    buf_init(&responses->tools, JSON_LENGTH_MAX);
     return responses;
 }
 
@@ -31,6 +32,7 @@ void responses_free(struct responses *responses)
         buf_free(&responses->text);
         buf_free(&responses->scores);
         buf_free(&responses->output);
+        buf_free(&responses->tools);
         mem_free(responses);
     }
 }
@@ -102,7 +104,8 @@ static void write_tools(struct buf *out, const struct json *tools)
     buf_append_u8(out, ']');
 }
 
-static void write_repeated(struct json_writer *json, const struct openai_request *asked)
+/* `tools` keeps their text for the next call, unless it is NULL. */
+static void write_repeated(struct json_writer *json, const struct openai_request *asked, struct buf *tools)
 {
     for (size_t i = 0; i < COUNT_OF(repeated); i++) {
         const struct json *value =
@@ -111,7 +114,10 @@ static void write_repeated(struct json_writer *json, const struct openai_request
         if (json_kind(value) == JSON_NULL) {
             buf_append_text(out, repeated[i].otherwise);
         } else if (strcmp(repeated[i].name, "tools") == 0) {
-            write_tools(out, value);
+            if (tools == NULL || tools->length == 0) {
+                write_tools(tools != NULL ? tools : out, value);
+            }
+            buf_append_bytes(out, tools != NULL ? buf_bytes(tools) : (struct bytes){0});
         } else {
             write_completed(out, value, repeated[i].name, repeated[i].otherwise);
         }
@@ -123,7 +129,7 @@ void responses_write_repeated(const struct openai_request *asked, struct buf *ou
     const struct json *input = json_get(asked->original, "input");
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
-    write_repeated(&json, asked);
+    write_repeated(&json, asked, NULL);
     json_begin_array(&json, "input");
     for (size_t i = 0; i < json_count(input); i++) {
         if (responses_item_has_tools(json_at(input, i))) {
@@ -145,7 +151,7 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
 }
 
 /* usage, error: NULL where there is none. */
-static void write_response(struct buf *out, const struct responses *responses, const struct openai_answer *answer,
+static void write_response(struct buf *out, struct responses *responses, const struct openai_answer *answer,
                            const char *status, const struct openai_usage *usage, const struct openai_error *error)
 {
     const struct openai_sampling *sampling = &responses->asked->sampling;
@@ -183,7 +189,7 @@ static void write_response(struct buf *out, const struct responses *responses, c
     json_add_number(&json, "top_p", sampling->top_p);
     json_add_number(&json, "presence_penalty", sampling->presence_penalty);
     json_add_number(&json, "frequency_penalty", sampling->frequency_penalty);
-    write_repeated(&json, responses->asked);
+    write_repeated(&json, responses->asked, &responses->tools);
     json_add_bool(&json, "background", false);
     json_add_bool(&json, "store", answer->is_stored);
     json_add_count(&json, "top_logprobs", responses->asked->scores > 0 ? responses->asked->scores - 1 : 0);

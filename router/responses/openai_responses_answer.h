@@ -27,6 +27,7 @@ struct openai_answer;
 struct openai_usage;
 
 struct responses {
+    struct buf tools;                   /* the request's, as three of a stream's events repeat them */
     const struct openai_request *asked; /* whose settings the answer repeats */
     uint64_t sequence;                  /* of the next event */
     size_t items;                       /* begun */
