@@ -29,7 +29,7 @@ static const char *needs_own(const struct proto_view_model *model)
                ? "prefill and decode roles (--roles) without KV transfer; use --engine vllm --kv-transfer on"
            : model->draft.length > 0 || model->never_drafts
                ? "--draft or --speculation; pass the server's own flags with --engine-arg"
-           : model->step_ms > 0            ? "--step-ms; pass the server's own flags with --engine-arg"
+           : model->step_ms > 0            ? "--step-budget; pass the server's own flags with --engine-arg"
            : model->adapter_mib > 0        ? "--adapter-mib; pass the server's own flags with --engine-arg"
            : settings_attention(model) > 0 ? "sparse attention (--attention)"
            : has_kv_type                   ? "a KV type (--kv-type); pass the server's own flag with --engine-arg"

@@ -94,7 +94,7 @@ def main() -> None:
         measure_all(options)
         return
     for load in LOADS:
-        now, fixed = (measure_shoal(options.model or default_model(), load, options.requests, *more) for more in ((), ("--step-ms", "100")))
+        now, fixed = (measure_shoal(options.model or default_model(), load, options.requests, *more) for more in ((), ("--step-budget", "100ms")))
         print(f"{load}: the default gives {now / fixed:.2f} times the tokens/s")
 
 
