@@ -161,7 +161,7 @@ def dynamo(options: argparse.Namespace, folder: Path) -> Iterator[dict[int, dict
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
         assert worker.stdout is not None
         pid = int(worker.stdout.readline())
-        wait_for("Dynamo's front end", lambda: get(port, "/v1/models/tiny"), 180)
+        wait_for("Dynamo's front end", lambda: (get(port, "/v1/models") or {}).get("data"), 180)
         yield {port: {"Dynamo's front end": pid}}
 
 

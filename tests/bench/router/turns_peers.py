@@ -25,8 +25,10 @@ async def serve(model: str, folder: str, port: str) -> None:
                       DYN_TCP_RPC_HOST="127.0.0.1", DYN_LOG="error", HOME=folder, HF_HUB_OFFLINE="1", DO_NOT_TRACK="1")
     llm, runtime = map(importlib.import_module, ("dynamo.llm", "dynamo.runtime"))
     endpoint = runtime.DistributedRuntime(asyncio.get_running_loop(), "file", "tcp").endpoint("dynamo.backend.generate")
+    config = llm.ModelRuntimeConfig()
+    config.total_kv_blocks, config.max_num_seqs, config.max_num_batched_tokens = 500000, 256, 8192
     await llm.register_model(llm.ModelInput.Tokens, llm.ModelType.Chat, endpoint, model, "tiny", worker_type=llm.WorkerType.Aggregated,
-                             kv_cache_block_size=16)
+                             kv_cache_block_size=16, runtime_config=config)
     serving = asyncio.ensure_future(endpoint.serve_endpoint(generate))
     with subprocess.Popen([sys.executable, "-m", "dynamo.frontend", "--http-host", "127.0.0.1", "--http-port", port, "--router-mode", "kv"],
                           stdout=sys.stderr) as front_end:
