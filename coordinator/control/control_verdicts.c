@@ -87,8 +87,8 @@ static const struct fsm_replica *find_cut_off(const struct fsm *fsm, const struc
         const struct fsm_replica *replica = replicas.items[i];
         const struct fsm_node *node = fsm_node(fsm, fsm_replica_node(replica));
         const bool runs = replica->state == PROTO_REPLICA_READY || replica->state == PROTO_REPLICA_PLACED;
-        const bool is_for_clients =
-            runs && replica->retired_index == 0 && !fsm_replica_model(fsm, replica)->spec->on_trial;
+        const struct fsm_model *version = fsm_replica_model(fsm, replica);
+        const bool is_for_clients = runs && replica->retired_index == 0 && version != NULL && !version->spec->on_trial;
         if (is_for_clients && !control_is_ejected(replica) && node != NULL &&
             labels_allow(&node->labels, fsm_tenant_within(tenant))) {
             if (!control_misses(router, replica)) {
