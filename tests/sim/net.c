@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "coordinator/consensus/rpc.h"
+#include "net/background.h"
 #include "net/child.h"
 #include "net/http/scrape.h"
 #include "net/loop.h"
@@ -126,6 +127,26 @@ enum status loop_poll_init(struct loop *loop, struct loop_poll *poll, int fd, vo
 void loop_poll_close(struct loop_poll *poll)
 {
     (void)poll;
+}
+
+/* Only issuers need a thread, and these clusters have none. */
+struct background *background_open(const struct background_config *config)
+{
+    (void)config;
+    UNREACHABLE();
+}
+
+void background_add(struct background *background, struct list *job)
+{
+    (void)background;
+    (void)job;
+    UNREACHABLE();
+}
+
+void background_close(struct background *background)
+{
+    (void)background;
+    UNREACHABLE();
 }
 
 void loop_signals_init(struct loop *loop, struct loop_signals *signals, void *context,
