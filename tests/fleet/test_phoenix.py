@@ -36,7 +36,8 @@ def test_phoenix_shows_the_spans(request, tmp_path, tiny_model, monkeypatch):  #
         wait_for("Phoenix", lambda: phoenix.poll() is not None or kubernetes.responds(f"{URL}/healthz"), timeout=150, every=1)
         cluster.up()
         cluster.shoal("price set", "tiny", "--input", 1000, "--output", 1000)
-        cluster.shoal("tenant add", "traced", "--log-users", "on")
+        cluster.shoal("tenant add", "traced")
+        cluster.shoal("tenant set", "traced", "--log-users", "on")
         client = openai.OpenAI(base_url=cluster.url, api_key=cluster.shoal("key create", "--tenant", "traced").stdout.strip())
         used = client.chat.completions.create(model="tiny", messages=[{"role": "user", "content": "Hi"}], max_tokens=5, seed=-7,
                                               user="ada").usage
