@@ -313,6 +313,21 @@ static void matmul_with_a_fault(const struct backend_matmul *call, size_t first,
     memcpy(&call->y[5 * call->y_stride + 17], &bits, sizeof bits);
 }
 
+static void test_rounding_hides_no_nan(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < paths_count * 64; i++) {
+        float x[64] = {1}, d[2], dsum[2];
+        int8_t q[64];
+        int32_t sum[2];
+        int16_t pairs[2][4];
+        const struct backend_act act = {.columns = 64, .q = q, .d = d, .dsum = dsum, .sum = sum, .pairs = pairs};
+        x[i % 64] = NAN;
+        paths[i / 64]->quantize(&act, 0, x);
+        assert_true(isnan(d[0] + d[1]));
+    }
+}
+
 static void matmul_ten_times(const struct backend_matmul *call, size_t first, size_t last)
 {
     for (int i = 0; i < 10; i++)
@@ -688,6 +703,7 @@ int main(void)
         cmocka_unit_test(test_a_class_depends_on_the_models_own_types),
         cmocka_unit_test(test_a_path_that_differs_in_a_bit_is_not_used),
         cmocka_unit_test(test_a_slower_path_is_found),
+        cmocka_unit_test(test_rounding_hides_no_nan),
         cmocka_unit_test(test_quantisation_rounds_to_nearest),
         cmocka_unit_test(test_norm_is_near_float64),
         cmocka_unit_test(test_swiglu_is_near_float64),

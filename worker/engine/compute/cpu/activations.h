@@ -6,8 +6,10 @@
 static void kernel_quantize(const struct backend_act *act, size_t token, const float *x)
 {
     const size_t blocks = act->columns / BACKEND_BLOCK, at = token * blocks;
+    vf16 zeros = vf_set1(0.0f); /* NaN after a value that is not finite, which rounding would hide */
     for (size_t b = 0; b < blocks; b++, x += BACKEND_BLOCK) {
         const vf16 low = vf_load(x), high = vf_load(x + 16);
+        zeros = vf_fma(vf_add(low, high), vf_set1(0.0f), zeros);
         const float largest = vf_largest(vf_max(vf_abs(low), vf_abs(high)));
         const float d = largest / 127.0f;
         const vf16 inverse = vf_set1(d > 0.0f ? 1.0f / d : 0.0f);
@@ -22,6 +24,8 @@ static void kernel_quantize(const struct backend_act *act, size_t token, const f
         act->sum[at + b] = sum;
         act->dsum[at + b] = d * (float)sum;
     }
+    if (isnan(vf_sum(zeros)))
+        act->d[at] = NAN;
 }
 
 static void kernel_norm(const float *x, const float *weight, float epsilon, size_t n, float *out)
