@@ -184,12 +184,13 @@ static double work_of(const struct route_candidate *candidate, const struct rout
                             : (double)(queued_by_all(candidate) + own + candidate->streams);
 }
 
-/* Ratings are noisy. If small differences counted, the replica that is rated worst would lose every tie, and never be rated again. */
+/* Ratings are noisy. If small differences counted where nothing is queued, the replica that is rated worst would lose every tie, and never be rated again. */
 static bool has_less_to_do(const struct route_candidate *a, const struct route_candidate *b,
                            const struct route_need *need)
 {
     const double times = token_s_of(a) / token_s_of(b);
-    const bool are_alike = a->stale || fmax(times, 1 / times) < TIED_TIMES;
+    const bool are_alike =
+        a->stale || (queued_by_all(a) + queued_by_all(b) == 0 && fmax(times, 1 / times) < TIED_TIMES);
     const double work_a = work_of(a, need) * (are_alike ? 1 : times), work_b = work_of(b, need);
     return work_a < work_b || (!(work_b < work_a) && need->seed == 0 && strcmp(a->name, b->name) < 0);
 }
