@@ -8,7 +8,6 @@
 #include "base/crypto.h"
 #include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
-#include "coordinator/state/fsm_snapshot.h"
 #include "coordinator/state/usage_block.h"
 #include "proto/levels.h"
 #include "proto/settings.h"

@@ -272,4 +272,8 @@ void fsm_fill_rollouts(const struct fsm *fsm, struct arena *arena, struct proto_
 /* NULL: the command is refused. */
 struct fsm_node *fsm_need_node(struct fsm *fsm, struct bytes text, struct fsm_outcome *outcome);
 
+/* How a snapshot begins. Messages follow, each prefixed by its length (u32le): one SNAPSHOT and its SNAPSHOT_PARTs. Snapshots of
+ * level 0 are a VIEW without all this. */
+#define FSM_SNAPSHOT_MAGIC "shoal\nS\x01"
+
 #endif

@@ -1,6 +1,5 @@
 /* coordinator/state/fsm_snapshot.c: writes a snapshot: a header with the format level needed to read it, and parts of
  * at most 1 MiB, each with items of one kind. */
-#include "coordinator/state/fsm_snapshot.h"
 
 #include "base/check.h"
 #include "base/crypto.h"

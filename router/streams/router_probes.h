@@ -1,7 +1,7 @@
 /* router/streams/router_probes: sends the probes that sched/routing/checkup asks for, and applies its findings.
  *
- * A probe is a fixed greedy prompt, on the channel that streams take, and padded to several packets. It is no request: it has no tenant, is not
- * billed, and is no demand. With its answer it is shorter than a KV block, so no cache keeps it. */
+ * A probe is a fixed greedy prompt, on the channel that streams take, and padded to several packets. It is not a request: it has no tenant, is not
+ * billed, and does not count as demand. With its answer it is shorter than a KV block, so no cache keeps it. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_PROBES_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_PROBES_H
 

@@ -75,6 +75,16 @@ argument_specs:
         type: str
         required: true
         description: C(worker), C(router), or a further router such as C(router@2).
+  routers:
+    short_description: The routers of a host beside its first
+    options:
+      host_routers_kept:
+        type: list
+        elements: str
+        description: Those that are to run. Any others are removed.
+      host_router_options:
+        type: dict
+        description: Their settings.
   program:
     short_description: Settings, membership and start of one program
     options:

@@ -90,7 +90,7 @@ static void check_needs(struct fleet *fleet, const enum state three[LAB_ENGINES]
 
 static void check_client(struct lab *lab, const enum state three[LAB_ENGINES])
 {
-    router_model(lab->router, "m")->pace = (struct pace){0}; /* earlier states are no overload */
+    router_model(lab->router, "m")->pace = (struct pace){0}; /* earlier states are not an overload */
     const uint64_t request = lab_complete(lab, "abc", "\"stream\":true");
     const size_t where = lab_where(lab, request);
     const enum prospect_when when = expect(three, 7);
