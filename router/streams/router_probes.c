@@ -192,6 +192,7 @@ static void describe(const struct router *router, const struct router_model *mod
     checkup->takes_probes = entry != NULL && !entry->never_probes && (replica->features & PROTO_FEATURE_PROBES) != 0 &&
                             replica->capacity_tokens >= 2 * (uint64_t)PREFIX_BLOCK_TOKENS;
     checkup->slowdown = (double)replica->slowdown_percent / 100;
+    checkup->place = replica->place;
     checkup->version = replica->version;
     checkup->class_id = replica->engine[0] == '\0' ? replica->class_id : 0;
     checkup->request_s = cost_prefill_s(cost, 0, tokens) +

@@ -165,6 +165,7 @@ static bool agree(const struct checkup *one, const struct checkup_answer *left, 
 struct votes {
     unsigned all, fresh;
     unsigned steady; /* it is the one of their start */
+    uint64_t place;  /* the one host of them all; 0: several */
 };
 
 /* NULL counts any answer. */
@@ -176,6 +177,7 @@ static struct votes votes_for(const struct replicas *model, const struct checkup
         const struct checkup *other = model->all[i];
         if (is_witness(one, other) && other->answer.bits != 0 &&
             (answer == NULL || agree(one, answer, &other->answer))) {
+            votes.place = votes.all == 0 || votes.place == other->place ? other->place : 0;
             votes.all++;
             votes.fresh += other->probed_us >= one->doubt_us;
             votes.steady += agree(one, &other->answer, &other->first);
@@ -249,13 +251,14 @@ static void judge_answer(const struct replicas *model, struct checkup *one)
     if (!doubt(model, one, WITNESSES - MIN_OF(against.fresh, (unsigned)WITNESSES))) {
         return;
     }
-    if (against.all > with.all + 1 && against.fresh >= WITNESSES) {
+    const bool is_one_other_host = against.place != 0 && against.place != one->place;
+    if (against.all > with.all + 1 && against.fresh >= WITNESSES && !is_one_other_host) {
         FIND(one, SICKNESS_WRONG, true, "it answers a probe %s than %u siblings, which agree",
              one->class_id != 0 ? "with other bits" : "quite otherwise", against.all);
         one->convicted = one->answer;
     } else if (!is_uncured) {
         FIND(one, SICKNESS_WRONG, false, "it answers a probe otherwise than %s",
-             is_disputed ? "a sibling; one more replica would decide" : "at its start");
+             is_disputed ? "a sibling; a replica on another node would decide" : "at its start");
     }
 }
 

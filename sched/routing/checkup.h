@@ -11,6 +11,7 @@
  *   slow      its slowdown (sched/slowdown) lasts          most siblings have none and are faster, and at most a third are slow
  *
  * Only a proven finding makes the router avoid the replica; the others are for `status`. Siblings have the same version of the model.
+ * Those of one other host prove nothing alone, since that host may be the sick one.
  * Answers of our own engine are compared within a numerics class, bit for bit. Those of other servers must differ grossly.
  * A finding ends when its cause does, which further probes show, after pauses that double. Pure. */
 #ifndef SHOAL_SCHED_ROUTING_CHECKUP_H
@@ -58,6 +59,7 @@ struct checkup {
     /* The owner keeps these up to date. */
     bool is_up, takes_probes, is_pardoned;
     uint64_t version;
+    uint64_t place;    /* its host */
     uint64_t class_id; /* of our own engine; 0: it is another server */
     double slowdown;
     double request_s; /* for a usual request, by its rating */

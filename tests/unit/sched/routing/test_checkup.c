@@ -166,9 +166,22 @@ static void slower_hardware_is_not_sick_and_the_fastest_is_not_avoided(void **st
     assert_string_equal(findings(), "?..");
 }
 
+static void one_host_outvotes_only_its_own_replicas(void **state)
+{
+    (void)state;
+    for (uint64_t place = 1; place <= 2; place++) {
+        begin(3, 1);
+        replicas[0].place = place;
+        replicas[1].place = replicas[2].place = 2;
+        play("abb", 100);
+        assert_string_equal(findings(), place == 2 ? "X.." : "?..");
+    }
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(siblings_decide),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(one_host_outvotes_only_its_own_replicas),
+                                       cmocka_unit_test(siblings_decide),
                                        cmocka_unit_test(a_third_replica_decides_and_other_classes_have_no_say),
                                        cmocka_unit_test(replicas_that_all_change_alike_are_only_named),
                                        cmocka_unit_test(a_tenant_causes_only_a_few_probes),
