@@ -170,7 +170,7 @@ def test_a_base_stays_awake_during_its_adapters_rollout(fleet):
 def test_status_names_the_rollout_that_holds_the_room(fleet):
     for name in ("chat", "night"):
         fleet.shoal("model rest", name)
-    add(fleet, "forgotten", "size=small", "--replicas", "0..1", pool=POOL_TOKENS)
+    add(fleet, "forgotten", "size=small", "--replicas", "0..1", "--priority", 1, pool=POOL_TOKENS)  # a lower one would give way
     with canary(fleet, "forgotten", "b.gguf"):
         with pytest.raises(openai.InternalServerError, match="no room"):
             fleet.ask("night")

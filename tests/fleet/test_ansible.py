@@ -112,6 +112,17 @@ def test_trouble_is_traced_from_another_machines_home(machines, tmp_path):
         trace(desk)
 
 
+def test_a_host_runs_a_second_router_and_the_admin_api(machines):
+    options = {"issuer": "company", "client-id": "shoal-api", "url": "http://127.0.0.1:8100", "router-url": "http://127.0.0.1:8000"}
+    machines.write_inventory({**GROUPS, "api": ["h1"]}, router_count=2, api_options=options)
+    (machines.desk / "more.yml").write_text(json.dumps([{"hosts": "h1", "roles": ["shoal.fleet.host", "shoal.fleet.router", "shoal.fleet.api"]}]))
+    machines.play("more.yml")
+    assert "h1-r2" in [row["name"] for row in machines.status()["rows"] if row["role"] == "router"]
+    assert [machines.ask("Once", "h1") for _ in range(8)] == [8] * 8
+    for url in ("7472/metrics", "8100/openapi.json"):
+        machines.on("h1", "python3", "-c", f"import urllib.request; urllib.request.urlopen('http://127.0.0.1:{url}')")
+
+
 def test_removing_leaves_the_machines_bare(machines):
     machines.remove_all()
     assert [(host, item) for host, found in machines.contents().items() for item in found ^ machines.bare[host]] == []
