@@ -315,10 +315,10 @@ static enum status set_details(struct manage *manage, const char *id, struct err
         return error_set(error, STATUS_INVALID, "--label may have at most %d bytes", LABEL_MAX);
     }
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
-    if (status == STATUS_OK && command.sets_models && strcmp(options->models, "*") != 0) {
+    if (status == STATUS_OK && options->models != NULL && strcmp(options->models, "*") != 0) {
         status = take_models(options->models, wanted, models, &command.key.models_count, error);
     }
-    if (status == STATUS_OK && command.sets_expiry && strcmp(options->expires, "never") != 0) {
+    if (status == STATUS_OK && options->expires != NULL && strcmp(options->expires, "never") != 0) {
         status = take_expiry(options->expires, clock_wall_us() / 1000000, &command.key.expires_s, error);
     }
     return status == STATUS_OK ? manage_propose(manage, PROTO_CMD_KEY_SET, &command, error) : status;

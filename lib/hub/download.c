@@ -85,7 +85,7 @@ bool hub_pace_trickles(struct hub_pace *pace, uint64_t bytes, uint64_t now_us)
     }
     pace->bytes += bytes;
     const uint64_t seconds = (now_us - pace->since_us) / SECOND_US;
-    if (seconds < (uint64_t)PERIOD_S << pace->trickles)
+    if (seconds == 0 || seconds < (uint64_t)PERIOD_S << pace->trickles)
         return false;
     const uint64_t per_s = pace->bytes / seconds;
     const bool trickles = per_s < MAX_OF(pace->best_per_s / SLOWER, (uint64_t)LEAST_PER_S);

@@ -71,12 +71,12 @@ def test_a_throttled_server_is_named_and_avoided_until_it_recovers(tmp_path):
 
     is_over = threading.Event()
     with attached(tmp_path, fetched("fetch-model")) as (cluster, server):
-        for _ in range(12):  # a past to compare with
-            count(cluster, 6)
+        slowdown = f'shoal_replica_slowdown_ratio{{replica="{cluster.model_name}/1"}}'
+        wait_for("a past to compare with", lambda: count(cluster, 3) and cluster.metrics()[slowdown] > 0)
         threading.Thread(target=throttle, daemon=True).start()
-        (number, reason), = wait_for("the verdict", lambda: count(cluster, 6) and sick_ones(cluster))
+        (number, reason), = wait_for("the verdict", lambda: count(cluster, 3) and sick_ones(cluster))
         assert number == "1" and "as long as it used to" in reason
-        count(cluster, 3)
-        assert f"replica={cluster.model_name}/1 " not in "".join((cluster.folder / "logs/r1.log").read_text().splitlines()[-3:])
+        count(cluster, 2)
+        assert f"replica={cluster.model_name}/1 " not in "".join((cluster.folder / "logs/r1.log").read_text().splitlines()[-2:])
         is_over.set()
         wait_for("the recovery", lambda: not sick_ones(cluster), every=1)

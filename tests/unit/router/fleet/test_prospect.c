@@ -119,7 +119,7 @@ static void every_state_of_three_replicas(void **state)
             const enum state three[LAB_ENGINES] = {first, others / STATES, others % STATES};
             size_t i = 0;
             FLEET_FOR_EACH (replica, &lab->router->fleet, "m") {
-                put(lab, replica, three[i++]);
+                put(lab, replica, three[i++ % LAB_ENGINES]);
             }
             check_client(lab, three);
             check_needs(&lab->router->fleet, three);

@@ -33,15 +33,16 @@ static const struct {
      {"{'role':'user','content':[{'type':'text','text':'@'^}]}", "{'role':'assistant','content':'@.'}",
       "{'role':'assistant','content':[{'type':'tool_use','id':'call0000#','name':'f0','input':{'a':'@'}}]}",
       "{'role':'user','content':[{'type':'tool_result','tool_use_id':'call0000#','content':'@'^}]}",
-      "{'name':'f#','description':'d','input_schema':{'type':'object','properties':{'a':{'type':'string','description':"
-      "'@'}}}^}",
+      ("{'name':'f#','description':'d','input_schema':{'type':'object','properties':{'a':{'type':'string','description'"
+       ":"
+       "'@'}}}^}"),
       "'max_tokens':1,'system':'@','messages':["}},
     {"/v1/responses",
      {"{'role':'user','content':'@'}", "{'role':'assistant','content':'@'}",
       "{'type':'function_call','call_id':'call0000#','name':'f0','arguments':'$'}",
       "{'type':'function_call_output','call_id':'call0000#','output':'@'}",
-      "{'type':'function','name':'f#','description':'d','parameters':{'type':'object','properties':{'a':{'type':'"
-      "string','description':'@'}}}}",
+      ("{'type':'function','name':'f#','description':'d','parameters':{'type':'object','properties':{'a':{'type':'"
+       "string','description':'@'}}}}"),
       "'instructions':'@','input':["}},
 };
 

@@ -92,7 +92,7 @@ static void a_kill_leaves_whole_commits(void **state)
         struct book_batch *batch = book_open_batch(ledger_book(ledger));
         while (child == 0 && book_add(ledger_book(ledger), &(struct book_whose){.hour = 5}, BOOK_ROWS) != NULL) {
         }
-        for (unsigned commits = 0; child == 0; commits++) {
+        for (unsigned commits = 0; child == 0 && commits < UINT32_MAX; commits++) {
             for (size_t i = 0; i < BOOK_ROWS; i++) {
                 book_row_add(&batch->rows[i], &(struct book_row){.requests = 1, .input_tokens = 1, .amount = 1});
             }
