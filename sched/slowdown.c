@@ -5,6 +5,7 @@
 
 #define KNOWN_S        5.0 /* of work, before there is a past, */
 #define KIND_KNOWN_S   0.5 /* and of one kind */
+#define SAMPLE_S_MAX   0.2
 #define MEMORY_S       300.0
 #define SLOWED_TIMES   2.6
 #define RISEN_TIMES    1.8
@@ -21,6 +22,11 @@ static double measured_s(const struct slowdown *slowdown)
     return slowdown->kinds[0].measured_s + slowdown->kinds[1].measured_s;
 }
 
+static bool is_known(const struct slowdown *slowdown, const struct slowdown_kind *kind)
+{
+    return measured_s(slowdown) >= KNOWN_S && kind->measured_s >= KIND_KNOWN_S;
+}
+
 static double usual_step_s(const struct slowdown_kind *kind, const double prices_s[SLOWDOWN_TERMS])
 {
     double sum_s = 0;
@@ -34,7 +40,7 @@ double slowdown_of_prices(const struct slowdown *slowdown, const double prices_s
 {
     double factor = 0;
     for (const struct slowdown_kind *kind = slowdown->kinds; kind < slowdown->kinds + 2; kind++) {
-        if (kind->measured_s > 0) {
+        if (is_known(slowdown, kind)) {
             factor = fmax(factor, usual_step_s(kind, prices_s) / usual_step_s(kind, slowdown->prices_s));
         }
     }
@@ -60,10 +66,9 @@ static double expect_s(const struct slowdown *slowdown, const struct slowdown_ki
 static void learn(struct slowdown *slowdown, struct slowdown_kind *kind, const double work[SLOWDOWN_TERMS],
                   double seconds, const double prices_s[SLOWDOWN_TERMS], double ratio)
 {
-    const bool has_risen = measured_s(slowdown) >= KNOWN_S && slowdown_of_prices(slowdown, prices_s) > RISEN_TIMES;
+    const bool has_risen = slowdown_of_prices(slowdown, prices_s) > RISEN_TIMES;
     const bool is_slowed = has_risen || fmax(ratio, slowdown_factor(slowdown)) > SLOWED_TIMES;
-    /* At first the rating itself is learning, so its early prices are soon forgotten. */
-    const double memory_s = measured_s(slowdown) < KNOWN_S ? 0 : fmin(measured_s(slowdown), MEMORY_S);
+    const double memory_s = fmin(measured_s(slowdown), MEMORY_S);
     const double weight = seconds / (seconds + (is_slowed ? SLOWED_S : memory_s));
     const double kind_weight = seconds / (seconds + (is_slowed ? SLOWED_S : fmin(kind->measured_s, MEMORY_S)));
     for (int i = 0; i < SLOWDOWN_TERMS; i++) {
@@ -74,14 +79,33 @@ static void learn(struct slowdown *slowdown, struct slowdown_kind *kind, const d
     kind->measured_s += is_slowed ? 0 : seconds;
 }
 
+/* A rating begins with a prior that may be wrong by orders of magnitude. Its prices are a past only once they have foretold several samples. */
+static void begin_past(struct slowdown *slowdown, struct slowdown_kind *kind, const double work[SLOWDOWN_TERMS],
+                       double seconds, const double prices_s[SLOWDOWN_TERMS])
+{
+    const double counted_s = fmin(seconds, SAMPLE_S_MAX), weight = counted_s / (counted_s + kind->measured_s);
+    double rated_s = 0;
+    for (int i = 0; i < SLOWDOWN_TERMS; i++) {
+        rated_s += prices_s[i] * work[i];
+    }
+    if (fmax(seconds / rated_s, rated_s / seconds) > RISEN_TIMES || slowdown_factor(slowdown) > SLOWED_TIMES) {
+        return;
+    }
+    for (int i = 0; i < SLOWDOWN_TERMS; i++) {
+        slowdown->prices_s[i] = prices_s[i];
+        kind->log_work[i] += weight * (log1p(work[i] / fmax(work[STEPS], 1)) - kind->log_work[i]);
+    }
+    kind->measured_s += counted_s;
+}
+
 void slowdown_observe(struct slowdown *slowdown, const double work[SLOWDOWN_TERMS], double seconds,
                       const double prices_s[SLOWDOWN_TERMS])
 {
     const bool has_prompt = work[PREFILL_TOKENS] > 0;
     struct slowdown_kind *kind = &slowdown->kinds[has_prompt];
     slowdown->kinds[!has_prompt].age_s += seconds;
-    if (measured_s(slowdown) < KNOWN_S || kind->measured_s < KIND_KNOWN_S) {
-        learn(slowdown, kind, work, seconds, prices_s, 0);
+    if (!is_known(slowdown, kind)) {
+        begin_past(slowdown, kind, work, seconds, prices_s);
         return;
     }
     const double expected_s = expect_s(slowdown, kind, work);

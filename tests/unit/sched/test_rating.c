@@ -133,9 +133,23 @@ static void new_kinds_of_work_are_no_slowdown(void **state)
     }
 }
 
+static void a_wrong_prior_is_not_a_past(void **state)
+{
+    (void)state;
+    rating_init(&rating, (struct cost_model){.base_s = 0.01, .token_s = 1e-4, .kv_token_s = 4e-8});
+    for (int step = 0; step < 200; step++) {
+        struct rating_work work = {.of[RATING_STEPS] = 1};
+        rating_count(&work, step % 12 == 0 ? RATING_PREFILL_TOKENS : RATING_DECODE_TOKENS, 0, step % 12 == 0 ? 8 : 1);
+        rating_observe(&rating, &work, step % 12 == 0 ? 6 : 0.8);
+        assert_true(rating_slowdown(&rating) < 3);
+    }
+    assert_true(rating_slowdown(&rating) > 0.5 && rating_rested(&rating).base_s > 0.1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_wrong_prior_is_not_a_past),
         cmocka_unit_test(a_slowdown_lasts_as_long_as_its_cause),
         cmocka_unit_test(new_kinds_of_work_are_no_slowdown),
         cmocka_unit_test(it_follows_a_change_within_ten_seconds_in_both_directions),
