@@ -106,7 +106,7 @@ def test_the_pages(cluster, tmp_path):
         tab.shows("Sign in")
         look("sign-in")
         click("Sign in")
-        wait_for("the provider's page", lambda: any("login.html" in url for url in tab.requests()))
+        wait_for("the provider's page", lambda: "login.html" in tab.call("Target.getTargetInfo")["targetInfo"]["url"])  # no script runs meanwhile
         tab.open(next(url for url in tab.requests() if "code_challenge=" in url) + "&g_continue")  # as its button does
         tab.shows("no key in this tenant")
         click("Get my key", "shown only now", "valid until")
