@@ -64,7 +64,7 @@ def test_a_server_with_damaged_weights_is_named_and_avoided(tmp_path):
 
 def test_a_throttled_server_is_named_and_avoided_until_it_recovers(tmp_path):
     def throttle():
-        for number, seconds in itertools.cycle([(signal.SIGSTOP, 0.19), (signal.SIGCONT, 0.01)]):
+        for number, seconds in itertools.cycle([(signal.SIGSTOP, 0.09), (signal.SIGCONT, 0.01)]):
             server.send_signal(number)
             if is_over.wait(seconds) and number == signal.SIGCONT:
                 return
