@@ -31,11 +31,11 @@ struct http1_call {
     struct tls *tls;         /* NULL: plain HTTP */
     struct loop_timer timer; /* connects again, or reports `failure` */
     struct error failure;
-    struct buf request; /* until it is sent */
+    struct buf request; /* at most until the answer begins */
     http_parser parser;
     bool is_over; /* no callback is due any more */
-    bool is_reusable;
-    bool is_answered, is_reset;
+    bool is_reusable, is_reused;
+    bool is_sealed, is_reset;
 };
 
 struct piece {
@@ -119,7 +119,7 @@ static void parse(struct http1_call *call, struct bytes text, bool has_ended)
 {
     static const http_parser_settings settings = {.on_body = on_body, .on_message_complete = on_whole};
     if (text.length > 0) {
-        call->is_answered = true;
+        buf_free(&call->request);
         (void)http_parser_execute(&call->parser, &settings, (const char *)text.data, text.length);
     }
     const enum http_errno parsed = HTTP_PARSER_ERRNO(&call->parser);
@@ -139,13 +139,12 @@ static bool feed_tls(struct http1_call *call, struct bytes data)
     buf_init(&text, INT32_MAX);
     buf_init(&out, INT32_MAX);
     enum status status = tls_feed(call->tls, data, &text, &out, &call->failure);
-    if (status == STATUS_OK && call->request.length > 0 && tls_is_ready(call->tls)) {
+    if (status == STATUS_OK && !call->is_sealed && tls_is_ready(call->tls)) {
         status = tls_seal(call->tls, buf_bytes(&call->request), &out);
-        buf_free(&call->request);
-        buf_init(&call->request, 0);
+        call->is_sealed = true;
     }
     send_bytes(call, &out);
-    if (status != STATUS_OK && call->request.length > 0) {
+    if (status != STATUS_OK && !call->is_sealed) {
         call->failure.status = STATUS_UNREACHABLE;
         error_prefix(&call->failure, "the TLS handshake failed");
         end(call, &call->failure);
@@ -181,11 +180,25 @@ static void fail_soon(struct http1_call *call, int errno_value)
     loop_timer_start(&call->timer, 0, 0);
 }
 
+/* Copies only what the socket does not take at once. */
+static void send_and_keep(struct http1_call *call)
+{
+    const uv_buf_t all = uv_buf_init((char *)call->request.data, (unsigned)call->request.length);
+    const int result = uv_try_write((uv_stream_t *)&call->stream, &all, 1);
+    const size_t taken = result > 0 ? (size_t)result : 0;
+    struct buf rest;
+    buf_init(&rest, INT32_MAX);
+    buf_append(&rest, all.base + taken, all.len - taken);
+    send_bytes(call, &rest);
+}
+
 static void send_request(struct http1_call *call)
 {
     CHECK(uv_read_start((uv_stream_t *)&call->stream, on_allocate, on_read) == 0);
     if (call->tls != NULL) {
         CHECK(!feed_tls(call, (struct bytes){0})); /* a client speaks first */
+    } else if (call->is_reused) {
+        send_and_keep(call);
     } else {
         send_bytes(call, &call->request);
     }
@@ -242,8 +255,10 @@ static const char *host_of(const struct http1_call_config *config)
     return config->host != NULL ? config->host : config->port != 0 ? config->address : "localhost";
 }
 
-static void write_request(const struct http1_call_config *config, struct buf *out)
+static struct buf request_of(const struct http1_call_config *config)
 {
+    struct buf request, *out = &request;
+    buf_init(out, INT32_MAX);
     const char *host = host_of(config);
     const bool is_v6 = strchr(host, ':') != NULL;
     buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s%s%s", config->body.length > 0 ? "POST" : "GET", config->path,
@@ -261,25 +276,26 @@ static void write_request(const struct http1_call_config *config, struct buf *ou
     }
     buf_append_text(out, "\r\n");
     buf_append_bytes(out, config->body);
+    CHECK(!out->overflow);
+    return request;
 }
 
-static void prepare(struct http1_call *call, const struct http1_call_config *config)
+/* Takes the request. */
+static void prepare(struct http1_call *call, const struct http1_call_config *config, struct buf request)
 {
     call->config = *config;
     call->failure.status = STATUS_OK;
-    call->is_over = call->is_reusable = call->is_answered = false;
-    buf_init(&call->request, INT32_MAX);
-    write_request(config, &call->request);
-    CHECK(!call->request.overflow);
+    call->is_over = call->is_reusable = call->is_sealed = false;
+    call->request = request;
     http_parser_init(&call->parser, HTTP_RESPONSE);
     call->parser.data = call;
 }
 
-struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_config *config)
+static struct http1_call *open_with(struct loop *loop, const struct http1_call_config *config, struct buf request)
 {
     struct http1_call *call = mem_new(struct http1_call);
     call->loop = loop;
-    prepare(call, config);
+    prepare(call, config, request);
     call->tls = config->tls != NULL ? tls_new(config->tls, host_of(config)) : NULL;
     CHECK(uv_pipe_init(&loop->uv, &call->stream, 0) == 0);
     call->stream.data = call;
@@ -292,6 +308,11 @@ struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_co
     return call;
 }
 
+struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_config *config)
+{
+    return open_with(loop, config, request_of(config));
+}
+
 bool http1_call_is_idle(const struct http1_call *call)
 {
     int fd;
@@ -301,15 +322,26 @@ bool http1_call_is_idle(const struct http1_call *call)
            recv(fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN;
 }
 
-bool http1_call_was_unread(const struct http1_call *call)
+static bool was_unread(const struct http1_call *call)
 {
     int fd, unacknowledged = 0;
     char byte;
-    if (call->is_answered || uv_fileno((const uv_handle_t *)&call->stream, &fd) != 0) {
+    if (call->request.length == 0 || uv_fileno((const uv_handle_t *)&call->stream, &fd) != 0) {
         return false;
     }
     return call->is_reset || (ioctl(fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged > 0) ||
            (recv(fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == ECONNRESET); /* after TLS has said goodbye */
+}
+
+struct http1_call *http1_call_repeat(struct http1_call *call)
+{
+    if (!call->is_reused || !was_unread(call)) {
+        return NULL;
+    }
+    struct http1_call *next = open_with(call->loop, &call->config, call->request);
+    buf_init(&call->request, 0);
+    http1_call_close(call);
+    return next;
 }
 
 bool http1_call_again(struct http1_call *call, const struct http1_call_config *config)
@@ -317,7 +349,8 @@ bool http1_call_again(struct http1_call *call, const struct http1_call_config *c
     if (!http1_call_is_idle(call)) {
         return false;
     }
-    prepare(call, config);
+    prepare(call, config, request_of(config));
+    call->is_reused = true;
     send_request(call);
     return true;
 }

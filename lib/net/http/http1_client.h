@@ -38,9 +38,10 @@ struct http1_call *http1_call_open(struct loop *loop, const struct http1_call_co
  * nothing was sent: the connection can't be reused. The server may still close it while the request is on its way. */
 bool http1_call_again(struct http1_call *call, const struct http1_call_config *config);
 bool http1_call_is_idle(const struct http1_call *call); /* whether it could be reused now */
-/* Of a call that has ended with an error: no answer began, and the server reset the connection, as closing it with unread data
- * does, or had closed it before the request arrived. */
-bool http1_call_was_unread(const struct http1_call *call);
+/* For a call that has ended with an error on a reused connection. If the server has not read the request, closes the call and returns
+ * one that sends it on a new connection; otherwise NULL. Unread means that no answer began, and the server reset the connection, as
+ * closing it with unread data does, or had closed it before the request arrived. */
+struct http1_call *http1_call_repeat(struct http1_call *call);
 void http1_call_close(struct http1_call *call); /* no callback comes after it */
 
 #endif

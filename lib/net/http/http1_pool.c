@@ -1,9 +1,6 @@
 /* net/http/http1_pool.c: see http1_pool.h. */
 #include "net/http/http1_pool.h"
 
-#include <string.h>
-
-#include "base/buf.h"
 #include "base/mem.h"
 
 struct http1_pooled {
@@ -11,7 +8,7 @@ struct http1_pooled {
     struct http1_pool *pool;
     struct http1_call *call;
     struct http1_call_config config; /* the caller's */
-    struct buf repeat;               /* on a reused connection, until the answer begins: the body, then the path */
+    bool may_be_unread;              /* on a reused connection, until the answer begins */
     uint64_t since_us;
 };
 
@@ -28,14 +25,13 @@ void http1_pool_close(struct http1_pooled *pooled)
 {
     http1_call_close(pooled->call);
     list_remove(&pooled->node);
-    buf_free(&pooled->repeat);
     loop_release(pooled->pool->loop, pooled, mem_free); /* on_ended may still look at it */
 }
 
 void http1_pool_release(struct http1_pooled *pooled)
 {
     pooled->since_us = loop_now_us(pooled->pool->loop);
-    buf_free(&pooled->repeat);
+    pooled->may_be_unread = false;
     list_push_front(&pooled->pool->ending, &pooled->node);
 }
 
@@ -67,7 +63,7 @@ static void distrust(struct http1_pool *pool)
 static void on_received(void *context, unsigned status, struct bytes data)
 {
     struct http1_pooled *pooled = context;
-    buf_free(&pooled->repeat);
+    pooled->may_be_unread = false;
     if (list_empty(&pooled->node)) {
         pooled->config.received(pooled->config.context, status, data);
     }
@@ -83,24 +79,16 @@ static struct http1_call_config config_of(struct http1_pooled *pooled)
     return config;
 }
 
-static void repeat(struct http1_pooled *pooled)
-{
-    struct http1_call_config config = config_of(pooled);
-    config.body.data = pooled->repeat.data;
-    config.path = buf_text(&pooled->repeat) + config.body.length;
-    http1_call_close(pooled->call);
-    pooled->call = http1_call_open(pooled->pool->loop, &config);
-    buf_free(&pooled->repeat);
-}
-
 static void on_ended(void *context, unsigned status, const struct error *error)
 {
     struct http1_pooled *pooled = context;
     struct http1_pool *pool = pooled->pool;
-    if (error != NULL && pooled->repeat.length > 0) {
+    if (error != NULL && pooled->may_be_unread) {
         distrust(pool);
-        if (http1_call_was_unread(pooled->call)) {
-            repeat(pooled);
+        pooled->may_be_unread = false;
+        struct http1_call *next = http1_call_repeat(pooled->call);
+        if (next != NULL) {
+            pooled->call = next;
             return;
         }
     }
@@ -123,7 +111,6 @@ struct http1_pooled *http1_pool_open(struct http1_pool *pool, const struct http1
     struct http1_pooled *pooled = mem_new(struct http1_pooled);
     *pooled = (struct http1_pooled){.pool = pool, .config = *config};
     list_init(&pooled->node);
-    buf_init(&pooled->repeat, INT32_MAX);
     const struct http1_call_config own = config_of(pooled);
     if (config->keeps_alive && pool->is_trusted && !list_empty(&pool->idle)) {
         struct http1_pooled *idle = LIST_ENTRY(pool->idle.next, struct http1_pooled, node);
@@ -131,9 +118,7 @@ struct http1_pooled *http1_pool_open(struct http1_pool *pool, const struct http1
             pooled->call = idle->call;
             list_remove(&idle->node);
             mem_free(idle);
-            (void)buf_reserve(&pooled->repeat, config->body.length + strlen(config->path));
-            buf_append_bytes(&pooled->repeat, config->body);
-            buf_append_text(&pooled->repeat, config->path);
+            pooled->may_be_unread = true;
             return pooled;
         }
         distrust(pool);

@@ -6,7 +6,7 @@
  * A server may close an idle connection just when a request is on its way. Three rules make that harmless:
  * - Connections are idle for less time than servers commonly allow.
  * - None is reused until one has stayed open for HTTP1_POOL_PROOF_US, at first and after the server has closed one.
- * - A request that the server has not read (http1_call_was_unread) goes out again on a new connection, and the caller hears
+ * - A request that the server has not read (http1_call_repeat) goes out again on a new connection, and the caller hears
  *   only of that one. Any other is never repeated.
  *
  * The last connection to become idle is used first, so their number follows that of the calls. Loop's thread only. */

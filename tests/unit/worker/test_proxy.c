@@ -192,6 +192,9 @@ static void what_a_server_might_not_survive_is_fitted_or_refused(void **state)
     request.stream = (struct batch_request){5, outside, 1, 1, .max_tokens = 1};
     submit(request);
     assert_has(results(), "outside the vocabulary");
+    request.stream = (struct batch_request){6, (const uint32_t[200]){[127] = outside[0]}, 200, 200, .max_tokens = 1};
+    submit(request);
+    assert_has(results(), "at position 127 is outside");
     assert_int_equal(lab.call, calls);
     lab_close(&lab);
 }

@@ -13,6 +13,23 @@ static const float BIAS_MAX = 100;
 static const float TEMPERATURE_MIN = 1e-5F;
 static const float REPETITION_MIN = 0.01F;
 
+/* How many of the first ids are surely below `end`. The compiler checks a run of fixed length with vector instructions. */
+static uint32_t skip_below(const uint32_t *ids, uint32_t count, uint32_t end)
+{
+    enum { RUN = 64 };
+    uint32_t at = 0;
+    for (; count - at >= RUN; at += RUN) {
+        uint32_t outside = 0;
+        for (size_t i = 0; i < RUN; i++) {
+            outside += ids[at + i] >= end;
+        }
+        if (outside > 0) {
+            break;
+        }
+    }
+    return at;
+}
+
 static enum status check_lengths(const struct target *target, const struct engine_request *request, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
@@ -27,7 +44,7 @@ static enum status check_lengths(const struct target *target, const struct engin
                          stream->prompt_tokens, stream->max_tokens, target->facts.context_tokens);
     }
     const bool takes_images = request->images != NULL && request->images->placeholder < target->ids_end;
-    for (uint32_t i = 0; i < stream->ids_count; i++) {
+    for (uint32_t i = skip_below(stream->ids, stream->ids_count, target->ids_end); i < stream->ids_count; i++) {
         if (stream->ids[i] >= target->ids_end && !(takes_images && image_is_id(stream->ids[i]))) {
             return error_set(error, STATUS_INVALID, "id %u at position %u is outside the vocabulary of %u",
                              stream->ids[i], i, target->ids_end);

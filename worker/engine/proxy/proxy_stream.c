@@ -39,7 +39,7 @@ void proxy_stream_init(struct proxy_stream *stream, const struct target *target,
 {
     const struct batch_request *known = &request->stream;
     *stream = (struct proxy_stream){.target = target, .results = results, .request = *request};
-    stream->ids = mem_new_array(uint32_t, (size_t)known->prompt_tokens + known->max_tokens);
+    stream->ids = mem_realloc_array(NULL, (size_t)known->prompt_tokens + known->max_tokens, sizeof(*known->ids));
     memcpy(stream->ids, known->ids, known->ids_count * sizeof(*known->ids));
     stream->request.stream.ids = stream->ids;
     stream->request.stream.stop_ids = copy_of(known->stop_ids, known->stop_ids_count, sizeof(*known->stop_ids));

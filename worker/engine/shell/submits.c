@@ -86,8 +86,9 @@ void *shell_complete_ids(struct shell *shell, struct proto_submit *submit)
 
 struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle)
 {
-    struct command *command =
-        mem_alloc(sizeof(*command) + (submit->ids_count + submit->prediction_count) * sizeof(*submit->ids));
+    struct command *command = mem_realloc_array(
+        NULL, sizeof(*command) + (submit->ids_count + submit->prediction_count) * sizeof(*submit->ids), 1);
+    memset(command, 0, sizeof(*command));
     if (submit->ids_count > 0) { /* absent arrays are NULL */
         memcpy(command->ids, submit->ids, submit->ids_count * sizeof(*submit->ids));
     }
