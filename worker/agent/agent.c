@@ -411,6 +411,22 @@ bool agent_applies_options(const struct agent *agent)
     return applies;
 }
 
+const char *agent_outdated_share(const struct agent *agent, const struct agent_engine *engine)
+{
+    const struct agent_job *running = &engine->running;
+    if (!engine->wanted || agent_job_is_attached(running)) {
+        return NULL;
+    }
+    if (engine->job.threads == 0 && running->threads > agent->config.cores) {
+        return "--cores";
+    }
+    const uint64_t first = agent->config.device_first;
+    const bool has_moved = running->devices != 0
+                               ? running->device != first + (uint64_t)__builtin_ctzll(running->devices)
+                               : running->device < first;
+    return agent->config.on_devices && has_moved ? "--device-first" : NULL;
+}
+
 void agent_compared(struct agent_engine *engine, bool differs, uint64_t now_us, struct agent_actions *actions)
 {
     engine->options = differs ? OPTIONS_CHANGED : OPTIONS_CURRENT;

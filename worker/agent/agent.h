@@ -271,6 +271,8 @@ void agent_watch(struct agent *agent, struct agent_engine *engine, const struct 
                  uint64_t now_us, struct agent_actions *actions);
 /* Whether some engine may yet restart for the agent's options, or does, and has not failed since. */
 bool agent_applies_options(const struct agent *agent);
+/* The option by which an adopted engine has cores or GPUs that are no longer its own; NULL: none. */
+const char *agent_outdated_share(const struct agent *agent, const struct agent_engine *engine);
 /* Of a LIVE engine with OPTIONS_UNKNOWN. If they differ it restarts; a stage of a chain fails, so that all stages do. */
 void agent_compared(struct agent_engine *engine, bool differs, uint64_t now_us, struct agent_actions *actions);
 /* The node leaves: nothing is wanted any more; go on ticking until engines_count is 0. The next agent asks anew. */

@@ -634,9 +634,31 @@ static void test_leaving_node_stops_all_and_the_next_agent_asks_anew(void **stat
     agent_free(&agent);
 }
 
+static void test_an_engine_on_others_cores_or_devices_is_outdated(void **state)
+{
+    (void)state;
+    struct agent agent;
+    struct agent_actions actions;
+    struct proto_assignment list[] = {assignment("a/1", 3), assignment("b/1", 4)};
+    agent_init(&agent, &config);
+    agent.config.on_devices = true;
+    list[0].devices = 2;
+    list[1].devices = 4;
+    list[1].threads = 8;
+    assert_int_equal(assign_list(&agent, 5, list, 2, 0, &actions), STATUS_OK);
+    assert_null(agent_outdated_share(&agent, agent.engines[0]));
+    agent.config.cores = 1;
+    assert_string_equal(agent_outdated_share(&agent, agent.engines[0]), "--cores");
+    assert_null(agent_outdated_share(&agent, agent.engines[1])); /* its model asks for those threads */
+    agent.config.device_first = 1;
+    assert_string_equal(agent_outdated_share(&agent, agent.engines[1]), "--device-first");
+    agent_free(&agent);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_an_engine_on_others_cores_or_devices_is_outdated),
         cmocka_unit_test(test_assignment_starts_an_engine_after_persisting),
         cmocka_unit_test(test_cores_are_dealt),
         cmocka_unit_test(test_devices_are_dealt),

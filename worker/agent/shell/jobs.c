@@ -214,6 +214,7 @@ static void follow_options(struct shell *shell, struct agent_engine *engine, str
 {
     struct buf command = command_of(engine->pid);
     const char *option = command.length > 0 ? engine_command_outdated(shell, &command) : NULL;
+    option = option != NULL ? option : agent_outdated_share(&shell->agent, engine);
     if (option != NULL) {
         LOG_I("agent", "option_changed", "job=%s option=%s", engine->running.name, option);
     }
