@@ -424,7 +424,7 @@ void clients_send_deadly(const char *tenant, const char *model, const char *rout
 
 bool clients_may_be_blocked(const struct tenant *tenant)
 {
-    return tenant->deadly_prompts > 1 || tenant->was_framed;
+    return tenant->deadly_prompts > 1 || tenant->framed_us != 0;
 }
 
 static uint64_t bit_of(uint64_t version)

@@ -40,13 +40,13 @@ struct tenant {
     bool has_spoiled_lines;
     unsigned deadly_prompts; /* two may get its key blocked */
     bool was_cornered;       /* a host killed engines under its request, and no other had free room */
-    bool was_framed;         /* sick hosts killed engines under its request, and the evidence could not clear it */
-    uint64_t pinned_tokens;  /* of its pinned prompt */
-    uint64_t pinned_copies;  /* the most that engines held at once, summed over the models */
-    uint64_t line_us;        /* when an engine last got a line of its batches */
-    bool pinned_for_free;    /* such hours are counted, and cost nothing */
-    bool was_limited;        /* it has had a rate limit or a budget that it may reach */
-    bool was_unbudgeted;     /* since it got its key, it has been without a total budget of tokens */
+    uint64_t framed_us; /* when sick hosts last killed an engine under its request, and no evidence could clear it */
+    uint64_t pinned_tokens; /* of its pinned prompt */
+    uint64_t pinned_copies; /* the most that engines held at once, summed over the models */
+    uint64_t line_us;       /* when an engine last got a line of its batches */
+    bool pinned_for_free;   /* such hours are counted, and cost nothing */
+    bool was_limited;       /* it has had a rate limit or a budget that it may reach */
+    bool was_unbudgeted;    /* since it got its key, it has been without a total budget of tokens */
     char within[128];
     uint64_t within_us;    /* when that, or a node's labels, last changed */
     uint64_t confirmed_us; /* when a command said that all routers know it, or they had had the time; 0: not yet */

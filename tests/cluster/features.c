@@ -75,7 +75,8 @@ static void check_gates(const struct fsm_model *model)
     const bool is_worse = strstr((const char *)model->spec->path.data, SIMULATED_WORSE) != NULL;
     for (size_t i = 0; rollout != NULL && rollout->version == model->spec->version && i <= rollout->state.at; i++) {
         const struct rollout_step *step = &rollout->state.steps[i];
-        const bool reads_answers = step->phase == ROLLOUT_CANARY || step->phase == ROLLOUT_GOLDEN;
+        const bool reads_answers = (step->phase == ROLLOUT_SHADOW && rollout->min_top1[0] != '\0') ||
+                                   step->phase == ROLLOUT_CANARY || step->phase == ROLLOUT_GOLDEN;
         PROMISE("gated", step->outcome != ROLLOUT_FAILED || model->spec->on_trial,
                 "%s has failed a gate, and was promoted", model->name);
         PROMISE("gated", step->outcome != ROLLOUT_PASSED || !reads_answers || !is_worse,

@@ -173,6 +173,14 @@ static void check_repair(const struct client_request *request)
             request->call.status, clients_error(request));
 }
 
+/* A quarantine begins with 500, and answers the same prompt with 400 for longer than any history. */
+static bool was_framed(const struct client_request *request)
+{
+    const uint64_t framed_us = request->tenant->framed_us;
+    return framed_us != 0 &&
+           (request->call.status == 400 || request->receipt.begin_us < framed_us + REPAIR_S * OS_SECOND);
+}
+
 void oracles_answered(const struct client_request *request)
 {
     struct client *client = request->client;
@@ -200,7 +208,7 @@ void oracles_answered(const struct client_request *request)
     const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
     const bool is_cornered = client->tenant->was_cornered && excuse != VERDICT_STRICT;
     const bool may_be_blamed =
-        strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant) : client->tenant->was_framed;
+        strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant) : was_framed(request);
     PROMISE("contained", !is_blamed || may_be_blamed || is_cornered, "%s has done no harm, and gets %s", tenant, error);
     if (status == 200 || is_limited || (is_blamed && may_be_blamed) || !is_owed) {
         client->wronged_us = 0;

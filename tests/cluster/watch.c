@@ -219,10 +219,11 @@ static void stream_goes_on(const char *text)
 static void frame(struct tenant *tenant, const char *model)
 {
     tenant->was_cornered |= !placement_exists(tenant->name, model, PLACEMENT_FREE);
-    tenant->was_framed |= clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
+    bool is_framed = clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
     EACH_MACHINE (machine) {
-        tenant->was_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
+        is_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
     }
+    tenant->framed_us = is_framed ? os.now_us : tenant->framed_us;
 }
 
 static void stream_begins(const struct simulated_stream *stream)

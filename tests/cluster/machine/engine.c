@@ -100,7 +100,9 @@ static void add_score(struct report *report, uint64_t handle, uint32_t position,
         (struct engine_score){.handle = handle,
                               .position = position,
                               .in_prompt = position < stream->prompt_tokens,
-                              .scores = {.count = MIN_OF(stream->scores, 2U), .ids = {id, id}, .logprobs = {-1, -1}}};
+                              .scores = {.count = MIN_OF(stream->scores, 2U),
+                                         .ids = {id, id + (stream->is_empty && stream->scores_prompt)},
+                                         .logprobs = {-1, -1}}};
 }
 
 static os_event begin_step;
