@@ -116,7 +116,9 @@ def test_a_host_runs_a_second_router_and_the_admin_api(machines):
     options = {"issuer": "company", "client-id": "shoal-api", "url": "http://127.0.0.1:8100", "router-url": "http://127.0.0.1:8000"}
     machines.write_inventory({**GROUPS, "api": ["h1"]}, router_count=2, api_options=options)
     (machines.desk / "more.yml").write_text(json.dumps([{"hosts": "h1", "roles": ["shoal.fleet.host", "shoal.fleet.router", "shoal.fleet.api"]}]))
+    assert machines.play("more.yml", "--check")["h1"] > 0
     machines.play("more.yml")
+    assert machines.play("more.yml") == {"h1": 0}
     assert "h1-r2" in [row["name"] for row in machines.status()["rows"] if row["role"] == "router"]
     assert [machines.ask("Once", "h1") for _ in range(8)] == [8] * 8
     for url in ("7472/metrics", "8100/openapi.json"):

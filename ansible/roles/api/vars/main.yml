@@ -2,7 +2,8 @@
 api_credentials: /run/credentials/shoal-api.service
 api_settings: >-
   {{ ({'client-secret-file': api_credentials ~ '/secret'} if api_client_secret else {})
-  | combine({'listen': '0.0.0.0:8100', 'tls-cert': api_credentials ~ '/tls', 'tls-key': api_credentials ~ '/tls'} if api_tls_pem else {}) }}
+  | combine({'listen': host_member.wildcard ~ ':8100',
+  'tls-cert': api_credentials ~ '/tls', 'tls-key': api_credentials ~ '/tls'} if api_tls_pem else {}) }}
 api_name: "{{ host_member.names.operator }}-api"
 
 # As host_operator, which is defined only inside the role host.

@@ -8,7 +8,7 @@
 
 - name: Record this coordinator's endpoint
   ansible.builtin.set_fact:
-    coordinator_endpoint: "tcp://{{ host_member.address }}:{{ coordinator_port }}"
+    coordinator_endpoint: "tcp://{{ host_member.url_host }}:{{ coordinator_port }}"
 
 - name: Require all coordinators to bootstrap a cluster
   ansible.builtin.assert:
@@ -27,7 +27,7 @@
     role: "{{ item }}"
     name: "{{ host_member.names[item] }}"
     key: "{{ host_member['keys'][item] }}"
-    endpoint: "{{ host_member.address }}:{{ coordinator_port }}"
+    endpoint: "{{ host_member.url_host }}:{{ coordinator_port }}"
   loop: [coordinator, operator]
   delegate_to: "{{ coordinator_elder }}"
   throttle: 1

@@ -22,6 +22,6 @@ coordinator_power: >-
 
 # Beside engines a coordinator may wait for a processor; on a host without them it can miss its leader sooner.
 coordinator_settings:
-  listen: "0.0.0.0:{{ coordinator_port }}"
+  listen: "{{ host_member.wildcard }}:{{ coordinator_port }}"
   election-ms: "{{ 300 if 'workers' in group_names else 200 }}"
   heartbeat-ms: "{{ 50 if 'workers' in group_names else 25 }}"

@@ -3,6 +3,7 @@
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: addresses
+    public: true  # the rules need its ports and address, also in a play without that role
   vars:
     host_others: "{{ firewall_hosts }}"
 

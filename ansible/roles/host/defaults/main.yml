@@ -6,7 +6,9 @@ host_name: "{{ inventory_hostname }}"
 host_names: {}
 
 # Where the other hosts reach it.
-host_address: "{{ ansible_facts.default_ipv4.address | default(ansible_host | default(inventory_hostname), true) }}"
+host_address: >-
+  {{ ansible_facts.default_ipv4.address | default(ansible_facts.default_ipv6.address if not ansible_facts.all_ipv4_addresses | default([]) else '', true)
+  | default(ansible_host | default(inventory_hostname), true) }}
 
 # The host's architecture as Debian calls it, by which it gets its packages.
 host_architecture: "{{ 'arm64' if ansible_facts.architecture | default('') == 'aarch64' else 'amd64' }}"

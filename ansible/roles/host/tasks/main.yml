@@ -57,4 +57,6 @@
     host_member:
       names: "{{ host_called }}"
       address: "{{ host_address }}"
+      url_host: "{{ '[' ~ host_address ~ ']' if ':' in host_address else host_address }}"
+      wildcard: "{{ '[::]' if ':' in host_address else '0.0.0.0' }}"
       keys: "{{ host_keys.public }}"

@@ -32,7 +32,8 @@ host_operator: >-
   | first | default(groups.coordinators[0]) }}
 
 # Where programs offer their metrics, once there are hosts that read them.
-host_metrics: {coordinator: "0.0.0.0:7491", router: "0.0.0.0:7492", worker: "0.0.0.0:7493"}
+host_wildcard: "{{ host_member.wildcard | default('0.0.0.0') }}"
+host_metrics: {coordinator: "{{ host_wildcard }}:7491", router: "{{ host_wildcard }}:7492", worker: "{{ host_wildcard }}:7493"}
 host_router_metrics_base: 7470
 host_watched: "{{ groups.monitoring | default([]) | length > 0 }}"
 

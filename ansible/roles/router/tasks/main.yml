@@ -26,6 +26,12 @@
     gather_subset: ['!all', '!min', hardware]
   when: router_count | int > 1 and ansible_facts.memtotal_mb is not defined
 
+- name: Create the folder of batches that the host's routers share
+  ansible.builtin.command:
+    cmd: install --directory --owner=shoal --group=shoal --mode=0700 {{ router_shared.batches | dirname }} {{ router_shared.batches }}
+    creates: "{{ router_shared.batches }}"
+  when: router_count | int > 1 and 'batches' not in router_options
+
 - name: Run the router
   ansible.builtin.include_role:
     name: shoal.fleet.host
