@@ -238,7 +238,7 @@ void batches_collect(void)
         uint64_t results = read_results(batch, json_get(state, "output_file_id"), seen);
         results += read_results(batch, json_get(state, "error_file_id"), seen);
         const bool has_failed = (results == 0 || batch->poison[0] != '\0' || batch->tenant->framed_us != 0 ||
-                                 batch->tenant->was_cornered) &&
+                                 batch->tenant->cornered_us != 0) &&
                                 json_is_string(json_get(state, "status"), "failed");
         PROMISE("whole", results == batch->lines || has_failed, "a batch of %" PRIu64 " lines has %" PRIu64 " results",
                 batch->lines, results);

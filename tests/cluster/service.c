@@ -206,9 +206,11 @@ void oracles_answered(const struct client_request *request)
     PROMISE("limited", !is_limited || room != LIMITS_FAR, "%s is far from its limits, and %s gives it %u %s", tenant,
             client->router, status, error);
     const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
-    const bool is_cornered = client->tenant->was_cornered && excuse != VERDICT_STRICT;
-    const bool may_be_blamed =
-        strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant) : was_framed(request);
+    const bool is_cornered = client->tenant->cornered_us != 0 && excuse != VERDICT_STRICT;
+    /* The verdict on a cornered request waits for 10 s, in which its host may heal. */
+    const bool has_healed = excuse == VERDICT_STRICT && client->tenant->cornered_us > request->receipt.begin_us;
+    const bool may_be_blamed = strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant)
+                                                                    : has_healed || was_framed(request);
     PROMISE("contained", !is_blamed || may_be_blamed || is_cornered, "%s has done no harm, and gets %s", tenant, error);
     if (status == 200 || is_limited || (is_blamed && may_be_blamed) || !is_owed) {
         client->wronged_us = 0;

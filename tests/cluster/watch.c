@@ -218,7 +218,7 @@ static void stream_goes_on(const char *text)
 /* A host kills an engine under the tenant's request. With other trouble, that may be all the evidence of a deadly one. */
 static void frame(struct tenant *tenant, const char *model)
 {
-    tenant->was_cornered |= !placement_exists(tenant->name, model, PLACEMENT_FREE);
+    tenant->cornered_us = placement_exists(tenant->name, model, PLACEMENT_FREE) ? tenant->cornered_us : os.now_us;
     bool is_framed = clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
     EACH_MACHINE (machine) {
         is_framed |= &machine->host != os.current->host && !faults_is_fit(machine);

@@ -1,6 +1,7 @@
 /* While a change rolls: a stream ends on the weights that it began with, new requests go to replicas that stay, and the leader
  * hears what it must wait for. */
 #include "tests/unit/router/lab.h"
+#include "tests/unit/router/lab_pair.h"
 
 enum { SECOND = 1000000, NEW = 9 };
 
@@ -190,6 +191,8 @@ static void a_request_without_a_token_moves_to_the_weights_that_are_left(void **
     lab_pass(lab, SECOND);
     assert_int_equal(lab->engines[2].submits_count, 1);
     assert_int_equal(count_reports(lab, 0, PROTO_VERSION_IN_USE), 0);
+    const char *errors = "shoal_version_signals_total{model=\"m\",version=\"0\",signal=\"error\"}";
+    assert_true(pair_metric(&(struct pair){.lab = lab}, errors) == 1); /* a gate must hear of the death */
     lab_tokens(lab, 2, request, 0, "x");
     lab_finished(lab, 2, request, PROTO_FINISH_STOP, 0);
     assert_over(lab, request, 200);
