@@ -152,6 +152,7 @@ void gates_readmit(struct router *router)
             ends_withdraw(router, request);
             prepare_rewind(router, request);
             request->failover.exposed = request->failover.fingerprint = request->failover.raises = 0;
+            request->failover.next_version = 0;
             request->admission.is_second = true;
             gates_enter(router, request, GATE_TRIAL);
         }

@@ -49,14 +49,15 @@ struct key_failover {
 
 /* Deaths count for a whole request, however many streams it has (router_suspects.h). */
 struct request_failover {
-    unsigned deaths;      /* in a row without progress; QUARANTINE_DEATHS only if it is guilty */
-    unsigned doubts;      /* deaths under it as a suspect that may have had another cause */
-    size_t exposed;       /* streams */
-    bool has_progress;    /* in any stream */
-    uint64_t loss;        /* the router's number of the last death that was counted */
-    uint64_t fingerprint; /* 0: it has not been needed */
-    uint64_t raises;      /* of the quarantine table, when it was last looked up */
-    uint64_t verdicts;    /* likewise */
+    unsigned deaths;       /* in a row without progress; QUARANTINE_DEATHS only if it is guilty */
+    unsigned doubts;       /* deaths under it as a suspect that may have had another cause */
+    size_t exposed;        /* streams */
+    bool has_progress;     /* in any stream */
+    uint64_t loss;         /* the router's number of the last death that was counted */
+    uint64_t next_version; /* to which it has moved, after its own version has ended; 0: none */
+    uint64_t fingerprint;  /* 0: it has not been needed */
+    uint64_t raises;       /* of the quarantine table, when it was last looked up */
+    uint64_t verdicts;     /* likewise */
     struct failover_inquiry inquiry;
     struct failover_loss losses[3]; /* the latest first */
     size_t losses_count;

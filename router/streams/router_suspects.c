@@ -50,7 +50,7 @@ static uint64_t fingerprint_of(struct request *request)
     request_block_key(request, 0, key);
     struct buf options;
     question.ids_count = 0;
-    question.epoch = request->version;
+    question.epoch = request->failover.next_version != 0 ? request->failover.next_version : request->version;
     question.max_tokens = request->asked.max_tokens;
     question.sampling.seed = request->asked.sampling.has_seed ? request->seed : 0;
     buf_init(&options, PROTO_FRAME_BYTES_MAX);
@@ -177,6 +177,18 @@ static bool is_isolated(const struct stream *stream)
            (stream->replica->isolated == 0 || stream->replica->isolated == 2 + stream->number);
 }
 
+/* A request may outlast its version, on a replica with the same weights. Its retries come for that replica's version. */
+static void follow_version(const struct router *router, struct request *request, const struct replica *replica)
+{
+    const bool has_moved =
+        replica->version > request->version && fleet_active(&router->fleet, request->host, request->version, "") == 0;
+    const uint64_t next_version = has_moved ? replica->version : 0;
+    if (next_version != request->failover.next_version) {
+        request->failover.next_version = next_version;
+        request->failover.fingerprint = 0;
+    }
+}
+
 void suspects_count_death(struct router *router, struct stream *stream, bool hedge_died_too)
 {
     struct request_failover *failover = &stream->request->failover;
@@ -189,6 +201,7 @@ void suspects_count_death(struct router *router, struct stream *stream, bool hed
         add_loss(failover, replica->place, replica->failed || replica->stalled ? 0 : engine_of(replica));
     }
     failover->loss = router->losses;
+    follow_version(router, stream->request, replica);
     stream_expose(stream, MIN_OF(deaths, (unsigned)STREAM_SUSPECT_DEATHS));
     if (!stream->failover.harmless) {
         sources_count_death(router, stream->request);

@@ -474,9 +474,28 @@ static void a_refused_suspect_goes_elsewhere_or_times_out(void **state)
     lab_free(lab);
 }
 
+static void a_killer_that_outlasts_its_version_is_refused_by_the_next(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(3);
+    const uint64_t killer = lab_complete(lab, "abc", "");
+    assert_int_equal(lab_where(lab, killer), 0);
+    lab->version = 9;
+    lab->engines[0].is_retired = lab->engines[1].is_new = lab->engines[2].is_new = true;
+    lab_view(lab, 3, PROTO_REPLICA_READY);
+    lab_pass(lab, SECOND);
+    for (int i = 0; i < 3; i++) {
+        crash(lab, lab_where(lab, killer));
+    }
+    assert_over(lab, killer, 500);
+    assert_over(lab, lab_complete(lab, "abc", ""), 400);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_killer_that_outlasts_its_version_is_refused_by_the_next),
         cmocka_unit_test(a_killer_is_refused_everywhere_for_a_while),
         cmocka_unit_test(a_suspect_and_its_retry_spare_the_last_replica),
         cmocka_unit_test(a_suspect_that_no_replica_suits_times_out_and_lets_others_pass),
