@@ -144,6 +144,8 @@ static void perform(const struct step *step)
         os.node_mib = (uint64_t)number(step, 2);
     } else if (bytes_is(verb, "key")) {
         create_key(words[2], step->rests[3]);
+    } else if (bytes_is(verb, "ended")) {
+        check_leaked_keys();
     } else if (bytes_is(verb, "leak")) {
         leak_key(words[2], (unsigned)number(step, 3), step->rests[4]);
     } else if (bytes_is(verb, "client")) {

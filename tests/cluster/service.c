@@ -181,6 +181,19 @@ static bool was_framed(const struct client_request *request)
            (request->call.status == 400 || request->receipt.begin_us < framed_us + REPAIR_S * OS_SECOND);
 }
 
+/* A verdict from one node waits for 10 s, in which that node may heal, and holds until the model has a replica elsewhere. */
+static bool is_still_cornered(const struct client_request *request)
+{
+    bool is = request->tenant->cornered_us > (request->call.status == 400 ? 0 : request->receipt.begin_us);
+    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+        if (request->call.status == 400 && replica->state == PROTO_REPLICA_READY &&
+            strcmp(replica->model, request->client->model) == 0) {
+            is &= cluster_machine(fsm_replica_node(replica))->struck_us != 0;
+        }
+    }
+    return is;
+}
+
 void oracles_answered(const struct client_request *request)
 {
     struct client *client = request->client;
@@ -207,8 +220,7 @@ void oracles_answered(const struct client_request *request)
             client->router, status, error);
     const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
     const bool is_cornered = client->tenant->cornered_us != 0 && excuse != VERDICT_STRICT;
-    /* The verdict on a cornered request waits for 10 s, in which its host may heal. */
-    const bool has_healed = excuse == VERDICT_STRICT && client->tenant->cornered_us > request->receipt.begin_us;
+    const bool has_healed = excuse == VERDICT_STRICT && is_still_cornered(request);
     const bool may_be_blamed = strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant)
                                                                     : has_healed || was_framed(request);
     PROMISE("contained", !is_blamed || may_be_blamed || is_cornered, "%s has done no harm, and gets %s", tenant, error);
