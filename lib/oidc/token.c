@@ -26,6 +26,17 @@ const char token_overage[] =
     "only the groups that are assigned to the application";
 const char token_bad_signature[] = "has a wrong signature";
 
+/* Without padding. cjose gets nothing else to decode: it indexes a table by signed characters, and aborts at a misplaced '='. */
+static bool is_base64url(struct bytes text)
+{
+    bool is = text.length % 4 != 1;
+    for (size_t i = 0; is && i < text.length; i++) {
+        const int byte = text.data[i], letter = byte | 0x20;
+        is = (letter >= 'a' && letter <= 'z') || (byte >= '0' && byte <= '9') || byte == '-' || byte == '_';
+    }
+    return is;
+}
+
 /* ---- signing keys ------------------------------------------------------------------------------------------------ */
 
 /* NULL: the key is for something else, or would be weak or slow. */
@@ -45,11 +56,25 @@ static const char *algorithm_of(const struct json *key)
     return is_p256 && (named == NULL || strcmp(named, "ES256") == 0) ? "ES256" : NULL;
 }
 
+static bool has_sound_numbers(const struct json *key)
+{
+    static const char *const members[] = {"n", "e", "x", "y"};
+    bool has = true;
+    for (size_t i = 0; i < COUNT_OF(members); i++) {
+        struct bytes text = json_string(json_get(key, members[i]));
+        if (text.length > 0 && text.length % 4 == 0 && text.data[text.length - 1] == '=') { /* some providers pad */
+            text.length -= text.data[text.length - 2] == '=' ? 2 : 1;
+        }
+        has &= is_base64url(text);
+    }
+    return has;
+}
+
 /* Initialises `text` with the key's public members. NULL: it can't be used. */
 static cjose_jwk_t *import(const struct json *key, struct buf *text)
 {
     static const char *const members[] = {"kid", "kty", "n", "e", "crv", "x", "y"};
-    const char *algorithm = algorithm_of(key);
+    const char *algorithm = has_sound_numbers(key) ? algorithm_of(key) : NULL;
     cjose_err why;
     buf_init(text, KEY_BYTES_MAX);
     struct json_writer json = json_writer_of(text, JSON_COMPACT);
@@ -130,7 +155,8 @@ static bool read_part(struct bytes *rest, struct json **out)
     uint8_t *text = NULL;
     size_t text_length = 0;
     cjose_err why;
-    if (length == 0 || !cjose_base64url_decode((const char *)rest->data, length, &text, &text_length, &why)) {
+    if (length == 0 || !is_base64url(bytes_of(rest->data, length)) ||
+        !cjose_base64url_decode((const char *)rest->data, length, &text, &text_length, &why)) {
         return false;
     }
     const enum status status = json_parse(bytes_of(text, text_length), out, &(struct error){0});
@@ -142,14 +168,10 @@ static bool read_part(struct bytes *rest, struct json **out)
 bool token_read(struct bytes text, struct token *out)
 {
     *out = (struct token){0};
-    bool is_sound = text.length > 0 && text.length <= TOKEN_BYTES_MAX;
-    for (size_t i = 0; is_sound && i < text.length; i++) { /* cjose indexes a table by signed characters */
-        const int byte = text.data[i], letter = byte | 0x20;
-        is_sound = (letter >= 'a' && letter <= 'z') || (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
-                   byte == '.';
+    if (text.length == 0 || text.length > TOKEN_BYTES_MAX) {
+        return false;
     }
-    return is_sound && read_part(&text, &out->header) && read_part(&text, &out->claims) && text.length > 0 &&
-           !bytes_contains(text, ".");
+    return read_part(&text, &out->header) && read_part(&text, &out->claims) && text.length > 0 && is_base64url(text);
 }
 
 void token_free(struct token *token)
