@@ -45,6 +45,10 @@ void holds_allow(const struct router *router, struct stream *stream, struct flee
     }
     need->answer_tokens = model->traffic.answer_tokens;
     if (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !stream_is_suspect(stream)) {
+        stream->hold.has_lower_behind = false;
+        for (size_t lower = (size_t)stream->request->class + 1; lower < FAIR_CLASSES; lower++) {
+            stream->hold.has_lower_behind |= model->classes[lower].waiting > 0;
+        }
         need->hold = &stream->hold;
         need->prefixes = &model->prefixes;
         need->now_us = router->now_us;

@@ -109,13 +109,18 @@ static bool has_enough(const struct hold_replica *replica, const struct hold_str
         return true; /* it would be evicted while it waits there, and then evict another */
     }
     uint64_t sent_tokens = 0, own_tokens = 0, own_streams = 0;
+    bool has_lower_tier = stream->has_lower_behind;
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
         sent_tokens += other->tokens;
+        has_lower_tier |= other->tier > stream->tier;
         if (other->tenant == stream->tenant && other->tier == stream->tier && !passes(&load->report, stream, other)) {
             own_tokens += other->tokens;
             own_streams++;
         }
+    }
+    if (!has_slot(replica) && has_lower_tier) {
+        return false; /* the lower tier would pass it, and take the slots that come free */
     }
     if (!has_slot(replica) && (double)own_streams >= slot_waiters(replica, stream)) {
         return true;

@@ -11,6 +11,7 @@
  *                       would need
  *
  * So each router, tenant and tier always has a prompt at a replica, which serves those in turn, and none can shut another out.
+ * While a lower tier waits, here or there, a full batch is no reason to hold a higher one.
  * The limits in the last column believe the better of the two replicas' ratings, since either may be wrong. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
@@ -30,9 +31,10 @@ enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_COMING = 4096, HOLD_CACHE
 /* A stream without a token. */
 struct hold_stream {
     /* The owner sets these. */
-    uint32_t tenant;   /* as the working set has it */
-    unsigned tier;     /* the lower the sooner */
-    bool is_impatient; /* sched/routing/patience: all such tenants share one short queue at a replica */
+    uint32_t tenant;       /* as the working set has it */
+    unsigned tier;         /* the lower the sooner */
+    bool is_impatient;     /* sched/routing/patience: all such tenants share one short queue at a replica */
+    bool has_lower_behind; /* a lower tier waits in the router */
     uint64_t came_us;
     uint64_t caches_until_us; /* it is not held for CACHES from then on */
 
