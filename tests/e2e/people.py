@@ -20,7 +20,7 @@ import yaml
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 
-from tests.e2e.cluster import BIN, wait_for
+from tests.e2e.cluster import wait_for
 from tests.e2e.tools import fetched_tool
 
 Answer = namedtuple("Answer", "status body headers")
@@ -93,9 +93,9 @@ def admin_api(cluster, port, *options):
     """It joins as the guide says, with the access `tenants`."""
     folder = cluster.folder / f"api-{port}"
     token = cluster.shoal("token create", "--role", "operator", "--name", folder.name, "--access", "tenants").stdout.strip()
-    subprocess.run([BIN / "shoal", "join", "--out", folder, token], check=True)
+    subprocess.run([cluster.bin / "shoal", "join", "--out", folder, token], check=True)
     url = f"http://127.0.0.1:{port}"
-    with running([BIN / "shoal", "api", "--dir", folder, "--issuer", "company", "--client-id", "shoal-api", "--url", url, "--router-url",
+    with running([cluster.bin / "shoal", "api", "--dir", folder, "--issuer", "company", "--client-id", "shoal-api", "--url", url, "--router-url",
                   cluster.url, "--listen", f"127.0.0.1:{port}", "--admins", "platform", "--finance", "finance", *options],
                  port, cluster.folder / f"logs/api-{port}.log") as process:
         yield url

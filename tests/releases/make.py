@@ -1,7 +1,8 @@
 """Has the last release write its folder in tests/releases (README.md says what is in it):
 
-    .venv/bin/python -m tests.releases.make 0.5.0
+    .venv/bin/python -m tests.releases.make 0.6.0
 
+For a number that is not released yet, today's programs write the folder into build/releases instead.
 It works in /tmp/shoal-fixture, so that no other path of this machine gets into the files.
 """
 
@@ -13,6 +14,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 import urllib.request
 from collections.abc import Iterator
 from datetime import date, timedelta
@@ -20,7 +22,9 @@ from pathlib import Path
 
 import openai
 
+from tests.e2e import people
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.releases import COMMITS
 from tests.support import scripted_server
 from tests.support.fake_gpus import FakeGpus
 from tests.support.tiny_adapter import TinyAdapter
@@ -29,10 +33,11 @@ from tests.support.tiny_model import TinyModel
 WORK = Path("/tmp/shoal-fixture")
 MODEL = WORK / "tiny.gguf"
 PORT = 17401  # the log keeps a coordinator's address for good, so it must be one that other tests' clusters never take
-KEEP_S = 10 * 365 * 86400  # of files, batches and stored responses
+KEEP_S = 10 * 365 * 86400  # of files, batches, stored responses and providers' tokens
+FOLDS_AFTER_BOOTS, FOLDS_AFTER_S = 4, 7200  # the leases of a router's journal
 ALERT_URL = "http://127.0.0.1:1/alerts"  # no budget comes near an alert
 QUESTIONS = ["model ls", "tenant ls", "key ls", "price ls", "budget show", "limit show", "node ls", "member ls", "coordinator ls",
-             "history --last 256", "audit", "events",
+             "history --last 256", "audit", "events", "person ls",
              f"cost --by hour,tenant,key,model --since {date.today() - timedelta(1)} --until {date.today() + timedelta(2)}"]
 PASSING = {"ready", "state", "endpoint", "cores", "memory_bytes", "devices", "engines", "held", "left", "routers", "awaited", "renews", "total"}
 
@@ -75,6 +80,7 @@ def fill(cluster, name):
                  "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
                  "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m "
                  "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy "
+                 "--step-budget 250ms --probes off --retires 2126-03-01 "
                  '--request-defaults {"temperature":0.5} --detach')
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --engine-env VLLM_USE_DEEP_GEMM=1 "
@@ -84,6 +90,8 @@ def fill(cluster, name):
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
+    say(cluster, f"model set {name}-wide --tenants {name} --detach")
+    say(cluster, f"price set {name}-wide --input 0.5 --output 2")  # its cached price follows
     plain, bound, rotated, revoked = (json.loads(say(cluster, f"key create --tenant {name} -o json --label {options}")) for options in (
         "plain", f"bound --models tiny,{model} --expires 36500d --tier priority", "rotated --tier flex", "revoked"))
     successor = say(cluster, f"key rotate {rotated['id']} --overlap 36500d --yes")
@@ -109,10 +117,38 @@ def fill(cluster, name):
     return {**dict.fromkeys(keys, 200), revoked["key"]: 401}
 
 
+def add_people(cluster: Cluster, signer: people.Signer, name: str) -> dict[str, int]:
+    """A team with a job, a personal key and a blocked person. Returns the status that each key and token gets."""
+    def token(person: str, audience: str = "shoal") -> str:
+        return signer.token(f"{name}-{person}", name, aud=audience, exp=int(time.time()) + KEEP_S)
+
+    team = {"members": [f"company/{name}"], "leads": [f"company/{name}-leads"],
+            "each_person": {"budget": {"month": 50}, "limits": {"streams": 4}},
+            "keys": [{"label": "job", "issuer": "company", "claims": {"sub": f"{name}-job"}}]}
+    people.apply(cluster, {"issuers": {"company": {**signer.issuer, "sign_in": "https://keys.example.com"}}, "tenants": {f"{name}-team": team}})
+    wait_for("the signing keys", lambda: people.call("GET", f"{cluster.url}/models", token("job")).status == 200)
+    with people.admin_api(cluster, people.free_port()) as api:
+        ada, bob = (people.call("POST", f"{api}/v1/tenants/{name}-team/my-key", token(person, "shoal-api")).body for person in ("ada", "bob"))
+    say(cluster, f"key set {ada['id']} --expires 36500d")
+    tokens = sum(use(cluster, key["secret"])["completion_tokens"] for key in (ada, bob))
+    wait_for("the usage to be counted", lambda: counted(cluster, f"{name}-team") == tokens)
+    say(cluster, f"person block {name}-bob@example.com --yes")
+    return {token("job"): 200, token("ada"): 200, ada["secret"]: 200, token("bob"): 403, bob["secret"]: 401}
+
+
+def boot(cluster: Cluster, number: int) -> None:
+    os.environ["SHOAL_BOOT_ID"] = f"{number:032}"  # ledgers name the machine's
+    cluster.up()
+
+
 def write_models(folder):
     for name, seed in (("first", 4), ("second", 5)):
         TinyModel(seed).write(folder / f"{name}.gguf")
     TinyAdapter(TinyModel(4)).write(folder / "lora")
+
+
+def count_events(cluster: Cluster, model: str, kind: str) -> int:
+    return sum(event["event"] == kind for event in json.loads(say(cluster, f"events {model} --warnings -o json")))
 
 
 def crash(cluster, model):
@@ -121,9 +157,18 @@ def crash(cluster, model):
         return [one["pid"] for one in agent["engines"] if one["pid"] and one["running"]["replica"].startswith(model)]
 
     wait_for("the former replica to end", lambda: len(engines()) == 1)
+    before = count_events(cluster, model, "crashed")
     cluster.kill(*engines())
-    wait_for("its event", lambda: json.loads(say(cluster, f"events {model} --warnings -o json")))
+    wait_for("its event", lambda: count_events(cluster, model, "crashed") > before)
     wait_for("it to serve again", lambda: any(name.startswith(model) and row["state"] == "ready" for name, row in cluster.rows("replica").items()))
+
+
+def add_sick_replica(cluster: Cluster) -> None:
+    """Of all verdicts, that on crashes needs no sibling."""
+    say(cluster, f"model add {WORK}/first.gguf --name sickly --replicas 1")
+    for _ in range(3):
+        crash(cluster, "sickly")
+    wait_for("the verdict", lambda: count_events(cluster, "sickly", "sick"))
 
 
 def begin_rollout(cluster, name):
@@ -219,27 +264,34 @@ def leave_usage_in_the_ledger(cluster, key):
     return {"tenant": "unreported", "requests": 1, "input_tokens": usage["prompt_tokens"], "output_tokens": usage["completion_tokens"]}
 
 
-def write(cluster, out):
+def write(cluster, signer, out):
     cluster.folder.mkdir(mode=0o700)
     (cluster.folder / "up.json").write_text(json.dumps({"coordinators": 1, "nodes": 1, "routers": 1, "coordinator_ports": [PORT]}))
     keep = ["sh", "-c", f'exec "$@" --batches-keep-s {KEEP_S}', "sh"]
     (cluster.folder / "hosts.json").write_text(json.dumps({"r1": {"address": "127.0.0.1", "enter": keep}}))
-    cluster.up()
+    boot(cluster, 1)
     say(cluster, "price set tiny --input 100 --cached 10 --output 400")
     say(cluster, f"budget set --alert-url {ALERT_URL} --yes")
-    keys = fill(cluster, "early")
+    keys = fill(cluster, "early") | add_people(cluster, signer, "early")
+    for number in range(FOLDS_AFTER_BOOTS):
+        cluster.down()
+        boot(cluster, 2 + number)
+        use(cluster, next(iter(keys)))
     begin_rollout(cluster, "early")
     cluster.down()
-    os.environ["SHOAL_CLOCK_AHEAD_S"] = "3700"
+    os.environ["SHOAL_CLOCK_AHEAD_S"] = str(FOLDS_AFTER_S + 100)
     cluster.up()
     wait_for("a usage file", lambda: list(cluster.folder.glob("c1/usage/usage-*")))
+    wait_for("folded leases", lambda: "(finished)" in say(cluster, "budget show -o json"))
     cluster.down()
     take_snapshot(cluster)
     cluster.up()
-    keys |= fill(cluster, "late")
+    keys |= fill(cluster, "late") | add_people(cluster, signer, "late")
     begin_rollout(cluster, "late")
     batches = run_batch(cluster)
     add_gpu_node(cluster)
+    add_sick_replica(cluster)
+    say(cluster, "model readmit late-rolling/1")
     say(cluster, "tenant add unreported")
     unreported = say(cluster, "key create --tenant unreported")
     answers = {question: lasting(json.loads(say(cluster, f"{question} -o json"))) for question in QUESTIONS}
@@ -256,21 +308,22 @@ def write(cluster, out):
 
 
 def main(release):
-    out = ROOT / "tests/releases" / release
-    out.mkdir()
+    out = ROOT / ("tests/releases" if release in COMMITS else "build/releases") / release
+    out.mkdir(parents=True)
     (WORK / "source").mkdir(parents=True)
     subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", MODEL, "--type", "Q8_0", "--seed", "3"], check=True)
     shutil.copy(MODEL, WORK / "source")
     write_models(WORK)
-    os.environ["SHOAL_BOOT_ID"] = "0" * 31 + "1"  # ledgers name the machine's
     cluster = Cluster(WORK / "state", MODEL, "--nodes", 1, "--coordinators", 1, "--router-label", "region=eu")
-    cluster.bin = Path(subprocess.run([ROOT / "tests/older", release], check=True, text=True, stdout=subprocess.PIPE).stdout.strip()) / "bin"
+    if release in COMMITS:
+        cluster.bin = Path(subprocess.check_output([ROOT / "tests/older", release], text=True).strip()) / "bin"
     try:
-        write(cluster, out)
+        with people.Signer() as signer:
+            write(cluster, signer, out)
     finally:
         cluster.shoal("down", check=False)
     subprocess.run(["tar", "-C", WORK, "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--exclude=logs", "--exclude=jobs",
-                    "--exclude=*lock", "--exclude=supervisor.json", "--exclude=preflight.log", "--exclude=*.gguf",
+                    "--exclude=*lock", "--exclude=supervisor.json", "--exclude=preflight.log", "--exclude=*.gguf", "--exclude=people.yaml",
                     "-cJf", out / "state.tar.xz", "state"], check=True)
     shutil.rmtree(WORK)
 
