@@ -6,7 +6,7 @@ on the machine. Each measurement's method is at the top of its script in tests/b
 
   kill, cache, overhead   other_engines.py
   routing                 routing/peers.py
-  scaling                 scaling.py
+  scaling                 scaling.py; only if it is named, since its peers are simulated
   requests, turn          router/router.py, router/turns.py
   neighbours              router/neighbours.py
   engine, depth           engine.py
@@ -230,7 +230,7 @@ def main() -> int:
     options, rows, notes, status = read_options(), [], [], 0
     if "SHOAL_BIN" not in os.environ:
         build()
-    names = options.names or list(MEASUREMENTS)
+    names = options.names or [name for name in MEASUREMENTS if name != "scaling"]
     for number, name in enumerate(names, 1):
         measure, needs = MEASUREMENTS[name]
         if needs and not getattr(options, needs.replace("-", "_")):
