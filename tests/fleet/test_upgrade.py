@@ -3,6 +3,7 @@
 The tests follow each other on one fleet.
 """
 
+import json
 import re
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ import pytest
 from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, built_release, make_package
-from tests.fleet.machines import COORDINATORS, FLEET, GROUPS, HOSTS, Machines
+from tests.fleet.machines import COORDINATORS, FLEET, GROUPS, HOSTS, ROUTERS, Machines
 from tests.releases import LAST
 
 
@@ -25,6 +26,18 @@ def machines(tmp_path_factory, slow_model):  # noqa: F811
         machines.build(next(release.glob("shoal_*.deb")), slow_model, GROUPS).play("site")
         machines.make_key()
         yield machines
+
+
+def check_no_false_verdict(machines):
+    """A replica that was killed, or whose host was lost, is not sick. The leader logs verdicts only once every member is
+    upgraded; until then, routers act on their own findings."""
+    events = json.loads(machines.shoal("events", "--warnings", "-o", "json"))
+    assert events, "the faults have left no event"
+    assert [event for event in events if event["event"] == "sick"] == []
+    for host in ROUTERS:
+        log = machines.on(host, "journalctl", "--unit=shoal-router", "--output=cat")
+        assert "event=request" in log
+        assert re.findall(r"event=replica_sick.*", log) == []
 
 
 def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
@@ -54,6 +67,7 @@ def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
     assert {machines.version(host) for host in HOSTS} == {version}
     assert all(map(machines.has_libcurl, HOSTS))
     assert not any(machines.play("site").values())
+    check_no_false_verdict(machines)
 
 
 def test_removing_takes_what_the_last_release_installed_too(machines):
