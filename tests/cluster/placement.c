@@ -87,6 +87,14 @@ static bool has_room(const struct fsm_node *node, const struct fsm_model *model,
     return bytes <= node->memory_bytes / 8 * 7 && has_gpu(node, model);
 }
 
+/* A fixed number that came with a version on trial is that version's alone. */
+static uint64_t most_replicas_for_clients(const struct fsm_model *model)
+{
+    const struct proto_view_model *spec = model->spec;
+    const struct fsm_model *old = spec->on_trial ? fsm_version(cluster_state(), model->name, spec->fallback) : NULL;
+    return old != NULL && spec->replicas_max == 0 ? old->spec->replicas : settings_replicas_max(spec);
+}
+
 /* Clients of another region have used it, and it may have only one replica. Their claim ends when it rests. */
 static bool is_contested(const struct fsm_model *model, const char *within)
 {
@@ -100,7 +108,7 @@ static bool is_contested(const struct fsm_model *model, const char *within)
         is_wanted |= !has_left && other[0] != '\0' && strcmp(other, within) != 0 &&
                      placement_runs_on(client->model, model->name);
     }
-    return is_wanted && within[0] != '\0' && settings_replicas_max(model->spec) < 2;
+    return is_wanted && within[0] != '\0' && most_replicas_for_clients(model) < 2;
 }
 
 bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model)

@@ -88,6 +88,10 @@ const char *oracles_fallback(const struct client_request *request)
         return NULL;
     }
     const char *fallback = (const char *)model->spec->fallback_model.data;
+    const struct fsm_model *other = fsm_model(state, fallback);
+    if (other == NULL || !placement_is_visible(other, tenant->name)) {
+        return NULL;
+    }
     return engines_offer(request, fallback) == ENGINES_FREE ? mem_strdup(fallback) : NULL;
 }
 
@@ -181,14 +185,15 @@ static bool was_framed(const struct client_request *request)
            (request->call.status == 400 || request->receipt.begin_us < framed_us + REPAIR_S * OS_SECOND);
 }
 
-/* A verdict from one node waits for 10 s, in which that node may heal, and holds until the model has a replica elsewhere. */
+/* A verdict from one node waits for 10 s, in which that node may heal, and holds until the tenant may use a replica elsewhere. */
 static bool is_still_cornered(const struct client_request *request)
 {
     bool is = request->tenant->cornered_us > (request->call.status == 400 ? 0 : request->receipt.begin_us);
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
         if (request->call.status == 400 && replica->state == PROTO_REPLICA_READY &&
             strcmp(replica->model, request->client->model) == 0) {
-            is &= cluster_machine(fsm_replica_node(replica))->struck_us != 0;
+            const struct fsm_node *node = fsm_node(cluster_state(), fsm_replica_node(replica));
+            is &= cluster_machine(node->name)->struck_us != 0 || !labels_allow(&node->labels, request->tenant->within);
         }
     }
     return is;
