@@ -29,6 +29,7 @@ void holds_enter(const struct router *router, struct stream *stream)
     stream->hold.tenant = load_u32le(stream->request->keys.cache);
     stream->hold.tier = stream->request->class;
     stream->hold.is_impatient = overload_is_impatient(router, stream->request);
+    stream->hold.has_unrated_work = stream->request->asked.images.are_shown;
     stream->hold.reason = HOLD_NONE;
     stream->queue.is_admitted = false;
     if (stream->queue.queued_us == 0) {

@@ -35,6 +35,7 @@ struct hold_stream {
     unsigned tier;         /* the lower the sooner */
     bool is_impatient;     /* sched/routing/patience: all such tenants share one short queue at a replica */
     bool has_lower_behind; /* a lower tier waits in the router */
+    bool has_unrated_work; /* such as encoding images, so a prediction is only its least time */
     uint64_t came_us;
     uint64_t caches_until_us; /* it is not held for CACHES from then on */
 

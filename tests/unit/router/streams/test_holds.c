@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "sched/routing/hold.h"
 #include "tests/unit/router/lab.h"
 
 #define LONG "0123456789012345678901234567890123456789"
@@ -129,6 +130,21 @@ static void a_stream_that_may_hang_its_replica_is_not_taken_to_the_next(void **s
     lab_pass(lab, SECOND_US);
     assert_int_equal(lab_where(lab, request), 1 - first);
     lab_free(lab);
+}
+
+static void unrated_work_is_taken_back_only_before_it_has_begun(void **state)
+{
+    (void)state;
+    const uint64_t late_us = 50 * (uint64_t)SECOND_US;
+    struct route_load busy = {.report = {.queued_tokens = 1000}}, idle = {0};
+    struct hold_replica here = {.load = &busy}, there = {.load = &idle};
+    struct hold_stream stream = {.tokens = 100, .predicted_s = 1, .submit = 1};
+    list_init(&there.sent);
+    assert_true(hold_takes_back(&stream, &here, &there, 1, late_us));
+    stream.has_unrated_work = true;
+    assert_false(hold_takes_back(&stream, &here, &there, 1, late_us));
+    busy.report.submits_unbegun = stream.submit;
+    assert_true(hold_takes_back(&stream, &here, &there, 1, late_us));
 }
 
 /* The first tenant's conversations fill both replicas. One of them, on the first, began with LONG. The second has so many blocks. */
@@ -260,6 +276,7 @@ int main(void)
         cmocka_unit_test(a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often),
         cmocka_unit_test(a_stream_that_may_hang_its_replica_is_not_taken_to_the_next),
         cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
+        cmocka_unit_test(unrated_work_is_taken_back_only_before_it_has_begun),
         cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
     };
