@@ -112,7 +112,7 @@ def public_jwk(kid, key):
     numbers = key.public_key().public_numbers()
     if isinstance(key, rsa.RSAPrivateKey):
         return {"kid": kid, "kty": "RSA", "n": b64(numbers.n), "e": b64(numbers.e)}
-    return {"kid": kid, "kty": "EC", "crv": "P-256", "x": b64(numbers.x, 32), "y": b64(numbers.y, 32)}
+    return {"kid": kid, "kty": "EC", "crv": "P-256", "x": b64(numbers.x, 32), "y": b64(numbers.y, 32) + "="}  # some providers pad
 
 
 class Signer(http.server.ThreadingHTTPServer):
