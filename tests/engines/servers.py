@@ -74,7 +74,7 @@ def get_locally(path, target):
 
 
 class Servers(Cluster):
-    def __init__(self, folder, name, *options, model=None):
+    def __init__(self, folder, name, *options, model=None, stall_s=None):
         self.name, self.kind = name, KINDS.get(name, COMPLETIONS)
         program = fetched("fetch-engine", name if name in KINDS else "llama.cpp")
         model = model or (program.with_name("model") if name in ("vllm", "sglang") else fetched("fetch-model"))
@@ -85,7 +85,7 @@ class Servers(Cluster):
             program = script
         super().__init__(folder, model,
                          "--nodes", len(NODES), "--engine", name, "--engine-path", f"{name}={program}",
-                         "--stall-s", self.kind.stall_s, *(f"--engine-arg={word}" for word in self.kind.arguments),
+                         "--stall-s", stall_s or self.kind.stall_s, *(f"--engine-arg={word}" for word in self.kind.arguments),
                          *options)
         self.seen = set()  # every process that an engine has had
         self.used = []  # (input, cached, output) tokens, as each answer told them

@@ -15,6 +15,7 @@ from tests.engines.servers import KINDS, NODES, Servers, fetched
 
 COLOURS = {"red": b"\xff\0\0", "blue": b"\0\0\xff", "green": b"\0\xa0\0"}
 QUESTION = {"type": "text", "text": "What color is this image?"}
+IMAGE_S = 300  # an image is one step, and this llama-server has one thread and no AVX
 HERE = Path(__file__).parent
 
 
@@ -43,8 +44,10 @@ def model_for(kind, folder):
 @pytest.fixture(scope="module", params=KINDS)
 def servers(request, tmp_path_factory):
     model, *options = model_for(request.param, tmp_path_factory.mktemp("eyes"))
-    with Servers(tmp_path_factory.mktemp("real"), request.param, "--coordinators", 1, "--image-tokens", 100, *options, model=model) as started:
+    with Servers(tmp_path_factory.mktemp("real"), request.param, "--coordinators", 1, "--image-tokens", 100, *options,
+                 model=model, stall_s=IMAGE_S) as started:
         started.serving()
+        wait_for("the first probes, whose tokens the servers count", lambda: started.metric("shoal_probes_total") >= len(NODES))
         yield started
 
 

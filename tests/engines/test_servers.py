@@ -140,13 +140,14 @@ def test_a_prompt_goes_where_its_prefix_is(servers, tmp_path_factory):
 def test_another_tenant_gets_no_cached_token(servers):
     """Each replica has computed the prefix for the first tenant, so it does not matter where the second is sent."""
     def is_everywhere():
-        with ThreadPoolExecutor(STREAMS) as pool:
-            list(pool.map(lambda last: cached_tokens(servers, servers.openai, prefix, last), range(100, 100 + STREAMS)))
+        lasts.extend(range(100, 100 + STREAMS + len(lasts)))  # until the replica that has the prefix is too busy
+        with ThreadPoolExecutor(len(lasts)) as pool:
+            list(pool.map(lambda last: cached_tokens(servers, servers.openai, prefix, last), lasts))
         return all(servers.computed(node) >= before[node] + PREFIX_TOKENS for node in NODES)
 
     servers.shoal("tenant add", "other")
     key = servers.shoal("key create", "--tenant", "other").stdout.strip()
-    prefix, before = prefix_of("tenants"), {node: servers.computed(node) for node in NODES}
+    prefix, lasts, before = prefix_of("tenants"), [], {node: servers.computed(node) for node in NODES}
     wait_for("the prefix on both replicas", is_everywhere)
     hits_before = hits(servers)
     assert cached_tokens(servers, servers.openai.with_options(api_key=key), prefix, 100) == 0
@@ -199,12 +200,17 @@ def checker(servers):
 
 def survive(servers, check, node, choose, number):
     """Sends a signal to one of a node's processes under streams. False: they were over before it came."""
+    def has_stream():
+        if all(stream.done() for stream in streams):  # a few may all go to the replica that is rated faster
+            streams.extend([pool.submit(check, seed % STREAMS) for seed in range(STREAMS + len(streams))])
+        return servers.of_replica("shoal_replica_own_begun", node) > 0
+
     servers.serving()
+    servers.shoal("model readmit", servers.replica_on(node))  # routers avoid a replica after three crashes
     processes, before = servers.processes(node), servers.metric("shoal_streams_resumed_total")
-    with ThreadPoolExecutor(STREAMS) as pool:
-        streams = [pool.submit(check, seed) for seed in range(STREAMS)]
-        wait_for(f"a stream on {node}", lambda: servers.of_replica("shoal_replica_own_begun", node) > 0
-                 or all(stream.done() for stream in streams), ANSWER_S)
+    with ThreadPoolExecutor(4 * STREAMS) as pool:
+        streams = []
+        wait_for(f"a stream on {node}", has_stream, ANSWER_S)
         servers.kill(choose(processes), number)
         for stream in streams:
             stream.result()
