@@ -39,11 +39,21 @@ static bool is_base64url(struct bytes text)
 
 /* ---- signing keys ------------------------------------------------------------------------------------------------ */
 
+/* Without the padding that some providers add. */
+static struct bytes number_of(const struct json *key, const char *name)
+{
+    struct bytes text = json_string(json_get(key, name));
+    if (text.length > 0 && text.length % 4 == 0 && text.data[text.length - 1] == '=') {
+        text.length -= text.data[text.length - 2] == '=' ? 2 : 1;
+    }
+    return text;
+}
+
 /* NULL: the key is for something else, or would be weak or slow. */
 static const char *algorithm_of(const struct json *key)
 {
     const char *named = json_text(json_get(key, "alg"));
-    const size_t modulus = json_string(json_get(key, "n")).length, exponent = json_string(json_get(key, "e")).length;
+    const size_t modulus = number_of(key, "n").length, exponent = number_of(key, "e").length;
     if (json_get(key, "use") != NULL && !json_is_string(json_get(key, "use"), "sig")) {
         return NULL;
     }
@@ -52,7 +62,7 @@ static const char *algorithm_of(const struct json *key)
         return setting_word_position("RS256|RS384|RS512|PS256", bytes_of_text(named)) >= 0 ? named : NULL;
     }
     const bool is_p256 = json_is_string(json_get(key, "kty"), "EC") && json_is_string(json_get(key, "crv"), "P-256") &&
-                         json_string(json_get(key, "x")).length == 43 && json_string(json_get(key, "y")).length == 43;
+                         number_of(key, "x").length == 43 && number_of(key, "y").length == 43;
     return is_p256 && (named == NULL || strcmp(named, "ES256") == 0) ? "ES256" : NULL;
 }
 
@@ -61,11 +71,7 @@ static bool has_sound_numbers(const struct json *key)
     static const char *const members[] = {"n", "e", "x", "y"};
     bool has = true;
     for (size_t i = 0; i < COUNT_OF(members); i++) {
-        struct bytes text = json_string(json_get(key, members[i]));
-        if (text.length > 0 && text.length % 4 == 0 && text.data[text.length - 1] == '=') { /* some providers pad */
-            text.length -= text.data[text.length - 2] == '=' ? 2 : 1;
-        }
-        has &= is_base64url(text);
+        has &= is_base64url(number_of(key, members[i]));
     }
     return has;
 }
