@@ -47,7 +47,8 @@ def servers(request, tmp_path_factory):
     with Servers(tmp_path_factory.mktemp("real"), request.param, "--coordinators", 1, "--image-tokens", 100, *options,
                  model=model, stall_s=IMAGE_S) as started:
         started.serving()
-        wait_for("the first probes, whose tokens the servers count", lambda: started.metric("shoal_probes_total") >= len(NODES))
+        wait_for("the first probes", lambda: started.metric("shoal_probes_total") >= len(NODES))
+        started.shoal("model set", started.model_name, "--probes", "off")  # a slow image causes one, and servers count its tokens
         yield started
 
 
