@@ -13,6 +13,8 @@ enum { STEP_SPREAD_US = 5000, STEP_SPREAD_SHARE = 16 };
 
 enum { BLOCKED_US = 1000000 };
 
+enum { UNRATED_SAMPLES_MAX = 8 }; /* after so many in a row, such work is what the server does */
+
 #define STREAM_OF(at) LIST_ENTRY(at, struct intake_stream, node)
 
 void intake_init(struct intake *intake)
@@ -35,11 +37,24 @@ static double share_left(const struct intake *intake, const struct intake_stream
     return stream->spent_s > 0 ? fmax(1 - HASTE * stream->spent_s / prompt_s(intake, stream), 0) : 1;
 }
 
+static void rate_sample(struct intake *intake, double seconds)
+{
+    const struct intake_sample *sample = &intake->sample;
+    if (sample->work.of[RATING_PREFILL_TOKENS] > 0) {
+        intake->unrated_samples = sample->has_unrated_work ? intake->unrated_samples + 1 : 0;
+    }
+    const bool has_others = intake->rating.windows[1].measured_s > 0 && intake->unrated_samples <= UNRATED_SAMPLES_MAX;
+    if (sample->has_unrated_work && has_others && seconds > rating_predict(&intake->rating, &sample->work)) {
+        return;
+    }
+    rating_observe(&intake->rating, &sample->work, seconds);
+}
+
 static void end_sample(struct intake *intake)
 {
     struct intake_sample *sample = &intake->sample;
     if (!sample->is_void && sample->whole_us != 0) {
-        rating_observe(&intake->rating, &sample->work, (double)(intake->heard_us - sample->since_us) / 1e6);
+        rate_sample(intake, (double)(intake->heard_us - sample->since_us) / 1e6);
     }
     *sample = (struct intake_sample){.since_us = intake->heard_us};
 }
@@ -102,6 +117,7 @@ void intake_ids(struct intake *intake, struct intake_stream *stream, uint32_t po
     if (is_first) {
         rating_count(&sample->work, RATING_PREFILL_TOKENS, stream->cached_tokens, stream->tokens);
         sample->is_void |= stream->is_untimed;
+        sample->has_unrated_work |= stream->has_unrated_work;
         stream->state = INTAKE_DECODING;
         stream->step = intake->step;
         end_prompt(intake, stream);

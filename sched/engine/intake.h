@@ -3,6 +3,7 @@
  * A proxy sees only when it sent a prompt and when ids came. The time to one first token says little, since the prompt may have
  * queued. So a sample for sched/rating is all that the server finished between two moments at which next to nothing was half done:
  * when a first token came, or any token while no prompt was open. That also measures a server that always has a queue.
+ * A sample with work that has no price can only show that the server is faster than rated, unless there are no other samples.
  *
  * The server is taken to compute prompts in their order. The time that decoding doesn't explain counts as the progress of the first
  * one. A server that works on several at once, by data parallelism or in large steps, shows that by publishing that fewer requests
@@ -21,6 +22,7 @@
 struct intake_stream {
     uint32_t cached_tokens, tokens; /* of its prompt; the second are to be computed */
     bool is_untimed;                /* set by the owner: its first token waits for more than computation */
+    bool has_unrated_work;          /* likewise: the server may have to compile a grammar or to encode images */
     enum { INTAKE_OUTSIDE, INTAKE_PROMPT, INTAKE_DECODING } state;
     struct list node; /* PROMPT: in intake.prompts */
     uint64_t sent_us;
@@ -43,8 +45,9 @@ struct intake {
         struct rating_work work;
         uint64_t since_us;
         uint64_t whole_us; /* when it could first be ended; 0: not yet */
-        bool is_void;
+        bool is_void, has_unrated_work;
     } sample;
+    uint64_t unrated_samples; /* since the last one whose prompts had no such work */
 };
 
 void intake_init(struct intake *intake);

@@ -146,6 +146,7 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
         entry->intake.tokens = tokens;
     }
     entry->intake.is_untimed = proxy->phase != PROXY_SERVING || stream->source.port != 0;
+    entry->intake.has_unrated_work = stream->request.binding != NULL || stream->request.images != NULL;
     if (is_timed && entry->pulled_tokens > 0 && proxy->intake.rating.windows[1].measured_s > 0) {
         const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
         const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);

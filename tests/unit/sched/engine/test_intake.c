@@ -103,6 +103,49 @@ static void a_server_whose_queue_stands_wants_nothing_however_short_the_prompts(
     assert_true(intake_wants(&server.intake));
 }
 
+/* One stream on an idle server whose steps take 160 ms, like those of vLLM on a CPU. */
+static void answer(uint32_t tokens, unsigned first_ms, bool has_unrated_work)
+{
+    struct intake_stream stream = {.has_unrated_work = has_unrated_work};
+    intake_find(&stream, tokens, 0);
+    intake_sent(&server.intake, &stream, server.now_us);
+    for (uint32_t i = 0; i < 8; i++) {
+        server.now_us += 1000ULL * (i == 0 ? first_ms : 160);
+        intake_ids(&server.intake, &stream, tokens + i, 1, server.now_us);
+    }
+    intake_left(&server.intake, &stream, server.now_us);
+}
+
+static unsigned first_ms_of(uint32_t tokens)
+{
+    const struct cost_model cost = intake_cost(&server.intake);
+    return (unsigned)(1000 * (cost.base_s + cost_prefill_s(&cost, 0, tokens)));
+}
+
+static void a_grammar_or_an_image_does_not_make_other_prompts_look_slow(void **state)
+{
+    (void)state;
+    open_server(1);
+    for (int round = 0; round < 20; round++) {
+        answer(40, 360, false);
+        answer(40, 900, true);
+        answer(40, 20000, true);
+        assert_in_range(first_ms_of(130), 500, 1100); /* it takes 810 */
+    }
+}
+
+static void a_server_that_gets_only_such_prompts_is_rated_by_them(void **state)
+{
+    (void)state;
+    open_server(1);
+    answer(400, 2000, true);
+    assert_in_range(first_ms_of(400), 1500, 2500);
+    for (int round = 0; round < 20; round++) {
+        answer(400, 8000, true);
+    }
+    assert_in_range(first_ms_of(400), 6000, 10000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -110,6 +153,8 @@ int main(void)
         cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
         cmocka_unit_test(a_server_whose_queue_stands_wants_nothing_however_short_the_prompts),
         cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
+        cmocka_unit_test(a_grammar_or_an_image_does_not_make_other_prompts_look_slow),
+        cmocka_unit_test(a_server_that_gets_only_such_prompts_is_rated_by_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
