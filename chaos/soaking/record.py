@@ -3,6 +3,7 @@ import json
 import math
 import time
 from dataclasses import dataclass, field
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -107,4 +108,5 @@ class Record:
         return [fault for fault in self.faults if fault.begin <= end and begin <= fault.end + self.settle_s]
 
     def save(self, path: Path) -> None:
-        path.write_text(json.dumps(self, default=vars))
+        """Exports are read as YAML, so a key's expiry in them is a date."""
+        path.write_text(json.dumps(self, default=lambda value: value.isoformat() if isinstance(value, date) else vars(value)))

@@ -4,6 +4,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 from chaos.hosts import LabError
 from chaos.soaking import promises
@@ -67,6 +68,11 @@ def test_a_router_may_grow_with_its_replicas_and_no_more(each, leaks):
     record.statuses = [(at, {"rows": record.statuses[0][1]["rows"] * at}) for at in range(200)]
     record.resources["Descriptors"]["r1"] = [(at, each * at) for at in range(200)]
     assert bool(promises.growth(record).breaches) == leaks
+
+
+def test_a_record_with_a_keys_expiry_is_saved(tmp_path):
+    Record(settle_s=5, exports=[(0, yaml.safe_load("expires: 2027-04-01T00:00:00Z"))]).save(tmp_path / "record.json")
+    assert "2027-04-01" in (tmp_path / "record.json").read_text()
 
 
 def test_a_script_is_checked_before_it_runs():
