@@ -46,12 +46,13 @@ static void count(struct ledger *ledger, uint64_t requests)
     row->requests += requests;
 }
 
-/* What a router does that is killed with -9: one sealed batch of 4 requests, and 3 in the open one. */
-static void count_and_die(const struct place *place)
+/* It waits for count_and_die. Call this before opening a ledger: that has a thread, and then a child may not start one. */
+static pid_t fork_router(const struct place *place)
 {
     const pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {
+        (void)raise(SIGSTOP);
         struct ledger *ledger = ledger_open(place->folder);
         count(ledger, 4);
         (void)book_seal(ledger_book(ledger));
@@ -60,7 +61,15 @@ static void count_and_die(const struct place *place)
         }
         (void)raise(SIGKILL);
     }
+    assert_int_equal(waitpid(child, NULL, WUNTRACED), child);
+    return child;
+}
+
+/* What a router does that is killed with -9: one sealed batch of 4 requests, and 3 in the open one. */
+static void count_and_die(pid_t child)
+{
     int how;
+    assert_int_equal(kill(child, SIGCONT), 0);
     assert_int_equal(waitpid(child, &how, 0), child);
     assert_true(WIFSIGNALED(how));
 }
@@ -69,7 +78,7 @@ static void the_next_process_goes_on_exactly(void **state)
 {
     const struct place *place = *state;
     struct stat info;
-    count_and_die(place);
+    count_and_die(fork_router(place));
     assert_int_equal(stat(place->path, &info), 0);
     assert_int_equal(info.st_mode & 0777, 0600);
     assert_true((size_t)info.st_blocks * 512 >= sizeof(struct book)); /* no hole that a full disk could not fill */
@@ -166,9 +175,10 @@ static void what_a_process_beside_this_one_left_is_told(void **state)
     const struct place *place = *state;
     uint8_t id[BOOK_ID_BYTES];
     uint64_t number = 0;
+    const pid_t other = fork_router(place);
     struct ledger *ledger = ledger_open(place->folder);
     assert_int_equal(told_requests(ledger, 1000000, id, &number), 0);
-    count_and_die(place);
+    count_and_die(other);
     assert_int_equal(told_requests(ledger, 2000000, id, &number), 0); /* now and then is soon enough */
     assert_int_equal(told_requests(ledger, 40000000, id, &number), 4);
     struct proto_usage_taken taken = {.ledger = bytes_of(id, BOOK_ID_BYTES), .number = 1};
@@ -215,7 +225,7 @@ static void usage_of_a_long_outage_survives_a_reboot(void **state)
 static void a_copy_begins_anew_and_tells_what_was_sealed(void **state)
 {
     const struct place *place = *state;
-    count_and_die(place);
+    count_and_die(fork_router(place));
     struct buf content;
     struct error error;
     buf_init(&content, sizeof(struct book) + 1);
