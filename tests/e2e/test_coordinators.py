@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -34,9 +35,9 @@ def hosts(tmp_path):
 def replace(cluster, hosts, folder, old, new):
     """One lost its disk; another one takes its place."""
     pid = cluster.child(old)
-    if pid:
-        cluster.kill(pid)
-    shutil.rmtree(cluster.folder / old, ignore_errors=True)
+    cluster.kill(pid, signal.SIGSTOP)  # killed first, it could be restarted while it still has its log
+    shutil.rmtree(cluster.folder / old)
+    cluster.kill(pid)
     cluster.shoal("coordinator remove", old, "--yes", "--timeout", 60)
     service = join_coordinator(cluster, folder / new, new, free_port())
     hosts.append(service)
