@@ -56,15 +56,16 @@ async def start_shoal(stack, folder):
         def wait_serving(self, count):
             pass
 
+    for number, server in enumerate([] if setting.events else servers):  # a proxy ends if nothing listens at its URL
+        await serve_http(server, words, None, SERVERS_PORT + number)
     fleet = Ours(folder, model, engines=len(servers), routers=setting.routers)
     stack.callback(lambda: [process.kill() for process in fleet.processes.values()])
-    for number, server in enumerate(servers):
+    for number, server in enumerate(servers if setting.events else []):
         pid = fleet.processes[f"e{number}"].pid
-        while setting.events and not Path(f"/proc/{pid}/task/{pid}/children").read_text():
+        while not Path(f"/proc/{pid}/task/{pid}/children").read_text():
             await asyncio.sleep(0.2)
-        if setting.events:
-            publish_as_vllm(server, fleet.job(number))
-        await serve_http(server, words, setting.events and f"{fleet.job(number)}/server.sock", SERVERS_PORT + number)
+        publish_as_vllm(server, fleet.job(number))
+        await serve_http(server, words, f"{fleet.job(number)}/server.sock", SERVERS_PORT + number)
     await asyncio.to_thread(Fleet.wait_serving, fleet, len(servers), 200)
 
     def note_ratings():
