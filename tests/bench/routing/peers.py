@@ -1,14 +1,16 @@
 """Puts shoal, Dynamo and SGLang's gateway in front of the same scripted servers (servers.py), and prints what their clients get.
 
 Each run has a network namespace without a route out. Runs mostly wait, so several play at once; `lag_p99_s` in a run's result tells
-how late the host woke its servers. A request that fails has an infinite TTFT. Dynamo runs with each of its tunings, and the table
-has its best value of each percentile; for agents, the run with the most turns.
+how late the host woke its servers. A request that fails has an infinite TTFT. A percentile can differ by half between two runs, so
+each figure is the median of --rounds runs. Dynamo runs with each of its tunings, and the table has its best value of each
+percentile; for agents, the tuning with the most turns.
 No constant of shoal may be tuned on the setting `held-out`.
 """
 
 import argparse
 import json
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -20,6 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 MODEL = "https://huggingface.co/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/"
 CHATS, CODE, SYNTHETIC = "mooncake-conversation-first20min.jsonl.gz", "AzureLLMInferenceTrace_code.csv.gz", "mooncake-synthetic.jsonl.gz"
+ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns")
 
 
 @dataclass(frozen=True)
@@ -64,8 +67,12 @@ def fetch_model(folder):
         (folder / name).write_text(json.dumps({**json.loads((folder / name).read_text()), key: 1 << 18}))
 
 
-def measure_all(traces, settings=SETTINGS, routers=None, at_once=6):
-    """Results by setting and router."""
+def medians(results: list[dict[str, float]]) -> dict[str, float]:
+    return {figure: statistics.median(result[figure] for result in results) for figure in FIGURES if figure in results[0]}
+
+
+def measure_all(traces, settings=SETTINGS, routers=None, at_once=6, rounds=ROUNDS):
+    """Median figures by setting and router."""
     def play(run):
         said = subprocess.check_output([ROOT / "tests/isolated", python, "-m", "tests.bench.routing.play", *run, model, traces.resolve(), gateway],
                                        cwd=ROOT, text=True).splitlines()[-1]
@@ -74,10 +81,11 @@ def measure_all(traces, settings=SETTINGS, routers=None, at_once=6):
 
     python, gateway = (subprocess.check_output([ROOT / "tools/fetch-test-tool", name], text=True).strip() for name in ("ai-dynamo", "sglang-router"))
     runs = [(name, router) for name in settings for router in routers_of(SETTINGS[name]) if not routers or router in routers]
-    print(f"{len(runs)} runs of about 7 minutes, {at_once} at once", file=sys.stderr, flush=True)
+    print(f"{len(runs) * rounds} runs of about 7 minutes, {at_once} at once", file=sys.stderr, flush=True)
     with tempfile.TemporaryDirectory() as model, ThreadPoolExecutor(at_once) as pool:
         fetch_model(Path(model))
-        return dict(zip(runs, pool.map(play, runs)))
+        played = list(pool.map(play, runs * rounds))
+    return {run: medians(played[at::len(runs)]) for at, run in enumerate(runs)}
 
 
 def best(results, setting, routers, figure):
@@ -93,8 +101,9 @@ def main():
     parser.add_argument("--setting", action="append", choices=SETTINGS)
     parser.add_argument("--router", action="append", choices=["shoal", "gateway", *DYNAMO])
     parser.add_argument("--at-once", type=int, default=6)
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
     options = parser.parse_args()
-    results = measure_all(options.traces, options.setting or SETTINGS, options.router, options.at_once)
+    results = measure_all(options.traces, options.setting or SETTINGS, options.router, options.at_once, options.rounds)
     print("| TTFT in seconds: p50, p90, p99 | shoal | Dynamo | SGLang's gateway |\n|---|---|---|---|")
     for name in options.setting or SETTINGS:
         cells = [", ".join(f"{best(results, name, routers, figure):.1f}" for figure in ("p50", "p90", "p99")) +
