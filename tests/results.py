@@ -17,6 +17,9 @@ SKIPS = Path(__file__).with_name("skips.txt")
 SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
 CMOCKA_SKIP = re.compile(r"^\[ RUN      \] ([^\n]+)\n((?:(?!\[ RUN      \]).)*?)\[  SKIPPED \] \1$", re.M | re.S)
 BUILD_PREFIX = re.compile(r"^[\w.]+:(?!:)")  # "asan:" and the like, in front of a test's name
+# What LeakSanitizer says when SIGKILL takes the threads of an exiting process from under its search.
+LOST_THREAD = re.compile(r"^==\d+==(Unable to get registers from thread \d+|Running thread \d+ was not suspended\. False leaks are possible)\.$",
+                         re.M)
 
 
 def first_line(text: str | None) -> str:
@@ -79,12 +82,15 @@ class Results:
             self.skipped.update({prefix + inner_name: reason for inner_name, reason in inner})
 
     def read_sanitizer_reports(self, folder: Path, prefix: str) -> None:
-        """Each file in which a sanitizer reported is a failure, shown whole."""
+        """Each file is shown whole, and is a failure if it has anything but notices of lost threads.
+
+        A kill that costs the search its threads also ends the search, and may do so before the first notice is written."""
         for path in sorted(folder.iterdir()):
-            report = path.read_text(errors="replace").strip()
-            print(report, flush=True)
-            summary = [line for line in report.split("\n") if "SUMMARY:" in line or "runtime error:" in line]
-            self.fail(f"{prefix}report.{path.name}", summary[-1].strip() if summary else first_line(report))
+            text = path.read_text(errors="replace")
+            print(f"== {path.name}\n{text}", flush=True)
+            if report := LOST_THREAD.sub("", text).strip():
+                summary = [line for line in report.split("\n") if "SUMMARY:" in line or "runtime error:" in line]
+                self.fail(prefix + path.name, summary[-1].strip() if summary else first_line(report))
 
     def judge_skips(self, allowed: str) -> None:
         """`allowed` is the text of tests/skips.txt."""

@@ -272,7 +272,7 @@ def asan_e2e(results: Results, shard: Shard) -> None:
     reports = ROOT / "build/asan/reports"
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir(parents=True)
-    options = f"log_path={reports}/report"
+    options = f"log_path={reports}/report:log_exe_name=1"
     e2e(results, shard, "asan", "--timeout=600", "-m", "not (long or demo or memory or outside or unsanitized)",
         environment={"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1", "SHOAL_TEST_PATIENCE": "5"})
     results.read_sanitizer_reports(reports, "asan:")

@@ -122,6 +122,18 @@ class Counting(unittest.TestCase):
         self.assertEqual([counts(missing), counts(results_of("<testsuite")), counts(results_of(ONE_PASSED, "", 2))],
                          [(0, 1, 0), (0, 1, 0), (1, 1, 0)])
 
+    def test_a_sanitizer_fails_a_run_unless_a_kill_ended_its_search_for_leaks(self):
+        lost = "==12==Unable to get registers from thread 10.\n==12==Running thread 11 was not suspended. False leaks are possible.\n"
+        reports = {"empty": "", "lost": lost, "cut": "=====\n", "overflow": "a.c:1:2: runtime error: signed integer overflow\n",
+                   "leak": lost + "==12==ERROR: LeakSanitizer: detected memory leaks\nSUMMARY: AddressSanitizer: 8 byte(s) leaked\n"}
+        results = Results()
+        with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(io.StringIO()):
+            for name, text in reports.items():
+                Path(folder, name).write_text(text)
+            results.read_sanitizer_reports(Path(folder), "asan:")
+        self.assertEqual(results.failed, ["asan:cut: =====", "asan:leak: SUMMARY: AddressSanitizer: 8 byte(s) leaked",
+                                          "asan:overflow: a.c:1:2: runtime error: signed integer overflow"])
+
     def test_debian13(self):
         self.assertEqual(of_debian13(77, skipped="no network\n"), (0, 0, 1))
         self.assertEqual(of_debian13(1), (0, 1, 0))
