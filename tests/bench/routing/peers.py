@@ -68,7 +68,9 @@ def fetch_model(folder):
 
 
 def medians(results: list[dict[str, float]]) -> dict[str, float]:
-    return {figure: statistics.median(result[figure] for result in results) for figure in FIGURES if figure in results[0]}
+    """Failed requests are summed: a median would hide one bad run."""
+    found = {figure: statistics.median(result[figure] for result in results) for figure in FIGURES if figure in results[0]}
+    return found | {"failed": sum(result["failed"] for result in results)}
 
 
 def measure_all(traces, settings=SETTINGS, routers=None, at_once=6, rounds=ROUNDS):
@@ -110,6 +112,9 @@ def main():
                  (f"; {best(results, name, routers, 'turns')} turns" if SETTINGS[name].agents else "")
                  for routers in (["shoal"], DYNAMO, ["gateway"])]
         print("|", " | ".join([name, *cells]), "|")
+    for (name, router), result in results.items():
+        if result["failed"]:
+            print(f"{name}: {result['failed']} requests failed with {router}, in all runs together")
 
 
 if __name__ == "__main__":
