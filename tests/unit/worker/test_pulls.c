@@ -320,6 +320,22 @@ static void silence_and_cancel_end_a_pull(void **state)
     assert_arrived(0, 6);
 }
 
+/* The owner's engine is in a step of 3 s, its first long one. */
+static void an_owner_answers_as_long_as_the_puller_waits(void **state)
+{
+    (void)state;
+    pulls_note_step(puller.pulls, DEADLINE_MS * 1000);
+    pulls_begin(puller.pulls, 1, "m/1", (const uint8_t(*)[16])hashes, 0, CHAIN, TARGETS);
+    struct pulls_result *asked = wait_for(&owner);
+    struct timespec step_end;
+    clock_gettime(CLOCK_REALTIME, &step_end);
+    step_end.tv_sec += 3;
+    assert_int_equal(sem_timedwait(&puller.ready, &step_end), -1); /* it has not given up */
+    serve(asked);
+    assert_int_equal(serve_until_pulled(), CHAIN);
+    assert_arrived(0, CHAIN);
+}
+
 /* The owner goes away in the middle; then it comes back as another. */
 static void a_lost_owner_ends_a_pull(void **state)
 {
@@ -428,6 +444,7 @@ static void a_prefix_of_128k_tokens_comes_in_rounds(void **state)
     for (uint32_t i = 0; i < LONG_CHAIN; i++)
         targets[i] = i;
     fill_owner(LONG_CHAIN);
+    pulls_note_step(owner.pulls, DEADLINE_MS * 1000);
     pulls_note_step(puller.pulls, DEADLINE_MS * 1000);
     pulls_begin(puller.pulls, 1, "m/1", (const uint8_t(*)[16])hashes, 0, LONG_CHAIN, targets);
     assert_int_equal(serve_until_pulled(), LONG_CHAIN);
@@ -448,6 +465,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(strangers_get_nothing, set_up, tear_down),
         cmocka_unit_test_setup_teardown(another_salt_is_another_cache, set_up, tear_down),
         cmocka_unit_test_setup_teardown(silence_and_cancel_end_a_pull, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(an_owner_answers_as_long_as_the_puller_waits, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_lost_owner_ends_a_pull, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_dial_that_leads_nowhere_ends_no_pull, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_lost_puller_frees_what_it_was_lent, set_up, tear_down),

@@ -9,7 +9,7 @@
  * queues under one mutex, and never waits for it. What is fetched is written straight into the pool's blocks of the
  * pull, compared with the owner's checksum of each unit (layer and kv head), and reported as a number of good leading
  * blocks: after that report nobody writes to the blocks any more. What is lent stays pinned until the peer said that it
- * is done, was lost, or took too long. Every wait has a deadline; whatever fails costs a recomputation.
+ * is done, was lost, or took too long. Every wait for a peer has a deadline; whatever fails costs a recomputation.
  *
  * With a fabric, the blocks' bytes are read from the owner's pool without its help (fabric/reader.h), and all else stays
  * on the link. A read that fails is repeated over the link.
@@ -138,7 +138,7 @@ void pulls_begin(struct pulls *pulls, uint64_t handle, const char *replica, cons
                  uint32_t count, const uint32_t *blocks);
 void pulls_cancel(struct pulls *pulls, uint64_t handle); /* unknown: ignored; the result still comes */
 /* How long the engine's last step took. An owner answers between two of its own, which are hardly shorter: questions
- * have three such steps of time, where that is more than usual. */
+ * have three such steps of time, where that is more than usual. An offer stands for at least one. */
 void pulls_note_step(struct pulls *pulls, uint64_t step_us);
 /* Answers PIN: these blocks, the leading ones of what was asked for, are held, and sealed or expected (kvpool.h). */
 void pulls_pinned(struct pulls *pulls, uint64_t id, const uint32_t *blocks, uint32_t count);

@@ -10,6 +10,12 @@
 static const uint64_t LEND_LEAST_US = 2000000; /* for a puller to come and say that it is done */
 static const double LEND_BYTES_PER_S = 20e6;   /* slower ones lose what they were getting */
 
+/* At least a step: a puller waits that long for its blocks, and the engine takes pins back only between steps. */
+static uint64_t least_deadline_us(const struct pulls *pulls)
+{
+    return clock_mono_us() + MAX_OF(LEND_LEAST_US, atomic_load(&pulls->step_us));
+}
+
 static void give_back(struct lend *lend)
 {
     struct pulls *pulls = lend->pulls;
@@ -80,7 +86,7 @@ static void offer(struct lend *lend)
     const struct link_send send = {.kind = PULL_OFFER, .tag = lend->tag, .data = buf_bytes(&data), .copy = true};
     const double bytes = (double)lend->shared * (double)bytes_each;
     lend->state = LEND_OFFERED;
-    lend->deadline_us = clock_mono_us() + LEND_LEAST_US + (uint64_t)(bytes / LEND_BYTES_PER_S * 1e6);
+    lend->deadline_us = least_deadline_us(pulls) + (uint64_t)(bytes / LEND_BYTES_PER_S * 1e6);
     pulls->counters.lent_blocks += lend->shared;
     if (link_send(lend->peer, &send) != STATUS_OK || lend->shared == 0)
         release(lend);
@@ -132,7 +138,7 @@ bool lend_asked(struct pulls *pulls, struct link_peer *peer, const struct link_m
                           .peer = peer,
                           .first = ask.first,
                           .layers = layers,
-                          .deadline_us = clock_mono_us() + LEND_LEAST_US};
+                          .deadline_us = UINT64_MAX}; /* until the step ends, or the puller says that it is done */
     list_push_back(&pulls->lends, &lend->node);
     pulls->lends_count++;
     pulls->counters.lends++;
@@ -153,7 +159,7 @@ void lend_pinned(struct pulls *pulls, const struct task *task)
         lend->count = task->count;
         lend->blocks = mem_dup(task->blocks, sizeof(*task->blocks) * task->count);
         lend->state = LEND_SAVING;
-        lend->deadline_us = clock_mono_us() + LEND_LEAST_US;
+        lend->deadline_us = least_deadline_us(pulls);
         if (lend->peer == NULL || lend->over)
             release(lend);
         return;
