@@ -252,6 +252,30 @@ static void check_0_5_0(struct fsm *fsm, const char *folder)
     assert_int_equal(fsm_replica(fsm, "on-gpus/1")->stages[0].devices, 0x3);
 }
 
+static void check_0_6_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 5);
+    assert_int_equal(fsm->models.count, 13);
+    assert_int_equal(fsm->issuers.count, 1);
+    assert_int_equal(fsm->blocked.count, 2);
+    assert_int_equal(fsm_replica(fsm, "sickly/1")->verdict.sickness, SICKNESS_CRASHES);
+    assert_true(fsm_replica(fsm, "late-rolling/1")->verdict.is_pardoned);
+    size_t of_people = 0, of_jobs = 0, folded = 0;
+    const struct fsm_key **keys = fsm_keys_sorted(&fsm->keys);
+    for (size_t i = 0; i < fsm->keys.count; i++) {
+        of_people += keys[i]->origin == PROTO_ORIGIN_PERSON;
+        of_jobs += keys[i]->claims.length > 0;
+    }
+    mem_free(keys);
+    assert_int_equal(of_people, 2); /* those of the blocked people have ended */
+    assert_int_equal(of_jobs, 2);
+    for (size_t i = 0; i < fsm->ledgers.count; i++) {
+        folded += FSM_AT(fsm->ledgers, fsm_ledger, i)->folded;
+    }
+    assert_true(folded > 0);
+}
+
 static void copy_by_snapshot(const struct fsm *fsm, struct fsm *out)
 {
     struct buf snapshot;
@@ -319,12 +343,18 @@ static void test_the_log_of_0_5_0_opens(void **state)
     open_release("tests/releases/0.5.0/state.tar.xz", check_0_5_0);
 }
 
+static void test_the_log_of_0_6_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.6.0/state.tar.xz", check_0_6_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_log_of_0_1_0_opens), cmocka_unit_test(test_the_log_of_0_2_0_opens),
         cmocka_unit_test(test_the_log_of_0_3_0_opens), cmocka_unit_test(test_the_log_of_0_4_0_opens),
-        cmocka_unit_test(test_the_log_of_0_5_0_opens),
+        cmocka_unit_test(test_the_log_of_0_5_0_opens), cmocka_unit_test(test_the_log_of_0_6_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
