@@ -8,6 +8,7 @@
 #include "base/mem.h"
 
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
+#define REFILL_S     2.0   /* within which routers send the next streams of a holder that wants more */
 
 #define CHILD_OF(at)  LIST_ENTRY(at, struct fair_holder, sibling)
 #define QUEUED_OF(at) LIST_ENTRY(at, struct fair_seat, in_queue)
@@ -108,7 +109,11 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
         if (account->is_full && child->usage_s < parent->level_s + 2 * account->lasts_s) {
             use(child, seconds * share_of(account, child->streams, (double)child->tokens));
         }
-        least_s = child->waiting > 0 && child->weight >= 1 ? fmin(least_s, child->usage_s - child->last_s) : least_s;
+        const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
+        child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
+        child->wants_s = child->waiting > 1 && account->is_full ? account->now_s + REFILL_S : child->wants_s;
+        const bool wants = child->waiting > 0 || account->now_s < child->wants_s;
+        least_s = wants && child->weight >= 1 ? fmin(least_s, child->usage_s - child->last_s) : least_s;
         if (child->seats > 0) {
             pass_children(account, child, seconds);
         } else if (child->usage_s <= parent->level_s) {
@@ -216,8 +221,10 @@ void fair_leave(struct fair_seat *seat)
     }
     account->freed_s = (seat->state & FAIR_HOLDS) != 0 ? account->now_s : account->freed_s;
     account->keys -= seat->key->seats == 1;
+    const double end_tokens = seat->tokens;
     fair_set(seat, FAIR_RESTS, 0);
     for (struct fair_holder *holder = seat->key; holder != NULL; holder = holder->parent) {
+        holder->end_tokens += seat->has_begun ? (end_tokens - holder->end_tokens) / (holder->streams + 1) : 0;
         if (--holder->seats > 0) {
             continue;
         }
@@ -246,8 +253,9 @@ static double price_s(const struct fair_holder *holder, const struct fair_seat *
 static double turn_s(const struct fair_holder *holder, const struct fair_seat *seat)
 {
     const struct fair *account = seat->account;
+    const double growth = fmax(holder->streams * holder->end_tokens - (double)holder->tokens, 0);
     const double held_s =
-        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens) : 0;
+        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens + growth) : 0;
     return holder->usage_s + held_s / holder->weight + (holder->is_lower ? price_s(holder, seat) : 0);
 }
 
@@ -364,4 +372,35 @@ double fair_ahead(const struct fair *account, const struct fair_claim *claim)
 {
     const struct path path = path_of(claim);
     return ahead_within(account, &account->all, path.branches, path.count);
+}
+
+/* ---- room */
+
+/* By the children other than `own`, if a weight of 1 has a share of so many tokens. */
+static double kept_by_others(const struct fair_holder *parent, const struct fair_holder *own, double share)
+{
+    double kept = 0;
+    LIST_FOR_EACH (node, &parent->children) {
+        const struct fair_holder *other = CHILD_OF(node);
+        const double held = other != own ? other->kept_tokens : 0;
+        kept += fmin(held, fmax(share * other->weight, other->is_lower ? 0 : held / MAX_OF(other->streams, 1U)));
+    }
+    return kept;
+}
+
+double fair_room(const struct fair *account, const struct fair_claim *claim, double tokens)
+{
+    const struct path path = path_of(claim);
+    const struct fair_holder *holder = &account->all;
+    for (size_t i = 0; i < path.count && holder != NULL; i++) {
+        const struct fair_holder *own = map_get(&account->holders, ADDRESS(holder, path.branches[i].name));
+        uint64_t its = 0; /* the most that fits beside what the others then keep, found bit by bit */
+        for (uint64_t bit = 1ULL << ilogb(tokens + 1); bit > 0; bit /= 2) {
+            const double more = (double)(its + bit);
+            its += more + kept_by_others(holder, own, more / path.branches[i].weight) < tokens + 1 ? bit : 0;
+        }
+        tokens = (double)its;
+        holder = own;
+    }
+    return tokens - (holder != NULL ? (double)holder->tokens : 0);
 }

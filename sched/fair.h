@@ -9,7 +9,7 @@
  *
  * A holder's *usage* is the time for which it has had what was short, over its weight. While the account is full, that is the larger of its
  * shares of slots and of KV memory. Otherwise it is the computation of prompts. Of those who wait, the sibling with the least usage goes
- * next. In a full account, what it holds now counts too, for as long as seats usually last. A lower tier also counts the seat that it asks
+ * next. In a full account, what its seats hold or will grow to counts too, for as long as seats usually last. A lower tier also counts the seat that it asks
  * for, so it never delays a higher one that uses little.
  *
  * Whoever begins to wait starts where the sibling that waits already was before its last prompt, so nothing is saved up (Sheng et al., VTC, OSDI 2024). A holder
@@ -54,8 +54,11 @@ struct fair_holder {
     bool is_lower;                    /* than its sibling's tier */
     uint32_t seats, waiting, streams; /* the last are those that hold, */
     uint64_t tokens;                  /* with so many tokens */
-    uint32_t active;                  /* children that have seats */
+    double kept_tokens; /* the same, but they fall slowly, so that it can fill its own room before a sibling does */
+    double end_tokens;  /* with which its streams usually end */
+    uint32_t active;    /* children that have seats */
     double usage_s;
+    double wants_s; /* until then it counts as waiting: its router is about to send more */
     double last_s;  /* that its last prompt added */
     double level_s; /* the usage with which a child begins to wait, at least */
 };
@@ -115,6 +118,10 @@ struct fair_turn {
 struct fair_turn *fair_order(const struct fair *account);
 /* How many of them would go before a new one. */
 double fair_ahead(const struct fair *account, const struct fair_claim *claim);
+
+/* Of so many tokens for all, how many more the claim's key may hold; less than 0 if it holds too many. Each sibling of its holders keeps
+ * what it has up to its share, and unless it is a lower tier, one of its seats in any case. */
+double fair_room(const struct fair *account, const struct fair_claim *claim, double tokens);
 
 /* The holder of `seat` that is a sibling of a holder of `other`, or the key that both have. */
 const struct fair_holder *fair_side(const struct fair_seat *seat, const struct fair_seat *other);

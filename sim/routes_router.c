@@ -67,7 +67,7 @@ static struct sending *send_to(struct sim *sim, const struct pending *pending, c
         return NULL;
     }
     if (sim->config->hold_s > 0) {
-        const struct working_turn turn = {.tenant = pending->hold.tenant,
+        const struct working_turn turn = {.claim = pending->hold.seat.claim,
                                           .ids = pending->ids,
                                           .ids_count = prompt_tokens,
                                           .waited_us = sim_now_us(sim) - pending->hold.came_us};
@@ -153,6 +153,7 @@ void routes_arrive(struct sim *sim, size_t index)
                                 .hold = {.tenant = asked->prompt_tokens <= sim->config->short_tokens,
                                          .came_us = sim_now_us(sim),
                                          .caches_until_us = sim_now_us(sim) + (uint64_t)(1e6 * sim->config->hold_s)}};
+    pending->hold.seat.claim.tenant = pending->hold.tenant;
     trace_ids(sim->trace, index, pending->ids);
     list_init(&pending->hold.node);
     list_push_back(&router_of(sim, index)->held, &pending->node);

@@ -62,7 +62,7 @@ LIMITS = {
         "CHAT_TEMPLATE_BYTES_MAX": "Size of a `--chat-template`",
         "QUARANTINE_MAX": "Suspected and quarantined requests that routers remember",
         "WORKING_SET_MAX": "Conversations that a replica counts, to tell whether its cache is full",
-        "WORKING_SET_TENANTS_MAX": "Tenants whose new conversations wait for one replica's cache",
+        "WORKING_SET_HOLDERS_MAX": "Tenants and keys among which one replica's cache is shared out",
         "ROLLOUT_CANARIES_MAX": "Canary steps of a rollout",
         "CAPACITY_REPLICAS": "Replicas of all models",
         "CAPACITY_STAGES": "Pipeline stages of all replicas",

@@ -4,6 +4,7 @@
 #include "router/streams/router_sources.h"
 
 enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
+enum { KEPT_CONVERSATIONS = 2 /* whose room lines leave in a cache that is short */ };
 
 /* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
 static bool is_idle(const struct replica *replica)
@@ -15,7 +16,9 @@ static bool is_idle(const struct replica *replica)
     LIST_FOR_EACH (node, &replica->streams) {
         lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
     }
-    return replica_open(replica) && 4 * streams < (streams > lines ? slots : 3 * slots);
+    const uint64_t room_told = replica->hold.working_set.room_told;
+    const bool would_evict = room_told > 0 && room_told <= 1 + KEPT_CONVERSATIONS;
+    return replica_open(replica) && !would_evict && 4 * streams < (streams > lines ? slots : 3 * slots);
 }
 
 bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within,

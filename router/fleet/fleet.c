@@ -453,6 +453,14 @@ static void take_report(struct replica *replica, const struct proto_load *load)
 
 enum { OLD_CONVERSATIONS = 12 }; /* that a cache is taken to hold, where its engine does not tell their size */
 
+static size_t copy_ids(uint32_t *to, size_t most, const uint32_t *from, size_t count)
+{
+    for (size_t i = 0; i < MIN_OF(count, most); i++) {
+        to[i] = from[i];
+    }
+    return MIN_OF(count, most);
+}
+
 /* Without any known block, every turn would seem to begin a conversation. */
 static void take_working_set(struct replica *replica, const struct proto_load *load)
 {
@@ -462,19 +470,19 @@ static void take_working_set(struct replica *replica, const struct proto_load *l
         return;
     }
     set->room_told = load->conversations_room;
-    /* An engine of 0.6.0 counts room in conversations, and for all tiers alike. */
+    /* An engine of 0.6.0 counts room in conversations, for all holders alike, and adds none while it is idle. */
     const uint64_t pool_tokens = load->blocks_total * PREFIX_BLOCK_TOKENS;
-    const uint32_t old_room =
-        set->room_told > 1 ? (uint32_t)((set->room_told - 1) * pool_tokens / OLD_CONVERSATIONS) : 0;
+    const uint64_t old_count = MAX_OF(set->room_told, 1U) - 1 + (load->running + load->waiting == 0);
+    const uint32_t old_room = (uint32_t)(old_count * pool_tokens / OLD_CONVERSATIONS);
     set->small_tokens = load->room_tokens_count > 0 ? load->small_tokens : pool_tokens / WORKING_SET_SMALL_PARTS;
     for (size_t tier = 0; tier < FAIR_CLASSES; tier++) {
         set->room_tokens[tier] = tier < load->room_tokens_count ? load->room_tokens[tier] : old_room;
     }
     set->turn_tokens = load->turn_tokens;
-    set->tenants_count = MIN_OF(load->conversations_tenants_count, COUNT_OF(set->tenants));
-    for (size_t i = 0; i < set->tenants_count; i++) {
-        set->tenants[i] = load->conversations_tenants[i];
-    }
+    set->holders_count = copy_ids(set->holders, COUNT_OF(set->holders), load->holders_room, load->holders_room_count);
+    set->surplus_count = copy_ids(set->surplus, COUNT_OF(set->surplus), load->surplus, load->surplus_count);
+    set->tenants_count =
+        copy_ids(set->tenants, COUNT_OF(set->tenants), load->conversations_tenants, load->conversations_tenants_count);
 }
 
 void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
@@ -626,8 +634,11 @@ bool replica_has_place(const struct replica *replica, uint64_t leaves)
 {
     const uint64_t served = replica->load.report.decode_streams, streams = route_load_streams(&replica->load);
     const uint64_t places = replica->submits_end - MIN_OF(replica->submits + 1, replica->submits_end);
+    /* Two streams of each router may always wait there, or those who use more routers would fill the queue alone. */
+    const bool has_two = replica->hold.sent.next != replica->hold.sent.prev;
     return replica_open(replica) &&
-           (replica->submits_end == 0 || credits_may_take(places, streams - MIN_OF(served, streams), served, leaves));
+           (replica->submits_end == 0 ||
+            credits_may_take(places, streams - MIN_OF(served, streams), served, has_two ? leaves : 0));
 }
 
 uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain, const uint32_t *ids, size_t ids_count,

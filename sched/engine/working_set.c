@@ -15,29 +15,32 @@
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
 
 enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, MEAN_OF_CONVERSATIONS = 16, REWRITTEN_BLOCKS = 1 };
-enum { QUEUED_TIMES = 8 };
+enum { QUEUED_TIMES = 8, MARK_TOKENS = 256 };
 
 struct conversation {
-    struct list node;
+    struct fair_seat seat;
     uint64_t name;
-    uint32_t tenant;
-    unsigned tier;
     uint32_t tokens, shared_tokens;
     uint32_t running; /* turns */
     uint64_t ended_us;
-    bool has_returned;
+    uint32_t mark[2]; /* as in the report */
+    bool has_returned, is_surplus;
 };
 
 void working_set_init(struct working_set *set)
 {
     *set = (struct working_set){.prefixes = mem_new_array(uint32_t, PREFIXES)};
-    list_init(&set->all);
+    fair_init(&set->account);
     map_init(&set->conversations, WORKING_SET_MAX);
 }
 
 void working_set_free(struct working_set *set)
 {
     void *value;
+    if (set->prefixes == NULL) {
+        return;
+    }
+    fair_free(&set->account);
     for (size_t at = 0; map_next(&set->conversations, &at, NULL, &value);) {
         mem_free(value);
     }
@@ -54,7 +57,6 @@ static void add_to_mean(struct working_mean *mean, double value, double count_ma
 static struct conversation *new_conversation(struct working_set *set, const uint64_t *hashes, size_t blocks)
 {
     struct conversation *conversation = mem_new(struct conversation);
-    list_push_back(&set->all, &conversation->node);
     for (size_t i = 0; i < blocks; i++) {
         uint32_t *slot = &set->prefixes[hashes[i] % PREFIXES];
         if (*slot == (uint32_t)(hashes[i] >> 32)) {
@@ -111,13 +113,29 @@ static struct conversation *take_continued(struct working_set *set, const uint64
     return NULL;
 }
 
+static uint32_t mark_of(const struct fair_claim *claim, const uint32_t *ids, size_t end)
+{
+    const size_t count = MIN_OF(end, (size_t)MARK_TOKENS);
+    return (uint32_t)hash_xx64(ids + end - count, count * sizeof(*ids), claim->key);
+}
+
+/* A conversation keeps its age among the seats for as long as it keeps its room. */
+static void take_seat(struct working_set *set, struct fair_seat *seat, const struct fair_claim *claim)
+{
+    if (seat->state != FAIR_HOLDS || seat->claim.tier != claim->tier || seat->claim.key != claim->key) {
+        fair_leave(seat);
+        seat->claim = *claim;
+        fair_enter(&set->account, seat);
+    }
+}
+
 uint64_t working_set_begin(struct working_set *set, const struct working_turn *turn, uint64_t now_us)
 {
     if (turn->ids_count / PREFIX_BLOCK_TOKENS <= REWRITTEN_BLOCKS) {
         return 0;
     }
     const size_t blocks = turn->ids_count / PREFIX_BLOCK_TOKENS - REWRITTEN_BLOCKS;
-    uint64_t *hashes = mem_alloc_array(blocks, sizeof(*hashes)), name = turn->tenant;
+    uint64_t *hashes = mem_alloc_array(blocks, sizeof(*hashes)), name = turn->claim.tenant;
     for (size_t i = 0; i < blocks; i++) {
         hashes[i] = name =
             hash_xx64(turn->ids + i * PREFIX_BLOCK_TOKENS, PREFIX_BLOCK_TOKENS * sizeof(*turn->ids), name);
@@ -134,8 +152,10 @@ uint64_t working_set_begin(struct working_set *set, const struct working_turn *t
         return 0;
     }
     conversation->name = name;
-    conversation->tenant = turn->tenant;
-    conversation->tier = turn->tier;
+    take_seat(set, &conversation->seat, &turn->claim);
+    conversation->is_surplus = false;
+    conversation->mark[0] = (uint32_t)blocks * PREFIX_BLOCK_TOKENS;
+    conversation->mark[1] = mark_of(&turn->claim, turn->ids, conversation->mark[0]);
     conversation->tokens = (uint32_t)turn->ids_count;
     conversation->running++;
     CHECK(map_put_u64(&set->conversations, name, conversation) == STATUS_OK);
@@ -161,7 +181,7 @@ static void add_tenant(struct working_set_report *report, uint32_t tenant)
     while (at < report->tenants_count && report->tenants[at] != tenant) {
         at++;
     }
-    if (at == report->tenants_count && at < WORKING_SET_TENANTS_MAX) {
+    if (at == report->tenants_count && at < WORKING_SET_HOLDERS_MAX) {
         report->tenants[report->tenants_count++] = tenant;
     }
 }
@@ -171,7 +191,7 @@ static void forget(struct working_set *set, struct conversation *conversation)
     if (!conversation->has_returned && !is_small(set, conversation)) {
         add_to_mean(&set->returns, 0, MEAN_OF_CONVERSATIONS);
     }
-    list_remove(&conversation->node);
+    fair_leave(&conversation->seat);
     mem_free(map_remove_u64(&set->conversations, conversation->name));
 }
 
@@ -179,8 +199,8 @@ static void forget(struct working_set *set, struct conversation *conversation)
 static uint32_t find_small_tokens(const struct working_set *set, uint64_t pool_tokens)
 {
     double sum = 0, squares = 0;
-    LIST_FOR_EACH (node, &set->all) {
-        const struct conversation *conversation = LIST_ENTRY(node, struct conversation, node);
+    LIST_FOR_EACH (node, &set->account.seats) {
+        const struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
         const double tokens = conversation->has_returned ? own_tokens(conversation) : 0;
         sum += tokens;
         squares += tokens * tokens;
@@ -192,8 +212,8 @@ static uint32_t find_small_tokens(const struct working_set *set, uint64_t pool_t
 static bool falls_behind(const struct working_set *set, double usable_tokens, double seconds, uint64_t now_us)
 {
     double running = 0, ended = 0; /* tokens */
-    LIST_FOR_EACH (node, &set->all) {
-        const struct conversation *conversation = LIST_ENTRY(node, struct conversation, node);
+    LIST_FOR_EACH (node, &set->account.seats) {
+        const struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
         running += conversation->running > 0 ? own_tokens(conversation) : 0;
         ended += (double)(now_us - conversation->ended_us) < 1e6 * seconds ? own_tokens(conversation) : 0;
     }
@@ -201,14 +221,138 @@ static bool falls_behind(const struct working_set *set, double usable_tokens, do
 }
 
 /* In a round, each conversation that fits takes one turn. Once every step is full of misses, a rating may book their time as that of
- * the steps, so the turns that do end count as evidence too. */
+ * the steps, so the turns that do end count as evidence too. The end of holding lets everybody in at once, so it needs a clear margin. */
 static bool misses_would_saturate(const struct working_set *set, const struct cost_model *cost, double usable_tokens,
                                   uint64_t now_us)
 {
     const uint64_t tokens = MAX_OF((uint64_t)set->tokens.value, 1U);
     const double misses_s = usable_tokens / (double)tokens * cost_prefill_s(cost, 0, tokens);
     const double round_s = ROUND_PAUSES * expm1(set->log_client_s.value) + set->answer_tokens.value * cost->base_s;
-    return set->log_client_s.count > 0 && (misses_s > round_s || falls_behind(set, usable_tokens, round_s, now_us));
+    const double margin = now_us < set->saturated_until_us ? 0.75 : 1;
+    return set->log_client_s.count > 0 &&
+           (misses_s > margin * round_s || falls_behind(set, usable_tokens, round_s, now_us));
+}
+
+/* ---- room */
+
+/* Key 0 stands for those of the tenant that hold nothing. */
+static uint32_t name_of(const struct fair_claim *claim, uint64_t key)
+{
+    return (uint32_t)hash_xx64((const uint64_t[]){claim->tenant, key}, 2 * sizeof(uint64_t), claim->tier);
+}
+
+static const uint32_t *find_room(const struct working_set_report *report, uint32_t name)
+{
+    for (size_t i = 0; i + 1 < report->holders_count; i += 2) {
+        if (report->holders[i] == name) {
+            return &report->holders[i + 1];
+        }
+    }
+    return NULL;
+}
+
+uint32_t working_set_room(const struct working_set_report *report, const struct fair_claim *claim)
+{
+    const uint32_t *room = find_room(report, name_of(claim, claim->key));
+    room = room != NULL ? room : find_room(report, name_of(claim, 0));
+    return room != NULL ? *room : report->room_tokens[MIN_OF(claim->tier, (enum fair_class)FAIR_FLEX)];
+}
+
+void working_set_leave_room(struct working_set_report *report, size_t routers)
+{
+    const uint64_t tokens = routers * (uint64_t)SMALL_TIMES * report->small_tokens;
+    for (size_t i = 0; i < FAIR_CLASSES + report->holders_count / 2; i++) {
+        uint32_t *room = i < FAIR_CLASSES ? &report->room_tokens[i] : &report->holders[2 * (i - FAIR_CLASSES) + 1];
+        *room -= (uint32_t)MIN_OF(tokens, (uint64_t)*room);
+    }
+}
+
+static uint32_t room_of(const struct working_set *set, const struct fair_claim *claim, double usable_tokens)
+{
+    return (uint32_t)fmax(fair_room(&set->account, claim, usable_tokens), 0);
+}
+
+/* False: the report is full. */
+static bool add_room(const struct working_set *set, struct fair_claim claim, uint64_t key, double usable_tokens,
+                     struct working_set_report *out)
+{
+    if (find_room(out, name_of(&claim, key)) != NULL) {
+        return true;
+    }
+    if (out->holders_count == COUNT_OF(out->holders)) {
+        return false;
+    }
+    claim.key = key;
+    out->holders[out->holders_count++] = name_of(&claim, key);
+    out->holders[out->holders_count++] = room_of(set, &claim, usable_tokens);
+    return true;
+}
+
+/* By its part of all that is held. If everybody has grown alike, they keep their conversations until the cache evicts them. */
+static bool holds_too_much(const struct fair_seat *seat, double usable_tokens)
+{
+    if (seat->state != FAIR_HOLDS || seat->key->streams < 2) {
+        return false;
+    }
+    const double held = (double)seat->key->tokens;
+    const double room = fair_room(seat->account, &seat->claim, usable_tokens);
+    return 2 * room + seat->tokens < 0 &&
+           (held + room) / usable_tokens < USABLE_SHARE * held / (double)seat->account->all.tokens;
+}
+
+static void report_surplus(struct working_set *set, double usable_tokens, struct working_set_report *out)
+{
+    const struct list *seats = &set->account.seats;
+    LIST_FOR_EACH (node, seats) {
+        struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
+        if (conversation->is_surplus) {
+            fair_set(&conversation->seat, FAIR_RESTS, 0);
+        }
+    }
+    for (struct list *node = seats->prev; node != seats && out->surplus_count < COUNT_OF(out->surplus);
+         node = node->prev) {
+        struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
+        conversation->is_surplus |= !is_small(set, conversation) && holds_too_much(&conversation->seat, usable_tokens);
+        if (conversation->is_surplus) {
+            fair_set(&conversation->seat, FAIR_RESTS, 0);
+            out->surplus[out->surplus_count++] = conversation->mark[0];
+            out->surplus[out->surplus_count++] = conversation->mark[1];
+        }
+    }
+}
+
+bool working_set_is_surplus(const struct working_set_report *report, const struct working_turn *turn)
+{
+    for (size_t i = 0; i + 1 < report->surplus_count; i += 2) {
+        const uint32_t end = report->surplus[i];
+        if (end < turn->ids_count && mark_of(&turn->claim, turn->ids, end) == report->surplus[i + 1]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void report_rooms(const struct working_set *set, double usable_tokens, struct working_set_report *out)
+{
+    double left_tokens = usable_tokens;
+    double held[FAIR_CLASSES + 1] = {0};
+    bool has_all = true;
+    LIST_FOR_EACH (node, &set->account.seats) {
+        const struct fair_seat *seat = LIST_ENTRY(node, struct fair_seat, node);
+        held[seat->claim.tier] += seat->tokens;
+        if (seat->key->parent->streams > 1) {
+            has_all &= add_room(set, seat->claim, 0, usable_tokens, out);
+            has_all &= seat->key->streams <= 1 || add_room(set, seat->claim, seat->claim.key, usable_tokens, out);
+        }
+    }
+    out->holders_count = has_all ? out->holders_count : 0;
+    for (enum fair_class tier = 0; tier < FAIR_CLASSES; tier++) {
+        left_tokens = fmax(left_tokens - held[tier], 0);
+        out->room_tokens[tier] =
+            has_all ? room_of(set, &(struct fair_claim){.tier = tier}, usable_tokens) : (uint32_t)left_tokens;
+    }
+    out->small_tokens = set->small_tokens;
+    out->room_told = 1 + (uint64_t)ceil(left_tokens / fmax(set->tokens.value, 1));
 }
 
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,
@@ -216,30 +360,35 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
 {
     const double active_us = fmin(PAUSES * exp(set->log_pause_us.value), WORKING_SET_PAUSE_US);
     const bool pauses_are_short = 1e6 * ROUND_PAUSES * expm1(set->log_client_s.value) < WORKING_SET_PAUSE_US;
-    double present = 0, grown[FAIR_CLASSES] = {0}, returned = 0; /* tokens */
+    double present = 0, returned = 0; /* tokens */
+    uint64_t idle_us = WORKING_SET_PAUSE_US;
     set->small_tokens = find_small_tokens(set, pool_tokens);
     *out = (struct working_set_report){0};
-    LIST_FOR_EACH (node, &set->all) {
-        struct conversation *conversation = LIST_ENTRY(node, struct conversation, node);
+    LIST_FOR_EACH (node, &set->account.seats) {
+        struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
         const uint64_t pause_us = conversation->running > 0 ? 0 : now_us - conversation->ended_us;
         const double tokens = own_tokens(conversation);
         const double weight = conversation->has_returned ? 1 : set->returns.value;
+        idle_us = MIN_OF(idle_us, pause_us);
         if (conversation->has_returned && !is_small(set, conversation)) {
             returned += tokens;
-            add_tenant(out, conversation->tenant);
+            add_tenant(out, (uint32_t)conversation->seat.claim.tenant);
         }
         if (pause_us > WORKING_SET_MEMORY_US) {
             forget(set, conversation);
         } else if ((double)pause_us <= active_us) {
             present += weight * tokens;
             out->warm_tokens += conversation->has_returned && pauses_are_short ? own_tokens(conversation) : 0;
-            for (unsigned tier = conversation->tier; tier < FAIR_CLASSES; tier++) {
-                grown[tier] += weight * (is_small(set, conversation) ? tokens : fmax(tokens, set->tokens.value));
-            }
+            fair_set(&conversation->seat, FAIR_HOLDS,
+                     (uint32_t)(weight * (is_small(set, conversation) ? tokens : fmax(tokens, set->tokens.value))));
+        } else {
+            fair_set(&conversation->seat, FAIR_RESTS, 0);
+            conversation->is_surplus = false;
         }
     }
+    fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
-    const bool is_filling = grown[FAIR_CLASSES - 1] >= usable / 2 && returned >= RETURNED_SHARE * usable;
+    const bool is_filling = (double)set->account.all.tokens >= usable / 2 && returned >= RETURNED_SHARE * usable;
     if (is_filling && misses_would_saturate(set, cost, usable, now_us)) {
         set->saturated_until_us = now_us + WORKING_SET_PAUSE_US;
     }
@@ -247,10 +396,8 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         out->tenants_count = 0;
         return;
     }
-    for (unsigned tier = 0; tier < FAIR_CLASSES; tier++) {
-        out->room_tokens[tier] = (uint32_t)fmin(fmax(usable - grown[tier], 0), UINT32_MAX);
-    }
-    out->small_tokens = set->small_tokens;
-    out->room_told = 1 + (uint64_t)ceil(out->room_tokens[FAIR_CLASSES - 1] / fmax(set->tokens.value, 1));
+    /* A replica with nothing to do can afford to compute again, as much as it could have meanwhile. */
+    report_rooms(set, fmin(usable + (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), UINT32_MAX), out);
+    report_surplus(set, usable, out); /* afterwards, since their room is not free yet */
     out->turn_tokens = present > usable ? (uint64_t)set->turn_tokens.value : 0;
 }

@@ -6,7 +6,9 @@
  *
  * A conversation counts with its tokens beyond the prefix that it shares with others. Unless it is small beside them, it is going to
  * grow, so it counts at least as much as returning ones have on average. One that has not returned yet counts with the share of first
- * turns that lately did. A tier's room is what its own conversations and those of higher tiers leave.
+ * turns that lately did. With that it holds a seat in an account (sched/fair), which gives each tier, tenant and key its room. Whoever holds
+ * less than its share has room even in a full cache. The youngest conversations of a key that then holds clearly more than its
+ * share are *surplus*: they lose their seats, and their next turns need room like new conversations.
  *
  * Room is reported only while computing the misses would saturate the replica: the conversations that fit into the cache come back
  * faster than it could compute them again. Otherwise it serves more turns by letting everybody in.
@@ -28,11 +30,11 @@ enum {
     WORKING_SET_PAUSE_US = 30000000,
     WORKING_SET_MEMORY_US = 120000000,
     WORKING_SET_SMALL_PARTS = 64, /* at least so many small requests fit into the cache */
-    WORKING_SET_TENANTS_MAX = 64
+    WORKING_SET_HOLDERS_MAX = 64
 };
 
 struct working_set {
-    struct list all;
+    struct fair account;
     struct map conversations; /* by the hash of their last prompt */
     uint32_t *prefixes;       /* hashes of first turns' blocks; a newer one takes the slot of an older one */
     struct working_mean {
@@ -44,8 +46,7 @@ struct working_set {
 };
 
 struct working_turn {
-    uint32_t tenant;
-    unsigned tier; /* the lower the sooner */
+    struct fair_claim claim;
     const uint32_t *ids;
     size_t ids_count;
     uint64_t waited_us; /* in its router */
@@ -54,9 +55,17 @@ struct working_turn {
 /* Without room_told, nobody needs to wait. */
 struct working_set_report {
     uint64_t room_told; /* 1 + the number of further conversations that fit; routers of 0.6.0 count by it */
-    uint32_t room_tokens[FAIR_CLASSES];        /* by tier */
+    uint32_t room_tokens[FAIR_CLASSES]; /* by tier, for a tenant that holds nothing */
+    /* A name and a room: of each key that holds several conversations, and of such a tenant for its other keys. If there are more
+     * of them, none is told, and a tier's room is what it and the higher tiers leave. */
+    uint32_t holders[2 * WORKING_SET_HOLDERS_MAX];
+    size_t holders_count;
+    uint32_t
+        surplus[2 *
+                WORKING_SET_HOLDERS_MAX]; /* a position in each one's last prompt, and a hash of the tokens before it */
+    size_t surplus_count;
     uint64_t small_tokens;                     /* a request that adds no more needs no room */
-    uint32_t tenants[WORKING_SET_TENANTS_MAX]; /* whose conversations have returned, and are not small */
+    uint32_t tenants[WORKING_SET_HOLDERS_MAX]; /* whose conversations have returned, and are not small */
     size_t tenants_count;
     uint64_t warm_tokens; /* of the active conversations that have returned, if their clients' pauses are that short */
     uint64_t turn_tokens; /* not 0: they evict each other already, and a turn adds so many on the mean */
@@ -70,5 +79,9 @@ void working_set_end(struct working_set *set, uint64_t name, uint32_t answer_tok
 /* Also forgets what is old. */
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,
                         struct working_set_report *out);
+/* Takes off a conversation for each of so many routers, whose turn comes first. Otherwise all would fill the same room at once. */
+void working_set_leave_room(struct working_set_report *report, size_t routers);
+uint32_t working_set_room(const struct working_set_report *report, const struct fair_claim *claim);
+bool working_set_is_surplus(const struct working_set_report *report, const struct working_turn *turn);
 
 #endif

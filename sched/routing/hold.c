@@ -268,8 +268,8 @@ bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream,
 {
     const bool may_look = walk->looks[stream->reason] < LOOKS_MAX;
     if (stream->reason == HOLD_CACHES) {
-        return walk->is_tick && (may_look || !hold_is_crowded(best, stream->tier, stream->tokens) ||
-                                 walk->now_us >= stream->caches_until_us);
+        return walk->is_tick &&
+               (may_look || !hold_is_crowded(best, stream, stream->tokens) || walk->now_us >= stream->caches_until_us);
     }
     if (walk->is_tick) {
         return may_look || !has_enough(best, stream, walk->now_us);

@@ -5,7 +5,7 @@
  *   the stream is       while                                                     at most
  *   held for BACKLOG    its best replica has enough to stay busy, and would also  until it has passed an idle replica for about as
  *                       with this router's prompts of its tenant and tier alone   long as that would have needed
- *   held for CACHES     it begins a conversation, is not small, and its tier has  as long as the caller allows
+ *   held for CACHES     it begins a conversation, is not small, and its key has   as long as the caller allows
  *                       room nowhere (sched/engine/working_set), partly because
  *                       of its own tenant
  *   taken back          it has had no token for far longer than another replica   HOLD_TAKEN_BACK_MAX times
@@ -44,6 +44,7 @@ struct hold_stream {
     uint64_t coming_tokens;         /* that earlier prompts will have put into the cache by its turn */
     double answer_tokens;
     uint64_t passed_us;          /* when it first passed an idle replica; 0: never */
+    bool is_surplus;             /* a replica has said so of its conversation */
     bool has_forked, has_queued; /* it is counted in hold_prefixes */
     struct list node;            /* once it is sent: in hold_replica.sent */
     uint64_t submit, sent_us, look_us;

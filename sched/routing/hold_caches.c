@@ -21,7 +21,7 @@ static bool has_conversations(const struct hold_replica *replica, const struct h
 bool hold_would_be_evicted(const struct hold_replica *replica, const struct hold_stream *stream)
 {
     const struct working_set_report *set = &replica->working_set;
-    const bool overflows = set->turn_tokens > 0 && set->room_tokens[stream->tier] == 0;
+    const bool overflows = set->turn_tokens > 0 && working_set_room(set, &stream->seat.claim) == 0;
     const bool is_small = stream->cached_tokens + stream->tokens <= set->small_tokens;
     return overflows && !is_small && stream->caches_until_us != 0 && has_conversations(replica, stream);
 }
@@ -48,11 +48,11 @@ static bool begins_conversation(const struct hold_question *question, uint64_t c
     return cached == 0 || (fork->place == place && fork->count >= FORK_STREAMS);
 }
 
-/* For a stream that adds so many tokens. A replica with nothing to do can afford to compute again. */
-bool hold_is_crowded(const struct hold_replica *replica, unsigned tier, uint64_t tokens)
+/* For a stream that adds so many tokens. */
+bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens)
 {
     const struct working_set_report *set = &replica->working_set;
-    if (set->room_told == 0 || tokens <= set->small_tokens || route_load_streams(replica->load) == 0) {
+    if (set->room_told == 0 || tokens <= set->small_tokens) {
         return false;
     }
     const uint64_t enough = ROOM_SMALLS_MAX * set->small_tokens;
@@ -60,7 +60,19 @@ bool hold_is_crowded(const struct hold_replica *replica, unsigned tier, uint64_t
     for (size_t i = 0; i < replica->load->sent_count; i++) {
         unreported += MAX_OF(replica->load->sent[i].tokens, enough);
     }
-    return unreported + MIN_OF(tokens, enough) >= set->room_tokens[tier];
+    return unreported + MIN_OF(tokens, enough) >= working_set_room(set, &stream->seat.claim);
+}
+
+static bool find_surplus(const struct hold_question *question)
+{
+    struct hold_stream *stream = question->stream;
+    const struct working_turn turn = {
+        .claim = stream->seat.claim, .ids = question->ids, .ids_count = question->ids_count};
+    for (size_t i = 0; i < question->count && !stream->is_surplus; i++) {
+        stream->is_surplus = question->candidates[i].cached_tokens > 0 &&
+                             working_set_is_surplus(&question->replicas[i]->working_set, &turn);
+    }
+    return stream->is_surplus;
 }
 
 /* A stream needs room wherever its conversation is not yet. Where conversations evict each other, it also does if it lacks much. */
@@ -76,17 +88,18 @@ void hold_find_crowded(const struct hold_question *question)
     if (!is_concerned) {
         return;
     }
-    const bool begins = begins_conversation(question, anywhere);
+    const bool is_surplus = find_surplus(question);
+    const bool begins = is_surplus || begins_conversation(question, anywhere);
     for (size_t i = 0; i < question->count; i++) {
         const struct hold_replica *replica = question->replicas[i];
         const uint64_t turn_tokens = replica->working_set.turn_tokens;
         const bool lacks_much = turn_tokens > 0 && anywhere + 2 * turn_tokens < question->ids_count;
         /* A conversation that was let in because it was small needs room once it no longer is. */
         const uint64_t cached =
-            anywhere > replica->working_set.small_tokens ? question->candidates[i].cached_tokens : 0;
+            !is_surplus && anywhere > replica->working_set.small_tokens ? question->candidates[i].cached_tokens : 0;
         const bool is_there = !begins && cached == most;
         const uint64_t added = question->need->tokens - MIN_OF(cached, question->need->tokens);
         question->candidates[i].is_crowded =
-            hold_is_crowded(replica, question->stream->tier, added) && (!is_there || lacks_much);
+            hold_is_crowded(replica, question->stream, added) && (!is_there || lacks_much);
     }
 }

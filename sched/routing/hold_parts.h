@@ -17,7 +17,7 @@ static inline double since_s(uint64_t then_us, uint64_t now_us)
 
 /* hold_caches.c */
 bool hold_would_be_evicted(const struct hold_replica *replica, const struct hold_stream *stream);
-bool hold_is_crowded(const struct hold_replica *replica, unsigned tier, uint64_t tokens);
+bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens);
 void hold_find_crowded(const struct hold_question *question);
 
 /* hold_sent.c */

@@ -350,6 +350,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
                                          .keep_answers_s = lab->keep_s,
                                          .rest = lab->rest,
                                          .never_probes = lab->never_probes,
+                                         .ignores_flex = lab->ignores_flex,
                                          .cache_generation = lab->cache_generation,
                                          .hedges = lab->hedges},
                                         {.name = BYTES_LITERAL("o"), .path = BYTES_LITERAL("/o.gguf"), .created_s = 4}};

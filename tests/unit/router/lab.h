@@ -137,7 +137,7 @@ struct lab {
     /* With the next lab_view: */
     uint64_t version, weights; /* of "m"; unless 0, its first version is a former one, */
     bool has_no_former;        /* or gone */
-    bool on_trial, never_probes;
+    bool on_trial, never_probes, ignores_flex;
     uint64_t cache_generation;
     struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */
     bool has_nodes;                    /* each replica is on a node of its own */

@@ -6,7 +6,7 @@
  *   1. Whoever holds least goes next. Two tenants or keys that want more get halves of what is short, flex gets a ninth, and a batch nothing.
  *   2. What is lent comes back. The claimant begins within about a second beside flex or a batch, and 2 s later beside an equal. An equal's
  *      stream stands still for 15 s at most, flex goes on finishing answers, and every answer is whole.
- *   3. Nobody waits beside capacity. Clients get at least 95 % of the work that they get if all of them have one key.
+ *   3. Nobody waits beside capacity. Clients get at least 95 % of the work that they get if all of them have one key; where caches run out, on the mean.
  *
  * test_rules.c has rule 4, on the wait's limit. Rule 5, on scaling, is in the tests of sched/placement/scale. */
 #ifndef SHOAL_TESTS_UNIT_WAITING_RULES_H

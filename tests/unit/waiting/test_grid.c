@@ -1,12 +1,11 @@
-/* The cells of rules.h in which prefill or slots run out; `test_waiting_grid FIRST LAST [STRIDE]` plays any.
- * docs/internals/waiting.md lists the others that still break a rule. */
+/* Every cell of rules.h; `test_waiting_grid FIRST LAST [STRIDE]` plays some. */
 #include <stdlib.h>
 
 #include "tests/unit/waiting/rules.h"
 
 int main(int count, char **words)
 {
-    const uint64_t last = count > 2 ? strtoull(words[2], NULL, 10) : RULES_CELLS / 2 - 1;
+    const uint64_t last = count > 2 ? strtoull(words[2], NULL, 10) : RULES_CELLS - 1;
     const uint64_t stride = count > 3 ? strtoull(words[3], NULL, 10) : 1;
     bool holds = true;
     (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* or a failed assertion prints nothing */

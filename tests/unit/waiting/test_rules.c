@@ -117,9 +117,21 @@ static void a_key_whose_clients_give_up_strands_no_patient_one(void **state)
     end();
 }
 
+static void more_routers_buy_nothing_where_each_has_few_places(void **state)
+{
+    (void)state;
+    prepare(30);
+    world.routers = 4;
+    first->routers = second->first_router = 3;
+    play(32, 100);
+    assert_in_range(100 * second->got.tokens / (first->got.tokens + second->got.tokens), 45, 55);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(more_routers_buy_nothing_where_each_has_few_places),
         cmocka_unit_test(some_cells_of_the_grid_keep_the_rules),
         cmocka_unit_test(a_weight_of_three_gets_three_quarters_also_of_slots_that_nobody_has_told),
         cmocka_unit_test(without_pauses_no_stream_stands_still),

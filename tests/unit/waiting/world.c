@@ -8,7 +8,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/rng.h"
-#include "sched/routing/hold.h"
+#include "router/endpoints/router_capacity.h"
 #include "tests/unit/router/lab.h"
 
 enum { CLIENTS_MAX = 512, PASS_US = 10000, TICK_US = 50000, FIRST_ID = 'A' };
@@ -246,8 +246,13 @@ static void ask(struct client *client)
     const unsigned number = (unsigned)(client - clients);
     const uint32_t turn = group->turns > 0 ? (number + client->turn++) % group->turns : 0;
     char authorization[32];
-    client->request = ++requests * COUNT_OF(clients) + number;
     client->router = (group->first_router + number % MAX_OF(group->routers, 1U)) % world.routers;
+    if (group->awaits_idle &&
+        !capacity_is_idle(routers[client->router].core, &world.model, "", &(struct batch_failover){0})) {
+        rest(client, 0);
+        return;
+    }
+    client->request = ++requests * COUNT_OF(clients) + number;
     client->text = turn == 0 || client->text == 0 ? client->request : client->text;
     client->prompt_tokens = group->turns > 0 ? (turn + 1) * group->prompt_tokens : about(client, group->prompt_tokens);
     client->answer_tokens = about(client, group->answer_tokens);
@@ -310,7 +315,7 @@ void world_open(void)
                                                              .version = "1",
                                                              .incarnation = 1 + i,
                                                              .metrics = routers[i].metrics,
-                                                             .hold_us = 1000000 * (uint64_t)HOLD_CACHES_S,
+                                                             .hold_us = UINT32_MAX, /* its end overrides every share */
                                                              .tie_seed = 1 + i});
         step(i, (struct router_event){.kind = ROUTER_VIEW, .frame = buf_bytes(&view)});
     }

@@ -25,9 +25,10 @@ struct got {
 
 /* Clients with one key. Each asks again after its pause. Lengths vary by half of their mean. */
 struct client_group {
-    unsigned tenant; /* below WORLD_GROUPS */
-    uint64_t tier;   /* enum proto_tier */
-    bool is_batch;   /* its requests reach the replicas as lines of a batch */
+    unsigned tenant;  /* below WORLD_GROUPS */
+    uint64_t tier;    /* enum proto_tier */
+    bool is_batch;    /* its requests reach the replicas as lines of a batch */
+    bool awaits_idle; /* it asks only when its router would start such a line */
     unsigned clients;
     unsigned first_router, routers;
     uint32_t prompt_tokens, answer_tokens;

@@ -170,12 +170,11 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
         command->request.images = router->images;
         router->images = NULL;
     }
-    const struct working_turn turn = {.tenant = load_u32le(submit->cache_key.data),
-                                      .tier = command->request.stream.claim.tier,
+    const struct working_turn turn = {.claim = command->request.stream.claim,
                                       .ids = submit->ids,
                                       .ids_count = MIN_OF(submit->prompt_tokens, submit->ids_count),
                                       .waited_us = 1000 * submit->waited_ms};
-    if (counts_conversations(shell) && !submit->is_probe)
+    if (counts_conversations(shell) && !submit->is_probe && turn.claim.tier != FAIR_BATCH)
         stream->conversation = working_set_begin(&shell->working_set, &turn, stream->came_us);
     if (!submit->is_probe)
         log_submit(router, submit);
@@ -427,7 +426,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                      .streams = shell->load.batch.running + shell->load.batch.waiting,
                                      .queued_s = (double)shell->load.batch.queued_tokens * shell->load.cost.token_s,
                                      .is_needed = !router->takes_quiet || router->credits.streams > 0 ||
-                                                  shell->phase != PROTO_ENGINE_READY};
+                                                  shell->working.room_told > 0 || shell->phase != PROTO_ENGINE_READY};
     if (!quiet_report(&router->quiet, &brief, shell->idle_ms != 0 || credits_due(&router->credits),
                       loop_now_us(&shell->loop)))
         return;
@@ -435,6 +434,8 @@ static void send_load(struct shell *shell, struct shell_router *router)
     const struct pulls *pulls = shell->runner.pulls;
     const bool has_rested = shell->streams.count == 0 && loop_now_us(&shell->loop) >= shell->ended_us + RATING_REST_US;
     const struct cost_model *cost = has_rested ? &shell->load.rested : &shell->load.cost;
+    struct working_set_report working = shell->working;
+    working_set_leave_room(&working, router->room_turn);
     const struct proto_load load = {
         .epoch = (uint64_t)shell->options.epoch,
         .incarnation = shell->incarnation,
@@ -466,13 +467,17 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .batch_streams = shell->load.batch.is_full ? shell->load.batch.running : shell->load.batch_streams,
         .has_all_streams = shell->load.has_all_streams,
         .has_few_samples = shell->load.has_few_samples,
-        .conversations_room = shell->working.room_told,
-        .conversations_tenants = shell->working.tenants,
-        .conversations_tenants_count = shell->working.tenants_count,
-        .room_tokens = shell->working.room_tokens,
-        .room_tokens_count = shell->working.room_told > 0 ? FAIR_CLASSES : 0,
-        .small_tokens = shell->working.small_tokens,
-        .turn_tokens = shell->working.turn_tokens,
+        .conversations_room = working.room_told,
+        .conversations_tenants = working.tenants,
+        .conversations_tenants_count = working.tenants_count,
+        .room_tokens = working.room_tokens,
+        .room_tokens_count = working.room_told > 0 ? FAIR_CLASSES : 0,
+        .holders_room = working.holders,
+        .holders_room_count = working.holders_count,
+        .surplus = working.surplus,
+        .surplus_count = working.surplus_count,
+        .small_tokens = working.small_tokens,
+        .turn_tokens = working.turn_tokens,
         .slowdown_percent = has_rested ? 0 : (uint64_t)MIN_OF(100 * shell->load.slowdown, 1e6),
         .fatal_tokens = shell->phase == PROTO_ENGINE_FAILED ? shell->load.fatal_tokens : 0,
         .pull_token_s = shell->pull_token_s,
@@ -489,9 +494,12 @@ void shell_send_loads(struct shell *shell)
     size_t at = 0;
     void *value;
     spread_places(shell);
-    while (map_next(&shell->routers, &at, NULL, &value))
-        if (((struct shell_router *)value)->attached)
-            send_load(shell, value);
+    for (size_t turn = shell->rounds++; map_next(&shell->routers, &at, NULL, &value); turn++) {
+        struct shell_router *router = value;
+        router->room_turn = turn % shell->routers.count;
+        if (router->attached)
+            send_load(shell, router);
+    }
 }
 
 void shell_drop_late(struct shell *shell)

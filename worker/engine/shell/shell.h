@@ -57,6 +57,7 @@ struct shell_options {
 
 /* A router that is connected. */
 struct shell_router {
+    size_t room_turn; /* so many other routers may take room in the cache before it */
     uint64_t channel;
     char name[65];
     bool attached;                /* it gets loads and events */
@@ -151,6 +152,7 @@ struct shell {
     struct recall *prompts;               /* long ones, which later submits may name */
     struct keep keep;                     /* streams that another router may ask for */
     struct working_set working_set;
+    size_t rounds;                     /* of reports to all routers */
     struct working_set_report working; /* as of the last tick */
     uint64_t ended_us;                 /* the last stream */
     uint64_t ready_us;                 /* since when */

@@ -100,9 +100,27 @@ static void counts_go_on_over_a_change_of_weights_and_its_withdrawal(void **stat
     lab_free(lab);
 }
 
+static void flex_is_work_unless_the_model_does_not_scale_for_it(void **state)
+{
+    (void)state;
+    for (int ignores = 0; ignores < 2; ignores++) {
+        struct lab *lab = lab_fitted();
+        lab->ignores_flex = ignores;
+        lab->tiers[0] = PROTO_TIER_FLEX;
+        lab_view(lab, 1, PROTO_REPLICA_READY);
+        const uint64_t request = lab_complete(lab, "0123456789", "\"max_tokens\":6");
+        assert_int_equal(report(lab).waiting, !ignores);
+        lab_tokens(lab, 0, request, 0, "abc");
+        assert_int_equal(report(lab).prefill_us + report(lab).decode_us == 0, ignores);
+        assert_int_equal(report(lab).open, 1);
+        lab_free(lab);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(flex_is_work_unless_the_model_does_not_scale_for_it),
         cmocka_unit_test(work_is_queued_and_then_done_once),
         cmocka_unit_test(late_abandoned_and_refused_requests_are_counted),
         cmocka_unit_test(an_answer_from_the_response_cache_is_no_work),

@@ -5,7 +5,18 @@
 enum { POOL = 10000, SHARED = 2000, TENANT = 7, SECOND_US = 1000000 };
 
 static struct working_set set;
-static uint64_t now_us, waited_us;
+static uint64_t now_us, waited_us, key = 1;
+
+static struct fair_claim claim_of(uint32_t tenant)
+{
+    return (struct fair_claim){.tier = FAIR_DEFAULT, .tenant = tenant, .key = key};
+}
+
+static uint32_t room_of(struct working_set_report report, uint32_t tenant)
+{
+    const struct fair_claim claim = claim_of(tenant);
+    return working_set_room(&report, &claim);
+}
 
 /* One turn of each, a second after the last. */
 static void take_turns(uint32_t tenant, uint32_t first, uint32_t count, uint32_t own_tokens)
@@ -15,7 +26,7 @@ static void take_turns(uint32_t tenant, uint32_t first, uint32_t count, uint32_t
     for (uint32_t conversation = first; conversation < first + count; conversation++) {
         ids[SHARED] = conversation;
         ids[SHARED + own_tokens - 1] = 1; /* which the next turn rewrites */
-        const struct working_turn turn = {tenant, FAIR_DEFAULT, ids, SHARED + own_tokens, waited_us};
+        const struct working_turn turn = {claim_of(tenant), ids, SHARED + own_tokens, waited_us};
         working_set_end(&set, working_set_begin(&set, &turn, now_us), 10, now_us);
         ids[SHARED + own_tokens - 1] = 0;
     }
@@ -42,8 +53,9 @@ static void returning_conversations_fill_the_cache_until_they_pause(void **state
     take_turns(TENANT, 0, 10, 700);
     const struct working_set_report full = report_after(0);
     assert_int_equal(full.room_told, 1);
-    assert_int_equal(full.room_tokens[FAIR_PRIORITY], 8000);
-    assert_int_equal(full.room_tokens[FAIR_DEFAULT] + full.room_tokens[FAIR_FLEX], 0);
+    assert_int_equal(full.room_tokens[FAIR_PRIORITY], 8000 * 8 / 9);
+    assert_in_range(full.room_tokens[FAIR_FLEX], 8000 / 9, 8000 / 9 + 1);
+    assert_int_equal(room_of(full, TENANT), 0);
     assert_in_range(full.turn_tokens, 200, 300);
     assert_int_equal(full.tenants_count, 1);
     assert_int_equal(full.tenants[0], TENANT);
@@ -77,7 +89,7 @@ static void turns_that_pile_up_show_saturation_whatever_the_rating(void **state)
     take_turns(TENANT, 0, 10, 700);
     now_us += 5 * (uint64_t)SECOND_US;
     for (ids[SHARED] = 0; ids[SHARED] < 10; ids[SHARED]++) {
-        (void)working_set_begin(&set, &(struct working_turn){TENANT, FAIR_DEFAULT, ids, SHARED + 900, 0}, now_us);
+        (void)working_set_begin(&set, &(struct working_turn){claim_of(TENANT), ids, SHARED + 900, 0}, now_us);
     }
     assert_int_equal(report_after(0).room_told, 0);
     assert_int_equal(report_after(10).room_told, 1);
@@ -97,9 +109,53 @@ static void requests_that_never_return_or_only_repeat_fill_nothing(void **state)
     working_set_free(&set);
 }
 
+static bool is_surplus(struct working_set_report report, uint32_t conversation)
+{
+    static uint32_t ids[POOL];
+    ids[SHARED] = conversation;
+    return working_set_is_surplus(&report, &(struct working_turn){claim_of(TENANT), ids, POOL, 0});
+}
+
+static void a_second_key_gets_half_of_a_full_cache_from_the_youngest_conversations_of_the_first(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    take_turns(TENANT, 0, 28, 150);
+    take_turns(TENANT, 0, 28, 250);
+    assert_int_equal(report_after(0).surplus_count, 0);
+    key++;
+    assert_int_equal(room_of(report_after(0), TENANT), 4000);
+    take_turns(TENANT, 100, 16, 250);
+    const struct working_set_report report = report_after(0);
+    assert_int_equal(room_of(report, TENANT), 0);
+    assert_false(is_surplus(report, 115));
+    key--;
+    assert_true(is_surplus(report, 27) && !is_surplus(report, 15));
+    assert_int_equal(room_of(report_after(0), TENANT), 0);
+    working_set_free(&set);
+}
+
+static void keys_with_one_conversation_each_take_nothing_from_each_other(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    for (uint32_t turn = 0; turn < 20; turn++) {
+        key = 1 + turn % 10;
+        now_us -= key > 1 ? SECOND_US : 0;
+        take_turns(TENANT, turn % 10, 1, 500 + turn / 10 * 100);
+    }
+    key++;
+    const struct working_set_report report = report_after(0);
+    assert_true(report.room_told == 1 && report.surplus_count == 0 && room_of(report, TENANT) == 0);
+    assert_in_range(room_of(report_after(2), TENANT), 1, 2000); /* what the idle replica could have computed */
+    working_set_free(&set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_second_key_gets_half_of_a_full_cache_from_the_youngest_conversations_of_the_first),
+        cmocka_unit_test(keys_with_one_conversation_each_take_nothing_from_each_other),
         cmocka_unit_test(returning_conversations_fill_the_cache_until_they_pause),
         cmocka_unit_test(nobody_waits_for_conversations_whose_clients_pause_for_longer_than_their_misses_take),
         cmocka_unit_test(turns_that_pile_up_show_saturation_whatever_the_rating),
