@@ -413,8 +413,8 @@ EXCERPTS = {
 QUICK, ALL = ",".join(DEFAULT), ",".join(PARTS)
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
-          "fleet-kubernetes", "simulations",
-          *(f"{part}:{number + 1}/{count}" for part, count in {"long-e2e": 5, "asan-e2e": 4, "asan-heavy": 3, "tidy": 4}.items()
+          "fleet-kubernetes",
+          *(f"{part}:{number + 1}/{count}" for part, count in {"simulations": 3, "long-e2e": 5, "asan-e2e": 4, "asan-heavy": 3, "tidy": 4}.items()
             for number in range(count))]
 
 

@@ -7,4 +7,6 @@ target_link_libraries(test_waiting_world PUBLIC shoal_flags test_router_lab shoa
 target_compile_options(test_waiting_world PRIVATE -O1)
 target_link_options(test_waiting_world PUBLIC LINKER:--wrap=loop_now_us,--wrap=clock_mono_us,--wrap=bus_server_send,--wrap=crypto_entropy)
 shoal_unit_test(waiting rules LIBS test_waiting_world)
-shoal_unit_test(waiting grid LIBS test_waiting_world LABELS long TIMEOUT 2400)
+shoal_unit_test(waiting grid LIBS test_waiting_world LABELS long TIMEOUT 1200)
+add_test(NAME unit.waiting.grid_caches COMMAND test_waiting_grid 96 127 WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+set_tests_properties(unit.waiting.grid_caches PROPERTIES LABELS "unit;long" TIMEOUT 1800)

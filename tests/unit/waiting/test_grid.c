@@ -1,11 +1,12 @@
-/* Every cell of rules.h; `test_waiting_grid FIRST LAST [STRIDE]` plays some. */
+/* The cells of rules.h; `test_waiting_grid FIRST LAST [STRIDE]` plays any. The last quarter, in which caches run out, takes as long as
+ * the rest, and is a test of its own. */
 #include <stdlib.h>
 
 #include "tests/unit/waiting/rules.h"
 
 int main(int count, char **words)
 {
-    const uint64_t last = count > 2 ? strtoull(words[2], NULL, 10) : RULES_CELLS - 1;
+    const uint64_t last = count > 2 ? strtoull(words[2], NULL, 10) : 3 * RULES_CELLS / 4 - 1;
     const uint64_t stride = count > 3 ? strtoull(words[3], NULL, 10) : 1;
     bool holds = true;
     (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* or a failed assertion prints nothing */
