@@ -137,8 +137,10 @@ static struct scale_need memory_need(struct scale *scale, const struct scale_con
     const double slots = smooth(&scale->slots, sample->slots * factor, config, sample->seconds);
     const struct scale_need need = {.replicas = kv + slots > 0 ? work + fmax(kv, slots) : 0,
                                     .cause = kv >= slots ? SCALE_KV : SCALE_SLOTS};
-    const struct scale_need warm = {
-        .replicas = smooth(&scale->warm, sample->warm / MEMORY_SHARE, config, sample->seconds), .cause = SCALE_WARM};
+    /* Conversations that have just ended count too. So they keep replicas for the free share, but add one only if they don't fit at all. */
+    const double caches = smooth(&scale->warm, sample->warm, config, sample->seconds);
+    const double most = caches <= sample->serving[pool] ? sample->serving[pool] : INFINITY;
+    const struct scale_need warm = {.replicas = fmin(caches / MEMORY_SHARE, most), .cause = SCALE_WARM};
     return peak_add(&scale->memory, warm.replicas > need.replicas ? warm : need, scale->now_s, config->window_s);
 }
 

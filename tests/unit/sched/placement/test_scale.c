@@ -167,6 +167,10 @@ static void warm_conversations_keep_their_replicas(void **state)
     observe(600, (struct scale_sample){.requests = 4, .prefill_s = 0.4, .serving = {4}, .kv = 0.7, .warm = 2.6});
     assert_int_equal(size_from(4), 4);
     assert_explains("conversations need the KV caches of 3.25 replicas");
+    observe(60, (struct scale_sample){.requests = 4, .prefill_s = 0.4, .serving = {4}, .kv = 0.7, .warm = 3.5});
+    assert_int_equal(size_from(4), 4);
+    observe(60, (struct scale_sample){.requests = 4, .prefill_s = 0.4, .serving = {4}, .kv = 0.7, .warm = 4.2});
+    assert_int_equal(size_from(4), 6);
 }
 
 static void held_conversations_do_not_make_replicas_seem_slow(void **state)
