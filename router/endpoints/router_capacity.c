@@ -4,7 +4,6 @@
 #include "router/streams/router_sources.h"
 
 enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
-enum { KEPT_CONVERSATIONS = 2 /* whose room lines leave in a cache that is short */ };
 
 /* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
 static bool is_idle(const struct replica *replica)
@@ -16,8 +15,7 @@ static bool is_idle(const struct replica *replica)
     LIST_FOR_EACH (node, &replica->streams) {
         lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
     }
-    const uint64_t room_told = replica->hold.working_set.room_told;
-    const bool would_evict = room_told > 0 && room_told <= 1 + KEPT_CONVERSATIONS;
+    const bool would_evict = replica->hold.working_set.room_told > 0;
     return replica_open(replica) && !would_evict && 4 * streams < (streams > lines ? slots : 3 * slots);
 }
 
