@@ -1,10 +1,12 @@
 """other_engines: what shoal costs and gains in front of another project's server.
 
-    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [cache] [kill] [share] [--rounds N] [--tiny] [--sglang-router PYTHON]
+    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [tokens] [cache] [kill] [share] [--rounds N] [--tiny] [--sglang-router PYTHON]
 
 overhead  tokens/s and time to the first token through shoal, against the same server asked directly. It is a scripted vLLM
           that takes 10 ms for each token, as a GPU would
 runner    shoal-engine's processor time for the tokens of a scripted server that computes nothing
+tokens    processor time of proxy and router for 2,000 tokens/s that come one at a time: from 12 streams, and from 60, whose
+          tokens the proxy gathers
 cache     cached tokens of chats of many turns on four llama-servers: shoal's routing against round robin, and
           against sglang-router in its cache-aware mode if --sglang-router names a Python that has it. With --tiny the model
           is a tiny one, whose prompts take as little time as a large one's on a GPU
@@ -157,6 +159,24 @@ def runner(_options):
           f"so 20,000 tokens/s would take {20000 * used_s / made:.2f} of a core")
 
 
+def lone_tokens(options):
+    def cost_us(streams):
+        step_s, tokens = streams / 2000, 9000 // streams
+        scripted_server.script(folder, step_s=step_s, staggers=True)
+        before_s = [processor_s(pid) for pid in pids]
+        with ThreadPoolExecutor(streams) as pool:
+            list(pool.map(lambda number: ask_shoal(cluster, [10 + number], tokens, lambda: time.sleep(step_s * tokens)), range(streams)))
+        return [1e6 * (processor_s(pid) - before) / (streams * tokens) for pid, before in zip(pids, before_s)]
+
+    with tempfile.TemporaryDirectory() as folder:
+        with cluster_of(tiny_model(folder), "vllm", scripted_server.install(folder, "vllm"), 1, "--coordinators", 1) as cluster:
+            pids = cluster.engine("n1"), cluster.child("r1")
+            rounds = [cost_us(12) + cost_us(60) for _ in range(options.rounds or 3)]
+    costs = [statistics.median(column) for column in zip(*rounds)]
+    print("tokens: µs each in proxy and router: {:.0f} and {:.0f} with 12 streams, {:.0f} and {:.0f} with 60".format(*costs),
+          f"({sum(costs[2:]) / sum(costs[:2]):.2f} times)")
+
+
 def play_chats(rounds, cached_of: Callable[[int, str], int]):
     """Every chat grows by a turn of digits, each of which is a token. The order is random, and the same at every call;
     cached_of gets the request's number and its prompt."""
@@ -285,7 +305,7 @@ def share(options):
 
 
 def main():
-    parts = {"overhead": overhead, "runner": runner, "cache": cache, "kill": kill, "share": share}
+    parts = {"overhead": overhead, "runner": runner, "tokens": lone_tokens, "cache": cache, "kill": kill, "share": share}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--rounds", type=int)

@@ -4,8 +4,10 @@ import contextlib
 import json
 import os
 import random
+import re
 import signal
 import subprocess
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -129,3 +131,20 @@ def test_a_hybrid_model_is_billed_as_the_server_counts(tmp_path, tiny_model):
         first = cluster.ask(text + question)
         wait_for("the router to hear of the blocks", lambda: cluster.metric("shoal_replica_blocks_cached") >= 40)
         cluster.assert_billed_as_counted([first, cluster.ask(text + ids(40)), cluster.ask(text + question + ids(40))])
+
+
+def test_a_busy_proxy_gathers_tokens(tmp_path, tiny_model):
+    """The server sends 2,400 tokens a second, one at a time. A slow machine only makes the proxy's packets fewer."""
+    def packets():
+        lines = subprocess.check_output(["ss", "--tcp", "--info", "--numeric", "--processes", "--oneline"], text=True)
+        return sum(map(int, re.findall(rf"pid={cluster.engine('n1')},.*data_segs_out:(\d+)", lines)))
+
+    with serving(tmp_path, tiny_model, context=65536, step_s=0.01, staggers=True) as cluster, contextlib.ExitStack() as stack:
+        for _ in range(24):
+            stream = stack.enter_context(cluster.ask(ids(2), max_tokens=10000, stream=True))
+            next(stream)
+        started, before = time.monotonic(), packets()
+        for _ in range(50):
+            next(stream)
+        assert packets() - before <= 20 + 600 * (time.monotonic() - started)
+        assert before > 0

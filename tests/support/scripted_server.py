@@ -42,6 +42,8 @@ The key waking is "damaged", "refused" or "hung". With the key
 remainder_gib, which it keeps in its sleep, it books its share of the stand-in GPUs, and dies if that is not free. It adds a line to the
 file `offences` for that, for a request in its sleep, and for a sleep that would end streams.
 
+With the script's key staggers, tokens come at random times, step_s apart on average, and one at a time.
+
 The script's key sick_gpus lists entries of CUDA_VISIBLE_DEVICES on which a start fails.
 
 The script's key missed_events is how many of the first KV events only a replay brings, as for a subscriber that comes late.
@@ -211,7 +213,9 @@ class Server:
         self.take_poison(prompt)
         for made, id_ in enumerate(itertools.islice(ids, count)):
             if step_s and made >= quick:
-                await self.wait(step_s)
+                await self.wait(step_s * random.uniform(0.5, 1.5) if script.get("staggers") else step_s)
+            if script.get("staggers"):
+                time.sleep(0.0002)  # the loop's timers fire together, once a millisecond
             if self.dying == "error":
                 raise EngineDead
             if self.dying == "hang":

@@ -27,6 +27,8 @@
 
 enum {
     TICK_MS = 50,
+    GATHER_MS = 4,
+    GATHER_CALLS = 16,
     STOP_GRACE_US = 2000000, /* between SIGTERM and SIGKILL */
     PROBE_EVERY_US = 2000000,
     PROBE_BYTES_MAX = 4 << 20,
@@ -67,7 +69,8 @@ struct foreign {
     struct bus_feed *feed;
     bool feed_refused;
     uint64_t kill_at_us;
-    struct loop_timer timer;
+    struct loop_timer timer, gathering;
+    bool is_gathering;
     struct proxy *proxy;            /* NULL in a stage that follows */
     struct grammar_maker *grammars; /* NULL until READY was reported */
     struct sleeper sleeper;
@@ -84,6 +87,7 @@ struct call {
     struct foreign *foreign;
     uint64_t number;
     struct http1_pooled *http;
+    bool has_begun; /* a part of the answer has come */
     char headers[64];
 };
 
@@ -101,6 +105,27 @@ static void wake_shell(struct foreign *foreign)
 {
     foreign->has_news = true;
     loop_wake_send(&foreign->shell->wake);
+}
+
+static void on_gathered(struct loop_timer *timer)
+{
+    struct foreign *foreign = timer->context;
+    foreign->is_gathering = false;
+    wake_shell(foreign);
+}
+
+/* A report costs the proxy and the router far more than a token in it. So with many streams, each token but the first waits up to
+ * GATHER_MS for those of the others. */
+static void wake_shell_for(struct call *call)
+{
+    struct foreign *foreign = call->foreign;
+    if (foreign->calls.count < GATHER_CALLS || !call->has_begun) {
+        wake_shell(foreign);
+    } else if (!foreign->is_gathering) {
+        foreign->is_gathering = true;
+        loop_timer_start(&foreign->gathering, GATHER_MS, 0);
+    }
+    call->has_begun = true;
 }
 
 /* A reason in `shoal status` names the server or the stage that it is about. */
@@ -156,11 +181,11 @@ static void judge_remote(struct foreign *foreign, unsigned status, const struct 
 
 static void on_received(void *context, unsigned status, struct bytes part)
 {
-    const struct call *call = context;
+    struct call *call = context;
     if (is_attached(call->foreign)) {
         judge_remote(call->foreign, status, NULL);
     }
-    wake_shell(call->foreign);
+    wake_shell_for(call);
     proxy_received(call->foreign->proxy, call->number, status, part, now_us(call->foreign));
 }
 
@@ -738,6 +763,7 @@ static void join(struct runner *runner)
     map_free(&foreign->calls);
     chain_close(&runner->chain);
     loop_timer_close(&foreign->timer);
+    loop_timer_close(&foreign->gathering);
     loop_release(&foreign->shell->loop, foreign, mem_free);
 }
 
@@ -753,6 +779,7 @@ void foreign_start(struct shell *shell)
     http1_pool_init(&foreign->load_pool, &shell->loop);
     list_init(&foreign->snapshots);
     loop_timer_init(&shell->loop, &foreign->timer, foreign, on_tick);
+    loop_timer_init(&shell->loop, &foreign->gathering, foreign, on_gathered);
     shell->runner = (struct runner){.ops = &ops, .foreign = foreign};
     chain_init(&shell->runner.chain, &(struct chain_config){0}); /* of one stage, which has nobody to tell anything */
     CHECK(uv_queue_work(&shell->loop.uv, &foreign->opening, open_model, on_model_opened) == 0);
