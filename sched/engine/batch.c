@@ -26,6 +26,7 @@ struct batch *batch_new(const struct batch_config *config)
     batch->config = *config;
     if (config->plans_max == 0)
         batch->config.plans_max = 1;
+    batch->flights_max = batch->config.plans_max + config->plans_ahead;
     batch->config.rows_max = MAX_OF(config->rows_max, config->slots);
     CHECK(batch->config.rows_max <= config->step_tokens_max);
     batch->end_ids = mem_dup(config->end_ids, config->end_ids_count * sizeof(*config->end_ids));
@@ -34,8 +35,8 @@ struct batch *batch_new(const struct batch_config *config)
     batch->pins = pins_new(&batch->kv);
     batch->streams = mem_new_array(struct batch_stream, config->streams_max);
     batch->free_slots = mem_new_array(uint32_t, config->slots);
-    batch->flights = mem_new_array(struct batch_flight, batch->config.plans_max);
-    for (uint32_t i = 0; i < batch->config.plans_max; i++) {
+    batch->flights = mem_new_array(struct batch_flight, batch->flights_max);
+    for (uint32_t i = 0; i < batch->flights_max; i++) {
         batch->flights[i].rows = mem_new_array(struct batch_row, config->slots);
         batch->flights[i].lives = mem_new_array(uint64_t, config->slots);
     }
@@ -80,7 +81,7 @@ void batch_free(struct batch *batch)
     kv_free(&batch->kv);
     mem_free(batch->streams);
     mem_free(batch->free_slots);
-    for (uint32_t i = 0; i < batch->config.plans_max; i++) {
+    for (uint32_t i = 0; i < batch->flights_max; i++) {
         mem_free(batch->flights[i].rows);
         mem_free(batch->flights[i].lives);
     }
@@ -489,20 +490,20 @@ static void complete_row(struct batch *batch, const struct batch_row *row, uint6
 
 struct batch_flight *batch_next_flight(const struct batch *batch)
 {
-    return &batch->flights[(batch->flights_first + batch->flights_count) % batch->config.plans_max];
+    return &batch->flights[(batch->flights_first + batch->flights_count) % batch->flights_max];
 }
 
 struct batch_flight *batch_last_flight(const struct batch *batch)
 {
     CHECK(batch->flights_count > 0);
-    return &batch->flights[(batch->flights_first + batch->flights_count - 1) % batch->config.plans_max];
+    return &batch->flights[(batch->flights_first + batch->flights_count - 1) % batch->flights_max];
 }
 
 void batch_complete(struct batch *batch, const uint32_t *ids)
 {
     CHECK(batch->flights_count > 0);
     const struct batch_flight *flight = &batch->flights[batch->flights_first];
-    batch->flights_first = (batch->flights_first + 1) % batch->config.plans_max;
+    batch->flights_first = (batch->flights_first + 1) % batch->flights_max;
     batch->flights_count--;
     for (size_t i = 0; i < flight->rows_count; ids += 1 + flight->rows[i++].drafts)
         complete_row(batch, &flight->rows[i], flight->lives[i], ids);
@@ -596,7 +597,7 @@ static uint32_t in_flight_of(const struct batch *batch, const struct batch_strea
 {
     uint32_t tokens = 0;
     for (uint32_t i = 0; i < batch->flights_count; i++) {
-        const struct batch_flight *flight = &batch->flights[(batch->flights_first + i) % batch->config.plans_max];
+        const struct batch_flight *flight = &batch->flights[(batch->flights_first + i) % batch->flights_max];
         for (size_t row = 0; row < flight->rows_count; row++)
             tokens += flight->lives[row] == stream->life ? flight->rows[row].count : 0;
     }
@@ -625,7 +626,7 @@ static void check_stream(const struct batch *batch, const struct batch_stream *s
 
 void batch_check(const struct batch *batch)
 {
-    CHECK(batch->flights_count <= batch->config.plans_max);
+    CHECK(batch->flights_count <= batch->flights_max);
     kv_check(&batch->kv);
     pins_check(batch->pins);
     uint32_t *holders = mem_new_array(uint32_t, batch->kv.count);

@@ -74,6 +74,7 @@ struct batch_config {
     uint32_t step_tokens_max; /* at least slots */
     uint32_t rows_max;        /* decodes and drafts in one plan: from slots to step_tokens_max; 0: slots */
     uint32_t plans_max;       /* in flight at once; 0: 1 */
+    uint32_t plans_ahead;     /* beyond those, in the middle of a prompt: see batch_may_plan */
     uint32_t context_tokens;
     struct prefix_kinds kinds;
     bool is_in_order;        /* no shorter prompt goes first, as in the servers that sim/ imitates */
@@ -210,7 +211,10 @@ bool batch_idle(const struct batch *batch); /* no stream is alive */
 /* Tells the time, by any monotonic clock, and ends the pins that are over. */
 void batch_tick(struct batch *batch, uint64_t now_s);
 
-/* Ends what was cancelled, and makes the next plan; while fewer than plans_max are in flight. */
+/* Whether another plan may be in flight. One beyond plans_max hides the transfers between stages, but it delays the oldest plan's
+ * result by a step. So it is allowed only while no plan in flight yields a token. */
+bool batch_may_plan(const struct batch *batch);
+/* Ends what was cancelled, and makes the next plan; only if batch_may_plan. */
 void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan *out);
 /* How many more drafts the plan that was just made has room for: none if it computes a prompt. */
 uint32_t batch_draft_room(const struct batch *batch);

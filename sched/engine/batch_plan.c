@@ -206,9 +206,23 @@ double batch_budget_s(const struct batch *batch, const struct cost *cost)
     return MAX_OF(budget_s, MIN_OF(long_s, LONG_STEP_FACTOR * budget_s));
 }
 
+bool batch_may_plan(const struct batch *batch)
+{
+    if (batch->flights_count < batch->config.plans_max)
+        return true;
+    for (uint32_t i = 0; i < batch->flights_count; i++) {
+        const struct batch_flight *flight = &batch->flights[(batch->flights_first + i) % batch->flights_max];
+        for (size_t row = 0; row < flight->rows_count; row++) {
+            if (flight->rows[row].want_token)
+                return false;
+        }
+    }
+    return batch->flights_count < batch->flights_max;
+}
+
 void batch_plan(struct batch *batch, const struct cost *cost, struct batch_plan *out)
 {
-    CHECK(batch->flights_count < batch->config.plans_max);
+    CHECK(batch_may_plan(batch));
     end_marked(batch);
     struct batch_flight *flight = batch_next_flight(batch);
     flight->rows_count = 0;

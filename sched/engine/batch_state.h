@@ -96,8 +96,8 @@ struct batch {
     uint32_t free_slots_count, waiting_count, running_count, pulling_count;
     uint64_t tail_tokens;         /* of all streams that wait */
     uint32_t lent;                /* holds of blocks by batch_lend */
-    struct batch_flight *flights; /* [plans_max], a ring: flights_count of them from flights_first on are in flight */
-    uint32_t flights_first, flights_count;
+    struct batch_flight *flights; /* [flights_max], a ring: flights_count from flights_first on are in flight */
+    uint32_t flights_max, flights_first, flights_count;
     struct batch_plan plan; /* the one that is being made, or was made last */
     uint64_t lives;
     uint64_t plans;         /* made so far */

@@ -324,7 +324,7 @@ static void set_patience(struct engine *engine, const struct engine_flight *flig
     if (engine->pipe == NULL)
         return;
     const double predicted_s = cost_predict(&engine->cost, flight->tokens, flight->kv_tokens);
-    const double patience_s = 8 * predicted_s * engine->flights_max;
+    const double patience_s = 8 * predicted_s * engine->stages;
     engine->pipe->patience_us = MAX_OF((uint64_t)(patience_s * 1e6), (uint64_t)PATIENCE_LEAST_US);
 }
 
@@ -342,7 +342,7 @@ static void keep_pace(struct engine *engine, const struct engine_flight *flight,
     rating_add(&pace->work, &flight->work);
     pace->tokens += flight->tokens;
     pace->kv_tokens += flight->kv_tokens;
-    if (engine->flights_count > 0 && pace->steps < 4 * engine->flights_max)
+    if (engine->flights_count > 0 && pace->steps < 4 * engine->stages)
         return;
     rating_observe(&engine->rating, &pace->work, (double)(now_us - pace->since_us) / 1e6);
     if (!pace->has_drafts)
@@ -390,7 +390,7 @@ enum status engine_step(struct engine *engine, uint64_t (*clock_us)(void), struc
     engine->scored_count = engine->vectors_count = 0;
     if (clock_us != NULL)
         batch_tick(engine->batch, clock_us() / 1000000);
-    while (status == STATUS_OK && engine->flights_count < engine->flights_max) {
+    while (status == STATUS_OK && batch_may_plan(engine->batch)) {
         struct batch_plan plan;
         batch_plan(engine->batch, &engine->cost, &plan);
         const bool may_draft = engine_drafts_add(engine, &plan, clock_us);
@@ -444,5 +444,5 @@ void engine_load(const struct engine *engine, struct engine_load *out)
     batch_load(engine->batch, &out->batch);
     engine_adapters_list(engine, out);
     out->prompt_room = batch_prompt_room(engine->batch, &engine->cost, &out->batch);
-    out->intake_tokens = rating_intake(&out->cost, (uint64_t)out->prompt_room * engine->flights_max);
+    out->intake_tokens = rating_intake(&out->cost, (uint64_t)out->prompt_room * engine->stages);
 }

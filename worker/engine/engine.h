@@ -205,7 +205,7 @@ struct engine_vector {
     const float *values; /* [vector_length] */
 };
 
-/* One step. With a pipe, launches plans while fewer than there are stages are under way, then takes the oldest result;
+/* One step. With a pipe, launches plans while batch_may_plan allows it, then takes the oldest result;
  * a lost stage ends the engine, and the error names who it was. `clock_us` is any monotonic clock, for fitting step
  * times (NULL: none). Events live until the next step or pull. */
 struct engine_step {

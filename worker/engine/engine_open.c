@@ -64,7 +64,8 @@ static struct batch *new_batch(const struct engine *engine, const struct engine_
                                  .rows_max = sizes->rows,
                                  .streams_max = sizes->streams,
                                  .step_tokens_max = sizes->step_tokens,
-                                 .plans_max = engine->flights_max,
+                                 .plans_max = engine->stages,
+                                 .plans_ahead = engine->flights_max - engine->stages,
                                  .context_tokens = sizes->context_tokens +
                                                    (config->desc->pooling != MODEL_POOLING_NONE), /* nothing follows */
                                  .step_budget_s = (double)config->step_budget_us / 1e6,
@@ -122,7 +123,8 @@ enum status engine_open(const struct engine_config *config, struct engine **out,
     engine->fails_over = config->fails_over;
     engine->evicted = config->evicted;
     engine->evicted_context = config->evicted_context;
-    engine->flights_max = config->pipe != NULL ? config->pipe->stages : 1;
+    engine->stages = config->pipe != NULL ? config->pipe->stages : 1;
+    engine->flights_max = config->pipe != NULL ? engine->stages + PIPE_PLANS_AHEAD : 1;
     if (config->pipe != NULL)
         status = ranks_open_stage(&decoder, ranks, config->crew, config->pipe, &engine->ranks, error);
     else if (config->crew != NULL)

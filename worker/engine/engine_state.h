@@ -77,6 +77,7 @@ struct engine {
     uint64_t step;
     struct pipe *pipe;             /* NULL: no stage is in another process */
     struct engine_flight *flights; /* [flights_max], a ring */
+    unsigned stages;               /* of its pipe; 1 without one */
     unsigned flights_max, flights_first, flights_count;
     struct engine_pace pace;
     struct plan_sampling *sampling; /* by the batch's stream index */

@@ -44,7 +44,7 @@ struct ranks_follower {
 MUST_CHECK enum status ranks_follow(const struct decoder_config *config, const struct ranks_follower *follower,
                                     struct error *error);
 /* Begins the plan: what this process has of it is computed, the rest is under way. Its results come in order from
- * ranks_result, one for each launch; at most `stages` may be under way. The plan may be forgotten behind the call. */
+ * ranks_result, one for each launch; pipe.h says how many may be under way. The plan may be forgotten behind the call. */
 MUST_CHECK enum status ranks_launch(struct ranks *ranks, const struct plan *plan, struct plan_result *result,
                                     struct error *error);
 MUST_CHECK enum status ranks_result(struct ranks *ranks, uint64_t step, struct plan_result *result, size_t rows_count,

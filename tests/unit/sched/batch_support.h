@@ -36,7 +36,7 @@ struct driver {
     struct batch_config config;
     struct cost cost;
     struct batch_plan plan; /* the last one */
-    struct driver_flight flights[DRIVER_PLANS];
+    struct driver_flight flights[DRIVER_PLANS + 1];
     size_t flights_count;
     uint8_t tenant;
     struct rng *drafts; /* draws chains that are right up to some token; NULL: there are none */
@@ -255,7 +255,7 @@ static inline void driver_step(struct driver *driver)
 static inline void driver_pipelined_step(struct driver *driver)
 {
     batch_events_clear(driver->batch);
-    while (driver->flights_count < driver_plans_max(driver)) {
+    while (batch_may_plan(driver->batch)) {
         driver_plan(driver);
         if (driver->plan.rows_count == 0)
             break;

@@ -252,8 +252,6 @@ static inline struct engine_step replica_turn(struct replica *replica)
     struct error error = {0};
     if (!replica->deaf)
         replica_take_pulls(replica);
-    if (replica->stages > 1)
-        pipe_link_flush(replica->stage[0].pipe);
     if (!engine_idle(replica->engine))
         replica_must(engine_step(replica->engine, clock_mono_us, &step, &error), &error);
     return step;

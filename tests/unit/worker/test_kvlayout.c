@@ -129,11 +129,8 @@ static void moves_to_a_sibling(const struct model_desc *desc, const struct text 
     replica_fetch(&to, 1, "from", &pull);
     for (const uint64_t deadline_us = clock_mono_us() + PATIENCE_US; to.pulling > 0; replica_wait()) {
         assert_true(clock_mono_us() < deadline_us);
-        for (struct replica *each = &from; each != NULL; each = each == &from ? &to : NULL) {
-            replica_take_pulls(each);
-            if (each->stages > 1)
-                pipe_link_flush(each->stage[0].pipe);
-        }
+        replica_take_pulls(&from);
+        replica_take_pulls(&to);
     }
     ends_alike(&to, &text, want, cached);
     engine_cancel(from.engine, 1);

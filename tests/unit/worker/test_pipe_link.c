@@ -56,6 +56,8 @@ static struct pipe_link *listen_pipe(unsigned stage, unsigned stages, uint32_t s
                                             .epoch = 3,
                                             .incarnation = 100,
                                             .join_us = PATIENCE_US,
+                                            .bulk_bytes =
+                                                3 * sizeof(float) * RANDOM_HIDDEN, /* so that the pump comes and goes */
                                             .silence_us = silence_us};
     struct pipe_link *pipe;
     struct error error;
@@ -297,6 +299,22 @@ static void test_two_stages_of_two_ranks_equal_one(void **state)
     expect_equal(2, 2);
 }
 
+static void test_a_long_prompt_has_one_more_plan_in_flight(void **state)
+{
+    (void)state;
+    struct group_of_stages group;
+    struct engine_step step;
+    struct error error = {0};
+    open_group(&group, 2, 1, PATIENCE_US);
+    submit(group.engine,
+           &(struct stream){.count = IDS_MAX, .prompt_tokens = IDS_MAX, .max_tokens = 1, .sampling.top_p = 1}, 0);
+    assert_int_equal(engine_step(group.engine, NULL, &step, &error), STATUS_OK);
+    assert_int_equal(pipe_link_pipe(group.pipe)->step, 3);
+    while (!engine_idle(group.engine))
+        assert_int_equal(engine_step(group.engine, NULL, &step, &error), STATUS_OK);
+    close_group(&group, true);
+}
+
 /* ── faults ──────────────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* Sends `signal` to a stage while streams run: the engine ends and says who it was. */
@@ -361,7 +379,7 @@ static void test_a_killed_stage_is_named_by_a_late_beat_thread(void **state)
     sigemptyset(&late);
     sigaddset(&late, SIGUSR1);
     assert_true(signal(SIGUSR1, be_late) != SIG_ERR);
-    assert_int_equal(pthread_sigmask(SIG_BLOCK, &late, NULL), 0); /* only the beat thread is left to take it */
+    assert_int_equal(pthread_sigmask(SIG_BLOCK, &late, NULL), 0); /* the next thread takes it: the beat thread */
     assert_int_equal(kill(getpid(), SIGUSR1), 0);
     assert_int_equal(kill(group.pids[1], SIGKILL), 0);
     assert_int_equal(waitid(P_PID, (id_t)group.pids[1], &(siginfo_t){0}, WEXITED | WNOWAIT), 0);
@@ -411,6 +429,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_two_stages_equal_one),
         cmocka_unit_test(test_three_stages_equal_one),
         cmocka_unit_test(test_two_stages_of_two_ranks_equal_one),
+        cmocka_unit_test(test_a_long_prompt_has_one_more_plan_in_flight),
         cmocka_unit_test(test_a_killed_stage_is_named),
         cmocka_unit_test(test_a_killed_stage_is_named_by_a_late_beat_thread),
         cmocka_unit_test(test_a_stopped_stage_is_named),

@@ -7,7 +7,7 @@
  * It is obeyed behind the plans that were put before it, and before those that follow: so a block that was given back
  * may be written by somebody else although a plan that used it was still under way. Orders have no answer here.
  *
- * Up to `stages` steps are under way at once; every queue holds that many and no more. A stage works through its plans
+ * Up to `stages` + PIPE_PLANS_AHEAD steps are under way at once, and no queue holds more. A stage works through its plans
  * strictly in order; a gap, a step that was not asked for, or a lost stage ends the pipe for good, with a reason that
  * names the stage: the replica is the failure domain. What moves the bytes fills the table (worker/engine/shell's
  * pipe_link over net/link). Only rank 0 of a stage has the pipe; pipe_group lends it to the decoder. Calls come from
@@ -25,6 +25,7 @@
 
 enum { PIPE_WINDOWS_APART = 1 << 8 /* as in struct decoder_config */ };
 enum { PIPE_SEND_BYTES_MAX = 64 << 20 /* of a step's activations */ };
+enum { PIPE_PLANS_AHEAD = 1 /* beyond one for each stage: its activations travel while all stages compute */ };
 
 struct pipe;
 

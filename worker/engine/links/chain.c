@@ -165,12 +165,6 @@ void chain_order(struct chain *chain, unsigned stage, struct bytes note)
     pipe->ops->order_put(pipe, stage, &order);
 }
 
-void chain_flush(struct chain *chain)
-{
-    if (chain->pipe != NULL)
-        pipe_link_flush(chain->pipe);
-}
-
 void chain_say(struct chain *chain, struct bytes note)
 {
     struct pipe_link *pipe = chain->pipe;

@@ -67,7 +67,6 @@ void chain_stop(struct chain *chain);
 void chain_give_up(struct chain *chain, const char *why);
 /* The head's, the engine's thread: to another stage, in order with plans (pipe.h: PIPE_ORDER_TRAVEL). */
 void chain_order(struct chain *chain, unsigned stage, struct bytes note);
-void chain_flush(struct chain *chain); /* before that thread sleeps (pipe_link_flush) */
 /* Another stage's, any thread: to the head; and the head's: what came; *data is the caller's. An empty note says that
  * the stage was told to stop, and asks the head to end the chain in good order. */
 void chain_say(struct chain *chain, struct bytes note);

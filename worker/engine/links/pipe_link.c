@@ -16,90 +16,55 @@ static struct pipe_link *link_of(struct pipe *pipe)
 
 /* ── waiting and sending ─────────────────────────────────────────────────────────────────────────────────────── */
 
-/* Waits for `*count` to be more than 0; `stage` is who is to blame when it does not come. */
-static enum status await(struct pipe_link *self, const size_t *count, unsigned stage, uint64_t patience_us,
-                         struct error *error)
+/* The head's END may overtake the activations of a plan that it sent before, so those are still waited for. */
+static bool may_come(const struct pipe_link *self, const struct pipe_parcels *parcels)
+{
+    return !atomic_load(&self->failed) && (parcels == &self->activations || !atomic_load(&self->ending));
+}
+
+/* Waits until the queue has something; `stage` is to blame if nothing comes. */
+static enum status await(struct pipe_link *self, const struct pipe_parcels *parcels, unsigned stage,
+                         uint64_t patience_us, struct error *error)
 {
     const uint64_t end_us = clock_mono_us() + patience_us;
-    while (*count == 0) {
-        if (atomic_load(&self->failed))
-            return pipe_link_take_failure(self, error);
-        if (atomic_load(&self->ending))
-            return error_set(error, STATUS_CLOSED, "the pipe has ended");
-        const uint64_t now_us = clock_mono_us();
-        if (now_us >= end_us) {
-            char reason[80];
-            (void)snprintf(reason, sizeof(reason), "no answer for %.1f s", (double)patience_us / 1e6);
-            pipe_link_fail(self, stage, STATUS_TIMEOUT, reason);
-            continue;
-        }
-        (void)link_wait(self->data.link, MIN_OF(end_us - now_us, (uint64_t)100000), self->config.spin_us);
+    pthread_mutex_lock(&self->mutex);
+    while (parcels->count == 0 && may_come(self, parcels) && clock_mono_us() < end_us)
+        pipe_pump_wait(self, TURN_US);
+    const bool has_come = parcels->count > 0;
+    pthread_mutex_unlock(&self->mutex);
+    if (has_come)
+        return STATUS_OK;
+    if (may_come(self, parcels)) {
+        char reason[80];
+        (void)snprintf(reason, sizeof(reason), "no answer for %.1f s", (double)patience_us / 1e6);
+        pipe_link_fail(self, stage, STATUS_TIMEOUT, reason);
     }
-    return STATUS_OK;
+    return atomic_load(&self->failed) ? pipe_link_take_failure(self, error)
+                                      : error_set(error, STATUS_CLOSED, "the pipe has ended");
 }
 
-static enum status send_to(struct pipe_link *self, unsigned stage, const struct link_send *send)
-{
-    if (atomic_load(&self->failed))
-        return self->failure.status;
-    const uint64_t end_us = clock_mono_us() + PATIENCE_US;
-    while (self->data.peers[stage] != NULL) { /* it can be lost while this waits */
-        const enum status status = link_send(self->data.peers[stage], send);
-        if (status != STATUS_FULL || clock_mono_us() >= end_us)
-            return status;
-        (void)link_wait(self->data.link, 1000, 0);
-    }
-    return STATUS_CLOSED;
-}
-
-/* Activations are copied: the decoder goes on. While they do not fit into the sockets' buffers the wheel must be turned
- * by somebody, so this stays for a moment; the rest goes out with the next call. */
 static enum status link_pipe_send(struct pipe *pipe, const float *x, size_t count)
 {
-    struct pipe_link *self = link_of(pipe);
-    const struct link_send send = {.kind = KIND_ACTIVATIONS,
-                                   .tag = pipe->step,
-                                   .data = bytes_of(x, count * sizeof(*x)),
-                                   .copy = true,
-                                   .deadline_us = clock_mono_us() + PATIENCE_US};
-    const bool by_fabric = self->fabric.next.peer != NULL;
-    enum status status =
-        by_fabric ? pipe_fabric_send(self, pipe->step, send.data) : send_to(self, pipe->stage + 1, &send);
-    if (status == STATUS_OK && (by_fabric || send.data.length > 65536)) {
-        const uint64_t end_us = clock_mono_us() + FLUSH_US;
-        while (link_busy(self->data.link) && clock_mono_us() < end_us)
-            (void)link_progress(self->data.link);
-    }
-    return status;
+    const struct link_message message = {
+        .kind = KIND_ACTIVATIONS, .tag = pipe->step, .data = bytes_of(x, count * sizeof(*x))};
+    return pipe_pump_send(link_of(pipe), pipe->stage + 1, &message, NULL);
 }
 
 static enum status link_pipe_receive(struct pipe *pipe, float *x, size_t count)
 {
     struct pipe_link *self = link_of(pipe);
-    struct error error;
-    self->receiving_bytes = count * sizeof(*x);
-    self->received = false;
-    if (self->activations.count == 0) {
-        self->receiving = x;
-        size_t there = 0;
-        const uint64_t end_us = clock_mono_us() + PATIENCE_US;
-        while (!self->received && self->activations.count == 0 && !atomic_load(&self->failed) &&
-               clock_mono_us() < end_us)
-            (void)link_wait(self->data.link, 100000, self->config.spin_us);
-        self->receiving = NULL;
-        if (self->received)
-            return STATUS_OK;
-        there = self->activations.count;
-        if (there == 0)
-            return await(self, &self->activations.count, pipe->stage - 1, 0, &error);
-    }
-    struct pipe_item item = pipe_queue_pop(&self->activations);
-    const bool fits = item.tag == pipe->step && item.length == self->receiving_bytes;
+    const size_t bytes = count * sizeof(*x);
+    pipe_pump_expect(self, bytes);
+    const enum status status = await(self, &self->activations, pipe->stage - 1, PATIENCE_US, NULL);
+    if (status != STATUS_OK)
+        return status;
+    struct pipe_parcel *parcel = pipe_parcels_pop(self, &self->activations);
+    const bool fits = parcel->message.tag == pipe->step && parcel->message.data.length == bytes;
     if (fits)
-        memcpy(x, item.data, item.length);
+        memcpy(x, parcel->room, bytes);
     else
         pipe_link_fail(self, pipe->stage - 1, STATUS_CONFLICT, "its activations are of another step");
-    mem_free(item.data);
+    pipe_parcel_free(parcel);
     return fits ? STATUS_OK : STATUS_CONFLICT;
 }
 
@@ -114,7 +79,7 @@ static void open_plan(struct pipe_link *self, const struct pipe_setup *setup)
 }
 
 static enum status send_setup(struct pipe_link *self, unsigned stage, uint16_t kind, const struct pipe_setup *setup,
-                              struct bytes kept)
+                              struct bytes kept, struct error *error)
 {
     uint8_t bytes[SETUP_BYTES];
     struct pipe_setup own = *setup;
@@ -125,8 +90,7 @@ static enum status send_setup(struct pipe_link *self, unsigned stage, uint16_t k
     buf_append(&self->buf, bytes, sizeof(bytes));
     buf_append(&self->buf, kept.data, kept.length);
     CHECK(!self->buf.overflow);
-    const struct link_send send = {.kind = kind, .data = buf_bytes(&self->buf), .copy = true};
-    return send_to(self, stage, &send);
+    return pipe_pump_send(self, stage, &(struct link_message){.kind = kind, .data = buf_bytes(&self->buf)}, error);
 }
 
 static enum status check_ready(const struct pipe_setup *own, const struct pipe_setup *other, unsigned stage,
@@ -150,16 +114,18 @@ static enum status link_setup(struct pipe *pipe, const struct pipe_setup *setup,
 {
     struct pipe_link *self = link_of(pipe);
     for (unsigned i = 1; i < pipe->stages; i++) {
-        enum status status = send_setup(self, i, KIND_SETUP, setup, (struct bytes){0});
+        enum status status = send_setup(self, i, KIND_SETUP, setup, (struct bytes){0}, error);
         if (status != STATUS_OK)
-            return error_set(error, status, "stage %u can't be told its sizes", i);
+            return status;
     }
     struct pipe_setup own = *setup;
     memcpy(own.build, self->config.build, sizeof(own.build));
     own.stages = self->config.stages;
     for (unsigned i = 1; i < pipe->stages; i++) {
+        pthread_mutex_lock(&self->mutex);
         while (!self->is_ready[i] && !atomic_load(&self->failed)) /* they load; heartbeats say that they live */
-            (void)link_wait(self->data.link, 100000, 0);
+            pipe_pump_wait(self, TURN_US);
+        pthread_mutex_unlock(&self->mutex);
         if (atomic_load(&self->failed))
             return pipe_link_take_failure(self, error);
         enum status status = check_ready(&own, &self->ready[i], i, error);
@@ -173,12 +139,12 @@ static enum status link_setup(struct pipe *pipe, const struct pipe_setup *setup,
 static enum status link_setup_take(struct pipe *pipe, struct pipe_setup *out, struct error *error)
 {
     struct pipe_link *self = link_of(pipe);
-    enum status status = await(self, &self->setups.count, 0, UINT64_MAX / 2, error); /* the head loads first */
+    enum status status = await(self, &self->setups, 0, UINT64_MAX / 2, error); /* the head loads first */
     if (status != STATUS_OK)
         return status;
-    struct pipe_item item = pipe_queue_pop(&self->setups);
-    const bool fits = pipe_link_setup_read(bytes_of(item.data, item.length), out);
-    mem_free(item.data);
+    struct pipe_parcel *parcel = pipe_parcels_pop(self, &self->setups);
+    const bool fits = pipe_link_setup_read(parcel->message.data, out);
+    pipe_parcel_free(parcel);
     if (!fits || out->slots == 0 || out->slots > 4096 || out->tokens_max == 0 || out->tokens_max > 65536 ||
         out->blocks == 0 || out->blocks > UINT32_MAX / 4 || out->blocks_per_slot_max == 0 ||
         out->blocks_per_slot_max > out->blocks)
@@ -193,8 +159,7 @@ static enum status link_setup_done(struct pipe *pipe, const struct pipe_setup *o
 {
     struct pipe_link *self = link_of(pipe);
     open_plan(self, own);
-    enum status status = send_setup(self, 0, KIND_READY, own, kept);
-    return status == STATUS_OK ? status : error_set(error, status, "the head can't be told that we are ready");
+    return send_setup(self, 0, KIND_READY, own, kept, error);
 }
 
 static struct bytes link_kept(struct pipe *pipe, unsigned stage)
@@ -217,50 +182,25 @@ static enum status link_plan_put(struct pipe *pipe, const struct plan *plan, str
     buf_clear(&self->buf);
     pipe_plan_write(&self->buf, plan, self->plan.limits.mask_words);
     CHECK(!self->buf.overflow);
-    const struct link_send send = {.kind = KIND_PLAN,
-                                   .tag = plan->step,
-                                   .data = buf_bytes(&self->buf),
-                                   .copy = true,
-                                   .deadline_us = clock_mono_us() + PATIENCE_US};
+    const struct link_message message = {.kind = KIND_PLAN, .tag = plan->step, .data = buf_bytes(&self->buf)};
     pipe->step = plan->step;
     atomic_store(&self->step, plan->step);
-    for (unsigned i = 1; i < pipe->stages; i++) {
-        enum status status = send_to(self, i, &send);
-        if (atomic_load(&self->failed))
-            return pipe_link_take_failure(self, error);
-        if (status != STATUS_OK)
-            return error_set(error, status, "stage %u does not accept the plan", i);
-    }
-    return STATUS_OK;
+    enum status status = STATUS_OK;
+    for (unsigned i = 1; i < pipe->stages && status == STATUS_OK; i++)
+        status = pipe_pump_send(self, i, &message, error);
+    return status;
 }
 
 static void link_order_put(struct pipe *pipe, unsigned stage, const struct pipe_order *order)
 {
-    struct pipe_link *self = link_of(pipe);
-    const struct link_send send = {.kind = KIND_ORDER,
-                                   .at = order->kind,
-                                   .data = order->data,
-                                   .copy = true,
-                                   .deadline_us = clock_mono_us() + PATIENCE_US};
-    const enum status status = send_to(self, stage, &send);
-    if (status == STATUS_OK || status == STATUS_CLOSED) /* who notices that a connection broke says why */
-        return;
-    if (!atomic_load(&self->failed) && !atomic_load(&self->ending))
-        pipe_link_fail(self, stage, STATUS_CLOSED, "it does not accept commands");
+    const struct link_message message = {.kind = KIND_ORDER, .at = order->kind, .data = order->data};
+    (void)pipe_pump_send(link_of(pipe), stage, &message, NULL);
 }
 
-void pipe_link_flush(struct pipe_link *self)
-{
-    const uint64_t end_us = clock_mono_us() + PATIENCE_US;
-    while (link_busy(self->data.link) && !atomic_load(&self->failed) && clock_mono_us() < end_us)
-        (void)link_wait(self->data.link, 1000, 0);
-}
-
-static enum status take_plan(struct pipe_link *self, const struct pipe_item *item, const struct plan **plan,
-                             struct error *error)
+static enum status take_plan(struct pipe_link *self, struct bytes data, const struct plan **plan, struct error *error)
 {
     struct pipe *pipe = &self->pipe;
-    enum status status = pipe_plan_read(bytes_of(item->data, item->length), &self->plan, error);
+    enum status status = pipe_plan_read(data, &self->plan, error);
     if (status == STATUS_OK && pipe->step != 0 && self->plan.plan.step != pipe->step + 1)
         status = error_set(error, STATUS_CONFLICT, "plan %llu follows plan %llu",
                            (unsigned long long)self->plan.plan.step, (unsigned long long)pipe->step);
@@ -275,20 +215,21 @@ static enum status take_plan(struct pipe_link *self, const struct pipe_item *ite
 static enum status link_take(struct pipe *pipe, const struct plan **plan, struct pipe_order *order, struct error *error)
 {
     struct pipe_link *self = link_of(pipe);
-    enum status status = await(self, &self->plans.count, 0, UINT64_MAX / 2, error);
+    enum status status = await(self, &self->plans, 0, UINT64_MAX / 2, error);
     if (status != STATUS_OK)
         return status;
-    struct pipe_item item = pipe_queue_pop(&self->plans);
-    if (item.kind == KIND_PLAN) {
-        status = take_plan(self, &item, plan, error);
-        mem_free(item.data);
+    struct pipe_parcel *parcel = pipe_parcels_pop(self, &self->plans);
+    if (parcel->message.kind == KIND_PLAN) {
+        status = take_plan(self, parcel->message.data, plan, error);
+        pipe_parcel_free(parcel);
         return status;
     }
-    mem_free(self->order.data);
-    self->order = item;
+    pipe_parcel_free(self->order);
+    self->order = parcel;
     *plan = NULL;
-    *order = (struct pipe_order){(enum pipe_order_kind)item.at, bytes_of(item.data, item.length)};
-    return item.at <= PIPE_ORDER_TRAVEL ? STATUS_OK : error_set(error, STATUS_INVALID, "a command of an unknown kind");
+    *order = (struct pipe_order){(enum pipe_order_kind)parcel->message.at, parcel->message.data};
+    return parcel->message.at <= PIPE_ORDER_TRAVEL ? STATUS_OK
+                                                   : error_set(error, STATUS_INVALID, "a command of an unknown kind");
 }
 
 static enum status link_result_put(struct pipe *pipe, uint64_t step, const struct plan_result *result, size_t rows,
@@ -297,9 +238,8 @@ static enum status link_result_put(struct pipe *pipe, uint64_t step, const struc
     struct pipe_link *self = link_of(pipe);
     buf_clear(&self->buf);
     pipe_result_write(&self->buf, result, rows);
-    const struct link_send send = {.kind = KIND_RESULT, .tag = step, .data = buf_bytes(&self->buf), .copy = true};
-    enum status status = send_to(self, 0, &send);
-    return status == STATUS_OK ? status : error_set(error, status, "the head does not accept the result");
+    const struct link_message message = {.kind = KIND_RESULT, .tag = step, .data = buf_bytes(&self->buf)};
+    return pipe_pump_send(self, 0, &message, error);
 }
 
 static enum status link_result_take(struct pipe *pipe, uint64_t step, struct plan_result *result, size_t rows,
@@ -307,12 +247,12 @@ static enum status link_result_take(struct pipe *pipe, uint64_t step, struct pla
 {
     struct pipe_link *self = link_of(pipe);
     const uint64_t patience_us = pipe->patience_us > 0 ? pipe->patience_us : PATIENCE_US;
-    enum status status = await(self, &self->results.count, pipe->stages - 1, patience_us, error);
+    enum status status = await(self, &self->results, pipe->stages - 1, patience_us, error);
     if (status != STATUS_OK)
         return status;
-    struct pipe_item item = pipe_queue_pop(&self->results);
-    const bool fits = item.tag == step && pipe_result_read(bytes_of(item.data, item.length), result, rows);
-    mem_free(item.data);
+    struct pipe_parcel *parcel = pipe_parcels_pop(self, &self->results);
+    const bool fits = parcel->message.tag == step && pipe_result_read(parcel->message.data, result, rows);
+    pipe_parcel_free(parcel);
     if (!fits) {
         pipe_link_fail(self, pipe->stages - 1, STATUS_CONFLICT, "its result is of another step");
         return pipe_link_take_failure(self, error);
@@ -323,19 +263,24 @@ static enum status link_result_take(struct pipe *pipe, uint64_t step, struct pla
 static enum status link_failure(struct pipe *pipe, struct error *error)
 {
     struct pipe_link *self = link_of(pipe);
-    if (!atomic_load(&self->failed) && !atomic_load(&self->ending))
-        (void)link_progress(self->data.link); /* a send may have failed before the loss was told */
     pthread_mutex_lock(&self->mutex);
-    const bool suspects = self->suspect_us != 0;
-    pthread_mutex_unlock(&self->mutex);
+    if (may_come(self, NULL))
+        pipe_pump_wait(self, 0); /* a send may have failed before the loss was told */
     /* The beat thread settles it after GRACE_US, or as much later as a busy machine lets it run. */
     const uint64_t end_us = clock_mono_us() + PATIENCE_US;
-    while (suspects && !atomic_load(&self->failed) && !atomic_load(&self->ending) && clock_mono_us() < end_us)
-        (void)link_wait(self->data.link, 10000, 0);
+    while (self->suspect_us != 0 && may_come(self, NULL) && clock_mono_us() < end_us)
+        pipe_pump_wait(self, TURN_US);
+    pthread_mutex_unlock(&self->mutex);
     return atomic_load(&self->failed) ? pipe_link_take_failure(self, error) : STATUS_OK;
 }
 
 /* ── life ────────────────────────────────────────────────────────────────────────────────────────────────────── */
+
+#define QUEUES_OF(self)                                                                                                \
+    {                                                                                                                  \
+        &(self)->reports, &(self)->setups, &(self)->plans, &(self)->activations, &(self)->results, &(self)->outbox,    \
+            &(self)->spares                                                                                            \
+    }
 
 /* Keeps the addresses; what we have no host for is nobody's. */
 static enum status take_addresses(struct pipe_link *self, const struct pipe_link_stage *addresses, struct error *error)
@@ -394,6 +339,10 @@ enum status pipe_link_listen(const struct pipe_link_config *config, struct pipe_
     self->pipe = (struct pipe){.ops = &ops, .stage = config->stage, .stages = config->stages};
     buf_init(&self->buf, PLAN_BYTES_MAX);
     CHECK(pthread_mutex_init(&self->mutex, NULL) == 0);
+    CHECK(pthread_cond_init(&self->pump.started, NULL) == 0 && pthread_cond_init(&self->pump.turned, NULL) == 0);
+    struct pipe_parcels *const queues[] = QUEUES_OF(self);
+    for (size_t i = 0; i < COUNT_OF(queues); i++)
+        list_init(&queues[i]->list);
     enum status status = take_addresses(self, config->addresses, error);
     if (status == STATUS_OK)
         status = listen_both(self, error);
@@ -418,6 +367,8 @@ enum status pipe_link_join(struct pipe_link *self, const struct pipe_link_stage 
         status = pipe_link_admit_all(self, error);
     if (status == STATUS_OK)
         status = pool_thread_start(pipe_link_beat_loop, self, &self->beat_thread, error);
+    if (status == STATUS_OK)
+        status = pool_thread_start(pipe_pump_loop, self, &self->pump.thread, error);
     return status == STATUS_OK ? pipe_link_join_all(self, error) : status;
 }
 
@@ -458,10 +409,7 @@ void pipe_link_report(struct pipe_link *self, struct bytes report)
 {
     const struct link_message message = {.kind = KIND_REPORT, .data = report};
     CHECK(self->config.stage > 0 && report.length <= PIPE_LINK_REPORT_MAX);
-    pthread_mutex_lock(&self->mutex);
-    const bool fits = pipe_queue_push(&self->reports, REPORTS_MAX, &message);
-    pthread_mutex_unlock(&self->mutex);
-    if (fits)
+    if (pipe_link_keep(self, &self->reports, REPORTS_MAX, 0, &message))
         link_wake(self->beat.link);
     else
         pipe_link_give_up(self, "the head does not accept reports");
@@ -469,15 +417,13 @@ void pipe_link_report(struct pipe_link *self, struct bytes report)
 
 bool pipe_link_take_report(struct pipe_link *self, unsigned *stage, uint8_t **data, size_t *length)
 {
-    pthread_mutex_lock(&self->mutex);
-    const bool any = self->reports.count > 0;
-    const struct pipe_item item = any ? pipe_queue_pop(&self->reports) : (struct pipe_item){0};
-    pthread_mutex_unlock(&self->mutex);
-    if (!any)
+    struct pipe_parcel *parcel = pipe_parcels_pop(self, &self->reports);
+    if (parcel == NULL)
         return false;
-    *stage = (unsigned)item.tag;
-    *data = item.data;
-    *length = item.length;
+    *stage = parcel->stage;
+    *length = parcel->message.data.length;
+    *data = mem_dup(parcel->room, *length);
+    pipe_parcel_free(parcel);
     return true;
 }
 
@@ -518,6 +464,7 @@ void pipe_link_close(struct pipe_link *self)
         return;
     const bool ended = atomic_load(&self->ending); /* the head said so */
     atomic_store(&self->ending, true);
+    pipe_pump_stop(self);
     if (self->beat_thread != NULL && !atomic_load(&self->failed) && (self->config.stage == 0 || ended))
         end_in_order(self);
     atomic_store(&self->stopping, true);
@@ -529,14 +476,16 @@ void pipe_link_close(struct pipe_link *self)
     link_close(self->beat.link);
     link_close(self->data.link);
     forget_kept(self);
-    pipe_queue_free(&self->setups);
-    pipe_queue_free(&self->plans);
-    pipe_queue_free(&self->activations);
-    pipe_queue_free(&self->results);
-    pipe_queue_free(&self->reports);
-    mem_free(self->order.data);
+    mem_free(self->order);
+    struct pipe_parcels *const queues[] = QUEUES_OF(self);
+    for (size_t i = 0; i < COUNT_OF(queues); i++) {
+        while (queues[i]->count > 0)
+            mem_free(pipe_parcels_pop(self, queues[i]));
+    }
     pipe_plan_close(&self->plan);
     buf_free(&self->buf);
+    pthread_cond_destroy(&self->pump.started);
+    pthread_cond_destroy(&self->pump.turned);
     pthread_mutex_destroy(&self->mutex);
     mem_free(self);
 }

@@ -9,6 +9,9 @@
  * stopped or cut off. A failure wakes the computing thread wherever it waits; its reason reads "stage 1 on HOST:
  * silent for 0.6 s, last heard at step N".
  *
+ * While activations are large, or something waits to go out, a third thread, the *pump*, has the data link instead. It checksums,
+ * encrypts, sends and receives while the stage computes.
+ *
  * Who fails tells the others why over the beat link before it closes, and a connection that merely breaks is believed
  * to be its peer's own death only after GRACE_US, in which another's reason may come: so the first cause is named, and
  * not the neighbour that fell over it. In good order the head says end, all answer, and only then does anybody close.
@@ -47,6 +50,7 @@ struct pipe_link_config {
     uint64_t join_us;    /* 0: a minute */
     uint32_t silence_us; /* 0: 600,000 */
     uint32_t spin_us;    /* how long a wait spins before it sleeps */
+    uint32_t bulk_bytes; /* from this size on, the pump moves a message; 0: 256 KiB */
     /* The pipe has failed: from any thread, once; NULL: nobody wants to know before its next call. */
     void (*lost)(void *context);
     void (*reported)(void *context); /* head: there is a report; from any thread; NULL: there will be none */
@@ -71,9 +75,6 @@ bool pipe_link_path(struct pipe_link *link, struct fabric_path *out);
 void pipe_link_give_up(struct pipe_link *link, const char *why);
 /* Any thread: the pipe has failed, and not because of this stage. */
 bool pipe_link_followed(struct pipe_link *link);
-/* Before the thread that uses the pipe sleeps elsewhere: what it has put goes out, though nobody turns the wheel then.
- */
-void pipe_link_flush(struct pipe_link *link);
 /* Another stage's, any thread: to the head, at most PIPE_LINK_REPORT_MAX bytes, which are copied. It arrives, or the
  * pipe fails. */
 void pipe_link_report(struct pipe_link *link, struct bytes report);

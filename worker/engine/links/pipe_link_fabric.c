@@ -9,21 +9,12 @@
  *        ───────── PATH: chosen, or given up after TRIAL_US ▶
  *
  * A fabric that fails after that fails the pipe, as a broken connection does. */
-#include <string.h>
-
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "worker/engine/links/pipe_link_internal.h"
 
 enum { TRIAL_US = 20000000 };
 static const uint64_t trial_tag = UINT64_MAX; /* no step has it */
-
-/* Activations on their way. */
-struct sending {
-    uint64_t step;
-    uint8_t data[];
-};
 
 static unsigned stage_of(const struct pipe_link *self, const struct pipe_neighbour *neighbour)
 {
@@ -88,7 +79,7 @@ static void on_done(void *context, void *operation, bool is_good)
     if (operation == NULL) /* the trial */
         return;
     self->fabric.sendings--;
-    mem_free(operation);
+    pipe_parcel_free(operation);
     if (!is_good)
         on_failed(self, &self->fabric.next, "activations were not sent");
 }
@@ -200,20 +191,13 @@ bool pipe_fabric_is_chosen(struct pipe_link *self)
 
 /* ── running ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-enum status pipe_fabric_send(struct pipe_link *self, uint64_t step, struct bytes data)
+void pipe_fabric_send(struct pipe_link *self, struct pipe_parcel *parcel)
 {
     struct pipe_fabric *fabric = &self->fabric;
-    if (atomic_load(&self->failed))
-        return self->failure.status;
-    struct sending *sending = mem_alloc(sizeof(*sending) + data.length);
-    sending->step = step;
-    memcpy(sending->data, data.data, data.length);
     fabric->sendings++;
-    const enum status status =
-        fabric->ops->send(fabric->next.peer, &sending->step, bytes_of(sending->data, data.length), sending);
+    const enum status status = fabric->ops->send(fabric->next.peer, &parcel->message.tag, parcel->message.data, parcel);
     if (status != STATUS_AGAIN)
-        on_done(self, sending, status == STATUS_OK);
-    return status == STATUS_AGAIN ? STATUS_OK : status;
+        on_done(self, parcel, status == STATUS_OK);
 }
 
 void pipe_fabric_close(struct pipe_link *self)

@@ -86,38 +86,14 @@ enum status pipe_link_take_failure(struct pipe_link *self, struct error *error)
 
 /* ── queues ──────────────────────────────────────────────────────────────────────────────────────────────────── */
 
-bool pipe_queue_push(struct pipe_queue *queue, size_t most, const struct link_message *message)
+bool pipe_link_keep(struct pipe_link *self, struct pipe_parcels *parcels, size_t most, unsigned stage,
+                    const struct link_message *message)
 {
-    if (queue->count >= most)
-        return false;
-    if (queue->count == queue->capacity) {
-        const size_t capacity = 2 * queue->capacity + 4;
-        struct pipe_item *items = mem_new_array(struct pipe_item, capacity);
-        for (size_t i = 0; i < queue->count; i++)
-            items[i] = queue->items[(queue->first + i) % queue->capacity];
-        mem_free(queue->items);
-        *queue = (struct pipe_queue){.items = items, .capacity = capacity, .count = queue->count};
-    }
-    queue->items[(queue->first + queue->count++) % queue->capacity] =
-        (struct pipe_item){message->kind, message->tag, message->at, mem_dup(message->data.data, message->data.length),
-                           message->data.length};
-    return true;
-}
-
-struct pipe_item pipe_queue_pop(struct pipe_queue *queue)
-{
-    CHECK(queue->count > 0);
-    const struct pipe_item item = queue->items[queue->first];
-    queue->first = (queue->first + 1) % queue->capacity;
-    queue->count--;
-    return item;
-}
-
-void pipe_queue_free(struct pipe_queue *queue)
-{
-    while (queue->count > 0)
-        mem_free(pipe_queue_pop(queue).data);
-    mem_free(queue->items);
+    struct pipe_parcel *parcel = pipe_parcel_new(self, stage, message);
+    if (pipe_parcels_push(parcels, most, parcel))
+        return true;
+    pipe_parcel_free(parcel);
+    return false;
 }
 
 /* ── the links' callbacks ────────────────────────────────────────────────────────────────────────────────────── */
@@ -171,13 +147,9 @@ static void on_lost(void *context, struct link_peer *peer, enum status status, c
 
 void pipe_link_take_activations(struct pipe_link *self, const struct link_message *message)
 {
-    if (self->receiving != NULL && !self->received && self->activations.count == 0 && message->tag == self->pipe.step &&
-        message->data.length == self->receiving_bytes) {
-        memcpy(self->receiving, message->data.data, message->data.length);
-        self->received = true;
-    } else if (!pipe_queue_push(&self->activations, self->config.stages, message)) {
-        pipe_link_fail(self, self->config.stage - 1, STATUS_CONFLICT, "it runs ahead of its plans");
-    }
+    const unsigned before = self->config.stage - 1;
+    if (!pipe_link_keep(self, &self->activations, self->config.stages + PIPE_PLANS_AHEAD, before, message))
+        pipe_link_fail(self, before, STATUS_CONFLICT, "it runs ahead of its plans");
 }
 
 bool pipe_link_setup_read(struct bytes bytes, struct pipe_setup *out)
@@ -229,13 +201,13 @@ static void on_data(void *context, struct link_peer *peer, const struct link_mes
     if (stage < most && message->tag != 0)
         atomic_store(&self->heard_step[stage], message->tag);
     if (message->kind == KIND_PLAN && stage == 0)
-        fits = pipe_queue_push(&self->plans, most + ORDERS_MAX, message);
+        fits = pipe_link_keep(self, &self->plans, most + ORDERS_MAX, stage, message);
     else if (message->kind == KIND_ORDER && stage == 0)
-        fits = pipe_queue_push(&self->plans, most + ORDERS_MAX, message);
+        fits = pipe_link_keep(self, &self->plans, most + ORDERS_MAX, stage, message);
     else if (message->kind == KIND_SETUP && stage == 0)
-        fits = pipe_queue_push(&self->setups, 1, message);
+        fits = pipe_link_keep(self, &self->setups, 1, stage, message);
     else if (message->kind == KIND_RESULT && own == 0 && stage + 1 == most)
-        fits = pipe_queue_push(&self->results, most, message);
+        fits = pipe_link_keep(self, &self->results, most + PIPE_PLANS_AHEAD, stage, message);
     else if (message->kind == KIND_READY && own == 0 && stage < most)
         fits = take_ready(self, stage, message->data);
     else if (message->kind == KIND_ACTIVATIONS && stage + 1 == own) {
@@ -257,11 +229,8 @@ static void on_data(void *context, struct link_peer *peer, const struct link_mes
 /* Whatever a stage tells besides plans. */
 static void take_report(struct pipe_link *self, unsigned stage, const struct link_message *message)
 {
-    struct link_message report = *message;
-    report.tag = stage;
-    pthread_mutex_lock(&self->mutex);
-    const bool fits = self->config.reported != NULL && pipe_queue_push(&self->reports, REPORTS_MAX, &report);
-    pthread_mutex_unlock(&self->mutex);
+    const bool fits =
+        self->config.reported != NULL && pipe_link_keep(self, &self->reports, REPORTS_MAX, stage, message);
     if (fits)
         self->config.reported(self->config.context);
     else
@@ -365,18 +334,15 @@ static void send_reports(struct pipe_link *self)
 {
     for (enum status status = STATUS_OK; status == STATUS_OK && self->beat.peers[0] != NULL;) {
         pthread_mutex_lock(&self->mutex);
-        const bool any = self->reports.count > 0;
-        const struct pipe_item item = any ? self->reports.items[self->reports.first] : (struct pipe_item){0};
+        struct list *first = list_first(&self->reports.list);
         pthread_mutex_unlock(&self->mutex);
-        if (!any)
+        if (first == NULL)
             return;
-        const struct link_send send = {.kind = KIND_REPORT, .data = bytes_of(item.data, item.length), .copy = true};
+        const struct pipe_parcel *report = LIST_ENTRY(first, struct pipe_parcel, node);
+        const struct link_send send = {.kind = KIND_REPORT, .data = report->message.data, .copy = true};
         status = link_send(self->beat.peers[0], &send);
-        if (status != STATUS_OK)
-            continue;
-        pthread_mutex_lock(&self->mutex);
-        mem_free(pipe_queue_pop(&self->reports).data);
-        pthread_mutex_unlock(&self->mutex);
+        if (status == STATUS_OK)
+            pipe_parcel_free(pipe_parcels_pop(self, &self->reports));
     }
 }
 

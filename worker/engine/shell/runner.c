@@ -384,7 +384,6 @@ static void perform(struct runner *runner, struct command *command)
 
 static void wait_for_work(struct runner *runner, bool takes_commands)
 {
-    chain_flush(&runner->chain);
     timeline_mark(0, TIMELINE_SLEEP, 0, 0);
     pthread_mutex_lock(&runner->mutex);
     const struct timespec due = {.tv_sec =

@@ -260,13 +260,14 @@ static void one_schedule(uint64_t seed, bool drafts)
     driver_close(&driver);
 }
 
-/* The same with up to four plans in flight, launched and completed at random moments. */
+/* The same with up to five plans in flight, launched and completed at random moments. */
 static void one_pipelined_schedule(uint64_t seed, bool drafts)
 {
     struct rng rng;
     rng_init(&rng, seed);
     struct batch_config config = random_config(&rng);
     config.plans_max = 2 + (uint32_t)rng_below(&rng, DRIVER_PLANS - 1);
+    config.plans_ahead = 1;
     config.rows_max = drafts ? config.step_tokens_max : 0;
     struct driver driver;
     driver_open(&driver, &config);
@@ -283,7 +284,7 @@ static void one_pipelined_schedule(uint64_t seed, bool drafts)
         batch_events_clear(driver.batch);
         if (seed % 2 == 0)
             disturb(&driver, &rng, &transfers);
-        if (driver.flights_count < config.plans_max)
+        if (batch_may_plan(driver.batch))
             driver_plan(&driver);
         if (rng_below(&rng, 20) == 0)
             cancel_someone(&driver, &rng);
@@ -346,6 +347,31 @@ static void test_decodes_are_dealt_to_the_plans_in_flight(void **state)
     }
     for (uint64_t handle = 1; handle <= 8; handle++)
         assert_in_range(driver.streams[handle].tokens - before[handle], 9, 11);
+    driver_run(&driver, 1000);
+    driver_close(&driver);
+}
+
+static void test_a_plan_ahead_delays_no_token(void **state)
+{
+    (void)state;
+    struct batch_config config = {.blocks = 64,
+                                  .slots = 8,
+                                  .streams_max = 8,
+                                  .step_tokens_max = 32,
+                                  .context_tokens = 512,
+                                  .plans_max = 2,
+                                  .plans_ahead = 1};
+    struct driver driver;
+    driver_open(&driver, &config);
+    driver_submit(&driver, 1, 1, 200, 60, 0);
+    driver_pipelined_step(&driver);
+    assert_int_equal(driver.flights_count, 2); /* and the one that was just taken */
+    while (driver.streams[1].tokens == 0)
+        driver_pipelined_step(&driver);
+    driver_submit(&driver, 2, 2, 400, 1, 0);
+    for (int step = 0; step < 12; step++)
+        driver_pipelined_step(&driver);
+    assert_int_equal(driver.streams[1].tokens, 1 + 12 / 2);
     driver_run(&driver, 1000);
     driver_close(&driver);
 }
@@ -480,6 +506,7 @@ int main(void)
         cmocka_unit_test(test_random_schedules_keep_every_promise),
         cmocka_unit_test(test_random_schedules_with_plans_in_flight),
         cmocka_unit_test(test_random_schedules_with_faults),
+        cmocka_unit_test(test_a_plan_ahead_delays_no_token),
         cmocka_unit_test(test_decodes_are_dealt_to_the_plans_in_flight),
         cmocka_unit_test(test_drafts_change_no_token_in_any_schedule),
         cmocka_unit_test(test_drafts_save_steps_and_stop_at_the_end),
