@@ -115,7 +115,7 @@ THIRD_PARTY = [
     (r"openssl/.*", r"net/tls/tls[a-z_]*\.[ch]|base/crypto\.c"),
     (r"uc[ps]/.*", r"fabric/ucx/.*"),
     (r"raft(\.h|/.*)", r"(coordinator/consensus|sim)/.*"),
-    (r"hwloc(\.h|/.*)", r"worker/agent/inventory[a-z_]*\.[ch]"),
+    (r"hwloc(\.h|/.*)", r"worker/agent/inventory[a-z_]*\.[ch]|worker/engine/links/affinity\.c"),
     (r"nccl\.h", r"worker/engine/compute/cuda/[a-z_]*nccl[a-z_]*\.(c|h|cu)"),
     (r"histedit\.h", r"cli/chat/input_line\.c"),
     (r"(cuda|cublas|nv).*\.h", r"worker/engine/compute/cuda/.*"),

@@ -34,6 +34,11 @@ int cuDeviceGetUuid_v2(unsigned char *uuid, int device)
     return cuDeviceGetUuid(uuid, device);
 }
 
+int cuDeviceGetPCIBusId(char *text, int length, int device)
+{
+    return snprintf(text, (size_t)length, "0000:A%X:00.0", (unsigned)device) < 0;
+}
+
 int cuDeviceGetName(char *text, int length, int device)
 {
     (void)device;

@@ -9,12 +9,14 @@
 #include "base/check.h"
 #include "base/os/host_memory.h"
 #include "worker/engine/compute/device.h"
+#include "worker/engine/compute/encoder/encoder.h"
 #include "worker/engine/crew.h"
 #include "worker/engine/engine_state.h"
 
 enum {
     STREAMS_DEFAULT = 64,
     STEP_TOKENS_DEFAULT = 512,
+    STEP_TOKENS_MAX = 65536,
     POOL_CONTEXTS_DEFAULT = 4,
     PROCESSORS_MEDIUM = 48,            /* from so many, a device gets twice the streams and tokens of a CPU */
     PROCESSORS_LARGE = 100,            /* and four times */
@@ -156,6 +158,16 @@ struct engine_defaults engine_defaults(const char *device)
     return (struct engine_defaults){times * STREAMS_DEFAULT, times * STEP_TOKENS_DEFAULT};
 }
 
+/* Our encoder's step has room for a group of texts on each thread. */
+static uint32_t default_step_tokens(const struct engine_config *config)
+{
+    const uint32_t tokens = engine_defaults(config->device).step_tokens;
+    if (!config->desc->encoder || config->desc->is_onnx)
+        return tokens;
+    const uint32_t threads = config->threads != 0 ? config->threads : pool_cores();
+    return MIN_OF(MAX_OF(tokens, threads * ENCODER_GROUP_TOKENS), (uint32_t)STEP_TOKENS_MAX);
+}
+
 /* A step's activations go to the next stage in one message. */
 static uint32_t within_message(const struct engine_config *config, uint32_t tokens)
 {
@@ -232,7 +244,7 @@ static uint64_t default_pool_tokens(const struct engine_config *config, const st
                                     const struct needs *needs, uint64_t total, uint64_t context_tokens)
 {
     const uint32_t streams = streams_of(config);
-    if (config->onnx != NULL) /* it holds only ids, and must not bound a step */
+    if (config->desc->encoder) /* it holds only ids, and must not bound a step */
         return POOL_CONTEXTS_DEFAULT * MAX_OF(context_tokens, (uint64_t)decoder->tokens_max);
     uint64_t blocks = total / 8 / needs->block, contexts = streams == 1 ? 1 : POOL_CONTEXTS_DEFAULT;
     if (device_blocks(config, decoder, total, &blocks))
@@ -271,11 +283,10 @@ static enum status choose_tokens(const struct engine_config *config, struct deco
 enum status engine_choose_sizes(const struct engine_config *config, struct decoder_config *decoder,
                                 struct engine_sizes *out, struct error *error)
 {
-    const struct engine_defaults defaults = engine_defaults(config->device);
     uint32_t streams = streams_of(config);
     uint32_t waiting = config->waiting_max > 0 ? config->waiting_max : 4 * streams;
-    uint32_t step_tokens = config->step_tokens_max > 0 ? config->step_tokens_max : defaults.step_tokens;
-    if (streams > 4096 || waiting > 65536 || step_tokens > 65536)
+    uint32_t step_tokens = config->step_tokens_max > 0 ? config->step_tokens_max : default_step_tokens(config);
+    if (streams > 4096 || waiting > 65536 || step_tokens > STEP_TOKENS_MAX)
         return error_set(error, STATUS_LIMIT, "at most 4096 streams, 65536 waiting and 65536 tokens per step");
     const uint64_t own = config->desc->context_tokens;
     if (config->context_tokens > own)

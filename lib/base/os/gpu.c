@@ -1,6 +1,7 @@
 /* gpu: see gpu.h. Names and numbers are those of the reference manuals of NVML and of CUDA's driver API. */
 #include "base/os/gpu.h"
 
+#include <ctype.h>
 #include <dlfcn.h>
 #include <stdio.h>
 #include <string.h>
@@ -278,6 +279,18 @@ static void read_uuid(void *library, int device, char out[GPU_UUID_BYTES])
     }
 }
 
+static void read_pci_address(void *library, int device, struct gpu_visible *gpu)
+{
+    int (*get)(char *text, int length, int device);
+    *(void **)&get = dlsym(library, "cuDeviceGetPCIBusId");
+    if (get != NULL) {
+        (void)get(gpu->pci_address, (int)sizeof(gpu->pci_address) - 1, device);
+    }
+    for (char *at = gpu->pci_address; *at != '\0'; at++) {
+        *at = (char)tolower((unsigned char)*at);
+    }
+}
+
 enum status gpu_list_visible(struct gpu_visible *list, unsigned count_max, unsigned *count, struct error *error)
 {
     void *library = dlopen("libcuda.so.1", RTLD_NOW | RTLD_LOCAL); /* it stays: it has threads of its own */
@@ -314,6 +327,7 @@ enum status gpu_list_visible(struct gpu_visible *list, unsigned count_max, unsig
         (void)name(gpu->name, (int)sizeof(gpu->name) - 1, device);
         gpu->memory_bytes = memory(&bytes, device) == 0 ? bytes : 0;
         read_uuid(library, device, gpu->uuid);
+        read_pci_address(library, device, gpu);
     }
     return STATUS_OK;
 }

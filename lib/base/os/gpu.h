@@ -47,6 +47,7 @@ void gpu_driver_close(struct gpu_driver *driver); /* NULL: nothing */
 struct gpu_visible {
     char name[96], uuid[GPU_UUID_BYTES];
     uint64_t memory_bytes; /* 0: it doesn't answer */
+    char pci_address[16];  /* as in /sys/bus/pci/devices; "": unknown */
 };
 
 /* Asks the driver's other library, libcuda, and takes no memory of a GPU. UNSUPPORTED: there is no driver, or no GPU.

@@ -6,6 +6,7 @@
 #include "tests/cluster/machine/os.h"
 #include "tests/cluster/machine/wrap.h"
 #include "worker/engine/engine.h"
+#include "worker/engine/links/affinity.h"
 
 WRAP(enum status, gpu_list_visible, struct gpu_visible *list, unsigned count_max, unsigned *count, struct error *error)
 {
@@ -38,6 +39,12 @@ WRAP(enum status, settings_check_engine, const struct proto_view_model *model, s
     struct proto_view_model cold = *model;
     cold.keep_warm_s = 0;
     return __real_settings_check_engine(&cold, error);
+}
+
+/* The real host's sockets are not the simulated one's. */
+WRAP(unsigned, affinity_bind, const struct affinity_rank *rank)
+{
+    return rank->threads;
 }
 
 /* No CUDA module is loaded. */

@@ -10,6 +10,7 @@
 #include "base/arena.h"
 #include "model/encoder.h"
 #include "model/formats/safetensors.h"
+#include "tests/unit/worker/barriers.h"
 #include "tests/unit/worker/golden.h"
 #include "worker/engine/compute/cpu/cpu.h"
 #include "worker/engine/compute/encoder/encoder.h"
@@ -314,6 +315,24 @@ static void test_engines_give_the_same_vectors(void **state)
     model_close(desc);
 }
 
+static void test_many_threads_encode_short_texts_without_barriers(void **state)
+{
+    (void)state;
+    static const unsigned threads[] = {4, 8, 15, 31, 64};
+    struct model_desc *desc = open_folder("bert");
+    const uint32_t short_sum = barriers_count(desc, 1, 32, 16, 16).vectors_sum;
+    const uint32_t mixed_sum = barriers_count(desc, 1, 20, 1, 140).vectors_sum;
+    for (size_t i = 0; i < COUNT_OF(threads); i++) {
+        const struct barriers barriers = barriers_count(desc, threads[i], 32, 16, 16);
+        assert_int_equal(barriers.count, 0);
+        assert_int_equal(barriers.vectors_sum, short_sum);
+        assert_int_equal(barriers_count(desc, threads[i], 20, 1, 140).vectors_sum, mixed_sum);
+    }
+    assert_int_equal(barriers_count(desc, 32, 32, 100, 100).steps, 1);
+    assert_int_not_equal(barriers_count(desc, 8, 2, 100, 100).count, 0); /* six threads would be idle */
+    model_close(desc);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -324,6 +343,7 @@ int main(void)
         cmocka_unit_test(test_quantised_weights_are_near),
         cmocka_unit_test(test_texts_beyond_the_limits_are_refused),
         cmocka_unit_test(test_engines_give_the_same_vectors),
+        cmocka_unit_test(test_many_threads_encode_short_texts_without_barriers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

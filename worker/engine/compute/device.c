@@ -71,6 +71,8 @@ enum status device_find(const char *name, unsigned member, const struct device_o
             error, STATUS_INVALID,
             "There is no device '%s'; use cuda or cuda-fast, with :N for device N or :N,M,... for one device per rank.",
             name);
+    if (out == NULL)
+        return STATUS_OK;
     void *table;
     enum status status = device_symbol(cuda_module, DEVICE_CUDA_SYMBOL, &table, error);
     *out = table;

@@ -121,7 +121,8 @@ struct device_ops {
 };
 
 /* The device of a group's member. `name`: "cuda"; "cuda:2" for the third one, behind which the other members' are; or "cuda:2,5",
- * one for each. "cuda-fast" takes the same numbers. INVALID, UNSUPPORTED: what is missing, by name. */
+ * one for each. "cuda-fast" takes the same numbers. INVALID, UNSUPPORTED: what is missing, by name.
+ * With `out` NULL, the module is not loaded. */
 MUST_CHECK enum status device_find(const char *name, unsigned member, const struct device_ops **out, unsigned *index,
                                    struct error *error);
 /* UNSUPPORTED, by name, if the model has weights of a type that only CPUs run. */

@@ -14,6 +14,7 @@
 #include "net/service.h"
 #include "proto/settings.h"
 #include "worker/engine/compute/encoder/onnx_session.h"
+#include "worker/engine/links/affinity.h"
 #include "worker/engine/links/crew_link.h"
 #include "worker/engine/shell/devices.h"
 #include "worker/engine/shell/follower.h"
@@ -77,7 +78,7 @@ static const struct opts_entry entries[] = {
     {"streams", 0, OPTS_INT, offsetof(struct shell_options, streams), "0", 0, 4096, NULL, "N",
      "Maximum concurrent streams; four times as many may queue; 0: 64, or up to 256 on a GPU"},
     {"step-tokens", 0, OPTS_INT, offsetof(struct shell_options, step_tokens), "0", 0, 65536, NULL, "N",
-     "Maximum tokens per step; 0: 512, or up to 2048 on a GPU"},
+     "Maximum tokens per step; 0: 512, or up to 2048 on a GPU, and for an encoder at least 128 per thread"},
     {"step-ms", 0, OPTS_INT, offsetof(struct shell_options, step_ms), "-1", -1, 60000, NULL, "MS",
      "Target duration of a step that includes prefill; 0: no limit; -1: 100, and up to 1000 while prompts queue up"},
     {"attention", 0, OPTS_CHOICE, offsetof(struct shell_options, attention), "dense", 0, 0, SETTING_ATTENTIONS, "KIND",
@@ -194,6 +195,16 @@ static enum status check(const struct shell_options *options, unsigned *rank, st
     return options->ranks > 1 && options->needs == NULL ? crew_place((unsigned)options->ranks, rank, error) : STATUS_OK;
 }
 
+static void bind_rank(struct shell_options *options, unsigned rank)
+{
+    options->threads = affinity_bind(&(struct affinity_rank){.rank = rank,
+                                                             .ranks = (unsigned)options->ranks,
+                                                             .threads = (unsigned)options->threads,
+                                                             .cores = pool_cores(),
+                                                             .device = options->device,
+                                                             .root = ""});
+}
+
 int main(int argc, char **argv)
 {
     unsigned rank = 0;
@@ -219,17 +230,19 @@ int main(int argc, char **argv)
         return needs_write(&options);
     if (options.ranks > 1 && !is_foreign(&options))
         crew_die_with_launcher();
+    if (options.fabric == FABRIC_UCX && rank == 0)
+        fabric_prepare();
+    if (!is_foreign(&options))
+        bind_rank(&options, rank);
     if (rank > 0)
         return follower_run(&options, rank);
-    if (options.fabric == FABRIC_UCX)
-        fabric_prepare();
-    struct engine_defaults defaults = engine_defaults(is_foreign(&options) ? NULL : options.device);
+    const struct engine_defaults defaults = engine_defaults(is_foreign(&options) ? NULL : options.device);
     if (strcmp(options.engine, SETTING_ENGINE_ONNX) == 0) {
         onnx_session_prepare();
-        defaults.step_tokens = options.device != NULL ? ONNX_GPU_STEP_TOKENS : defaults.step_tokens;
+        if (options.step_tokens == 0)
+            options.step_tokens = options.device != NULL ? ONNX_GPU_STEP_TOKENS : defaults.step_tokens;
     }
     options.streams = options.streams > 0 ? options.streams : defaults.streams;
-    options.step_tokens = options.step_tokens > 0 ? options.step_tokens : defaults.step_tokens;
     struct shell *shell = mem_new(struct shell);
     const enum status status = shell_open(shell, &options, &error);
     if (status != STATUS_OK) {

@@ -87,9 +87,18 @@ static void *worker_main(void *argument)
     }
 }
 
+static unsigned kept_cores;
+
+void pool_keep_cores(void)
+{
+    kept_cores = pool_cores();
+}
+
 unsigned pool_cores(void)
 {
     cpu_set_t set;
+    if (kept_cores != 0)
+        return kept_cores;
     if (sched_getaffinity(0, sizeof set, &set) != 0)
         return 1;
     int count = CPU_COUNT(&set);

@@ -1,8 +1,8 @@
 /* encoder: opens the weights and the memory of a call, checks texts, and has them computed (encoder_step.c).
  *
  * Everything is allocated at open. Several texts are put into groups that stay in the caches. Each thread takes a group
- * and computes it alone, in a part of the memory that is its own, so that nobody waits for others between two phases. A
- * long text, and groups that are too few for all threads, are computed by all of them together. */
+ * and computes it alone, in a part of the memory that is its own, so that nobody waits for others between two phases. Groups
+ * that are too few for all threads are divided further. A long text, and what is still too little, is computed by all together. */
 #include "worker/engine/compute/encoder/encoder.h"
 
 #include <string.h>
@@ -13,7 +13,7 @@
 #include "worker/engine/compute/encoder/encoder_parts.h"
 #include "worker/engine/compute/rope.h"
 
-enum { TOGETHER = 128 /* tokens of several texts: more leave the caches between two phases */ };
+enum { TOGETHER_SPEEDUP_MAX = 12 /* some products of a small model have no more pieces to deal */ };
 
 static size_t tokens_max(const struct encoder_config *config)
 {
@@ -278,42 +278,85 @@ static void run_together(struct encoder *encoder, struct pool_range texts)
     pool_run(encoder->pool, encoder_forward, encoder);
 }
 
-/* The texts from `first` on that are one group: a long one alone, or short ones. */
-static struct pool_range next_group(const struct encoder *encoder, size_t first, size_t count)
+/* Whether a thread may compute the text alone. */
+static bool is_short(const struct encoder *encoder, size_t text)
 {
-    struct pool_range group = {first, first};
+    return pool_threads(encoder->pool) > 1 && own_tokens(encoder) >= ENCODER_GROUP_TOKENS &&
+           encoder->all[text].count <= ENCODER_GROUP_TOKENS;
+}
+
+/* The first group of these texts: one text, and as many more as `limit` tokens allow. */
+static struct pool_range next_group(const struct encoder *encoder, struct pool_range texts, size_t limit)
+{
+    struct pool_range group = {texts.first, texts.first};
+    const size_t blocks_limit = is_short(encoder, texts.first) ? own_blocks(encoder) : encoder->blocks_max;
     size_t tokens = 0, blocks = 0;
-    while (group.last < count) {
+    while (group.last < texts.last) {
         const size_t more = encoder->all[group.last].count;
         tokens += more;
         blocks += (more + DECODER_BLOCK_TOKENS - 1) / DECODER_BLOCK_TOKENS;
-        if (group.last > first && (tokens > TOGETHER || blocks > own_blocks(encoder)))
+        if (group.last > group.first && (tokens > limit || blocks > blocks_limit))
             break;
         group.last++;
     }
     return group;
 }
 
+/* Lists the groups of the short ones among these texts in encoder->groups, from `at` on. Returns how many there are. */
+static size_t list_groups(struct encoder *encoder, struct pool_range texts, size_t limit, size_t at)
+{
+    size_t count = 0;
+    while (texts.first < texts.last) {
+        const struct pool_range group = next_group(encoder, texts, limit);
+        if (is_short(encoder, group.first))
+            encoder->groups[at + count++] = group;
+        texts.first = group.last;
+    }
+    return count;
+}
+
+/* Adds the smallest groups of these texts that need no more threads than there are. False: all threads together are faster, which
+ * are taken to work at a little over half their speed. */
+static bool spread(struct encoder *encoder, struct pool_range texts)
+{
+    const size_t threads = pool_threads(encoder->pool), speedup = MIN_OF(1 + threads / 2, (size_t)TOGETHER_SPEEDUP_MAX);
+    size_t tokens = 0, longest = 0;
+    for (size_t i = texts.first; i < texts.last; i++) {
+        const size_t count = is_short(encoder, i) ? encoder->all[i].count : 0;
+        tokens += count;
+        longest = MAX_OF(longest, count);
+    }
+    if (tokens <= ENCODER_GROUP_TOKENS) /* each thread would read all weights for very few */
+        return false;
+    for (size_t limit = longest; limit <= MIN_OF(tokens / speedup, (size_t)ENCODER_GROUP_TOKENS); limit++) {
+        const size_t groups = list_groups(encoder, texts, limit, encoder->groups_count);
+        if (groups <= threads) {
+            encoder->groups_count += groups;
+            return true;
+        }
+    }
+    return false;
+}
+
 static void run_groups(struct encoder *encoder, size_t count)
 {
     const size_t threads = pool_threads(encoder->pool);
-    const bool apart = threads > 1 && own_tokens(encoder) >= TOGETHER;
-    encoder->groups_count = 0;
-    for (size_t first = 0; first < count;) {
-        const struct pool_range group = next_group(encoder, first, count);
-        if (apart && encoder->all[first].count <= TOGETHER)
-            encoder->groups[encoder->groups_count++] = group;
-        else
-            run_together(encoder, group);
-        first = group.last;
-    }
-    const size_t groups = encoder->groups_count;
+    struct pool_range texts = {0, count};
+    const size_t groups = list_groups(encoder, texts, ENCODER_GROUP_TOKENS, 0);
     encoder->groups_count = groups / threads * threads;
+    /* The short texts before this one are computed apart. */
+    size_t rest = encoder->groups_count < groups ? encoder->groups[encoder->groups_count].first : count;
+    if (spread(encoder, (struct pool_range){rest, count}))
+        rest = count;
     atomic_store_explicit(encoder->groups_taken, 0, memory_order_relaxed);
     if (encoder->groups_count > 0)
         pool_run(encoder->pool, run_apart, encoder);
-    for (size_t i = encoder->groups_count; i < groups; i++)
-        run_together(encoder, encoder->groups[i]);
+    while (texts.first < count) {
+        const struct pool_range group = next_group(encoder, texts, ENCODER_GROUP_TOKENS);
+        if (group.first >= rest || !is_short(encoder, group.first))
+            run_together(encoder, group);
+        texts.first = group.last;
+    }
 }
 
 enum status encoder_run(struct encoder *encoder, const struct encoder_text *texts, size_t count, float *vectors,

@@ -20,6 +20,9 @@ struct encoder;
 struct group_progress;
 
 enum { ENCODER_TEXTS_MAX = 64 /* of a call */ };
+/* Of texts that pass the layers as a group: more leave the caches between two phases. Threads compute groups without waiting for
+ * each other only if tokens_max has so many for each. */
+enum { ENCODER_GROUP_TOKENS = 128 };
 
 struct encoder_config {
     const struct model_desc *desc;   /* an encoder; needed while it opens */
