@@ -7,6 +7,8 @@ shoal_program(bench_products SOURCES bench_products.c LIBS shoal_engine)
 shoal_program(bench_instructions SOURCES bench_instructions.c LIBS shoal_engine)
 shoal_program(bench_timeline SOURCES bench_timeline.c LIBS shoal_engine)
 shoal_program(bench_encoder SOURCES bench_encoder.c LIBS shoal_engine)
+shoal_program(bench_barriers SOURCES bench_barriers.c LIBS shoal_engine)
+target_link_options(bench_barriers PRIVATE LINKER:--wrap=pool_meet)
 shoal_program(bench_tokenizer SOURCES bench_tokenizer.c LIBS shoal_text)
 shoal_program(bench_control SOURCES bench_control.c LIBS shoal_coordinator)
 shoal_program(bench_fleet SOURCES bench_fleet.c ${CMAKE_SOURCE_DIR}/tests/unit/coordinator/large_cluster.c
@@ -26,6 +28,7 @@ shoal_program(bench_scripted SOURCES load/bench_scripted.c LIBS shoal_net shoal_
 shoal_program(bench_grammar SOURCES grammar/bench_grammar.c LIBS shoal_grammar)
 shoal_program(bench_link SOURCES groups/bench_link.c LIBS shoal_net)
 shoal_program(bench_pipe SOURCES groups/bench_pipe.c LIBS shoal_links)
+shoal_program(bench_stages SOURCES groups/bench_stages.c LIBS shoal_links)
 shoal_program(bench_ranks SOURCES groups/bench_ranks.c LIBS shoal_engine)
 shoal_program(bench_pulls SOURCES groups/bench_pulls.c LIBS shoal_links)
 # The yardstick of gathers is Open MPI; nothing else links it.

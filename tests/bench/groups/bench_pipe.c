@@ -10,13 +10,16 @@
  *
  *   bench_pipe MODEL STREAMS STEPS PAIRS [PORT]        needs the demo model or another; STEPS: a slice's micro-batches
  *
- * One line per pair, with what a micro-batch took in the pipe, and how much of that each stage waited. */
+ * One line per pair, with what a micro-batch took in the pipe, and how much of that each stage waited.
+ *
+ *   bench_pipe MODEL prompt TOKENS ROUNDS [PORT]       the share of a long prompt's time that the stages work, a line per round */
 #include <sched.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -47,7 +50,7 @@ struct pace {
 
 struct bench {
     const char *model;
-    unsigned streams, steps;
+    unsigned streams, steps, prompt_tokens;
     uint16_t port;
     struct board *board;
 };
@@ -133,7 +136,7 @@ static struct engine *open_engine(struct pipe *pipe)
     const struct engine_config config = {.desc = open_model(),
                                          .threads = 1,
                                          .pool_tokens = STREAMS_MAX * CONTEXT,
-                                         .context_tokens = CONTEXT,
+                                         .context_tokens = MAX_OF(bench.prompt_tokens + 1, (unsigned)CONTEXT),
                                          .streams_max = STREAMS_MAX,
                                          .pipe = pipe};
     struct engine *engine;
@@ -279,10 +282,43 @@ static double run_pair(struct engine *engine)
     return piped / sides;
 }
 
+static void run_prompt(struct engine *engine, unsigned round)
+{
+    struct board *board = bench.board;
+    const uint32_t count = bench.prompt_tokens;
+    uint32_t *ids = mem_new_array(uint32_t, count);
+    struct error error = {0};
+    for (uint32_t i = 0; i < count; i++)
+        ids[i] = 10 + (round + i) % 200;
+    const struct engine_request request = {
+        .stream = {.ids = ids, .ids_count = count, .prompt_tokens = count, .max_tokens = 1}, .sampling = {.top_p = 1}};
+    if (engine_submit(engine, &request, &error) != STATUS_OK)
+        die(&error);
+    board->begin_ns = clock_mono_ns();
+    board->waited_ns[0] = board->waited_ns[1] = 0;
+    while (!engine_idle(engine))
+        (void)decode(engine, 1);
+    const double took_ns = (double)(clock_mono_ns() - board->begin_ns);
+    printf("prompt_tok_s=%.1f works=%.3f\n", count * 1e9 / took_ns,
+           1 - (double)(board->waited_ns[0] + board->waited_ns[1]) / 2 / took_ns);
+    mem_free(ids);
+}
+
+static void run_pairs(struct engine *engine, unsigned pairs)
+{
+    double *ratios = mem_new_array(double, pairs);
+    for (unsigned pair = 0; pair < pairs; pair++)
+        ratios[pair] = run_pair(engine);
+    qsort(ratios, pairs, sizeof(*ratios), compare);
+    printf("streams=%u median=%.3f quartiles=%.3f,%.3f pairs=%u\n", bench.streams, ratios[pairs / 2], ratios[pairs / 4],
+           ratios[pairs - 1 - pairs / 4], pairs);
+    mem_free(ratios);
+}
+
 int main(int argc, char **argv)
 {
     if (argc < 5 || crypto_init() != STATUS_OK) {
-        fprintf(stderr, "Usage: bench_pipe MODEL STREAMS STEPS PAIRS [PORT]\n");
+        fprintf(stderr, "Usage: bench_pipe MODEL STREAMS STEPS PAIRS [PORT], or MODEL prompt TOKENS ROUNDS [PORT]\n");
         return 2;
     }
     const unsigned pairs = (unsigned)strtoul(argv[4], NULL, 10);
@@ -290,8 +326,10 @@ int main(int argc, char **argv)
                            .streams = (unsigned)strtoul(argv[2], NULL, 10),
                            .steps = (unsigned)strtoul(argv[3], NULL, 10),
                            .port = (uint16_t)strtoul(argc > 5 ? argv[5] : "17310", NULL, 10)};
-    CHECK(bench.streams >= 2 && bench.streams <= STREAMS_MAX && pairs > 0);
-    CHECK(bench.steps >= 8 && bench.steps < CONTEXT - PROMPT);
+    const bool is_prompt = strcmp(argv[2], "prompt") == 0;
+    bench.prompt_tokens = is_prompt ? bench.steps : 0;
+    CHECK(is_prompt || (bench.streams >= 2 && bench.streams <= STREAMS_MAX && pairs > 0));
+    CHECK(is_prompt || (bench.steps >= 8 && bench.steps < CONTEXT - PROMPT));
     bench.board = mmap(NULL, sizeof(*bench.board), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(bench.board != MAP_FAILED && sem_init(&bench.board->turn[0], 1, 0) == 0 &&
           sem_init(&bench.board->turn[1], 1, 0) == 0 && sem_init(&bench.board->over, 1, 0) == 0);
@@ -308,13 +346,10 @@ int main(int argc, char **argv)
     struct pipe_link *link = open_pipe(0);
     struct engine *engine = open_engine(pipe_link_pipe(link));
     await_sides();
-    double *ratios = mem_new_array(double, pairs);
-    for (unsigned pair = 0; pair < pairs; pair++)
-        ratios[pair] = run_pair(engine);
-    qsort(ratios, pairs, sizeof(*ratios), compare);
-    printf("streams=%u median=%.3f quartiles=%.3f,%.3f pairs=%u\n", bench.streams, ratios[pairs / 2], ratios[pairs / 4],
-           ratios[pairs - 1 - pairs / 4], pairs);
-    mem_free(ratios);
+    for (unsigned round = 0; is_prompt && round < pairs; round++)
+        run_prompt(engine, round);
+    if (!is_prompt)
+        run_pairs(engine, pairs);
     engine_close(engine);
     pipe_link_close(link);
     for (int i = 0; i < 2; i++)
