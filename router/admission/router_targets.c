@@ -163,18 +163,32 @@ static bool can_stand_in(const struct router *router, const struct request *requ
             room >= fleet_capacity(&router->fleet, request->host));
 }
 
-static void fall_back(struct router *router, struct request *request, const struct proto_view_model *entry)
+void targets_report_fallback(struct router *router, const struct request *request)
 {
-    const struct router_model *fallback = map_get(&router->models_by_name, entry->name);
-    const struct metrics_label labels[] = {{"model", request->model}, {"fallback", fallback->name}};
-    metric_add(metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_fallbacks_total",
-                              "requests that went to the model's fallback because they would have been late", labels,
-                              2),
-               1);
+    const struct admission *admission = &request->admission;
+    if (admission->instead_of[0] == '\0' || admission->is_second) {
+        return;
+    }
+    const struct bytes called =
+        request->asked.model.length > 0 ? admission->own.called : bytes_of_text(admission->own.model);
+    const struct metrics_label labels[] = {{"model", admission->own.model}, {"fallback", request->model}};
+    if (router_model(router, admission->own.model) != NULL && router_model(router, request->model) != NULL) {
+        metric_add(metrics_series(router->config.metrics, METRIC_COUNTER, "shoal_fallbacks_total",
+                                  "requests that went to the model's fallback because they would have been late",
+                                  labels, 2),
+                   1);
+    }
     actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-    buf_printf(&router->actions->payload, "x-shoal-fallback-from: %.*s\r\n", (int)request->answer.model.length,
-               (const char *)request->answer.model.data);
+    buf_printf(&router->actions->payload, "x-shoal-fallback-from: %.*s\r\n", (int)called.length,
+               (const char *)called.data);
     actions_close(router->actions);
+}
+
+static void fall_back(struct request *request, const struct proto_view_model *entry)
+{
+    memcpy(request->admission.own.model, request->model, sizeof(request->model));
+    request->admission.own.called = request->answer.model;
+    request->admission.own.alias = request->signals.alias;
     memcpy(request->admission.instead_of, request->host, sizeof(request->host));
     request_set_model(request, entry);
     request->answer.model = bytes_of_text(request->model);
@@ -198,6 +212,14 @@ static const struct proto_view_model *fallback_of(const struct router *router, c
     return entry;
 }
 
+static void begin_again(struct router *router, struct request *request)
+{
+    prepare_rewind(router, request);
+    limits_free(request);
+    request->failover = (struct request_failover){0};
+    request->admission = (struct admission){0};
+}
+
 bool targets_fall_back_instead(struct router *router, struct request *request)
 {
     struct view_caller caller;
@@ -218,11 +240,29 @@ bool targets_fall_back_instead(struct router *router, struct request *request)
     if (fallback == own || !can_serve || !can_stand_in(router, request, entry, fallback)) {
         return false;
     }
-    prepare_rewind(router, request);
-    limits_free(request);
-    request->failover = (struct request_failover){0};
-    request->admission = (struct admission){0};
-    fall_back(router, request, entry);
+    begin_again(router, request);
+    fall_back(request, entry);
+    return true;
+}
+
+bool targets_return_instead(struct router *router, struct request *request)
+{
+    struct view_caller caller;
+    const struct admission before = request->admission;
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(before.own.model));
+    const struct proto_view_model *host = view_host(&router->view, entry);
+    if (host == NULL || host->rest != PROTO_REST_AWAKE || before.is_second ||
+        fleet_prospect_of(&router->fleet, before.instead_of, request->residency.within).when < PROSPECT_FULL) {
+        return false;
+    }
+    if (!view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
+        !(view_key_may_use(caller.key, entry) || view_answers_to(caller.key, entry, before.own.called))) {
+        return false;
+    }
+    begin_again(router, request);
+    request_set_model(request, entry);
+    request->answer.model = before.own.called;
+    request->signals.alias = before.own.alias;
     return true;
 }
 
@@ -252,7 +292,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     /* If both are overloaded, two long queues would make everybody late; a short one keeps the fallback's part in time. */
     const struct outlook there = look_ahead(router, fallback, request);
     if (isinf(here.wait_s) ? !isinf(there.wait_s) : !is_late(there, fallback_shares[FAIR_PRIORITY] * target_s)) {
-        fall_back(router, request, entry);
+        fall_back(request, entry);
     }
     return GATE_PASS;
 }

@@ -49,6 +49,7 @@ static const struct {
 static void start(struct router *router, struct request *request)
 {
     request->is_started = true;
+    targets_report_fallback(router, request);
     if (!request->admission.is_second) {
         counts_admitted(router, request);
         traffic_start(router, request);
@@ -76,6 +77,15 @@ static bool needs_replica(unsigned gate)
     return gate == GATE_TRIAL || gate == GATE_REGION_EARLY || gate == GATE_WAKE || gate == GATE_REGION;
 }
 
+/* A request falls back rather than be refused, and returns to its own model rather than wait for the fallback. */
+static bool changes_model(struct router *router, struct request *request, bool is_unserved)
+{
+    if (request->admission.instead_of[0] == '\0') {
+        return is_unserved && targets_fall_back_instead(router, request);
+    }
+    return (is_unserved || request->admission.waits) && targets_return_instead(router, request);
+}
+
 void gates_enter(struct router *router, struct request *request, enum gate first)
 {
     struct openai_error error;
@@ -86,8 +96,8 @@ void gates_enter(struct router *router, struct request *request, enum gate first
         request->admission.gate = gate;
         const enum gate_verdict verdict = gates[gate].check(router, request, &error);
         request->admission.waits = verdict == GATE_WAIT;
-        if (verdict == GATE_REFUSE && needs_replica(gate) && error.http_status == 503 &&
-            targets_fall_back_instead(router, request)) {
+        const bool is_unserved = verdict == GATE_REFUSE && error.http_status == 503;
+        if (needs_replica(gate) && changes_model(router, request, is_unserved)) {
             gate = GATE_FALLBACK;
             continue;
         }
@@ -96,6 +106,7 @@ void gates_enter(struct router *router, struct request *request, enum gate first
                 counts_too_early(router, request->host);
             }
             request->story.gate = gates[gate].name;
+            targets_report_fallback(router, request);
             ends_refuse(router, request, &error);
         } else if (verdict == GATE_WAIT) {
             story_wait(request, gates[gate].name, router->now_us);

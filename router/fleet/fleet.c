@@ -250,6 +250,18 @@ static void take_generations(struct fleet *fleet, const struct proto_view_model 
     }
 }
 
+/* Only the view tells of an engine that dies under another router's streams before ours get there. */
+static void count_crash(struct replica *replica, const struct proto_view_replica *seen, bool new_epoch, uint64_t now_us)
+{
+    enum { SOON_US = 30000000 };
+    const bool was_ready = replica->view_state == PROTO_REPLICA_READY;
+    if (new_epoch || (was_ready && now_us > replica->view_state_us + SOON_US)) {
+        replica->crashes = 0;
+    } else if (was_ready && (seen->state == PROTO_REPLICA_PLACED || seen->state == PROTO_REPLICA_FAILED)) {
+        replica->crashes++;
+    }
+}
+
 /* One replica of the view: what changed decides whether the channel stays. */
 static void take_replica(struct fleet *fleet, const struct proto_view_replica *seen, uint64_t now_us,
                          const struct fleet_lost *lost, struct router_actions *actions)
@@ -288,6 +300,7 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     const struct bytes place = replica->is_attached ? seen->url : seen->node;
     replica->place = hash_xx64(place.data, place.length, 0) | 1;
     replica->failed_starts += replica->view_state == PROTO_REPLICA_PLACED && seen->state == PROTO_REPLICA_FAILED;
+    count_crash(replica, seen, new_epoch, now_us);
     if (replica->view_state != seen->state || new_epoch || replica->view_state_us == 0) {
         replica->view_state_us = now_us;
     }

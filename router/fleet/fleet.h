@@ -129,6 +129,7 @@ struct replica {
     /* Whether it will be back. */
     bool is_attached;       /* to a server that others run */
     unsigned failed_starts; /* since its last hello */
+    unsigned crashes;       /* like deaths, but under any router's streams, and each soon after a start */
     uint64_t view_state_us; /* when that last changed */
     uint64_t open_us;       /* when it last took streams; 0: never */
     bool was_found;         /* it served before this router began, and has not said hello yet */

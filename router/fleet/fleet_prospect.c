@@ -186,8 +186,9 @@ struct prospect fleet_prospect(const struct fleet *fleet, const struct fleet_nee
         if (phases[phase].when == PROSPECT_SOON && phase != PHASE_UNREACHED) {
             prospect.until_us = MAX_OF(prospect.until_us, hope_of(replica).until_us);
         }
-        any_loops |= replica->deaths >= CRASH_LOOP_DEATHS;
-        any_lasts |= replica->deaths < CRASH_LOOP_DEATHS && (phase >= PHASE_FULL || phase == PHASE_LOADING);
+        const bool loops = replica->deaths >= CRASH_LOOP_DEATHS || replica->crashes >= CRASH_LOOP_DEATHS;
+        any_loops |= loops;
+        any_lasts |= !loops && (phase >= PHASE_FULL || phase == PHASE_LOADING);
         if (prospect.reason == PHASE_FREE && any_lasts && !need->wants_loading) {
             break;
         }

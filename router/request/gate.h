@@ -32,6 +32,11 @@ struct admission {
     bool is_funded;          /* it has passed the budgets, and may yet wait for a replica */
     char instead_of[97];     /* the model that it fell back from; "": none */
     uint64_t tenant_ttft_us; /* 0: its tenant has no target */
+    struct {
+        char model[97];
+        struct bytes called;
+        uint8_t alias;
+    } own; /* what it had before it fell back */
 };
 
 #endif

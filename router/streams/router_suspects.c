@@ -299,7 +299,7 @@ void suspects_clear(struct router *router, struct stream *stream)
     }
     stream->failover.is_exposed = stream->failover.is_alone = false;
     if (stream->replica != NULL) {
-        stream->replica->deaths = 0;
+        stream->replica->deaths = stream->replica->crashes = 0;
     }
     sources_count_progress(router, stream->request);
 }

@@ -217,6 +217,26 @@ static void a_request_falls_back_whenever_its_wake_is_refused(void **state)
     lab_free(pair.lab);
 }
 
+/* Its own model has got the room that the fallback was waiting for. */
+static void a_request_returns_from_a_fallback_that_cannot_wake(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    pair.models[0].rest = pair.models[1].rest = PROTO_REST_RESTING;
+    pair_view(&pair);
+    const uint64_t request = ask_resting(&pair, "sk-1", (struct proto_wake){.lacks_room = true});
+    pair.models[0].rest = PROTO_REST_AWAKE;
+    pair_view(&pair);
+    lab_pass(pair.lab, 50000);
+    assert_int_equal(lab_where(pair.lab, request), 0);
+    pair_answer(&pair, request, "x", PROTO_FINISH_STOP);
+    assert_true(said(pair.lab, request, "\"model\":\"m\""));
+    assert_null(strstr(lab_of(pair.lab, request)->header, "fallback"));
+    assert_true(pair_metric(&pair, "shoal_cost_total{tenant=\"t1\",model=\"m\"}") == 0.09);
+    lab_free(pair.lab);
+}
+
 static void a_fallback_has_only_its_own_defaults(void **state)
 {
     (void)state;
@@ -238,6 +258,7 @@ int main(void)
         cmocka_unit_test(a_request_falls_back_whenever_its_wake_is_refused),
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
         cmocka_unit_test(a_fallback_has_only_its_own_defaults),
+        cmocka_unit_test(a_request_returns_from_a_fallback_that_cannot_wake),
         cmocka_unit_test(the_lowest_tier_falls_back_first),
         cmocka_unit_test(some_requests_never_fall_back),
         cmocka_unit_test(a_fallback_that_is_late_itself_gets_no_more),
