@@ -167,7 +167,8 @@ static enum status transfer(struct hub_http *http, struct fetch *fetch)
 {
     const struct hub_source *source = fetch->source;
     if (source->size != HUB_SIZE_UNKNOWN && source->size - fetch->download.have >= HUB_RANGES_BYTES_MIN) {
-        hub_parallel_ranges(http, source, fetch->download.have, fetch->watch, (struct hub_taker){fetch, received});
+        hub_parallel_ranges(http, source, fetch->download.have, fetch->watch,
+                            (struct hub_taker){.context = fetch, .take = received});
         if (fetch->status != STATUS_OK || fetch->download.have == source->size)
             return fetch->status;
     }
@@ -257,7 +258,7 @@ static enum status copy(struct fetch *fetch)
 static enum status follow(struct fetch *fetch)
 {
     const struct hub_source *source = fetch->source;
-    const struct hub_taker taker = {.context = fetch, .take = received};
+    const struct hub_taker taker = {.context = fetch, .take = received, .rest = source->rest};
     const enum status status = source->stream->read(source->stream->context, source->name, fetch->download.have,
                                                     source->size, taker, fetch->error);
     return fetch->status != STATUS_OK ? fetch->status : status;

@@ -24,6 +24,8 @@ struct hub_watch {
 struct hub_taker {
     void *context;
     bool (*take)(void *context, struct bytes data);
+    /* May be NULL. A read may end early, and leave here a stream for the rest of the file, which another thread can read. */
+    const struct hub_stream **rest;
 };
 
 /* Bytes that come neither from an address nor from this disk. */
@@ -38,6 +40,7 @@ struct hub_stream {
     void (*has_source)(void *context, bool has);
     /* May be NULL. The next reads are of the file at that index, in a list with so many shards. */
     void (*goes_on_at)(void *context, size_t index, size_t shards);
+    void (*close)(void *context); /* only for a taker's `rest` */
 };
 
 struct hub_source {
@@ -52,7 +55,8 @@ struct hub_source {
     uint64_t size;        /* or HUB_SIZE_UNKNOWN */
     uint64_t done, total; /* for `moved`: bytes of other files, and of all */
     bool only_gathers;    /* the bytes in `partial`; another call checks them, and gives the file its name */
-    bool impatient;       /* others may have it: the first connection that brings nothing is the last */
+    const struct hub_stream **rest; /* as in struct hub_taker, if it only gathers */
+    bool impatient;                 /* others may have it: the first connection that brings nothing is the last */
 };
 
 /* `partial` and `path` lie in one folder, which is there. CANCELLED: what came stays in `partial`. CORRUPT: it had another

@@ -42,6 +42,7 @@ struct supply {
     uint64_t done;                   /* of the listing's bytes */
     bool asks_others;                /* instead of the source */
     bool only_gathers, was_gathered; /* the two steps of a lane that asks others */
+    const struct hub_stream **rests; /* of each piece: what the first step has left to the second, or NULL */
     bool is_patient;                 /* with the source, since nobody else has the files */
 };
 
@@ -309,10 +310,12 @@ static enum status fetch_once(struct supply *supply, const struct hub_piece *pie
 {
     char *place = place_of(supply, piece), *path = file_join(supply->wanted->folder, piece->name);
     char *partial = partial_of(path);
+    const size_t index = (size_t)(piece - supply->listing->list);
     const struct hub_source source = {.name = place,
                                       .url = supply->was_gathered ? partial : place,
                                       .token = token_for(supply, place),
-                                      .stream = supply->was_gathered ? NULL : others_of(supply),
+                                      .stream = supply->was_gathered ? supply->rests[index] : others_of(supply),
+                                      .rest = supply->only_gathers ? &supply->rests[index] : NULL,
                                       .only_gathers = supply->only_gathers,
                                       .digest = piece->digest,
                                       .size = piece->bytes,
@@ -320,7 +323,7 @@ static enum status fetch_once(struct supply *supply, const struct hub_piece *pie
                                       .total = supply->listing->bytes,
                                       .impatient = supply->wanted->others != NULL && !supply->is_patient};
     if (source.stream != NULL && source.stream->goes_on_at != NULL && supply->shards > 1)
-        source.stream->goes_on_at(source.stream->context, (size_t)(piece - supply->listing->list), supply->shards);
+        source.stream->goes_on_at(source.stream->context, index, supply->shards);
     const enum status status = piece->bytes < piece->whole
                                    ? fetch_head(supply, piece, place, path, error)
                                    : hub_fetch(supply->http, &source, partial, path, supply->watch, error);
@@ -413,30 +416,41 @@ static enum status gather_in_lane(void *context, size_t i, const struct hub_watc
     return fetch_once(&own, &own.listing->list[i], error);
 }
 
-/* What was gathered is only checked: another lane has the connection by now. */
+/* Another lane has the first connection by now. This one checks what it has gathered, and gets any rest over a further one. */
 static enum status fetch_in_lane(void *context, size_t i, struct hub_http *http, const struct hub_watch *watch,
                                  struct error *error)
 {
     struct supply own = in_lane(context, http, watch);
     own.was_gathered = own.asks_others;
     const enum status status = fetch_once(&own, &own.listing->list[i], error);
+    if (own.rests[i] != NULL)
+        own.rests[i]->close(own.rests[i]->context);
+    own.rests[i] = NULL;
     if (status == STATUS_OK)
         note_fetched(&own, i);
     return status;
 }
 
-/* A first try at a model with shards, several files at once. Other nodes send one file after the other at their full rate, so that
- * each can soon be seeded, and the lanes check them. Whatever fails is left to `fetch`, which knows other ways. */
-static enum status fetch_shards(struct supply *supply, struct error *error)
+static enum status run_lanes(struct supply *supply, struct error *error)
 {
     struct hub_parallel work = work_on(supply, supply->lacks);
     work.settings = supply->http != NULL ? supply->wanted->settings : NULL;
     work.begin = supply->asks_others ? gather_in_lane : NULL;
     work.fetch = fetch_in_lane;
-    const enum status status = supply->shards > 1 ? hub_parallel_run(&work, error) : STATUS_OK;
+    const enum status status = hub_parallel_run(&work, error);
     for (size_t i = 0; i < work.count; i++)
         supply->done += work.tasks[i].is_done ? work.tasks[i].size : 0;
     mem_free(work.tasks);
+    return status;
+}
+
+/* A first try at a model with shards, several files at once. Files from other nodes begin in their order, so that each can soon be
+ * seeded, and the lanes start again if they lose their seeder. Whatever else fails is left to `fetch`, which knows other ways. */
+static enum status fetch_shards(struct supply *supply, struct error *error)
+{
+    enum status status = supply->shards > 1 ? run_lanes(supply, error) : STATUS_OK;
+    for (unsigned again = 1; again < TRIES_WITH_OTHERS && supply->asks_others && status == STATUS_CLOSED; again++)
+        status = run_lanes(supply, error);
     return is_final(status) || (supply->asks_others && status == STATUS_NOT_FOUND) ? status : STATUS_OK;
 }
 
@@ -584,6 +598,7 @@ enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *
                             .watch = watch,
                             .base = hub_listing_folder(wanted->listing, wanted->path),
                             .has = mem_new_array(bool, wanted->listing->count),
+                            .rests = mem_new_array(const struct hub_stream *, wanted->listing->count),
                             .lacks = mem_new_array(atomic_bool, wanted->listing->count)};
     struct error why = {0};
     hub_sums_open(wanted->sums, &sums);
@@ -599,6 +614,7 @@ enum status hub_supply(const struct hub_supply *wanted, const struct hub_watch *
     hub_sums_close(&sums);
     mem_free(supply.base);
     mem_free(supply.has);
+    mem_free(supply.rests);
     mem_free((void *)supply.lacks);
     return status;
 }

@@ -1,4 +1,5 @@
-/* give: see give.h. All requests wait in one queue, so that downloaders get their parts in turn. */
+/* give: see give.h. One thread listens, and each connection has a thread of its own that reads and encrypts. They book the time
+ * of each part with one pacer, and so take turns. */
 #include "hub/swarm/give.h"
 
 #include <errno.h>
@@ -10,54 +11,62 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/crypto.h"
-#include "base/list.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
 
-enum { NICE = 10, PEERS_MAX = 16, WAIT_US = 1000000, PART_US = 60000000 };
+enum { NICE = 10, WAIT_US = 100000, PART_US = 60000000 };
+enum { CONNECTIONS_MAX = 48 };   /* two takers with 16 lanes each, and guests */
 enum { CREDIT_US = 10000 };      /* waits are whole milliseconds, and what they overshoot is made up for */
 enum { GUEST_BYTES = 64 << 20 }; /* enough for a tokenizer */
 #define TOKEN_US UINT64_C(3600000000)
 
-/* A downloader: the context of its connection. */
+/* One connection of a downloader. */
 struct taker {
-    struct list asks;
+    struct swarm_giver *giver; /* NULL: the entry is unused, and has no thread to join */
+    pthread_t thread;
+    atomic_bool is_over;
+    /* Its thread writes these under the giver's lock: */
+    uint64_t slot; /* equal for the connections of one downloader; 0: it has none */
+    bool is_guest; /* it came when all slots were taken */
+    /* Its thread's own: */
+    int socket;
+    struct link *link;
+    struct link_peer *peer;
+    struct ask {
+        uint64_t at, length;
+    } asks[SWARM_ASKS_MAX];
     unsigned asks_count;
+    uint64_t due_us;              /* of the first; 0: it is not booked yet */
     uint8_t list[SWARM_ID_BYTES]; /* of the file that is open */
     char name[HUB_PATH_MAX];      /* "": none is */
     int fd;
     uint64_t bytes, given;
-    bool is_guest; /* it came when all slots were taken */
-};
-
-struct ask {
-    struct list node, in_turn; /* the taker's, the queue's */
-    struct link_peer *peer;
-    uint64_t at, length;
 };
 
 struct swarm_giver {
     struct swarm_giver_config config;
     char host[64];
-    struct link *link;
+    struct link *link; /* it only listens */
     pthread_t thread;
-    pthread_mutex_t lock; /* of what is told, and of `link` against its waker */
-    struct swarm_giver_told told;
     atomic_bool closing;
-    struct list queue;
-    unsigned takers;
-    uint64_t next_us; /* earliest time for the next send */
-    uint64_t token_us;
+    pthread_mutex_t lock; /* of the rest */
+    struct swarm_giver_told told;
+    struct taker takers[CONNECTIONS_MAX];
+    unsigned slots;    /* that are taken, also by guests */
+    uint64_t next_us;  /* earliest time for the next send */
+    uint64_t token_us; /* when the token is due to change */
 };
 
-/* ---- takers ------------------------------------------------------------------------------------------------------ */
+/* ---- a connection's thread --------------------------------------------------------------------------------------- */
 
-static void tell_places(struct swarm_giver *giver)
+static const struct taker *holder_of(const struct swarm_giver *giver, uint64_t slot)
 {
-    pthread_mutex_lock(&giver->lock);
-    giver->told.places = SWARM_TAKERS_MAX - MIN_OF(giver->takers, (unsigned)SWARM_TAKERS_MAX);
-    pthread_mutex_unlock(&giver->lock);
+    for (size_t i = 0; i < CONNECTIONS_MAX; i++) {
+        if (giver->takers[i].slot == slot)
+            return &giver->takers[i];
+    }
+    return NULL;
 }
 
 static void answer(struct link_peer *peer, uint16_t kind)
@@ -69,18 +78,21 @@ static void answer(struct link_peer *peer, uint16_t kind)
 
 static void joined(void *context, struct link_peer *peer)
 {
-    struct swarm_giver *giver = context;
-    if (giver->takers >= 2 * SWARM_TAKERS_MAX) {
-        answer(peer, SWARM_FULL); /* the downloader then disconnects */
-        return;
+    struct taker *taker = context;
+    struct swarm_giver *giver = taker->giver;
+    const uint32_t member = link_peer_member(peer);
+    const uint64_t slot = member != 0 ? member : UINT64_MAX - (uint64_t)(taker - giver->takers);
+    taker->peer = peer;
+    pthread_mutex_lock(&giver->lock);
+    const struct taker *sibling = holder_of(giver, slot);
+    if (sibling != NULL || giver->slots < 2 * SWARM_TAKERS_MAX) {
+        taker->slot = slot;
+        taker->is_guest = sibling != NULL ? sibling->is_guest : giver->slots >= SWARM_TAKERS_MAX;
+        giver->slots += sibling == NULL;
     }
-    struct taker *taker = mem_new(struct taker);
-    taker->fd = -1;
-    taker->is_guest = giver->takers >= SWARM_TAKERS_MAX;
-    list_init(&taker->asks);
-    link_peer_set_context(peer, taker);
-    giver->takers++;
-    tell_places(giver);
+    pthread_mutex_unlock(&giver->lock);
+    if (taker->slot == 0)
+        answer(peer, SWARM_FULL); /* the downloader then disconnects */
 }
 
 static void close_file(struct taker *taker)
@@ -91,30 +103,23 @@ static void close_file(struct taker *taker)
     taker->name[0] = '\0';
 }
 
-static void free_ask(struct taker *taker, struct ask *ask)
-{
-    list_remove(&ask->node);
-    list_remove(&ask->in_turn);
-    taker->asks_count--;
-    mem_free(ask);
-}
-
 static void lost(void *context, struct link_peer *peer, enum status status, const char *reason)
 {
-    struct swarm_giver *giver = context;
-    struct taker *taker = link_peer_context(peer);
+    struct taker *taker = context;
+    struct swarm_giver *giver = taker->giver;
+    const uint64_t slot = taker->slot;
+    (void)peer;
     (void)status;
     (void)reason; /* takers go when they have what they want */
-    if (taker == NULL)
+    if (slot == 0)
         return;
-    while (!list_empty(&taker->asks))
-        free_ask(taker, LIST_ENTRY(list_first(&taker->asks), struct ask, node));
     LOG_I("swarm", "gave", "bytes=%llu", (unsigned long long)taker->given);
     close_file(taker);
-    mem_free(taker);
-    link_peer_set_context(peer, NULL);
-    giver->takers--;
-    tell_places(giver);
+    taker->asks_count = 0;
+    pthread_mutex_lock(&giver->lock);
+    taker->slot = 0;
+    giver->slots -= holder_of(giver, slot) == NULL;
+    pthread_mutex_unlock(&giver->lock);
 }
 
 static bool is_open(const struct taker *taker, struct bytes data)
@@ -144,9 +149,8 @@ static bool is_sound(const struct taker *taker, const struct link_message *messa
 
 static void message(void *context, struct link_peer *peer, const struct link_message *message)
 {
-    struct swarm_giver *giver = context;
-    struct taker *taker = link_peer_context(peer);
-    if (message->kind == LINK_BEAT || taker == NULL)
+    struct taker *taker = context;
+    if (message->kind == LINK_BEAT || taker->slot == 0)
         return;
     if (!is_sound(taker, message)) {
         GARBAGE_DROP(GARBAGE_MESSAGE, "swarm", "taker_refused", "kind=%u length=%zu", message->kind,
@@ -159,19 +163,13 @@ static void message(void *context, struct link_peer *peer, const struct link_mes
         return;
     }
     if (!is_open(taker, message->data))
-        open_file(giver, taker, message->data);
+        open_file(taker->giver, taker, message->data);
     if (taker->fd < 0 || message->at >= taker->bytes) {
         answer(peer, SWARM_ABSENT);
         return;
     }
-    struct ask *ask = mem_new(struct ask);
-    *ask = (struct ask){.peer = peer, .at = message->at, .length = MIN_OF(message->tag, taker->bytes - message->at)};
-    list_push_back(&taker->asks, &ask->node);
-    list_push_back(&giver->queue, &ask->in_turn);
-    taker->asks_count++;
+    taker->asks[taker->asks_count++] = (struct ask){message->at, MIN_OF(message->tag, taker->bytes - message->at)};
 }
-
-/* ---- the thread -------------------------------------------------------------------------------------------------- */
 
 static void sent(void *context, enum status status)
 {
@@ -180,10 +178,10 @@ static void sent(void *context, enum status status)
 }
 
 /* A file that became shorter, or can't be read any more, is no longer what the list has. */
-static void give_part(struct swarm_giver *giver, struct ask *ask)
+static void give_part(struct taker *taker)
 {
-    struct link_peer *peer = ask->peer;
-    struct taker *taker = link_peer_context(peer);
+    struct link_peer *peer = taker->peer;
+    const struct ask *ask = &taker->asks[0];
     uint8_t *data = mem_alloc(ask->length);
     const ssize_t got = pread(taker->fd, data, ask->length, (off_t)ask->at);
     const struct link_send send = {.kind = SWARM_PART,
@@ -192,60 +190,98 @@ static void give_part(struct swarm_giver *giver, struct ask *ask)
                                    .deadline_us = clock_mono_us() + PART_US,
                                    .done = sent,
                                    .context = data};
-    const uint64_t now_us = clock_mono_us();
-    giver->next_us = MAX_OF(giver->next_us, now_us - CREDIT_US) + ask->length * 1000000 / giver->config.bytes_per_s;
     if (got != (ssize_t)ask->length)
         answer(peer, SWARM_ABSENT);
     if (got != (ssize_t)ask->length || link_send(peer, &send) != STATUS_OK)
         mem_free(data);
     else
         taker->given += ask->length;
-    free_ask(taker, ask);
+    taker->asks_count--;
+    memmove(taker->asks, taker->asks + 1, taker->asks_count * sizeof(*ask));
+    taker->due_us = 0;
 }
 
-static enum status open_link(struct swarm_giver *giver, struct error *error)
+/* How long the first part has to wait. */
+static uint64_t pace(struct taker *taker)
 {
-    struct link_config config = {.listen_host = giver->host,
-                                 .listen_port = giver->told.port != 0 ? giver->told.port : giver->config.port,
-                                 .epoch = SWARM_EPOCH,
+    struct swarm_giver *giver = taker->giver;
+    const uint64_t now_us = clock_mono_us();
+    if (taker->due_us == 0) {
+        pthread_mutex_lock(&giver->lock);
+        taker->due_us = MAX_OF(giver->next_us, now_us - CREDIT_US);
+        giver->next_us = taker->due_us + taker->asks[0].length * 1000000 / giver->config.bytes_per_s;
+        pthread_mutex_unlock(&giver->lock);
+    }
+    return taker->due_us - MIN_OF(taker->due_us, now_us);
+}
+
+static void *serve(void *context)
+{
+    struct taker *taker = context;
+    link_adopt(taker->link, taker->socket); /* the time for its handshake begins only now */
+    while (!atomic_load(&taker->giver->closing) && link_has_peers(taker->link)) {
+        const uint64_t wait_us = taker->asks_count > 0 ? pace(taker) : WAIT_US;
+        if (wait_us == 0)
+            give_part(taker);
+        (void)link_wait(taker->link, MIN_OF(wait_us, (uint64_t)WAIT_US), 0);
+    }
+    link_close(taker->link);
+    atomic_store(&taker->is_over, true);
+    return NULL;
+}
+
+/* ---- the thread that listens ------------------------------------------------------------------------------------- */
+
+/* Joins the threads that have ended, or all of them. Returns an unused entry, or NULL. */
+static struct taker *reap(struct swarm_giver *giver, bool all)
+{
+    struct taker *unused = NULL;
+    for (struct taker *taker = giver->takers; taker < giver->takers + CONNECTIONS_MAX; taker++) {
+        if (taker->giver != NULL && (all || atomic_load(&taker->is_over))) {
+            CHECK(pthread_join(taker->thread, NULL) == 0);
+            taker->giver = NULL;
+        }
+        unused = taker->giver == NULL ? taker : unused;
+    }
+    return unused;
+}
+
+static bool accepted(void *context, int fd)
+{
+    struct swarm_giver *giver = context;
+    struct taker *taker = reap(giver, false);
+    struct link *link;
+    struct link_config config = {.epoch = SWARM_EPOCH,
+                                 .member = 1,
                                  .message_max = SWARM_PART_BYTES,
-                                 .peers_max = PEERS_MAX,
                                  .beat_us = SWARM_BEAT_US,
                                  .silence_us = SWARM_SILENCE_US,
                                  .plain = giver->config.plain,
                                  .admits_legacy = true,
-                                 .calls = {.context = giver, .joined = joined, .message = message, .lost = lost}};
-    crypto_random(config.token, sizeof config.token);
+                                 .calls = {.context = taker, .joined = joined, .message = message, .lost = lost}};
+    memcpy(config.token, giver->told.token, sizeof config.token);
     crypto_random(&config.incarnation, sizeof config.incarnation);
-    struct link *link;
-    const enum status status = link_open(&config, &link, error);
-    if (status != STATUS_OK)
-        return status;
+    if (taker == NULL || link_open(&config, &link, NULL) != STATUS_OK)
+        return false;
     pthread_mutex_lock(&giver->lock);
-    giver->link = link;
-    giver->told.port = link_port(link);
-    memcpy(giver->told.token, config.token, sizeof config.token);
+    *taker = (struct taker){.giver = giver, .socket = fd, .link = link, .fd = -1};
     pthread_mutex_unlock(&giver->lock);
-    giver->token_us = clock_mono_us();
-    return STATUS_OK;
+    if (pthread_create(&taker->thread, NULL, serve, taker) != 0) {
+        link_close(link);
+        taker->giver = NULL;
+    }
+    return taker->giver != NULL;
 }
 
 /* Replaces the token, which removed members still know. Waits while a download is running. */
 static void renew_token(struct swarm_giver *giver)
 {
-    struct error error;
-    struct link *const old = giver->link;
-    if (giver->takers > 0 || clock_mono_us() - giver->token_us < TOKEN_US)
-        return;
     pthread_mutex_lock(&giver->lock);
-    giver->link = NULL;
-    pthread_mutex_unlock(&giver->lock);
-    link_close(old);
-    if (open_link(giver, &error) != STATUS_OK) {
-        LOG_W("swarm", "giver_ended", "detail=%s", log_quoted(error.text)); /* until the agent starts again */
-        giver->takers = SWARM_TAKERS_MAX;
-        tell_places(giver);
+    if (giver->slots == 0 && clock_mono_us() >= giver->token_us) {
+        crypto_random(giver->told.token, sizeof giver->told.token);
+        giver->token_us = clock_mono_us() + TOKEN_US;
     }
+    pthread_mutex_unlock(&giver->lock);
 }
 
 static void *run(void *context)
@@ -253,18 +289,13 @@ static void *run(void *context)
     struct swarm_giver *giver = context;
     errno = 0;
     if (nice(NICE) == -1 && errno != 0)
-        LOG_D("swarm", "not_nice", "errno=%m"); /* of this thread alone: Linux counts them so */
-    while (!atomic_load(&giver->closing) && giver->link != NULL) {
-        const uint64_t now_us = clock_mono_us();
-        const bool is_due = !list_empty(&giver->queue) && now_us >= giver->next_us;
-        if (is_due)
-            give_part(giver, LIST_ENTRY(list_first(&giver->queue), struct ask, in_turn));
-        const uint64_t wait_us = list_empty(&giver->queue) ? (uint64_t)WAIT_US
-                                 : giver->next_us > now_us ? giver->next_us - now_us
-                                                           : 0;
-        (void)link_wait(giver->link, is_due ? 0 : wait_us, 0);
+        LOG_D("swarm", "not_nice", "errno=%m"); /* of this thread, and of those that it starts */
+    while (!atomic_load(&giver->closing)) {
+        (void)link_wait(giver->link, SWARM_BEAT_US, 0);
+        (void)reap(giver, false);
         renew_token(giver);
     }
+    (void)reap(giver, true);
     return NULL;
 }
 
@@ -274,15 +305,17 @@ enum status swarm_giver_open(const struct swarm_giver_config *config, struct swa
     struct swarm_giver *giver = mem_new(struct swarm_giver);
     giver->config = *config;
     memcpy(giver->host, config->host, strlen(config->host));
-    giver->told.places = SWARM_TAKERS_MAX;
-    list_init(&giver->queue);
+    const struct link_config link = {
+        .listen_host = giver->host, .listen_port = config->port, .calls = {.context = giver, .accepted = accepted}};
     CHECK(pthread_mutex_init(&giver->lock, NULL) == 0);
-    const enum status status = open_link(giver, error);
+    const enum status status = link_open(&link, &giver->link, error);
     if (status != STATUS_OK) {
         pthread_mutex_destroy(&giver->lock);
         mem_free(giver);
         return status;
     }
+    giver->told.port = link_port(giver->link);
+    renew_token(giver);
     CHECK(pthread_create(&giver->thread, NULL, run, giver) == 0);
     *out = giver;
     return STATUS_OK;
@@ -292,6 +325,7 @@ void swarm_giver_tell(struct swarm_giver *giver, struct swarm_giver_told *out)
 {
     pthread_mutex_lock(&giver->lock);
     *out = giver->told;
+    out->places = SWARM_TAKERS_MAX - MIN_OF(giver->slots, (unsigned)SWARM_TAKERS_MAX);
     pthread_mutex_unlock(&giver->lock);
 }
 
@@ -300,10 +334,7 @@ void swarm_giver_close(struct swarm_giver *giver)
     if (giver == NULL)
         return;
     atomic_store(&giver->closing, true);
-    pthread_mutex_lock(&giver->lock);
-    if (giver->link != NULL)
-        link_wake(giver->link);
-    pthread_mutex_unlock(&giver->lock);
+    link_wake(giver->link);
     CHECK(pthread_join(giver->thread, NULL) == 0);
     link_close(giver->link);
     pthread_mutex_destroy(&giver->lock);

@@ -1,7 +1,7 @@
 /* hub/swarm/give: the seeder, which serves a node's verified model files to other members of the cluster.
  *
  * It serves few downloaders (takers) at a time, so that each finishes sooner and becomes a seeder itself: with two, a
- * model reaches a thousand nodes in seven rounds. Its bandwidth is limited and its thread has a low priority, to
+ * model reaches a thousand nodes in seven rounds. Its bandwidth is limited and its threads have a low priority, to
  * protect inference. A download needs the token, which the leader gives to members that lack files. It changes every
  * hour. A busy seeder still gives a little to further takers, so that a router need not wait for a tokenizer. */
 #ifndef SHOAL_HUB_SWARM_GIVE_H
@@ -22,7 +22,7 @@ struct swarm_giver_config {
     uint64_t bytes_per_s;
     bool plain; /* as in struct link_config */
     void *context;
-    /* The file, open for reading, when its digest is known to be the list's; else -1. *bytes: its size. The giver's thread. */
+    /* The file, open for reading, when its digest is known to be the list's; else -1. *bytes: its size. On several threads at once. */
     int (*open)(void *context, const uint8_t list[SWARM_ID_BYTES], const char *name, uint64_t *bytes);
 };
 

@@ -19,6 +19,7 @@
 enum { NODE_BYTES = 65, AVOIDS_MAX = 16, STEP_US = 100000, DIAL_US = 5000000 };
 enum { ASK_EVERY_US = 500000, SILENCE_US = 15000000 /* of all coordinators */ };
 enum { AWAIT_US = 10000000, AWAIT_STEP_US = 50000 }; /* for a file that the seeder is still fetching */
+enum { SAMPLE_BYTES = 16 << 20, LANE_BYTES_PER_S = 256 << 20 };
 
 struct names {
     char list[AVOIDS_MAX][NODE_BYTES];
@@ -54,6 +55,11 @@ struct swarm_take {
     /* The thread's own: */
     uint64_t begun_us;
     bool has_waited;
+    uint32_t member;
+    bool is_lane;                  /* it knows one seeder, and never asks the leader */
+    bool returns;                  /* to a seeder that the leader named earlier, whose token may have changed */
+    uint64_t read_us;              /* when the last read ended */
+    uint64_t sample_at, sample_us; /* where the present measurement of the rate began */
     struct link *link;
     struct link_peer *peer; /* NULL: none */
     bool joined, gave;      /* it has let us in; it has given something */
@@ -65,6 +71,8 @@ struct swarm_take {
     uint64_t absent_us, again_us; /* since when it lacks the file, and when to ask again; 0: it has not said so */
     bool ended;                   /* the taker has enough */
 };
+
+static const struct hub_stream *new_lane(const struct swarm_take *first);
 
 static void add_name(struct names *names, const char *name)
 {
@@ -246,6 +254,8 @@ static enum status dial(struct swarm_take *take, struct error *error)
                                    .token = take->token,
                                    .epoch = SWARM_EPOCH,
                                    .is_legacy = take->is_legacy};
+    take->joined = take->gave = false;
+    take->asked = take->at;
     return link_visit(take->link, &host, clock_mono_us() + DIAL_US, &take->peer, error);
 }
 
@@ -278,9 +288,8 @@ static enum status find_giver(struct swarm_take *take, struct error *error)
         LOG_W("swarm", "giver_unreachable", "node=%s detail=%s", take->giver, log_quoted(why.text));
         avoid(take, take->giver);
     }
-    take->joined = take->gave = false;
+    take->returns = false;
     take->is_offered = true; /* by the leader's word */
-    take->asked = take->at;
     return STATUS_OK;
 }
 
@@ -291,7 +300,7 @@ static void joined(void *context, struct link_peer *peer)
     struct swarm_take *take = context;
     (void)peer;
     take->joined = true;
-    if (take->config.from != NULL)
+    if (take->config.from != NULL && !take->returns)
         take->config.from(take->config.context, take->giver);
 }
 
@@ -301,7 +310,7 @@ static void lost(void *context, struct link_peer *peer, enum status status, cons
     if (peer != take->peer)
         return; /* we have left it */
     take->peer = NULL;
-    if (take->joined && take->asked == take->at)
+    if ((take->joined || take->returns) && take->asked == take->at)
         return; /* we were busy with what it gave, and it has others to serve */
     LOG_W("swarm", "giver_lost", "node=%s status=%s detail=%s", take->giver, status_name(status), log_quoted(reason));
     avoid(take, take->giver);
@@ -325,6 +334,19 @@ static void note_gaver(struct swarm_take *take)
     take->gave = true;
 }
 
+/* Ends the read behind the parts under way, if the rest is worth a lane. */
+static void sample_rate(struct swarm_take *take)
+{
+    const uint64_t now_us = clock_mono_us(), bytes = take->at - take->sample_at;
+    if (take->taker.rest == NULL || link_peer_member(take->peer) == 0 || bytes < SAMPLE_BYTES)
+        return;
+    const bool is_fast = now_us - take->sample_us <= bytes * 1000000 / take->config.lane_bytes_per_s;
+    if (is_fast && take->until - take->asked >= SAMPLE_BYTES)
+        take->until = take->asked;
+    take->sample_at = take->at;
+    take->sample_us = now_us;
+}
+
 static void take_part(struct swarm_take *take, const struct link_message *message)
 {
     const uint64_t wanted = MIN_OF(take->until - take->at, (uint64_t)SWARM_PART_BYTES);
@@ -338,6 +360,7 @@ static void take_part(struct swarm_take *take, const struct link_message *messag
     take->at += wanted;
     take->is_offered = true;
     take->ended = !take->taker.take(take->taker.context, message->data);
+    sample_rate(take);
 }
 
 /* What has come from an operator's machine; waits a little where nothing has. */
@@ -423,6 +446,19 @@ static void ask_for_parts(struct swarm_take *take)
     }
 }
 
+/* Nobody sends heartbeats between two reads, so after a long pause the seeder has hung up, or is about to. */
+static void resume(struct swarm_take *take)
+{
+    const bool is_stale = take->peer != NULL && clock_mono_us() - take->read_us > SWARM_SILENCE_US / 2;
+    if (is_stale || take->is_lane) {
+        leave(take);
+        take->returns = dial(take, &(struct error){0}) == STATUS_OK;
+    }
+    (void)link_progress(take->link); /* the last file's giver may have gone */
+    if (take->relays)
+        begin_relay(take);
+}
+
 static enum status read_file(void *context, const char *name, uint64_t from, uint64_t until, struct hub_taker taker,
                              struct error *error)
 {
@@ -431,20 +467,21 @@ static enum status read_file(void *context, const char *name, uint64_t from, uin
         strlen(name) < HUB_PATH_MAX ? STATUS_OK : error_set(error, STATUS_LIMIT, "%s is too long", name);
     take->gavers.count = from == 0 || strcmp(take->name, name) != 0 ? 0 : take->gavers.count;
     snprintf(take->name, sizeof take->name, "%s", name);
-    take->asked = take->at = from;
+    take->asked = take->at = take->sample_at = from;
+    take->sample_us = clock_mono_us();
     take->until = until;
     take->taker = taker;
     take->ended = take->gave = false;
     take->is_offered = !take->is_partial;
     take->absent_us = 0;
-    (void)link_progress(take->link); /* the last file's giver may have gone */
-    if (take->relays)
-        begin_relay(take);
-    while (status == STATUS_OK && take->at < until && !take->ended) {
+    resume(take);
+    while (status == STATUS_OK && take->at < take->until && !take->ended) {
         if (is_cancelled(take))
             status = error_set(error, STATUS_CANCELLED, "interrupted");
         else if (take->relays)
             take_relayed(take);
+        else if (take->peer == NULL && take->is_lane)
+            status = error_set(error, STATUS_CLOSED, "%s stopped sending %s", take->giver, name);
         else if (take->peer == NULL)
             status = find_giver(take, error);
         ask_for_parts(take);
@@ -453,6 +490,9 @@ static enum status read_file(void *context, const char *name, uint64_t from, uin
     }
     if (take->asked > take->at)
         leave(take); /* discards the parts in flight */
+    take->read_us = clock_mono_us();
+    if (status == STATUS_OK && !take->ended && take->at < until && (*taker.rest = new_lane(take)) == NULL)
+        return error_set(error, STATUS_IO, "can't open a further connection to %s", take->giver);
     return status;
 }
 
@@ -488,16 +528,19 @@ static void goes_on_at(void *context, size_t index, size_t shards)
 
 /* ---- life -------------------------------------------------------------------------------------------------------- */
 
-struct swarm_take *swarm_take_new(const struct swarm_take_config *config)
+static struct swarm_take *new_take(const struct swarm_take_config *config, uint32_t member)
 {
     struct swarm_take *take = mem_new(struct swarm_take);
     struct error error;
     take->config = *config;
+    take->config.lane_bytes_per_s = config->lane_bytes_per_s != 0 ? config->lane_bytes_per_s : LANE_BYTES_PER_S;
+    take->member = member;
     take->begun_us = clock_mono_us();
     take->stream = (struct hub_stream){
         .context = take, .read = read_file, .spoilt = spoilt, .has_source = has_source, .goes_on_at = goes_on_at};
     CHECK(crypto_unhex(take->files, sizeof take->files, config->files) == STATUS_OK);
     struct link_config link = {.epoch = SWARM_EPOCH,
+                               .member = member,
                                .message_max = SWARM_PART_BYTES,
                                .beat_us = SWARM_BEAT_US,
                                .silence_us = SWARM_SILENCE_US,
@@ -515,6 +558,31 @@ struct swarm_take *swarm_take_new(const struct swarm_take_config *config)
     list_push_back(&config->swarm->takes, &take->node);
     pthread_mutex_unlock(&config->swarm->lock);
     return take;
+}
+
+struct swarm_take *swarm_take_new(const struct swarm_take_config *config)
+{
+    uint32_t member;
+    crypto_random(&member, sizeof member);
+    return new_take(config, member | 1);
+}
+
+static void close_lane(void *context)
+{
+    swarm_take_free(context);
+}
+
+static const struct hub_stream *new_lane(const struct swarm_take *first)
+{
+    struct swarm_take *lane = new_take(&first->config, first->member);
+    if (lane == NULL)
+        return NULL;
+    lane->is_lane = true;
+    lane->stream = (struct hub_stream){.context = lane, .read = read_file, .close = close_lane};
+    memcpy(lane->giver, first->giver, sizeof lane->giver);
+    memcpy(lane->address, first->address, sizeof lane->address);
+    memcpy(lane->token, first->token, sizeof lane->token);
+    return &lane->stream;
 }
 
 const struct hub_stream *swarm_take_stream(const struct swarm_take *take)

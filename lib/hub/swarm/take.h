@@ -4,6 +4,9 @@
  *              ▲  ▲ all are busy: again     │ refused           │ lost, absent, damaged: goes on from another giver
  *              └──┴─────────────────────────┴───────────────────┘
  *
+ * A file that comes fast moves to a further connection to the same seeder (a lane), and the next file begins beside it. If it comes
+ * slowly, the network or the seeder's limit sets the pace, and a second file would only delay the seeding of the first.
+ *
  * From an operator's machine they come by way of the leader (hub/swarm/relay), and the loop's thread takes them.
  *
  * The leader chooses the seeder (giver), and only the loop's thread talks to the leader. So a process has one struct
@@ -37,6 +40,7 @@ struct swarm_take_config {
     void (*from)(void *context, const char *node); /* called with each new seeder; may be NULL */
     bool takes_turns;                              /* at the source, since this node seeds what it has fetched */
     uint64_t patience_us;                          /* how long to wait for some node to have the files */
+    uint64_t lane_bytes_per_s; /* the rate that counts as fast; 0: 256 MiB/s, a third of what a thread can carry */
 };
 
 /* NULL: there are no descriptors for it; then there is no stream, either. */

@@ -6,7 +6,8 @@
  *   ABSENT  giver → taker   the file is not here, or not as the list has it. A giver that is still fetching is asked again
  *   FULL    giver → taker   others are being served: ask the leader again
  *
- * The taker ends the connection when it has what it wants. */
+ * The taker ends the connection when it has what it wants. Its connections have the same random member number, and take one slot
+ * together. Up to 0.6.0, takers and givers have the number 0, and a slot is one connection. */
 #ifndef SHOAL_HUB_SWARM_WIRE_H
 #define SHOAL_HUB_SWARM_WIRE_H
 

@@ -56,6 +56,8 @@ struct link_calls {
     /* `reason` reads behind "NAME: ", e.g. "silent for 0.6 s". */
     void (*lost)(void *context, struct link_peer *peer, enum status status, const char *reason);
     void (*closed)(void *context, struct link_peer *peer); /* its buffers are yours again */
+    /* May be NULL. Takes each socket that dials in, for link_adopt on another thread. False: it is refused. */
+    bool (*accepted)(void *context, int fd);
 };
 
 /* The option --links of agents and engines. */
@@ -93,7 +95,9 @@ struct link_counters {
 MUST_CHECK enum status link_open(const struct link_config *config, struct link **out, struct error *error);
 /* Other addresses from now on, instead of config's; none: nobody. What is connected stays. */
 MUST_CHECK enum status link_admit(struct link *link, const char *const *admit, size_t count, struct error *error);
-void link_close(struct link *link); /* closes all peers; callbacks come while it does; NULL is fine */
+void link_close(struct link *link);           /* closes all peers; callbacks come while it does; NULL is fine */
+void link_adopt(struct link *link, int fd);   /* as if it had dialled this link */
+bool link_has_peers(const struct link *link); /* in any state */
 uint16_t link_port(const struct link *link);
 void link_counters(const struct link *link, struct link_counters *out);
 

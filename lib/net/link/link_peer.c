@@ -73,20 +73,32 @@ void link_peer_breach(struct link_peer *peer, enum link_refusal refusal)
     link_peer_fail(peer, STATUS_DENIED, "it broke the protocol (%s)", link_refusal_name(refusal));
 }
 
+void link_adopt(struct link *link, int fd)
+{
+    const uint64_t hello_us = MIN_OF(link->config.silence_us, (uint32_t)HELLO_US);
+    struct link_peer *peer = peer_new(link, false, clock_mono_us() + hello_us);
+    peer->fd = fd;
+    if (link_socket_watch(peer) != STATUS_OK)
+        link_peer_fail(peer, STATUS_IO, "its socket can't be watched");
+}
+
+bool link_has_peers(const struct link *link)
+{
+    return link->peers_count > 0;
+}
+
 void link_peers_accept(struct link *link)
 {
+    const struct link_calls *calls = &link->config.calls;
     for (int i = 0, fd; i < ACCEPTS_MAX && (fd = link_socket_accept(link)) >= 0; i++) {
-        if (link->peers_count >= link->config.peers_max || !link_fence_admits(&link->fence, fd)) {
+        const bool is_admitted = link->peers_count < link->config.peers_max && link_fence_admits(&link->fence, fd);
+        if (is_admitted && calls->accepted == NULL) {
+            link_adopt(link, fd);
+        } else if (!is_admitted || !calls->accepted(calls->context, fd)) {
             link->counters.refused[LINK_REFUSED_STRANGER]++;
             garbage_add(GARBAGE_CONNECTION, 1);
             close(fd);
-            continue;
         }
-        const uint64_t hello_us = MIN_OF(link->config.silence_us, (uint32_t)HELLO_US);
-        struct link_peer *peer = peer_new(link, false, clock_mono_us() + hello_us);
-        peer->fd = fd;
-        if (link_socket_watch(peer) != STATUS_OK)
-            link_peer_fail(peer, STATUS_IO, "its socket can't be watched");
     }
 }
 

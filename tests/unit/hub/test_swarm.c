@@ -11,15 +11,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
 #include "coordinator/givers.h"
+#include "hub/supply.h"
 #include "hub/swarm/give.h"
 #include "hub/swarm/take.h"
 #include "hub/swarm/wire.h"
@@ -27,12 +30,12 @@
 
 /* More than a taker asks for at once: a giver that stops at its first part has not given it all. */
 enum { BYTES = SWARM_ASKS_MAX * SWARM_PART_BYTES + 700001 };
-enum { GIVERS = 2, TAKERS = 5, TICK_MS = 5 };
+enum { GIVERS = 2, TAKERS = 5, TICK_MS = 5, SHARDS = 2, SHARD_BYTES = 40 << 20 };
 
 #define LIST "00112233445566778899aabbccddeeff"
 
 static uint8_t data[BYTES], list[SWARM_ID_BYTES];
-static char good[64], bad[64];
+static char good[64], bad[64], shard[64], taken_shards[64];
 
 /* ---- the cluster: a leader on a loop of its own, and nodes that give ---------------------------------------------- */
 
@@ -54,11 +57,19 @@ static struct {
     struct swarm *swarm;
     atomic_bool is_router; /* whoever asks */
     unsigned most;         /* takers at one node */
+    atomic_uint opens;     /* of shards */
+    atomic_uint fails_at;  /* that one fails */
+    atomic_int nice;       /* of the last thread that opened one */
 } cluster;
 
 static int open_file(void *context, const uint8_t id[SWARM_ID_BYTES], const char *name, uint64_t *bytes)
 {
     const struct node *node = context;
+    if (strncmp(name, "shard", 5) == 0) {
+        *bytes = SHARD_BYTES;
+        cluster.nice = getpriority(PRIO_PROCESS, 0);
+        return ++cluster.opens == cluster.fails_at ? -1 : open(shard, O_RDONLY | O_CLOEXEC);
+    }
     *bytes = BYTES;
     return memcmp(id, list, sizeof(list)) == 0 && strcmp(name, "model.gguf") == 0
                ? open(node->path, O_RDONLY | O_CLOEXEC)
@@ -338,6 +349,95 @@ static void test_few_take_at_a_time_and_all_get_there(void **state)
     assert_in_range(cluster.most, 1, SWARM_TAKERS_MAX);
 }
 
+static unsigned free_slots(void)
+{
+    struct swarm_giver_told told;
+    swarm_giver_tell(cluster.nodes[0].giver, &told);
+    return told.places;
+}
+
+/* As while all of its lanes check large files. */
+static void test_a_taker_returns_to_the_giver_that_hung_up_on_its_silence(void **state)
+{
+    (void)state;
+    open_cluster(good, NULL, UINT64_C(1) << 30);
+    struct taken taken = {0};
+    struct swarm_take *them = new_take(&taken);
+    assert_int_equal(read_all(them, &taken, "model.gguf"), STATUS_OK);
+    for (const uint64_t end_us = clock_mono_us() + UINT64_C(6) * SWARM_SILENCE_US; free_slots() < SWARM_TAKERS_MAX;) {
+        assert_true(hub_watch_wait(&(struct hub_watch){0}, TICK_MS) && clock_mono_us() < end_us);
+    }
+    taken.at = 0;
+    assert_int_equal(read_all(them, &taken, "model.gguf"), STATUS_OK);
+    swarm_take_free(them);
+    mem_free(taken.bytes);
+    close_cluster();
+}
+
+/* ---- lanes -------------------------------------------------------------------------------------------------------- */
+
+static void take_shards(uint64_t lane_bytes_per_s)
+{
+    static struct hub_piece pieces[SHARDS];
+    static char names[SHARDS][8] = {"shard1", "shard2"}, digest[HUB_DIGEST_TEXT_MAX];
+    if (digest[0] == '\0') {
+        uint8_t *bytes = mem_alloc(SHARD_BYTES);
+        crypto_random(bytes, SHARD_BYTES);
+        hub_sha256_text(bytes_of(bytes, SHARD_BYTES), digest);
+        assert_int_equal(file_write_atomic(shard, bytes_of(bytes, SHARD_BYTES), 0600, NULL), STATUS_OK);
+        mem_free(bytes);
+    }
+    for (size_t i = 0; i < SHARDS; i++) {
+        pieces[i] = (struct hub_piece){.name = names[i], .bytes = SHARD_BYTES, .whole = SHARD_BYTES};
+        memcpy(pieces[i].digest, digest, sizeof(digest));
+    }
+    const struct hub_listing listing = {.list = pieces, .count = SHARDS, .bytes = (uint64_t)SHARDS * SHARD_BYTES};
+    struct swarm_take *them = swarm_take_new(
+        &(struct swarm_take_config){.swarm = cluster.swarm, .files = LIST, .lane_bytes_per_s = lane_bytes_per_s});
+    const struct hub_supply wanted = {.path = "/nowhere",
+                                      .source = "",
+                                      .others = swarm_take_stream(them),
+                                      .listing = &listing,
+                                      .folder = taken_shards};
+    char *opens;
+    assert_int_equal(hub_supply(&wanted, &(struct hub_watch){0}, &opens, &(struct error){0}), STATUS_OK);
+    assert_int_equal(file_remove_tree(opens, NULL), STATUS_OK);
+    mem_free(opens);
+    swarm_take_free(them);
+}
+
+static void test_fast_files_get_lanes_which_share_a_slot_and_the_limit(void **state)
+{
+    (void)state;
+    open_cluster(good, NULL, SHARD_BYTES);
+    const uint64_t begin_us = clock_mono_us();
+    take_shards(1);
+    assert_true(clock_mono_us() - begin_us > SHARDS * UINT64_C(950000));
+    close_cluster();
+    assert_int_equal(cluster.opens, 2 * SHARDS);
+    assert_int_equal(cluster.most, 1);
+    assert_int_equal(cluster.nice, MIN_OF(getpriority(PRIO_PROCESS, 0) + 10, 19));
+}
+
+static void test_slow_files_come_one_after_the_other(void **state)
+{
+    (void)state;
+    open_cluster(good, NULL, 100 << 20);
+    take_shards(0);
+    close_cluster();
+    assert_int_equal(cluster.opens, SHARDS);
+}
+
+static void test_the_files_come_although_a_lane_fails(void **state)
+{
+    (void)state;
+    open_cluster(good, NULL, UINT64_C(1) << 30);
+    cluster.fails_at = 2 * SHARDS; /* the last is always a lane's */
+    take_shards(1);
+    close_cluster();
+    assert_true(cluster.opens >= cluster.fails_at);
+}
+
 static int set_up(void **state)
 {
     char folder[] = "/tmp/shoal-swarm-XXXXXX";
@@ -348,6 +448,8 @@ static int set_up(void **state)
     }
     snprintf(good, sizeof(good), "%s/good", folder);
     snprintf(bad, sizeof(bad), "%s/bad", folder);
+    snprintf(shard, sizeof(shard), "%s/shard", folder);
+    snprintf(taken_shards, sizeof(taken_shards), "%s/taken", folder);
     const bool is_written = file_write_atomic(good, bytes_of(data, BYTES), 0600, NULL) == STATUS_OK;
     data[BYTES - 1] ^= 1;
     const bool both = is_written && file_write_atomic(bad, bytes_of(data, BYTES), 0600, NULL) == STATUS_OK;
@@ -371,6 +473,10 @@ int main(void)
         cmocka_unit_test(test_who_gave_other_bytes_is_not_asked_again),
         cmocka_unit_test(test_what_nobody_has_is_said_and_waiting_ends),
         cmocka_unit_test(test_few_take_at_a_time_and_all_get_there),
+        cmocka_unit_test(test_a_taker_returns_to_the_giver_that_hung_up_on_its_silence),
+        cmocka_unit_test(test_fast_files_get_lanes_which_share_a_slot_and_the_limit),
+        cmocka_unit_test(test_slow_files_come_one_after_the_other),
+        cmocka_unit_test(test_the_files_come_although_a_lane_fails),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, set_up, tear_down) : 1;
 }

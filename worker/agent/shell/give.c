@@ -18,7 +18,7 @@
 enum { FOLDER_BYTES_MAX = 8192, FRESH_S = 2 };
 #define AGAIN_US UINT64_C(10000000)
 
-/* ---- the giver's thread ------------------------------------------------------------------------------------------ */
+/* ---- the giver's threads ----------------------------------------------------------------------------------------- */
 
 static enum status read_small(const struct shell *shell, const char *id, const char *ending, struct buf *out)
 {
