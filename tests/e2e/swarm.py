@@ -1,10 +1,12 @@
 """Nodes that fetch a model from its source and from each other."""
 
+import contextlib
 import json
 import random
 import re
 import shutil
 import sys
+from pathlib import Path
 
 import openai
 import pytest
@@ -76,17 +78,18 @@ class Nodes(Host):
 
 
 class ShardedNodes(Nodes):
-    """Only n1 has the model `wide`, with so many shards of 4 MiB. Each program finds its path in a folder of its own."""
+    """Only n1 has the model `wide`, with so many shards. Each program finds its path in a folder of its own."""
 
-    def __init__(self, folder, count, shards, rate_mib):
+    def __init__(self, folder, count, shards, rate_mib, shard_mib=4):
         super().__init__(folder, count)
         self.model = folder / "home-n1/wide"
         TinyModel(1).write(self.model, "F32", shards=2)
         index = json.loads((self.model / "model.safetensors.index.json").read_text())
+        size = shard_mib << 20
         for number in range(shards):
-            head = json.dumps({f"pad{number}": {"dtype": "F32", "shape": [1 << 20], "data_offsets": [0, 4 << 20]}}).ljust(128).encode()
+            head = json.dumps({f"pad{number}": {"dtype": "F32", "shape": [size // 4], "data_offsets": [0, size]}}).ljust(128).encode()
             index["weight_map"][f"pad{number}"] = name = f"pad-{number:03}.safetensors"
-            (self.model / name).write_bytes(len(head).to_bytes(8, "little") + head + random.randbytes(4 << 20))
+            (self.model / name).write_bytes(len(head).to_bytes(8, "little") + head + random.randbytes(1 << 20) * shard_mib)
         (self.model / "model.safetensors.index.json").write_text(json.dumps(index))
         self.workers["n1"].stop()
         program = scripted_server.install(folder, "vllm")
@@ -112,6 +115,15 @@ class ShardedNodes(Nodes):
     def shards(self, node):
         """Those that it has verified."""
         return sorted((self.folder / node / "models").glob("*/pad-*.safetensors"))
+
+    def threads(self, node):
+        """{id: (its CPU time in ticks, its nice value)} of the agent's threads."""
+        found = {}
+        for task in Path(f"/proc/{self.workers[node].process.pid}/task").iterdir():
+            with contextlib.suppress(OSError):  # it has ended
+                fields = (task / "stat").read_text().rpartition(")")[2].split()
+                found[task.name] = (int(fields[11]) + int(fields[12]), int(fields[16]))
+        return found
 
     def has_all(self, node):
         return [path.read_bytes() for path in self.shards(node)] == [path.read_bytes() for path in sorted(self.model.glob("pad-*"))]

@@ -12,6 +12,7 @@ import pytest
 from tests.e2e.browser import CHROMIUM, Browser, Tab
 from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.conftest import ROOT, make_model
+from tests.e2e.shared_gpu import WARM, SharedGpu
 
 MARKUP = "<script>"
 PAGES = {"overview": "Replicas ready", "models": "serving", "nodes": "Coordinators and routers", "costs": "Budgets",
@@ -448,3 +449,17 @@ def test_opened_without_a_quorum(browser, tmp_path, tiny_model):
             cluster.kill(pid, signal.SIGCONT)
         tab.close()
         cluster.down()
+
+
+@pytest.mark.long
+def test_a_models_page_shows_where_it_is_warm(browser, tmp_path, tiny_model):
+    with SharedGpu(tmp_path, tiny_model) as cluster:
+        cluster.add("coder", *WARM)
+        cluster.rest("coder")
+        key = cluster.shoal("key create", "--tenant", "default", "--scope", "view").stdout.strip()
+        tab = Tab(browser)
+        tab.open(f"{cluster.url.removesuffix('/v1')}/ui#key={key}")
+        tab.shows("Live")
+        tab.go("models?model=coder", "A server sleeps on n1, GPU 0, and wakes in about", "shoal model wake coder")
+        assert "NaN" not in tab.text() and not tab.faults()
+        tab.close()
