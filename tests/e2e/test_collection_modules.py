@@ -309,3 +309,14 @@ def test_each_host_gets_the_packages_of_its_architecture(tmp_path):
         *({"include_vars": str(ROOT / f"ansible/roles/host/{kind}/main.yml")} for kind in ("defaults", "vars")),
         {"debug": {"msg": "{{ inventory_hostname }}:{{ host_package | basename }}:{{ host_module | basename }}:"}}]})
     assert "x86_64:shoal_1_amd64.deb:shoal-cuda_1_amd64.deb:" in said and "aarch64:shoal_1_arm64.deb::" in said
+
+
+def test_a_host_with_dnf_gets_the_rpms(tmp_path):
+    desk = Desk(tmp_path, "[workers]\napt\ndnf\n")
+    for name in ("shoal_1_amd64.deb", "shoal-1-1.x86_64.rpm", "shoal-1-1.aarch64.rpm", "shoal-cuda-1-1.x86_64.rpm"):
+        (tmp_path / name).touch()
+    said = desk.play({"block": [
+        {"set_fact": {"pkg_mgr": "{{ inventory_hostname }}", "host_gpus": {"count": 1}, "cacheable": True}},
+        *({"include_vars": str(ROOT / f"ansible/roles/host/{kind}/main.yml")} for kind in ("defaults", "vars")),
+        {"debug": {"msg": "{{ inventory_hostname }}:{{ (host_packages + host_install_words) | map('basename') | join(':') }}."}}]})
+    assert "apt:shoal_1_amd64.deb:shoal.deb." in said and "dnf:shoal-1-1.x86_64.rpm:shoal.rpm:shoal-cuda.rpm." in said

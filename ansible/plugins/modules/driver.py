@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -53,6 +54,8 @@ def main() -> None:
         "version": {"type": "str", "default": ""},
         "record": {"type": "path", "default": "/var/lib/shoal/gpu-holds.json"},
     }, supports_check_mode=True)
+    if shutil.which("dpkg-query") is None:
+        module.exit_json(changed=False, mismatched=[])
     named, version, record = module.params["packages"], module.params["version"], Path(module.params["record"])
     before = json.loads(record.read_text(encoding="utf-8")) if record.exists() else {"named": named, "held": []}
     listed = module.run_command(["dpkg-query", "--show", "--showformat=${Package} ${Version} ${Status}\n"], check_rc=True,

@@ -77,7 +77,8 @@ class Host:
         with open("/etc/os-release", encoding="utf-8") as file:
             fields = dict(line.rstrip().replace('"', "").split("=", 1) for line in file if "=" in line)
         release = f"{fields.get('ID')} {fields.get('VERSION_ID')}"
-        self.note("release", release, bool(self.module.get_bin_path("apt-get")), f"runs {release}, which has no apt to install the package")
+        self.note("release", release, any(map(self.module.get_bin_path, ("apt-get", "dnf"))),
+                  f"runs {release}, which has neither apt nor dnf to install the package")
         if release not in TESTED:
             self.module.warn(f"{os.uname().nodename} runs {release}; shoal is tested on {', '.join(TESTED)}")
         glibc = platform.libc_ver()[1] or "0"

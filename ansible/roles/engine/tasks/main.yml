@@ -4,7 +4,14 @@
     name: "{{ engine_needed }}"
     update_cache: true
     cache_valid_time: 86400
-  when: engine_needed | length > 0
+  when: engine_needed | length > 0 and ansible_facts.pkg_mgr | default('') is not match('dnf')
+
+- name: Install it with dnf
+  ansible.builtin.dnf:
+    name: >-
+      {{ engine_needed | map('replace', 'g++', 'gcc-c++')
+      | map('regex_replace', '^python3-(venv|dev)$', engine_python | basename ~ '-devel') | unique }}
+  when: engine_needed | length > 0 and ansible_facts.pkg_mgr | default('') is match('dnf')
 
 - name: Prepare for container images
   ansible.builtin.include_tasks: images.yml

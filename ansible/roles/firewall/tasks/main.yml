@@ -16,7 +16,7 @@
   when: firewall_unseen | length == 0
   block:
     - name: Install nftables
-      ansible.builtin.apt:
+      ansible.builtin.package:
         name: nftables
 
     - name: Read the port range that ranks may use

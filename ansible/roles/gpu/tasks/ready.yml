@@ -1,4 +1,11 @@
 ---
+- name: Leave the driver of a host with dnf to its owner
+  ansible.builtin.assert:
+    that: "[gpu_prerequisites, gpu_driver, gpu_toolkit, gpu_cublas, gpu_fabric_manager, gpu_nccl] | select | list | length == 0"
+    fail_msg: The gpu_ variables name packages of apt. On this host, install the driver and CUDA yourself, and leave them empty
+    quiet: true
+  when: ansible_facts.pkg_mgr | default('') is match('dnf')
+
 - name: Release the driver's packages if the inventory names others
   shoal.fleet.driver:
     packages: "{{ gpu_held }}"

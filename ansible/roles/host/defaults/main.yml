@@ -13,14 +13,14 @@ host_address: >-
 # The host's architecture as Debian calls it, by which it gets its packages.
 host_architecture: "{{ 'arm64' if ansible_facts.architecture | default('') == 'aarch64' else 'amd64' }}"
 
-# shoal's package: a file on the control machine, or what apt knows by a name or a URL.
+# shoal's package: a file on the control machine, or what apt or dnf knows by a name or a URL.
 host_package: "{{ host_packages | first | default('shoal') }}"
 
 # The package of the same version with the module for GPUs, which workers that have some get: a file, a URL, or a name likewise.
-host_module: "{{ host_own_debs | select('search', '/shoal-cuda_[^/]*$') | first | default('') }}"
+host_module: "{{ host_own_files | select('search', '/shoal-cuda[_-][^/]*$') | first | default('') }}"
 
 # Likewise the module for RDMA, which workers with `fabric: ucx` in their worker_options get.
-host_ucx_module: "{{ host_own_debs | select('search', '/shoal-ucx_[^/]*$') | first | default('') }}"
+host_ucx_module: "{{ host_own_files | select('search', '/shoal-ucx[_-][^/]*$') | first | default('') }}"
 
 # Whether to replace the installed package with another version; shoal.fleet.upgrade does that host by host.
 host_upgrade: false

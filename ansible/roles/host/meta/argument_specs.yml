@@ -20,7 +20,7 @@ argument_specs:
           can use it.
       host_package:
         type: str
-        description: A file on the control machine, a URL, or an apt package name. Defaults to the C(shoal_*.deb) next to the inventory.
+        description: A file on the control machine, a URL, or a package name. Defaults to the C(shoal_*.deb) or RPM next to the inventory.
       host_module:
         type: str
         description: >-

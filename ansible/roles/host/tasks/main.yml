@@ -1,6 +1,12 @@
 ---
+- name: Find the package manager
+  ansible.builtin.setup:
+    gather_subset: ["!all", "!min", pkg_mgr]
+  when: ansible_facts.pkg_mgr is not defined
+
 - name: Look for the package
-  ansible.builtin.command: dpkg-query --show --showformat=${db:Status-Status} shoal
+  ansible.builtin.command: >-
+    {{ 'rpm --query --queryformat=installed' if host_format == 'rpm' else 'dpkg-query --show --showformat=${db:Status-Status}' }} shoal
   register: host_installed
   changed_when: false
   failed_when: false
@@ -17,8 +23,8 @@
   check_mode: false
 
 - name: Install a time service
-  ansible.builtin.apt:
-    name: systemd-timesyncd
+  ansible.builtin.package:
+    name: "{{ 'chrony' if host_format == 'rpm' else 'systemd-timesyncd' }}"
   when: "'CanNTP=no' in host_clock.stdout_lines"
 
 - name: Enable the time service

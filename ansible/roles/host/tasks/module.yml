@@ -13,13 +13,20 @@
     dest: "{{ item.key }}"
     mode: "0644"
     force: true
-  loop: "{{ host_debs | selectattr('value', 'search', '://') }}"
+  loop: "{{ host_wanted | selectattr('value', 'search', '://') }}"
 
-- name: Install them
-  ansible.builtin.command: apt-get install --yes --allow-downgrades --no-remove {{ host_words | join(' ') }} # noqa: command-instead-of-module
+- name: Install them # noqa: command-instead-of-module
+  ansible.builtin.command: >-
+    apt-get install --yes --allow-downgrades --no-remove {{ host_install_words | join(' ') }}
   environment: {DEBIAN_FRONTEND: noninteractive, LC_ALL: C}
   register: host_installs
   changed_when: "host_installs is not skipped and '0 upgraded, 0 newly installed, 0 to remove' not in host_installs.stdout"
-  vars:
-    host_names: "{{ host_debs | rejectattr('value', 'file') | rejectattr('value', 'search', '://') }}"
-    host_words: "{{ host_names | map(attribute='value') + host_debs | reject('in', host_names) | map(attribute='key') }}"
+  when: host_format == 'deb'
+
+- name: Install them with dnf
+  ansible.builtin.dnf:
+    name: "{{ host_install_words }}"
+    state: "{{ 'latest' if host_upgrade | bool and host_known == host_wanted else 'present' }}"
+    allow_downgrade: true
+    disable_gpg_check: "{{ host_known != host_wanted }}" # cpack signs nothing
+  when: host_format == 'rpm' and not ansible_check_mode

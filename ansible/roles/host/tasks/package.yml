@@ -8,14 +8,16 @@
 
 - name: Require a package for this architecture
   ansible.builtin.assert:
-    that: host_package != 'shoal' or host_own_debs | length > 0 or host_all_debs | length == 0
-    fail_msg: "No package next to the inventory is for {{ host_architecture }}: add shoal_VERSION_{{ host_architecture }}.deb"
+    that: host_package != 'shoal' or host_own_files | length > 0 or host_all_files | length == 0
+    fail_msg: >-
+      No package next to the inventory is for {{ host_architecture }}: add
+      {{ 'the RPM that cpack -G RPM makes' if host_format == 'rpm' else 'shoal_VERSION_' ~ host_architecture ~ '.deb' }}
     quiet: true
 
 - name: Copy the package
   ansible.builtin.copy:
     src: "{{ host_package }}"
-    dest: /var/cache/shoal.deb
+    dest: /var/cache/shoal.{{ host_format }}
     mode: "0644"
   when: host_package is file
   register: host_copied
@@ -26,7 +28,7 @@
 
 - name: Install the package with its modules
   ansible.builtin.include_tasks: module.yml
-  when: host_has_module
+  when: host_has_module or host_format == 'rpm'
 
 - name: Install the package
   ansible.builtin.apt:
@@ -36,4 +38,4 @@
     allow_downgrade: true
     update_cache: true
     cache_valid_time: "{{ 600 if host_upgrade | bool else 86400 }}"
-  when: not host_has_module and not (ansible_check_mode and host_copied is changed)
+  when: host_format == 'deb' and not host_has_module and not (ansible_check_mode and host_copied is changed)

@@ -24,11 +24,23 @@
     enabled: false
   when: host_filter.stat.exists
 
+- name: Find the package manager
+  ansible.builtin.setup:
+    gather_subset: ["!all", "!min", pkg_mgr]
+  when: ansible_facts.pkg_mgr is not defined
+
+- name: Remove the RPM
+  ansible.builtin.dnf:
+    name: [shoal-cuda, shoal-ucx, shoal]
+    state: absent
+  when: host_format == 'rpm'
+
 - name: Remove the package and its data
   ansible.builtin.apt:
     name: [shoal-cuda, shoal-ucx, shoal]
     state: absent
     purge: true
+  when: host_format == 'deb'
 
 - name: Remove settings, keys, servers and the copy of the package
   ansible.builtin.file:
@@ -44,9 +56,9 @@
     - /var/lib/shoal
     - /var/cache/shoal
     - /opt/shoal
-    - /var/cache/shoal.deb
-    - /var/cache/shoal-cuda.deb
-    - /var/cache/shoal-ucx.deb
+    - /var/cache/shoal.{{ host_format }}
+    - /var/cache/shoal-cuda.{{ host_format }}
+    - /var/cache/shoal-ucx.{{ host_format }}
     - ~root/.local/state/shoal
 
 - name: Remove their parent folders if empty

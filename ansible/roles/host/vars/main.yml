@@ -1,16 +1,24 @@
 ---
-# The packages beside the inventory, and those of them that are not for another architecture.
-host_all_debs: "{{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/shoal*.deb') }}"
-host_own_debs: "{{ host_all_debs | reject('search', '_(?!' ~ host_architecture ~ ')(amd64|arm64)[.]deb$') | list }}"
-host_packages: "{{ host_own_debs | select('search', '/shoal_[^/]*$') | list }}"
+host_format: "{{ 'rpm' if ansible_facts.pkg_mgr | default('') is match('dnf') else 'deb' }}"
+
+# The packages beside the inventory, and those of them that are not for another format or architecture.
+host_all_files: >-
+  {{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/shoal*') | select('search', '[.](deb|rpm)$') | list }}
+host_own_files: >-
+  {{ host_all_files | select('search', host_format ~ '$')
+  | reject('search', '(_amd64|[.]x86_64)[.]...$' if host_architecture == 'arm64' else '(_arm64|[.]aarch64)[.]...$') | list }}
+host_packages: "{{ host_own_files | select('search', '/shoal(_|-[0-9])[^/]*$') | list }}"
 
 # The modules that this host gets, by the file that keeps a copy of each.
 host_modules: >-
-  {{ {'/var/cache/shoal-cuda.deb': host_module if host_gpus.count > 0 else '',
-  '/var/cache/shoal-ucx.deb': host_ucx_module if (worker_options | default({})).fabric | default('') == 'ucx' else ''}
+  {{ {'/var/cache/shoal-cuda.' ~ host_format: host_module if host_gpus.count > 0 else '',
+  '/var/cache/shoal-ucx.' ~ host_format: host_ucx_module if (worker_options | default({})).fabric | default('') == 'ucx' else ''}
   | dict2items | selectattr('value') | list if 'workers' in group_names else [] }}
 host_has_module: "{{ host_modules | length > 0 }}"
-host_debs: "{{ [{'key': '/var/cache/shoal.deb', 'value': host_package}] + host_modules }}"
+host_wanted: "{{ [{'key': '/var/cache/shoal.' ~ host_format, 'value': host_package}] + host_modules }}"
+# What the package manager is given: the names of those that it knows, and the copies of the others.
+host_known: "{{ host_wanted | rejectattr('value', 'file') | rejectattr('value', 'search', '://') | list }}"
+host_install_words: "{{ host_known | map(attribute='value') | list + host_wanted | reject('in', host_known) | map(attribute='key') | list }}"
 
 # What runs here.
 host_further_routers: >-
