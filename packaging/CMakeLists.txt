@@ -49,8 +49,9 @@ install(PROGRAMS slurm/job slurm/power DESTINATION ${CMAKE_INSTALL_DATADIR}/shoa
 install(PROGRAMS kubernetes/bootstrap DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/kubernetes)
 install(FILES proxies/nginx.conf proxies/haproxy.cfg proxies/envoy.yaml DESTINATION ${CMAKE_INSTALL_DATADIR}/shoal/proxies)
 
-# `cpack --config build/release/CPackConfig.cmake -G DEB` makes packages of it in the current folder, a component each; TGZ makes
-# one archive. Installing them starts nothing; removing them keeps /etc/shoal and /var/lib/shoal, and purging takes the state.
+# `cpack --config build/release/CPackConfig.cmake -G DEB` makes packages of it in the current folder, a component each, and so does
+# RPM; TGZ makes one archive.
+# Installing them starts nothing; removing them keeps /etc/shoal and /var/lib/shoal, and purging takes the state.
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/copyright
     "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/\n\nFiles: *\nCopyright: 2026 the authors of shoal\n"
     "License: Apache-2.0\n On Debian systems, its text is in /usr/share/common-licenses/Apache-2.0.\n"
@@ -76,7 +77,7 @@ set(CPACK_PACKAGE_CONTACT "the authors of shoal <shoal@example.org>")
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_SHOAL_TIME ${SHOAL_TIME})
 set(CPACK_PROJECT_CONFIG_FILE ${CMAKE_CURRENT_SOURCE_DIR}/time.cmake)
-set(CPACK_PRE_BUILD_SCRIPTS ${CMAKE_CURRENT_SOURCE_DIR}/deb.cmake
+set(CPACK_PRE_BUILD_SCRIPTS ${CMAKE_CURRENT_SOURCE_DIR}/deb.cmake ${CMAKE_CURRENT_SOURCE_DIR}/libraries.cmake
     ${CMAKE_CURRENT_SOURCE_DIR}/touch.cmake)
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
@@ -128,4 +129,34 @@ The module and the helper that engines use when a worker runs with
 set(CPACK_COMPONENT_UCX_DEPENDS shoal)
 set(CPACK_DEBIAN_UCX_PACKAGE_SHLIBDEPS OFF) # the UCX that it was built with need not be Debian's
 set(CPACK_DEBIAN_UCX_PACKAGE_DEPENDS "libc6, libucx0 (>= 1.18) | ucx (>= 1.18), ibverbs-providers")
+
+# For RHEL 9. rpmbuild would require Debian's names for the libraries, and offer the private ones to other packages.
+set(CPACK_RPM_COMPONENT_INSTALL ON)
+set(CPACK_RPM_MAIN_COMPONENT shoal)
+set(CPACK_RPM_FILE_NAME RPM-DEFAULT)
+set(CPACK_RPM_PACKAGE_AUTOREQPROV no)
+set(CPACK_PACKAGE_RELOCATABLE OFF)
+set(CPACK_RPM_PACKAGE_LICENSE Apache-2.0)
+set(CPACK_RPM_PACKAGE_VENDOR "the authors of shoal")
+foreach(key SHOAL CUDA UCX)
+    string(REGEX MATCH "([^\n]*)\n(.*)" _ "${CPACK_DEBIAN_${key}_DESCRIPTION}")
+    set(CPACK_RPM_${key}_PACKAGE_SUMMARY "${CMAKE_MATCH_1}")
+    set(CPACK_RPM_${key}_PACKAGE_DESCRIPTION "${CMAKE_MATCH_2}")
+endforeach()
+set(libraries libcrypto.so.3 libcurl.so.4 libgcc_s.so.1 libgssapi_krb5.so.2 libssl.so.3 libstdc++.so.6 libudev.so.1 libz.so.1)
+list(JOIN libraries "()(64bit), " libraries)
+set(CPACK_RPM_SHOAL_PACKAGE_REQUIRES "${libraries}()(64bit), glibc >= 2.34, ca-certificates, /usr/bin/kill")
+set(CPACK_RPM_SHOAL_PACKAGE_REQUIRES_POST systemd)
+set(CPACK_RPM_CUDA_PACKAGE_REQUIRES "shoal = ${CPACK_PACKAGE_VERSION}")
+set(CPACK_RPM_UCX_PACKAGE_REQUIRES "shoal = ${CPACK_PACKAGE_VERSION}, ucx >= 1.18")
+set(CPACK_RPM_SHOAL_POST_INSTALL_SCRIPT_FILE ${CMAKE_CURRENT_SOURCE_DIR}/postinst)
+set(CPACK_RPM_SHOAL_PRE_UNINSTALL_SCRIPT_FILE ${CMAKE_CURRENT_SOURCE_DIR}/prerm)
+set(CPACK_RPM_SHOAL_POST_UNINSTALL_SCRIPT_FILE ${CMAKE_CURRENT_SOURCE_DIR}/postrm)
+set(CPACK_RPM_EXCLUDE_FROM_AUTO_FILELIST_ADDITION lib/systemd lib/systemd/system lib/sysusers.d share/man share/man/man1
+    share/bash-completion share/bash-completion/completions share/fish share/fish/vendor_completions.d share/zsh share/zsh/site-functions)
+list(TRANSFORM CPACK_RPM_EXCLUDE_FROM_AUTO_FILELIST_ADDITION PREPEND /usr/) # other packages own these folders
+set(CPACK_RPM_SPEC_MORE_DEFINE "%define __os_install_post %{nil}
+%define _build_id_links none
+%define _buildhost shoal
+%define use_source_date_epoch_as_buildtime 1")
 include(CPack)

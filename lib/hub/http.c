@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/input/url.h"
 #include "base/mem.h"
+#include "base/os/authorities.h"
 #include "hub/s3.h"
 
 enum { REDIRECTS_MAX = 10, CONNECT_S = 20, REFUSAL_BYTES = 1024, S3_DETOURS_MAX = 2 };
@@ -194,8 +195,9 @@ static void set_trust(CURL *curl, const struct hub_http_config *config)
     struct curl_blob authorities = {.data = (void *)(uintptr_t)config->authorities.data, /* it only reads them */
                                     .len = config->authorities.length,
                                     .flags = CURL_BLOB_NOCOPY};
-    if (config->certificates != NULL)
-        lib.curl_easy_setopt(curl, CURLOPT_CAINFO, config->certificates);
+    const char *certificates = config->certificates != NULL ? config->certificates : authorities_file();
+    if (certificates != NULL)
+        lib.curl_easy_setopt(curl, CURLOPT_CAINFO, certificates);
     if (authorities.len > 0)
         lib.curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &authorities);
     if (config->authorities_folder != NULL)

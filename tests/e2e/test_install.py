@@ -152,3 +152,34 @@ def test_an_archives_units_start_what_it_unpacks(archive):
     units = subprocess.run(["tar", "xOf", archive, "--wildcards", "*.service"], capture_output=True, text=True,
                            check=True).stdout
     assert set(re.findall(r"=(\S+)/shoal-\w+ --config", units)) == {"/usr/bin"}
+
+
+def test_an_archive_has_its_libraries_and_their_licences(archive, tmp_path):
+    subprocess.run(["tar", "-xf", archive, "-C", tmp_path, "--strip-components=2"], check=True)
+    loaded = subprocess.run(["ldd", tmp_path / "bin/shoal"], capture_output=True, text=True, check=True).stdout
+    assert f"libzmq.so.5 => {tmp_path}/" in loaded and f"libc.so.6 => {tmp_path}/" not in loaded
+    libraries = {path.name for path in (tmp_path / "lib/shoal").iterdir()}
+    assert "libcurl.so.4" in libraries and libraries == {path.stem for path in tmp_path.glob("share/doc/shoal/licenses/*.txt")}
+
+
+@pytest.mark.parametrize(("cmake", "status", "text"), [("true", 0, "the libraries are there"), ("false", 1, "docker build")])
+def test_without_apt_deps_goes_on_or_names_the_other_ways(tmp_path, cmake, status, text):
+    (tmp_path / "tools").mkdir()
+    for name in ("dirname", "mkdir", "grep", "rm"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    (tmp_path / "cmake").write_text(f"#!/bin/sh\n{cmake}\n")
+    (tmp_path / "cmake").chmod(0o755)
+    done = subprocess.run([shutil.copy(ROOT / "tools/deps", tmp_path / "tools"), "--runtime"], env={"PATH": tmp_path, "HOME": tmp_path},
+                          capture_output=True, text=True, check=False)
+    assert done.returncode == status and text in done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("version", "is_built"), [("11.8", False), ("12.8", True)])
+def test_an_old_cuda_toolkit_is_left_out(tmp_path, version, is_built):
+    nvcc = tmp_path / "nvcc"
+    nvcc.write_text(f"#!/bin/sh\necho 'Cuda compilation tools, release {version}, V{version}.89'\n")
+    nvcc.chmod(0o755)
+    toolkit = [f"-DSHOAL_NVCC={nvcc}", f"-DSHOAL_CUDART_LIBRARY={nvcc}", *(f"-DSHOAL_{part}_INCLUDE={tmp_path}" for part in ("CUDA", "CUBLAS", "NCCL"))]
+    subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path / "build", "-G", "Ninja", "-DSHOAL_TESTS=OFF", *toolkit], check=True, stdout=subprocess.DEVNULL)
+    assert ("shoal;cuda" in (tmp_path / "build/CPackConfig.cmake").read_text()) == is_built

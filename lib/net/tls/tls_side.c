@@ -5,6 +5,7 @@
 #include "net/tls/tls_side.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -16,6 +17,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/authorities.h"
 #include "net/bus/identity.h"
 #include "net/tls/tls.h"
 
@@ -206,6 +208,9 @@ enum status tls_client_open(enum tls_trust trust, const char *ca, struct tls_sid
     if (trust == TLS_TRUST_KNOWN) {
         SSL_CTX_set_verify(side->context, SSL_VERIFY_PEER, NULL);
         (void)SSL_CTX_set_default_verify_paths(side->context); /* $SSL_CERT_FILE, $SSL_CERT_DIR; none may be there */
+        const char *authorities = getenv("SSL_CERT_FILE") == NULL ? authorities_file() : NULL;
+        if (authorities != NULL && SSL_CTX_load_verify_file(side->context, authorities) != 1)
+            ERR_clear_error();
         /* A file may have just the server's certificate: that is all that its owner has to hand out. */
         (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(side->context), X509_V_FLAG_PARTIAL_CHAIN);
         status = ca != NULL ? read_certificates(ca, SIZE_MAX, take_trusted, side->context, error) : STATUS_OK;

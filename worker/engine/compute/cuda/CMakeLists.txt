@@ -12,6 +12,13 @@ if(SHOAL_CUDA_INCLUDE AND SHOAL_CUBLAS_INCLUDE AND SHOAL_CUDART_LIBRARY AND SHOA
 else()
     set(cuda_found OFF)
 endif()
+execute_process(COMMAND ${SHOAL_NVCC} --version OUTPUT_VARIABLE cuda_version ERROR_QUIET)
+string(REGEX REPLACE ".*release ([0-9.]+).*" "\\1" cuda_version "${cuda_version}")
+if(cuda_found AND cuda_version VERSION_LESS 12.8 AND NOT SHOAL_CUDA AND NOT SHOAL_CUDA_ARCHITECTURES)
+    message(STATUS "Leaving out the CUDA module, since CUDA ${cuda_version} is older than 12.8. vLLM and other servers don't need it. "
+        "For shoal's own engine, configure with -DSHOAL_CUDA=ON.")
+    set(cuda_found OFF)
+endif()
 option(SHOAL_CUDA "build the CUDA module" ${cuda_found})
 if(NOT SHOAL_CUDA)
     return()
@@ -53,9 +60,11 @@ function(cuda_module target folder)
 endfunction()
 
 # Each architecture adds to the build's time, so the module in bin/ has one. What is installed or packed is another
-# target, with all: A100, L40S, H100, B200, RTX 50. They need CUDA 12.8; the list is shorter only if the user sets it.
+# target, with all: A100, L40S, H100, B200, RTX 50. The last two need CUDA 12.8.
 cuda_module(shoal-cuda ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} 80)
-if(NOT SHOAL_CUDA_ARCHITECTURES)
+if(NOT SHOAL_CUDA_ARCHITECTURES AND cuda_version VERSION_LESS 12.8)
+    set(SHOAL_CUDA_ARCHITECTURES 80 89 90)
+elseif(NOT SHOAL_CUDA_ARCHITECTURES)
     set(SHOAL_CUDA_ARCHITECTURES 80 89 90 100 120)
 endif()
 cuda_module(shoal-cuda-package ${CMAKE_BINARY_DIR}/package ${SHOAL_CUDA_ARCHITECTURES})
