@@ -12,7 +12,7 @@
 enum {
     LIST_ID_BYTES = GIVERS_ID_BYTES,
     PLACES = 2,           /* of a seeder without takers */
-    CONNECT_US = 1000000, /* until its heartbeats count a taker that was sent there */
+    CONNECT_US = 5000000, /* at most, until its heartbeats count a taker that was sent there */
     SILENT_US = 2000000,
     OFFER_US = 4000000, /* an operator's machine says it every second */
     TAKEN_US = 3000000  /* whoever takes asks more often than that */
@@ -76,6 +76,7 @@ void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat
     memcpy(giver->token, report->token.data, sizeof(giver->token));
     giver->handshakes = report->handshakes;
     giver->places = report->places;
+    giver->expects_until_us = report->places < PLACES ? 0 : giver->expects_until_us;
     giver->heard_us = now_us;
     mem_free(giver->partial);
     giver->partial_count = report->partial_count;
@@ -275,7 +276,7 @@ struct proto_giver givers_answer(struct givers *givers, const char *asker, const
     found = found == NULL && asker == NULL ? busy : found; /* a router needs no slot */
     if (found != NULL) {
         found->places -= found->places > 0;
-        found->expects_until_us = now_us + CONNECT_US;
+        found->expects_until_us = is_chain ? now_us + CONNECT_US : found->expects_until_us;
         answer.is_partial = partial_of(found, ask->files, now_us) != NULL;
         answer.node = bytes_of_text(found->name);
         answer.link = bytes_of_text(found->link);

@@ -201,12 +201,29 @@ static void test_one_of_ten_nodes_uses_the_source_until_it_falls_silent(void **s
     givers_free(&givers);
 }
 
+/* A second taker would halve the rate of the whole chain. */
+static void test_a_seeder_is_kept_for_a_taker_that_is_slow_to_connect(void **state)
+{
+    (void)state;
+    struct givers givers = {0};
+    const struct proto_giver_ask wish = {.files = bytes_of(list, sizeof(list)), .needs_files = 1, .shards = 40};
+    hear(&givers, "n1", true, PLACES, 1);
+    assert_true(givers_answer(&givers, "n2", &wish, 1).link.length > 0);
+    hear(&givers, "n1", true, PLACES, 3000000);
+    assert_int_equal(givers_answer(&givers, "n3", &wish, 3000000).link.length, 0);
+    hear(&givers, "n1", true, PLACES - 1, 3100000);
+    hear(&givers, "n1", true, PLACES, 3200000); /* it has come and gone */
+    assert_true(givers_answer(&givers, "n3", &wish, 3200000).link.length > 0);
+    givers_free(&givers);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_thousand_that_ask_at_once_get_there_in_rounds),
         cmocka_unit_test(test_one_of_ten_nodes_uses_the_source_until_it_falls_silent),
         cmocka_unit_test(test_shards_go_along_a_chain_unless_it_would_be_too_long),
+        cmocka_unit_test(test_a_seeder_is_kept_for_a_taker_that_is_slow_to_connect),
         cmocka_unit_test(test_nobody_is_sent_where_nothing_comes_from),
         cmocka_unit_test(test_an_operators_machine_gives_what_no_node_has_to_one_at_a_time),
     };
