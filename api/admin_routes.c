@@ -360,12 +360,15 @@ bool admin_perform(struct admin_call *call)
     if (call->route->roles == 0) {
         return call->route->handle != NULL;
     }
-    call->has_raced = authenticate(call);
-    for (int attempt = 0; attempt < ATTEMPTS && call->has_raced; attempt++) {
+    if (!authenticate(call)) {
+        return false;
+    }
+    for (int attempt = 0; attempt == 0 || (attempt < ATTEMPTS && call->has_raced); attempt++) {
         call->has_raced = false;
         begin_answer(call, call->route->operation.gives != NULL ? 200 : 204);
-        (void)(admin_read_fleet(call) && authenticate(call) && admin_admit_person(call) && authorize(call) &&
-               call->route->handle(call));
+        if (admin_read_fleet(call) && authenticate(call) && admin_admit_person(call) && authorize(call)) {
+            (void)call->route->handle(call);
+        }
     }
     return false;
 }

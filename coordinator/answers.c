@@ -589,6 +589,19 @@ static void add_full_tables(const struct fsm *fsm, struct arena *arena, struct p
     }
 }
 
+static void add_people(const struct fsm *fsm, const struct answer_leader *leader, struct arena *arena,
+                       struct proto_status *status)
+{
+    status->issuer_faults = leader->issuer_faults;
+    status->issuer_faults_count = leader->issuer_faults_count;
+    status->suspensions = room_for(arena, FSM_PEOPLE_FAULTS_MAX, sizeof(*status->suspensions));
+    status->partial_blocks = room_for(arena, FSM_PEOPLE_FAULTS_MAX, sizeof(*status->partial_blocks));
+    if (status->suspensions != NULL && status->partial_blocks != NULL) {
+        status->suspensions_count = fsm_suspensions(fsm, status->suspensions);
+        status->partial_blocks_count = fsm_partial_blocks(fsm, status->partial_blocks);
+    }
+}
+
 static void add_ending_tokens(const struct fsm *fsm, struct arena *arena, struct proto_status *status)
 {
     if ((status->ending_tokens = room_for(arena, fsm->tokens.count, sizeof(*status->ending_tokens))) == NULL) {
@@ -668,8 +681,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_awaited(fsm, &arena, &answer);
     add_full_tables(fsm, &arena, &answer);
     add_ending_tokens(fsm, &arena, &answer);
-    answer.issuer_faults = leader->issuer_faults;
-    answer.issuer_faults_count = leader->issuer_faults_count;
+    add_people(fsm, leader, &arena, &answer);
     struct proto_awaited_ledger holders[PURSES_HOLDERS_MAX];
     answer.silent_holders = holders;
     answer.silent_holders_count =

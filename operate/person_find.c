@@ -199,9 +199,12 @@ enum status person_find(const struct proto_fleet *fleet, const struct person_que
         out->warning =
             "this person had neither a key nor a block; check that their tokens have this subject or address";
     } else {
-        return error_set(error, STATUS_NOT_FOUND,
-                         "`shoal person ls` has nobody of that name; for somebody who never signed in, pass "
-                         "ISSUER/ADDRESS or ISSUER/SUBJECT");
+        const struct bytes likely = fleet->issuers_count == 1 ? fleet->issuers[0].name : BYTES_LITERAL("ISSUER");
+        (void)people_join(likely, is_address ? given : BYTES_LITERAL("ADDRESS"), folded);
+        return error_set(
+            error, STATUS_NOT_FOUND,
+            "`shoal person ls` has nobody of that name; for somebody who only uses tokens, pass %s or ISSUER/SUBJECT",
+            folded);
     }
     out->command.person = bytes_of_text(out->person);
     if (query->lifts) {

@@ -2,6 +2,7 @@
  * where the provider refuses that; neither needs a browser on this machine. It keeps what it prints in a private file. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -188,21 +189,29 @@ static const struct json *choose_tenant(struct login *login, const struct json *
     return NULL;
 }
 
-/* False: the file has no secret, or one that was replaced since. */
-static bool read_secret(const char *path, const struct json *tenant, char secret[KEY_SECRET_BYTES])
+/* Whether the text, which may be NULL, begins with the key's present secret. */
+static bool take_secret(const char *text, const struct json *tenant, char secret[KEY_SECRET_BYTES])
 {
     uint8_t hash[CRYPTO_HASH_BYTES];
     char digits[2 * CRYPTO_HASH_BYTES + 1];
+    (void)bytes_to_text(secret, KEY_SECRET_BYTES, bytes_of_text(text != NULL ? text : ""));
+    key_secret_hash(secret, hash);
+    crypto_hex(digits, hash, sizeof(hash));
+    return secret[0] != '\0' && bytes_starts_with(bytes_of_text(digits), json_string(json_get(tenant, "fingerprint")));
+}
+
+/* From the file, or else from the environment. That may have any key, and a service of 0.6.0 has no fingerprint to tell. */
+static bool read_secret(const char *path, const struct json *tenant, char secret[KEY_SECRET_BYTES])
+{
     struct buf text;
     buf_init(&text, TEXT_BYTES_MAX);
     const char *line = file_read(path, TEXT_BYTES_MAX, &text, &(struct error){0}) == STATUS_OK
                            ? strstr(buf_text(&text), KEY_LINE)
                            : NULL;
-    (void)bytes_to_text(secret, KEY_SECRET_BYTES, bytes_of_text(line != NULL ? line + strlen(KEY_LINE) : ""));
+    const bool is_kept = line != NULL && take_secret(line + strlen(KEY_LINE), tenant, secret);
+    const bool can_tell = json_string(json_get(tenant, "fingerprint")).length > 0;
     buf_free(&text);
-    key_secret_hash(secret, hash);
-    crypto_hex(digits, hash, sizeof(hash));
-    return secret[0] != '\0' && bytes_starts_with(bytes_of_text(digits), json_string(json_get(tenant, "fingerprint")));
+    return is_kept || (can_tell && take_secret(getenv("OPENAI_API_KEY"), tenant, secret));
 }
 
 /* A shell may evaluate this, so nothing ends the quotes. */
@@ -251,9 +260,10 @@ static void get_key(struct login *login, const struct json *me, const struct jso
                   SHOWN(is_new ? made : tenant, "expires"));
     if (is_new || read_secret(path, tenant, secret)) {
         print_key(folder, path, SHOWN(me, "router_url"), is_new ? SHOWN(made, "secret") : secret);
-    } else {
-        (void)error_set(&login->error, STATUS_NOT_FOUND,
-                        "this machine does not have its secret: copy it here, or replace it everywhere with --rotate");
+    } else { /* not an error, since people also sign in only to extend a key */
+        (void)fputs("Warning: no variables were printed, since this machine does not have the key's secret. Run this "
+                    "again with it in OPENAI_API_KEY, or replace it everywhere with --rotate.\n",
+                    stderr);
     }
     mem_free(path);
     mem_free(folder);

@@ -382,6 +382,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status == STATUS_OK) {
         char *command = home_command(manage->dir, "up");
         fprintf(stderr, "restored the state from %s; `%s` starts the cluster with it\n", when, command);
+        fputs("Warning: people who were blocked and keys that were revoked since then work again\n", stderr);
         fprintf(stderr, "Warning: `shoal cost` will lack the usage that was recorded after the backup%s\n",
                 seen.lacks_budgets ? "" : "; budgets still count it");
         mem_free(command);

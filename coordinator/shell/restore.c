@@ -119,6 +119,9 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
                   (unsigned long long)from, (unsigned long long)index);
             warn_of_rollouts(&shell->fsm);
         }
+        if (status == STATUS_OK && shell->fsm.issuers.count > 0) {
+            LOG_W("shell", "later_blocks_lifted", "remedy=\"repeat each shoal person block since the backup\"");
+        }
         if (status == STATUS_OK && shell->fsm.budgets.count > 0) {
             LOG_I("shell", "budgets_on_hold",
                   "until=\"all routers have reported\" for_lost_routers=\"shoal budget release --awaited\"");

@@ -9,6 +9,7 @@
 #include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
+#include "proto/people.h"
 
 enum { FSM_COMMAND_ARENA_BYTES = 1 << 20 };
 
@@ -113,12 +114,15 @@ void fsm_apply_level(struct fsm *fsm, const struct proto_cmd_level *command, str
     fsm->history_from = fsm->level == 0 ? fsm->index : fsm->history_from;
     fsm->members_index = fsm->index;
     fsm->directory_index = fsm->level == 0 ? fsm->index : fsm->directory_index;
+    const bool gains_records = fsm->level < PEOPLE_RECORDS_LEVEL && command->level >= PEOPLE_RECORDS_LEVEL;
     fsm->level = (unsigned)command->level;
     FSM_SET(fsm->level_version, command->version);
     fsm_touch(fsm);
     fsm_ledgers_tidy(fsm);
     fsm_alerts_tidy(fsm);
-    fsm_persons_adopt(fsm);
+    if (gains_records) {
+        fsm_persons_adopt(fsm);
+    }
 }
 
 /* Only the event around it is kept. */

@@ -604,6 +604,11 @@ struct proto_events fsm_events(const struct fsm *fsm, const struct proto_events_
 enum { FSM_FILLS_MAX = 32, FSM_FILL_WARNS_PERCENT = 80 };
 size_t fsm_fills(const struct fsm *fsm, struct proto_table_fill out[FSM_FILLS_MAX]);
 
+/* What needs attention among people. Both return how many they have filled in; texts point into the state. */
+enum { FSM_PEOPLE_FAULTS_MAX = 64 };
+size_t fsm_suspensions(const struct fsm *fsm, struct proto_suspension out[FSM_PEOPLE_FAULTS_MAX]);
+size_t fsm_partial_blocks(const struct fsm *fsm, struct proto_partial_block out[FSM_PEOPLE_FAULTS_MAX]);
+
 /* Whether an operator says by it what is wanted: then it is one that cmd_apply takes. */
 bool fsm_is_wish(enum proto_opcode opcode);
 

@@ -71,7 +71,7 @@ struct fsm_revoked_room fsm_secrets_room(const struct fsm *fsm)
 }
 
 /* Remembers that this secret may never return. A part of a cmd_apply does not count: a key that `apply --prune` has removed
- * returns with its file. The list therefore needs no rollback when a cmd_apply is refused. */
+ * returns with its file, unless its tenant went too. The list therefore needs no rollback when a cmd_apply is refused. */
 static void revoke_secret(struct fsm *fsm, const struct fsm_key *key, enum fsm_secret_end end,
                           const struct fsm_entry *entry)
 {
@@ -151,6 +151,27 @@ void fsm_apply_tenant_target(struct fsm *fsm, const struct proto_cmd_tenant_targ
     }
 }
 
+void fsm_tenant_secrets(const struct fsm *fsm, struct bytes tenant, struct buf *hashes)
+{
+    size_t count;
+    const struct fsm_key **keys = fsm_keys_of_tenant(&fsm->keys, tenant, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (keys[i]->origin < PROTO_ORIGIN_PERSON && keys[i]->claims.length == 0) {
+            buf_append(hashes, keys[i]->hash, HASH_BYTES);
+        }
+    }
+    mem_free((void *)keys);
+}
+
+void fsm_secrets_revoke(struct fsm *fsm, struct bytes hashes)
+{
+    for (size_t at = 0; fsm->level >= PEOPLE_RECORDS_LEVEL && at < hashes.length; at += HASH_BYTES) {
+        if (fsm_keys_find(&fsm->keys, bytes_of(hashes.data + at, HASH_BYTES)) == NULL) { /* else it has moved */
+            fsm_revoked_add(&fsm->revoked, hashes.data + at, FSM_REVOKED, fsm_secrets_room(fsm));
+        }
+    }
+}
+
 void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remove *command,
                              const struct fsm_entry *entry, struct fsm_outcome *outcome)
 {
@@ -161,19 +182,19 @@ void fsm_apply_tenant_remove(struct fsm *fsm, const struct proto_cmd_tenant_remo
     }
     size_t count;
     const struct fsm_key **keys = fsm_keys_of_tenant(&fsm->keys, command->name, &count);
-    const bool is_final = fsm->level >= PEOPLE_RECORDS_LEVEL;
+    struct buf secrets;
+    buf_init(&secrets, PROTO_STATE_BYTES_MAX);
+    fsm_tenant_secrets(fsm, command->name, &secrets);
+    if (fsm_tenant(fsm, name)->spec->from_api) {
+        buf_append_bytes(&secrets, people_removal_mark(command->name, (uint8_t[HASH_BYTES]){0}));
+    }
     while (count > 0) {
-        const struct fsm_key *key = keys[--count];
-        if (is_final && key->origin < PROTO_ORIGIN_PERSON && key->claims.length == 0) { /* a file may have its secret */
-            revoke_secret(fsm, key, FSM_REVOKED, entry);
-        }
-        fsm_key_forget(fsm, key);
+        fsm_key_forget(fsm, keys[--count]);
     }
-    if (is_final && fsm_tenant(fsm, name)->spec->from_api) {
-        struct fsm_key mark = {0};
-        (void)people_removal_mark(command->name, mark.hash);
-        revoke_secret(fsm, &mark, FSM_REVOKED, entry);
+    if (entry->who != NULL) { /* a cmd_apply does so itself, once none of its parts can be refused */
+        fsm_secrets_revoke(fsm, buf_bytes(&secrets));
     }
+    buf_free(&secrets);
     mem_free(keys);
     mem_free(fsm_tenant(fsm, name)->spec);
     fsm_table_remove(&fsm->tenants, name);

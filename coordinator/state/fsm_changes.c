@@ -126,6 +126,22 @@ static void apply_one(struct fsm *fsm, struct bytes frame, const struct fsm_entr
     arena_free(&arena);
 }
 
+/* A file removes keys before their tenant, so these must be found before anything is applied. */
+static void find_ending_secrets(const struct fsm *fsm, const struct proto_cmd_apply *command, struct buf *hashes)
+{
+    struct arena arena;
+    struct proto_message message;
+    arena_init(&arena, CHANGE_ARENA_BYTES);
+    for (size_t i = 0; i < command->changes_count; i++) {
+        const struct bytes frame = command->changes[i].command;
+        if (proto_peek_opcode(frame) == PROTO_CMD_TENANT_REMOVE &&
+            proto_decode(frame, &arena, &message, NULL) == STATUS_OK) {
+            fsm_tenant_secrets(fsm, message.any.cmd_tenant_remove.name, hashes);
+        }
+    }
+    arena_free(&arena);
+}
+
 void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, const struct fsm_entry *entry,
                        struct fsm_outcome *outcome)
 {
@@ -135,6 +151,9 @@ void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, c
                    (unsigned long long)changed);
         return;
     }
+    struct buf secrets;
+    buf_init(&secrets, PROTO_STATE_BYTES_MAX);
+    find_ending_secrets(fsm, command, &secrets);
     struct fsm copy;
     copy_tables(&copy, fsm);
     fsm_keys_begin(&copy.keys);
@@ -146,7 +165,9 @@ void fsm_apply_changes(struct fsm *fsm, const struct proto_cmd_apply *command, c
     if (outcome->status == STATUS_OK) {
         free_tables(fsm);
         *fsm = copy;
+        fsm_secrets_revoke(fsm, buf_bytes(&secrets));
     } else {
         free_tables(&copy);
     }
+    buf_free(&secrets);
 }

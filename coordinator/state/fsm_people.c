@@ -235,6 +235,30 @@ void fsm_apply_person_key(struct fsm *fsm, const struct proto_cmd_person_key *co
     fsm->wanted_index = wanted_index;
 }
 
+/* A key without a group is that of somebody who has left, which is nobody's mistake. */
+size_t fsm_suspensions(const struct fsm *fsm, struct proto_suspension out[FSM_PEOPLE_FAULTS_MAX])
+{
+    size_t count = 0;
+    for (size_t page = 0; fsm->people.count > 0 && page < KEY_PAGES; page++) {
+        for (size_t i = 0; i < fsm->keys.pages[page].count; i++) {
+            const struct fsm_key *key = fsm->keys.pages[page].keys[i];
+            if (key->state != PROTO_KEY_SUSPENDED || key->group.length == 0 || key->replaced) {
+                continue;
+            }
+            size_t at = 0;
+            while (at < count && !bytes_is(out[at].tenant, key->tenant)) {
+                at++;
+            }
+            if (at < count) {
+                out[at].keys++;
+            } else if (count < FSM_PEOPLE_FAULTS_MAX) {
+                out[count++] = (struct proto_suspension){bytes_of_text(key->tenant), key->group, 1};
+            }
+        }
+    }
+    return count;
+}
+
 /* ---- issuers ----------------------------------------------------------------------------------------------------- */
 
 static void put_issuer(struct fsm_table *table, const struct proto_view_issuer *from, struct fsm_outcome *outcome)

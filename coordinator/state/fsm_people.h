@@ -35,7 +35,8 @@ void fsm_issuers_settle(struct fsm *fsm);
 bool fsm_is_blocked(const struct fsm *fsm, struct bytes person);
 /* False: there is no room for their record. */
 bool fsm_person_seen(struct fsm *fsm, struct bytes person, struct bytes label, struct fsm_outcome *outcome);
-void fsm_persons_adopt(struct fsm *fsm); /* makes the records that earlier format levels lack */
+void fsm_persons_adopt(
+    struct fsm *fsm); /* makes the records and the blocks of addresses that earlier format levels lack */
 void fsm_persons_rename(struct fsm *fsm, struct bytes issuer, struct bytes new_name);
 void fsm_persons_end_keys(struct fsm *fsm, struct bytes who); /* of a person, or of all of an issuer */
 void fsm_persons_tidy(struct fsm *fsm);
@@ -49,5 +50,8 @@ void fsm_key_end(struct fsm *fsm, const struct fsm_key *key); /* one secret of a
 void fsm_key_forget(struct fsm *fsm, const struct fsm_key *key);
 void fsm_key_store(struct fsm *fsm, const struct proto_cmd_key_put *command, const struct fsm_entry *entry,
                    struct fsm_outcome *outcome);
+/* Appends the hashes that a file may have of a tenant's secrets; and, once the tenant is gone, revokes those that went with it. */
+void fsm_tenant_secrets(const struct fsm *fsm, struct bytes tenant, struct buf *hashes);
+void fsm_secrets_revoke(struct fsm *fsm, struct bytes hashes);
 
 #endif

@@ -164,7 +164,7 @@ bool fsm_person_seen(struct fsm *fsm, struct bytes person, struct bytes label, s
            put_record(fsm, (struct proto_person){.person = person, .label = label, .hour = fsm->hour}, outcome);
 }
 
-void fsm_persons_adopt(struct fsm *fsm)
+static void adopt_owners(struct fsm *fsm)
 {
     for (const struct fsm_key_page *page = fsm->keys.pages; page < fsm->keys.pages + KEY_PAGES; page++) {
         for (size_t i = 0; i < page->count; i++) {
@@ -338,6 +338,68 @@ void fsm_apply_person_block(struct fsm *fsm, const struct proto_cmd_person_block
             fsm_touch(fsm);
         }
     }
+}
+
+/* A block of an earlier format level knows one subject, and the label of its person's last key. If that is an address which nobody
+ * else has, it finds the tokens that have another subject. */
+static void block_addresses(struct fsm *fsm)
+{
+    char folded[PEOPLE_PERSON_BYTES];
+    struct map taken;
+    struct arena arena;
+    map_init(&taken, SIZE_MAX);
+    arena_init(&arena, PROTO_STATE_BYTES_MAX);
+    for (size_t i = 0; i < fsm->people.count; i++) {
+        CHECK(map_put(&taken, people_fold(FSM_AT(fsm->people, fsm_person, i)->record.label, folded), fsm) == STATUS_OK);
+    }
+    const struct proto_blocked_person *blocks = fsm_blocks_told(fsm, &arena);
+    for (size_t i = 0, count = fsm->blocked.count; i < count; i++) {
+        const struct bytes person = blocks[i].person, address = people_fold(blocks[i].label, folded),
+                           name = JOINED(people_issuer_of(person), address);
+        const bool is_taken = map_get(&taken, address) != NULL || record_of(fsm, name) != NULL;
+        if (bytes_contains(address, "@") && !is_taken && !fsm_is_blocked(fsm, name)) {
+            (void)put_blocked(
+                fsm, &(struct proto_blocked_person){.person = name, .since_s = blocks[i].since_s, .of = person},
+                &(struct fsm_outcome){0});
+        }
+    }
+    arena_free(&arena);
+    map_free(&taken);
+}
+
+void fsm_persons_adopt(struct fsm *fsm)
+{
+    adopt_owners(fsm);
+    block_addresses(fsm);
+}
+
+/* Only Entra's oid is asked for: Okta's uid is the sub of a sign-in, which every block has.
+ * A block without a label names a subject that no sign-in has shown, and so is taken to be the right one. */
+size_t fsm_partial_blocks(const struct fsm *fsm, struct proto_partial_block out[FSM_PEOPLE_FAULTS_MAX])
+{
+    struct map widened; /* the people of whom a second subject is blocked */
+    size_t count = 0;
+    map_init(&widened, SIZE_MAX);
+    for (size_t i = 0; i < fsm->blocked.count; i++) {
+        struct fsm_blocked *blocked = FSM_AT(fsm->blocked, fsm_blocked, i);
+        if (blocked->of[0] != '\0' && strchr(blocked->person, '@') == NULL) {
+            CHECK(map_put(&widened, bytes_of_text(blocked->of), blocked) == STATUS_OK);
+        }
+    }
+    for (size_t i = 0; i < fsm->blocked.count && count < FSM_PEOPLE_FAULTS_MAX; i++) {
+        const struct fsm_blocked *blocked = FSM_AT(fsm->blocked, fsm_blocked, i);
+        const struct bytes person = bytes_of_text(blocked->person);
+        if (blocked->of[0] != '\0' || blocked->label[0] == '\0' || map_get(&widened, person) != NULL) {
+            continue;
+        }
+        const struct proto_person *record = record_of(fsm, person);
+        if (bytes_is(naming_claim(fsm, person), "oid") &&
+            (record == NULL || !people_have_line(record->claims, BYTES_LITERAL("oid")))) {
+            out[count++] = (struct proto_partial_block){person, bytes_of_text(blocked->label)};
+        }
+    }
+    map_free(&widened);
+    return count;
 }
 
 /* ---- other names ------------------------------------------------------------------------------------------------- */

@@ -205,15 +205,15 @@ void fsm_fill_view(const struct fsm *fsm, bool with_keys, struct arena *arena, s
     }
 }
 
-/* Only snapshots have ended keys. A suspended one has expired to routers, also to those that don't know its state. */
+/* Operators see no ended keys. To routers, an ended or suspended key has expired, also to those that don't know its state. */
 static void hide_inactive(struct proto_view_key *keys, size_t *count, bool for_routers)
 {
     size_t kept = 0;
     for (size_t i = 0; i < *count; i++) {
-        if (for_routers && keys[i].state == PROTO_KEY_SUSPENDED) {
+        if (for_routers && keys[i].state != PROTO_KEY_ACTIVE) {
             keys[i].expires_s = 1;
         }
-        if (keys[i].state != PROTO_KEY_ENDED) {
+        if (for_routers || keys[i].state != PROTO_KEY_ENDED) {
             keys[kept++] = keys[i];
         }
     }

@@ -44,6 +44,8 @@ enum kind {
     TABLE,
     JOIN_TOKEN,
     ISSUER,
+    SUSPENSION,
+    PARTIAL_BLOCK,
     CLUSTER
 };
 
@@ -66,6 +68,8 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [TABLE] = {"table", NULL, false},
                                             [JOIN_TOKEN] = {"join_token", NULL, false},
                                             [ISSUER] = {"issuer", NULL, false},
+                                            [SUSPENSION] = {"suspended_keys", NULL, false},
+                                            [PARTIAL_BLOCK] = {"partial_block", NULL, false},
                                             [CLUSTER] = {"cluster", NULL, false}};
 
 struct search {
@@ -419,6 +423,28 @@ static void check_cluster(struct search *search, const struct proto_status *stat
     }
 }
 
+static void check_people(struct search *search, const struct proto_status *status)
+{
+    for (size_t i = 0; i < status->issuer_faults_count; i++) {
+        const struct proto_issuer_fault *one = &status->issuer_faults[i];
+        add(search, ABOUT(ISSUER, one->name, "export", .is_critical = !one->has_keys),
+            "The leader can't fetch the signing keys of issuer %s, so %s: %s", TEXT(one->name),
+            one->has_keys ? "the last ones stay in use" : "its tokens get 503", TEXT(one->reason));
+    }
+    for (size_t i = 0; i < status->suspensions_count; i++) {
+        const struct proto_suspension *one = &status->suspensions[i];
+        add(search, ABOUT(SUSPENSION, one->tenant, "key ls --tenant @", .weight = one->keys),
+            "Tenant %s has %s suspended personal key%s, since %s is no longer a member: add it again, or revoke %s",
+            TEXT(one->tenant), COUNT(one->keys), one->keys == 1 ? "" : "s", TEXT(one->group),
+            one->keys == 1 ? "the key" : "the keys");
+    }
+    for (size_t i = 0; i < status->partial_blocks_count; i++) {
+        const struct proto_partial_block *one = &status->partial_blocks[i];
+        add(search, ABOUT(PARTIAL_BLOCK, one->person, "person block --also OID @"),
+            "The block of %s may miss their tokens: look up their oid at the provider", TEXT(one->label));
+    }
+}
+
 static void check_ageing(struct search *search, const struct proto_status *status)
 {
     for (size_t i = 0; i < status->tables_count; i++) {
@@ -426,12 +452,6 @@ static void check_ageing(struct search *search, const struct proto_status *statu
         add(search, ABOUT(TABLE, one->name, TEXT(one->next), .is_critical = one->used >= one->capacity),
             "The cluster has %s of at most %s %s. %s", COUNT(one->used), COUNT(one->capacity), TEXT(one->what),
             TEXT(one->remedy));
-    }
-    for (size_t i = 0; i < status->issuer_faults_count; i++) {
-        const struct proto_issuer_fault *one = &status->issuer_faults[i];
-        add(search, ABOUT(ISSUER, one->name, "export", .is_critical = !one->has_keys),
-            "The leader can't fetch the signing keys of issuer %s, so %s: %s", TEXT(one->name),
-            one->has_keys ? "the last ones stay in use" : "its tokens get 503", TEXT(one->reason));
     }
     for (size_t i = 0; i < status->ending_tokens_count; i++) {
         const struct proto_token *one = &status->ending_tokens[i];
@@ -500,6 +520,7 @@ struct status_problems status_problems_of(const struct proto_status *status, str
     check_refusals(&search, status);
     check_cluster(&search, status);
     check_ageing(&search, status);
+    check_people(&search, status);
     for (size_t i = 0; i < search.found.count; i++) {
         finish(search.found.items[i], rules.flags != NULL ? rules.flags : "");
     }

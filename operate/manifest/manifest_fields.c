@@ -133,7 +133,7 @@ const struct manifest_fields *manifest_fields(enum manifest_kind kind)
 /* A new setting stays with operators until it is named here. */
 #define API_FIELDS                                                                                                     \
     "ttft_ms|fallback|log_users|members|leads|label|models|expires|tier|scope|issuer|claims|month|day|total|tokens_"   \
-    "month|tokens_day|tokens_total|requests|tokens|streams"
+    "month|tokens_day|tokens_total|requests|tokens|streams|weight"
 
 manifest_field_set manifest_api_fields(enum manifest_kind kind)
 {

@@ -336,7 +336,7 @@ static void list_standing(struct router *router)
         size_t count;
         const struct proto_view_key *keys = view_keys(&router->view, array, &count);
         for (size_t i = 0; i < count && has_room; i++) {
-            if (keys[i].budgets != 0 && !keys[i].replaced) {
+            if (keys[i].budgets != 0 && !keys[i].replaced && keys[i].state != PROTO_KEY_ENDED) {
                 meter_key_id(&keys[i], id);
                 (void)snprintf(owner, sizeof(owner), "key/%s", id);
                 has_room = wallet_stand(&router->wallet, owner, (uint32_t)keys[i].budgets);

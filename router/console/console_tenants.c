@@ -17,6 +17,9 @@ static size_t write_keys(const struct proto_view_key *keys, size_t count, const 
     for (size_t i = 0; i < count; i++) {
         char id[METER_KEY_ID_BYTES];
         struct proto_view_key key = keys[i];
+        if (key.state == PROTO_KEY_ENDED) {
+            continue;
+        }
         meter_key_id(&key, id);
         key.id = bytes_of_text(id);
         const bool has_text =

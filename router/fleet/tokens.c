@@ -217,15 +217,31 @@ static struct seen *find_verified(struct tokens *tokens, const struct proto_view
 
 /* ---- whose it is ------------------------------------------------------------------------------------------------- */
 
-static const struct proto_view_key *key_of_member(const struct tokens *tokens, const struct proto_view_tenant *tenant,
-                                                  struct bytes person)
+static bool has_exceptions(const struct proto_view *view, const struct proto_view_key *key)
+{
+    const struct bytes owner = people_join(BYTES_LITERAL("key"), key->id, (char[PEOPLE_PERSON_BYTES]){0});
+    for (size_t i = 0; i < view->allowances_count; i++) {
+        if (bytes_equal(view->allowances[i].owner, owner)) {
+            return true;
+        }
+    }
+    const uint64_t bounds = key->budgets | key->limit_requests | key->limit_tokens | key->limit_streams;
+    return bounds != 0 || key->models_count > 0 || key->has_fixed_expiry || key->tier == PROTO_TIER_FLEX;
+}
+
+/* NULL: they must get a key first, since the shared one would lift their bounds. */
+static const struct proto_view_key *key_of_member(const struct tokens *tokens, const struct proto_view *view,
+                                                  const struct proto_view_tenant *tenant, struct bytes person)
 {
     char place[PLACE_BYTES];
     const struct proto_view_key *key = map_get(&tokens->by_person, place_of(tenant->name, person, place));
-    if (key == NULL && !people_have_bounds(tenant)) {
-        return map_get(&tokens->by_person, place_of(tenant->name, BYTES_LITERAL(""), place));
+    if (key != NULL && key->state != PROTO_KEY_ENDED) {
+        return key;
     }
-    return key;
+    if (people_have_bounds(tenant) || (key != NULL && has_exceptions(view, key))) {
+        return NULL;
+    }
+    return map_get(&tokens->by_person, place_of(tenant->name, BYTES_LITERAL(""), place));
 }
 
 static bool has_block(const void *blocks, struct bytes person)
@@ -255,7 +271,7 @@ static bool find_key(const struct tokens *tokens, const struct proto_view *view,
         const struct proto_view_tenant *tenant = &view->tenants[i];
         if ((named.length == 0 || bytes_equal(named, tenant->name)) &&
             token_group_in(&seen->token, issuer, tenant).length > 0) {
-            seen->key = key_of_member(tokens, tenant, person);
+            seen->key = key_of_member(tokens, view, tenant, person);
             found++;
         }
     }

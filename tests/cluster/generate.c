@@ -152,6 +152,13 @@ static const struct feature warm = {
     {"shoal model rest {night|$M} --timeout 10", ("shoal model set $M --keep-warm {off|20s|1h} " WAIT),
      "shoal model set $M --replicas 3 --detach;+10;shoal model set $M --replicas 0..1 --detach"}};
 
+/* In every thirteenth seed. */
+#define PERSON "{ada|bob|eve}"
+static const struct feature people = {
+    "person issuer;person members staff;person key ada;person key bob",
+    {"person key " PERSON, "person {block|block|unblock|revoke} " PERSON, "person {leave|return} " PERSON,
+     "person members typo{;+10;person members staff|}", "person members staff;person key " PERSON}};
+
 /* Values of the settings that have none by their type. NULL: they are for adapters, or need what is not simulated. */
 static const struct {
     const char *flag, *values;
@@ -294,6 +301,9 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     add_feature(&generator, &always);
     if (has_servers) {
         add_feature(&generator, &servers); /* before any export, or a revert would lose its key */
+    }
+    if (seed % 13 == 9) {
+        add_feature(&generator, &people); /* likewise for its issuer */
     }
     for (size_t i = 0; i < COUNT_OF(features); i++) {
         if (rng_below(&generator.rng, 100) < percent && !(has_gpus && strstr(features[i].setup, "lora"))) {

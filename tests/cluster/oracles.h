@@ -83,6 +83,12 @@ void oracles_forget_writes(void); /* before a step that may undo them */
 void oracles_check_changes_end(void);
 void oracles_check_exports(void);
 
+/* people.c: personal keys, tokens and blocks. */
+void people_step(const char *verb, const char *word);
+void people_check(void); /* once both routers know all changes */
+void people_back_up(void);
+void people_restore(void);
+
 /* charges.c: bills. */
 void charges_look(void);
 struct receipt charges_priced(struct receipt receipt); /* with its amounts */

@@ -109,7 +109,10 @@ static struct backup {
 static void back_up(void)
 {
     const struct backup next = {true, {CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us}, thieves.count};
-    backup = cluster_back_up() ? next : backup;
+    if (cluster_back_up()) {
+        backup = next;
+        people_back_up();
+    }
 }
 
 static void restore(void)
@@ -119,6 +122,7 @@ static void restore(void)
             charges_forgive(CLUSTER_ROUTER(i), backup.informed_us[i]);
         }
         thieves.count = backup.thieves;
+        people_restore();
         oracles_forget_writes();
         faults_restore();
     }
@@ -156,6 +160,8 @@ static void perform(const struct step *step)
         os.node_mib = (uint64_t)number(step, 2);
     } else if (bytes_is(verb, "key")) {
         create_key(words[2], step->rests[3]);
+    } else if (bytes_is(verb, "person")) {
+        people_step(words[2], words[3]);
     } else if (bytes_is(verb, "ended")) {
         check_leaked_keys();
     } else if (bytes_is(verb, "dissolve")) {
@@ -230,6 +236,7 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     oracles_check_fills();
     oracles_check_changes_end();
     check_leaked_keys();
+    people_check();
     clients_stop();
     batches_check_progress();
     batches_collect();

@@ -326,6 +326,7 @@ def test_a_block_reaches_other_subjects_and_people_without_a_key(cluster, signer
     made = as_("L", "search-leads", name="Lou Lead")("PUT", "tenants/search/keys/lous", {}).body
     tokens = [signer.token("B", "legal", oid="X", email=None), signer.token("L", "legal", email=None), signer.token("T", "legal", email="Tia@example.com")]
     assert [complete(cluster, token).status for token in tokens] == [200] * 3 and made["made_by"] == "company/L"
+    assert "pass company/tia@example.com" in cluster.shoal("person block", "tia@example.com", "--yes", check=False).stderr
     said = [cluster.shoal("person block", name, "--yes").stderr for name in ("EVE@example.com", "Lou Lead", "company/tia@example.com")]
     assert [complete(cluster, token).status for token in tokens] == [403] * 3 and made["id"] in said[1]
     assert made["id"] in as_("a", "platform")("PUT", "blocks/L").headers["x-shoal-warning"]
@@ -347,10 +348,41 @@ def test_a_mistake_in_a_group_can_be_mended_and_exceptions_stay(cluster, as_):
     assert people[2]("DELETE", f"tenants/mend/keys/{poor['id']}").status == 204
     admin("PUT", "tenants/mend", {"budget": {"month": 200}})
     assert "suspended" in whose(cluster, plain["secret"]) and people[0]("POST", "me/renew").body["suspended"] == ["mend"]
+    assert "Tenant mend has 2 suspended personal keys" in cluster.shoal("status", "--all").stdout
     admin("PUT", "tenants/mend", {**team, "each_person": {"budget": {"tokens_month": 70}}})
+    assert "Tenant mend has" not in cluster.shoal("status", "--all").stdout
     assert [whose(cluster, key["secret"]) == key["id"] for key in keys] == [True, True, False]
     assert own_key(people[2], "mend")["expires"].startswith("2099")
     assert [ask("POST", "me/renew").body["tenants"][0]["budgets"][0]["limit"] for ask in people] == ["70", "5000", "0"]
+
+
+def test_a_token_is_no_way_around_the_exceptions_of_a_revoked_key(cluster, signer, as_):
+    assert as_("a", "platform")("PUT", "tenants/open", {"leads": ["company/open"], "weight": 3}).body["weight"] == 3
+    for name, bound in (("free", ()), ("capped", ("budget set", "--tokens-month", 0)), ("slowed", ("limit set", "--model", "tiny", "--streams", 1))):
+        key = own_key(as_(name, "open"), "open")
+        if bound:
+            cluster.shoal(*bound, "--key", key["id"])
+        assert as_(name, "open")("DELETE", f"tenants/open/keys/{key['id']}").status == 204
+        assert [complete(cluster, one).status for one in (key["secret"], signer.token(name, "open"))] == [401, 403 if bound else 200]
+    own_key(as_("capped", "open"), "open")
+    assert complete(cluster, signer.token("capped", "open")).status == 429
+
+
+def test_a_pruned_tenants_secrets_stay_revoked_and_a_file_replaces_them(cluster):
+    fleet = yaml.safe_load(cluster.shoal("export").stdout)
+    cluster.shoal("tenant add", "brief")
+    ended, moved = (cluster.shoal("key create", "--tenant", "brief", "--label", label).stdout.strip() for label in ("ended", "moved"))
+    older = yaml.safe_load(cluster.shoal("export").stdout)
+    keys = {key["label"]: key for key in older["tenants"]["brief"]["keys"]}
+    fleet["tenants"]["heir"] = {"keys": [keys["moved"]]}
+    apply(cluster, fleet, "--prune")
+    assert apply(cluster, older, "--prune").stderr.count("is skipped") == 1
+    assert whose(cluster, ended).startswith("401 ") and whose(cluster, moved) == id_of(cluster, "moved")
+
+    fresh = ended[:-8] + "0" * 8
+    keys["ended"]["hash"] = subprocess.run([BIN / "shoal", "key", "hash"], input=fresh, capture_output=True, text=True, check=True).stdout.strip()
+    apply(cluster, older)
+    assert whose(cluster, fresh) == id_of(cluster, "ended")
 
 
 def test_only_a_later_sign_in_undoes_leaving(cluster, as_):

@@ -104,7 +104,7 @@ def test_client_id_is_an_audience_only_if_the_issuer_says_so(cluster):
         assert "(aud)" in whose(cluster, provider.access)
 
 
-def test_a_second_shell_gets_the_key_and_a_second_instance_the_session(cluster, tmp_path):
+def test_a_second_shell_gets_the_key_and_a_second_instance_the_session(cluster, tmp_path, monkeypatch):
     (tmp_path / "shared").write_text("x" * 32)
     shared = "--session-key-file", tmp_path / "shared"
     with following(cluster, "Okta"), service(cluster, *shared) as api, service(cluster, *shared) as second:
@@ -112,9 +112,12 @@ def test_a_second_shell_gets_the_key_and_a_second_instance_the_session(cluster, 
         kept = cluster.folder / said.split()[-1]
         assert login(cluster, api)[0] == out == kept.read_text() and kept.stat().st_mode & 0o777 == 0o600
         session = login(cluster, api, "--token")[0].strip()
-        assert call("POST", f"{second}/v1/tenants/search/my-key", session).status == 200
+        rotated = call("POST", f"{second}/v1/tenants/search/my-key", session).body["secret"]
+        monkeypatch.setenv("OPENAI_API_KEY", cluster.api_key)
         out, said, status = login(cluster, api)
-        assert (out, status) == ("", 1) and "--rotate" in said
+        assert (out, status) == ("", 0) and "--rotate" in said  # it has extended the key
+        monkeypatch.setenv("OPENAI_API_KEY", rotated)
+        assert rotated in login(cluster, api)[0] and rotated in kept.read_text()
         token, signed = session.split("~")
         for changed in (signed[:64] + base64.b64encode(b'{"groups":["platform"]}').decode(), signed[:10], ""):
             assert call("GET", f"{api}/v1/me", f"{token}~{changed}").status == 401
@@ -126,9 +129,12 @@ def test_keys_and_blocks_follow_a_new_subject_and_a_new_issuer_name(cluster):
         with service(cluster) as api:
             tokens = [provider.signed(provider.habits.identity, aud="shoal-api", **who) for who in ({}, bob)]
             key, _ = (call("POST", f"{api}/v1/tenants/search/my-key", token).body for token in tokens)
+            cluster.shoal("person block", "Bob", "--yes")
             apply(cluster, {"issuers": {cluster.issuer: {"subject": ["oid", "sub"]}}})
+            assert "The block of Bob may miss" in cluster.shoal("status", "--all").stdout
             assert "--also" in cluster.shoal("person block", "Bob", "--yes", check=False).stderr
             cluster.shoal("person block", "Bob", "--also", "0-2", "--yes")
+            assert "The block of Bob" not in cluster.shoal("status", "--all").stdout
             assert [call("POST", f"{api}/v1/me/renew", token).status for token in tokens] == [200, 403]
         install(cluster, recipe("Entra", provider.origin))
         wait_for("her key", lambda: whose(cluster, provider.access) == whose(cluster, key["secret"]) == key["id"])

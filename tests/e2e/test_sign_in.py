@@ -149,5 +149,11 @@ def test_the_pages(cluster, tmp_path):
         tab.value("document.querySelector('[data-click=out]').click()")
         tab.shows("company account")
         look("console-sign-in")
+        viewer = cluster.shoal("key create", "--tenant", "default", "--scope", "view").stdout.strip()
+        tab.open("about:blank")
+        tab.open(f"{console.partition('#')[0]}#key={viewer}")
+        tab.shows("Changes")
+        tab.go("changes", "legal", "· grace@example.com ·")
+        look("changes")
     finally:
         browser.close()

@@ -159,7 +159,7 @@ def test_an_export_applies_although_it_names_a_removed_model(cluster, model):
     exported = cluster.shoal("export").stdout
     cluster.shoal("model remove", "heir", "--yes")
     without = yaml.safe_load(cluster.shoal("export").stdout)
-    del without["tenants"]["shop"]  # `tenant remove` would revoke its key for good
+    without["tenants"]["shop"] = {}  # removing the tenant would revoke its key for good
     run(0, cluster, "apply", without, "--prune", "--yes", *TIMEOUT)
     run(0, cluster, "apply", exported, *TIMEOUT)
     assert cluster.shoal("export").stdout == exported

@@ -12,7 +12,7 @@ const struct fsm *simulated_state(const struct os_process *coordinator, uint64_t
 /* router.c: HTTP without its bytes. */
 struct simulated_call {
     const char *method, *content_type;
-    char target[128], authorization[128];
+    char target[128], authorization[512];
     struct buf body, answer;
     unsigned status;            /* 0: the connection broke */
     uint64_t first_us, last_us; /* when the first and the last text of a stream came; 0: none did */

@@ -26,15 +26,20 @@ static void start_with_people(struct fsm *fsm, unsigned level)
     assert_int_equal(apply(fsm, PROTO_CMD_TENANT_PEOPLE, &(struct proto_cmd_tenant_people){tenant}), STATUS_OK);
 }
 
-static enum status get_key(struct fsm *fsm, const char *person, const char *group)
+static enum status get_named_key(struct fsm *fsm, const char *person, const char *label, const char *group)
 {
     const uint8_t hash[32] = {(uint8_t)fsm->index};
     const struct proto_cmd_person_key command = {.key = {.hash = bytes_of(hash, sizeof(hash)),
                                                          .tenant = BYTES_LITERAL("search"),
-                                                         .label = bytes_of_text(person),
+                                                         .label = bytes_of_text(label),
                                                          .person = bytes_of_text(person),
                                                          .group = bytes_of_text(group)}};
     return apply(fsm, PROTO_CMD_PERSON_KEY, &command);
+}
+
+static enum status get_key(struct fsm *fsm, const char *person, const char *group)
+{
+    return get_named_key(fsm, person, person, group);
 }
 
 static void restart(struct fsm *fsm)
@@ -128,6 +133,38 @@ static void the_people_of_level_5_follow_their_subjects_and_their_issuer(void **
     fsm_free(&fsm);
 }
 
+static void block(struct fsm *fsm, const char *person, const char *also, bool lifts)
+{
+    const struct proto_cmd_person_block command = {
+        .person = bytes_of_text(person), .others = bytes_of_text(also), .lifts = lifts};
+    assert_int_equal(apply(fsm, PROTO_CMD_PERSON_BLOCK, &command), STATUS_OK);
+}
+
+static void a_block_of_level_5_gains_its_address_and_asks_for_its_oid(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    struct proto_partial_block partial[FSM_PEOPLE_FAULTS_MAX];
+    start_with_people(&fsm, 5);
+    assert_int_equal(get_named_key(&fsm, "c/ada", "Ada@example.com", "c/search"), STATUS_OK);
+    assert_int_equal(get_named_key(&fsm, "c/bob", "bob@example.com", "c/search"), STATUS_OK);
+    assert_int_equal(get_named_key(&fsm, "c/eve", "bob@example.com", "c/search"), STATUS_OK);
+    block(&fsm, "c/ada", "", false);
+    block(&fsm, "c/eve", "", false);
+    raise_level(&fsm, PROTO_LEVEL);
+    assert_int_equal(fsm.blocked.count, 3); /* bob's address is not blocked */
+    assert_int_equal(get_key(&fsm, "c/ada@example.com", "c/search"), STATUS_DENIED);
+    assert_int_equal(fsm_partial_blocks(&fsm, partial), 0);
+    put_issuer(&fsm, "c", "https://id.example.com");
+    assert_int_equal(fsm_partial_blocks(&fsm, partial), 2);
+    block(&fsm, "c/ada", "1", false);
+    assert_int_equal(fsm_partial_blocks(&fsm, partial), 1);
+    assert_true(bytes_is(partial[0].person, "c/eve"));
+    block(&fsm, "c/ada", "", true);
+    assert_int_equal(fsm.blocked.count, 1);
+    fsm_free(&fsm);
+}
+
 static void time_removes_a_record_without_a_key_or_a_block(void **state)
 {
     (void)state;
@@ -190,6 +227,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blocks_and_owners_outlast_a_snapshot),
         cmocka_unit_test(the_people_of_level_5_follow_their_subjects_and_their_issuer),
+        cmocka_unit_test(a_block_of_level_5_gains_its_address_and_asks_for_its_oid),
         cmocka_unit_test(time_removes_a_record_without_a_key_or_a_block),
         cmocka_unit_test(an_older_router_serves_a_model_for_some_tenants_to_nobody),
     };
