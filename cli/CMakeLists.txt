@@ -5,7 +5,7 @@ shoal_pkg(EDIT libedit)
 shoal_room(cli SOURCES ${cli_sources}
     LIBS shoal_api shoal_operate shoal_router shoal_optimise shoal_bench shoal_sim shoal_engine shoal_kinds shoal_text shoal_hub shoal_model shoal_net shoal_fabric shoal_problems shoal_proto shoal_sched shoal_base
     PRIVATE_LIBS PkgConfig::EDIT)
-set_source_files_properties(version.c inspect/debug.c preflight/preflight.c PROPERTIES COMPILE_DEFINITIONS SHOAL_VERSION="${SHOAL_VERSION}")
+set_source_files_properties(version.c inspect/debug.c preflight/preflight.c selftest/selftest.c PROPERTIES COMPILE_DEFINITIONS SHOAL_VERSION="${SHOAL_VERSION}")
 shoal_program(shoal SOURCES main.c LIBS shoal_cli)
 
 # Man pages, completion and the schema of a fleet's file, printed by the programs themselves: the target `share` puts them beside bin/, where man and

@@ -64,6 +64,7 @@ static const struct command commands[] = {
     {"doctor", "Show the nodes' preflight results", command_doctor},
     {"preflight", "Check whether this machine is suitable as a node", command_preflight},
     {"trace", "Record an engine timeline for Perfetto", command_trace},
+    {"selftest", "Test an engine and a model on this machine", command_selftest},
     {"debug", "Write an archive for a bug report", command_debug},
     {"completion", "Print a completion script for bash, zsh or fish", command_completion},
     {"help", "Show help for a command", command_help},

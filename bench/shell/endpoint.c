@@ -61,8 +61,8 @@ struct endpoint {
 static struct http1_call_config call_with(const struct endpoint *endpoint, size_t key)
 {
     const struct endpoint_config *config = &endpoint->config;
-    return (struct http1_call_config){.address = endpoint->address,
-                                      .port = endpoint->url.port,
+    return (struct http1_call_config){.address = config->socket_path != NULL ? config->socket_path : endpoint->address,
+                                      .port = config->socket_path != NULL ? 0 : endpoint->url.port,
                                       .host = endpoint->url.host,
                                       .tls = endpoint->tls,
                                       .bearer = config->keys_count > 0 ? config->keys[key % config->keys_count] : NULL,

@@ -18,6 +18,7 @@
 /* What it points to must outlive the endpoint. */
 struct endpoint_config {
     const char *url;         /* http://host:port/v1 or https:// */
+    const char *socket_path; /* a Unix socket, which is dialed instead of that host; NULL: none */
     const char *const *keys; /* requests take turns with them */
     size_t keys_count;
     const char *ca;    /* PEM, trusted besides the system's; NULL: none */

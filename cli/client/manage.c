@@ -124,6 +124,9 @@ enum status manage_propose(struct manage *manage, enum proto_opcode opcode, cons
 enum status manage_unconfirmed(const struct manage *manage, struct error *error)
 {
     const struct error said = *error;
+    if (manage->dir == NULL) {
+        return STATUS_CANCELLED;
+    }
     char *cluster = context_label(manage->dir);
     (void)error_set(error, STATUS_CANCELLED, "%s (cluster %s)", said.text, cluster);
     mem_free(cluster);
@@ -145,9 +148,12 @@ enum status manage_confirm(struct manage *manage, const char *what_goes, struct 
         }
         return manage_unconfirmed(manage, error);
     }
-    char *cluster = context_label(manage->dir);
-    fprintf(stderr, "Cluster: %s\n%s\nContinue? [y/N] ", cluster, what_goes);
-    mem_free(cluster);
+    if (manage->dir != NULL) { /* else the question is about no cluster */
+        char *cluster = context_label(manage->dir);
+        fprintf(stderr, "Cluster: %s\n", cluster);
+        mem_free(cluster);
+    }
+    fprintf(stderr, "%s\nContinue? [y/N] ", what_goes);
     const uint64_t begin_us = clock_mono_us();
     if (fgets(answer, sizeof(answer), stdin) == NULL || (answer[0] != 'y' && answer[0] != 'Y')) {
         return error_set(error, STATUS_CANCELLED, "nothing was done");

@@ -90,6 +90,7 @@ int command_distill(int argc, char **argv);
 int command_preflight(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_debug(int argc, char **argv);
+int command_selftest(int argc, char **argv);
 int command_trace(int argc, char **argv);
 int command_bench(int argc, char **argv);
 int command_workload(int argc, char **argv);

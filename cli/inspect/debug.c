@@ -1,9 +1,12 @@
-/* cli/inspect/debug: `shoal debug`: one archive for a bug report.
+/* cli/inspect/debug.c: `shoal debug`; see debug.h.
  *
  * Its files are what other commands print, each run as a child with a time limit, so one that fails or hangs costs only its own
  * file. Everything goes through redact.h. The archive is built in memory, and appears whole or not at all. */
+#include "cli/inspect/debug.h"
+
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <inttypes.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -18,7 +21,6 @@
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/inspect/log_files.h"
-#include "cli/inspect/redact.h"
 #include "problems/status_problems.h"
 #include "proto/json.h"
 
@@ -52,8 +54,8 @@ static const struct part parts[] = {
 };
 
 struct debug {
-    char *dir;
-    uint64_t timeout_ms, deadline_us;
+    const struct debug_config *config;
+    uint64_t deadline_us;
     struct buf tar, notes, output;
     struct progress_line progress;
     struct {
@@ -78,7 +80,7 @@ static void add_file(struct debug *debug, const char *name, enum redact_form for
     unsigned sum = 0;
     struct buf clean;
     buf_init(&clean, DEBUG_FILE_BYTES_MAX);
-    redact_text(text, form, &clean);
+    redact_text(text, form, &debug->config->rules, &clean);
     memcpy(head, name, strnlen(name, MODE_AT));
     snprintf(head + MODE_AT, MAGIC_AT - MODE_AT, "0000600 0000000 0000000 %011zo %011" PRIo64 " %8s0", clean.length,
              clock_wall_us() / 1000000, "");
@@ -105,13 +107,14 @@ static void run(struct debug *debug, const struct part *part)
         argv[count] = part->words[count - 1];
     }
     memcpy(argv + count,
-           ((const char *[]){"--dir", debug->dir, "--timeout", amounts_duration(debug->timeout_ms, timeout)}),
+           ((const char *[]){"--dir", debug->config->dir, "--timeout",
+                             amounts_duration(debug->config->timeout_ms, timeout)}),
            4 * sizeof(*argv));
     int out[2] = {-1, -1}, how = 0;
     const int complaints = memfd_create("shoal-debug", MFD_CLOEXEC);
     const pid_t child = complaints >= 0 && pipe2(out, O_CLOEXEC) == 0 ? fork() : -1;
     if (child == 0) {
-        (void)alarm((unsigned)(debug->timeout_ms * TIMEOUTS_EACH / 1000 + 1));
+        (void)alarm((unsigned)(debug->config->timeout_ms * TIMEOUTS_EACH / 1000 + 1));
         if (dup2(out[1], STDOUT_FILENO) >= 0 && dup2(complaints, STDERR_FILENO) >= 0) {
             execv("/proc/self/exe", (char *const *)(void *)argv);
         }
@@ -180,13 +183,13 @@ static enum status ask_leader(struct debug *debug, struct error *error)
     struct operator_channel *channel = NULL;
     const struct proto_status *answer;
     const struct proto_wanted *wanted;
-    enum status status = operator_open_dir(debug->dir, &channel, error);
+    enum status status = operator_open_dir(debug->config->dir, &channel, error);
     if (status != STATUS_OK) {
         return status;
     }
-    if ((status = operator_status(channel, debug->timeout_ms, &answer, error)) == STATUS_OK) {
+    if ((status = operator_status(channel, debug->config->timeout_ms, &answer, error)) == STATUS_OK) {
         want_logs_of_problems(debug, answer);
-        status = operator_wanted(channel, OPERATOR_WITHOUT_KEYS, debug->timeout_ms, &wanted, error);
+        status = operator_wanted(channel, OPERATOR_WITHOUT_KEYS, debug->config->timeout_ms, &wanted, error);
     }
     if (status == STATUS_OK) {
         for (size_t i = 0; i < wanted->models_count; i++) {
@@ -225,12 +228,40 @@ static void collect_logs(struct debug *debug)
     }
 }
 
-static enum status write_archive(struct debug *debug, const char *path, struct error *error)
+/* A log that is too large loses its beginning. */
+static void collect_files(struct debug *debug)
 {
-    const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* only to fail early */
+    glob_t found = {0};
+    char *pattern = file_join(debug->config->folder, debug->config->pattern);
+    (void)glob(pattern, GLOB_BRACE, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        const char *name = found.gl_pathv[i] + strlen(debug->config->folder) + 1;
+        if (debug->tar.length > DEBUG_BYTES_MAX - 2 * DEBUG_FILE_BYTES_MAX) {
+            note(debug, name, BYTES_LITERAL("left out, since the archive's size is used up"));
+            continue;
+        }
+        buf_clear(&debug->output);
+        if (file_read(found.gl_pathv[i], DEBUG_BYTES_MAX, &debug->output, &(struct error){0}) == STATUS_OK &&
+            debug->output.length > 0) {
+            const size_t kept = MIN_OF(debug->output.length, (size_t)DEBUG_FILE_BYTES_MAX / 8 * 7);
+            add_file(debug, name, REDACT_LOG, bytes_of(debug->output.data + debug->output.length - kept, kept));
+        }
+    }
+    globfree(&found);
+    mem_free(pattern);
+}
+
+enum status debug_check_path(const char *path, struct error *error)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0 || close(fd) != 0 || unlink(path) != 0) {
         return error_set_errno(error, STATUS_IO, errno, "name another file, since %s can't be created", path);
     }
+    return STATUS_OK;
+}
+
+static enum status write_archive(struct debug *debug, const char *path, struct error *error)
+{
     buf_append_text(&debug->notes, "Written by shoal " SHOAL_VERSION ". Any gaps are noted below.\n");
     progress_line_begin(&debug->progress, clock_mono_us() + PROGRESS_PLAIN_US);
     progress_line_show(&debug->progress, "asking the cluster");
@@ -241,7 +272,11 @@ static enum status write_archive(struct debug *debug, const char *path, struct e
     for (size_t i = 0; asked == STATUS_OK && i < COUNT_OF(parts); i++) {
         collect(debug, &parts[i]);
     }
-    collect_logs(debug);
+    if (debug->config->pattern != NULL) {
+        collect_files(debug);
+    } else {
+        collect_logs(debug);
+    }
     progress_line_erase(&debug->progress);
     if (debug->files == 0) {
         return asked;
@@ -260,24 +295,46 @@ static enum status write_archive(struct debug *debug, const char *path, struct e
     return status;
 }
 
+enum status debug_write(const struct debug_config *config, struct error *error)
+{
+    struct debug debug = {.config = config,
+                          .deadline_us = clock_mono_us() + config->timeout_ms * 1000 * TIMEOUTS_IN_ALL};
+    buf_init(&debug.tar, DEBUG_BYTES_MAX);
+    buf_init(&debug.output, DEBUG_BYTES_MAX);
+    buf_init(&debug.notes, NOTES_BYTES);
+    const enum status status = write_archive(&debug, config->path, error);
+    buf_free(&debug.tar);
+    buf_free(&debug.output);
+    buf_free(&debug.notes);
+    return status;
+}
+
+struct debug_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    bool keeps_output;
+};
+
 int command_debug(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        MANAGE_DIR, MANAGE_TIMEOUT("5", "How long to wait for each answer; collecting ends after 24 times that")};
+        {"server-output", 0, OPTS_FLAG, offsetof(struct debug_options, keeps_output), NULL, 0, 0, NULL, NULL,
+         "Keep the output and command lines of vLLM and other servers, which may have prompts and secrets"},
+        MANAGE_DIR,
+        MANAGE_TIMEOUT("5", "How long to wait for each answer; collecting ends after 24 times that")};
     static const struct opts opts = {.usage = "shoal debug [options] [FILE]",
                                      .summary = "Writes an archive for a bug report, and prints its name.",
                                      .details = "FILE must be new (default: shoal-debug-TIME.tar.gz). It has the "
                                                 "status, events, models, nodes, requests and the last "
                                                 "2,000 lines of up to 64 logs, which need operate access. Without a "
                                                 "leader, it has the logs that can still be read.\n"
-                                                "Left out: keys, prompts, HTTP URLs, the values of engine arguments "
+                                                "Left out: keys, prompts, HTTP URLs, texts in engine arguments "
                                                 "and variables, and other servers' output.",
                                      .examples = "  shoal debug\n"
                                                  "  shoal debug outage.tar.gz",
                                      .entries = entries,
                                      .entries_count = COUNT_OF(entries),
                                      .positional_max = 1};
-    struct manage_options options = {0};
+    struct debug_options options = {0};
     struct error error = {0};
     char **words, name[64];
     size_t words_count;
@@ -285,16 +342,18 @@ int command_debug(int argc, char **argv)
     if (!command_parse(&opts, argc, argv, &options, &words, &words_count, &exit_code)) {
         return exit_code;
     }
-    struct debug debug = {.dir = home_folder(options.dir), .timeout_ms = (uint64_t)(options.timeout_s * 1000)};
-    debug.deadline_us = clock_mono_us() + debug.timeout_ms * 1000 * TIMEOUTS_IN_ALL;
-    buf_init(&debug.tar, DEBUG_BYTES_MAX);
-    buf_init(&debug.output, DEBUG_BYTES_MAX);
-    buf_init(&debug.notes, NOTES_BYTES);
     snprintf(name, sizeof(name), "shoal-debug-%" PRIu64 ".tar.gz", clock_wall_us() / 1000000);
-    const enum status status = write_archive(&debug, words_count > 0 ? words[0] : name, &error);
-    buf_free(&debug.tar);
-    buf_free(&debug.output);
-    buf_free(&debug.notes);
-    mem_free(debug.dir);
+    char *dir = home_folder(options.manage.dir);
+    struct debug_config config = {.dir = dir,
+                                  .path = words_count > 0 ? words[0] : name,
+                                  .timeout_ms = (uint64_t)(options.manage.timeout_s * 1000),
+                                  .rules.keeps_output = options.keeps_output};
+    if (options.keeps_output) {
+        redact_learn(&config.rules, (const char *const *)environ);
+    }
+    enum status status = debug_check_path(config.path, &error);
+    status = status == STATUS_OK ? debug_write(&config, &error) : status;
+    redact_free(&config.rules);
+    mem_free(dir);
     return status == STATUS_OK ? EXIT_OK : command_fail("debug", status, &error);
 }

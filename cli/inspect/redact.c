@@ -3,25 +3,76 @@
 
 #include <fnmatch.h>
 
+#include "base/check.h"
 #include "base/input/value.h"
 #include "proto/quotation.h"
 
 #define REDACTED "(redacted)"
 
+enum { SECRET_BYTES_MIN = 6, NUMBER_BYTES_MAX = 15 };
+
+static bool names_secret(struct bytes name)
+{
+    return value_ends_with_any(name, "TOKEN|KEY|SECRET|PASSWORD|-token|-key|-secret|-password|_token|_key");
+}
+
+static struct bytes name_of(struct bytes word)
+{
+    size_t length = 0;
+    while (length < word.length && word.data[length] != '=' && word.data[length] != ' ') {
+        length++;
+    }
+    return bytes_of(word.data, length);
+}
+
+void redact_learn(struct redact_rules *rules, const char *const *words)
+{
+    for (; *words != NULL; words++) {
+        const struct bytes name = name_of(bytes_of_text(*words));
+        const char *value = words[0][name.length] != '\0' ? words[0] + name.length + 1 : words[1];
+        if (value != NULL && strcmp(value, "--engine-arg") == 0 && value == words[1]) {
+            value = words[2];
+        }
+        if (names_secret(name) && value != NULL && strlen(value) >= SECRET_BYTES_MIN) {
+            *ARRAY_PUSH(&rules->secrets) = bytes_of_text(value);
+        }
+    }
+}
+
+void redact_free(struct redact_rules *rules)
+{
+    ARRAY_FREE(&rules->secrets);
+}
+
+/* Of the known secret with which the text begins; 0: there is none. */
+static size_t secret_length(struct bytes text, const struct redact_rules *rules)
+{
+    size_t length = 0;
+    for (size_t i = 0; i < rules->secrets.count; i++) {
+        if (bytes_starts_with(text, rules->secrets.items[i])) {
+            length = MAX_OF(length, rules->secrets.items[i].length);
+        }
+    }
+    return length;
+}
+
 /* The bytes at which a secret ends that follows `before`; NULL: none follows. */
-static const char *secret_ends(struct bytes before, enum redact_form form)
+static const char *secret_ends(struct bytes before, enum redact_form form, bool keeps_output)
 {
     const char *rest = form == REDACT_JSON ? "\"" : "";
-    if (quotation_follows(before) || bytes_ends_with(before, BYTES_LITERAL("\"user\": \""))) {
+    if ((!keeps_output && quotation_follows(before)) || bytes_ends_with(before, BYTES_LITERAL("\"user\": \""))) {
         return rest;
     }
     switch (before.data[before.length - 1]) {
     case '=': /* an end user; a server's command line; a webhook, and the error that names its host */
         return (value_ends_with_any(before, " user=") && bytes_contains(before, " event=request ")) ||
-                       (value_ends_with_any(before, " command=") && bytes_contains(before, " room=engine ")) ||
+                       (!keeps_output && value_ends_with_any(before, " command=") &&
+                        bytes_contains(before, " room=engine ")) ||
                        (value_ends_with_any(before, " to=") && bytes_contains(before, " room=budgets "))
                    ? rest
                    : NULL;
+    case '\'': /* SGLang prints its settings */
+        return value_ends_with_any(before, "api_key='|api_key': '") ? "'\"" : NULL;
     case '/':
     case '-':
         return value_ends_with_any(before, "://|sk-shoal-") && !value_ends_with_any(before, "tcp://|ipc://") ? " \""
@@ -31,11 +82,17 @@ static const char *secret_ends(struct bytes before, enum redact_form form)
     }
 }
 
-static void redact_line(struct bytes line, enum redact_form form, struct buf *out)
+static void redact_line(struct bytes line, enum redact_form form, const struct redact_rules *rules, struct buf *out)
 {
     for (size_t at = 0; at < line.length;) {
+        const size_t known = secret_length(bytes_of(line.data + at, line.length - at), rules);
+        if (known > 0) {
+            buf_append_text(out, REDACTED);
+            at += known;
+            continue;
+        }
         buf_append_u8(out, line.data[at++]);
-        const char *ends = secret_ends(bytes_of(line.data, at), form);
+        const char *ends = secret_ends(bytes_of(line.data, at), form, rules->keeps_output);
         if (ends != NULL) {
             buf_append_text(out, REDACTED);
             while (at < line.length && memchr(ends, line.data[at], strlen(ends)) == NULL) {
@@ -56,16 +113,16 @@ static bool is_own(struct bytes line)
     return fnmatch("ts=*Z level=* room=* event=*", text, 0) == 0 || fnmatch(":[1-9]*: check failed: *", colon, 0) == 0;
 }
 
-void redact_text(struct bytes text, enum redact_form form, struct buf *out)
+void redact_text(struct bytes text, enum redact_form form, const struct redact_rules *rules, struct buf *out)
 {
     bool was_kept = true;
     for (size_t at = 0; at < text.length;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.length - at);
         const struct bytes line =
             bytes_of(text.data + at, (end != NULL ? (size_t)(end - text.data) : text.length) - at);
-        const bool is_kept = form != REDACT_LOG || is_own(line);
+        const bool is_kept = form != REDACT_LOG || rules->keeps_output || is_own(line);
         if (is_kept) {
-            redact_line(line, form, out);
+            redact_line(line, form, rules, out);
         } else if (was_kept) {
             buf_append_text(out, "(another program's output is left out)\n");
         }
@@ -74,13 +131,10 @@ void redact_text(struct bytes text, enum redact_form form, struct buf *out)
     }
 }
 
-static struct bytes name_of(struct bytes word)
+static bool is_number(struct bytes value)
 {
-    size_t length = 0;
-    while (length < word.length && word.data[length] != '=' && word.data[length] != ' ') {
-        length++;
-    }
-    return bytes_of(word.data, length);
+    const struct bytes digits = bytes_trim_end(value, "kKmMgG");
+    return value.length <= NUMBER_BYTES_MAX && digits.length > 0 && bytes_trim(digits, "= -.0123456789").length == 0;
 }
 
 void redact_model(struct proto_view_model *model)
@@ -88,9 +142,15 @@ void redact_model(struct proto_view_model *model)
     for (size_t i = 0; i < model->engine_env_count; i++) {
         model->engine_env[i].name = name_of(model->engine_env[i].name);
     }
+    struct bytes flag = BYTES_LITERAL("");
     for (size_t i = 0; i < model->engine_args_count; i++) {
         struct bytes *word = &model->engine_args[i].name;
-        *word = bytes_starts_with(*word, BYTES_LITERAL("--")) ? name_of(*word) : BYTES_LITERAL(REDACTED);
+        const bool is_flag = bytes_starts_with(*word, BYTES_LITERAL("--"));
+        flag = is_flag ? name_of(*word) : flag;
+        const struct bytes value = is_flag ? bytes_of(word->data + flag.length, word->length - flag.length) : *word;
+        if (!is_number(value) || names_secret(flag)) {
+            *word = is_flag ? flag : BYTES_LITERAL(REDACTED);
+        }
     }
     if (bytes_contains(model->request_defaults, "chat_template_kwargs")) { /* which may be texts for the prompt */
         model->request_defaults = BYTES_LITERAL(REDACTED);

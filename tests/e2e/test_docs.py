@@ -91,6 +91,7 @@ ELSEWHERE = {
     '{"event": "budget"': "unit.coordinator.alerts compares such bodies",
     "shoal node cordon n1 --gpu": "test_gpu_health does, on the stand-in driver",
     "shoal model set embedder --gpu-memory": "likewise",
+    "shoal selftest": "test_selftest does, with the scripted server",
     "tools/gpu-check": "needs CUDA's compiler, and a GPU",
     "cp packaging/monitoring": "needs Prometheus; lint.alerts checks the files",
     "cp /usr/share/shoal/proxies": "test_proxies runs NGINX and HAProxy with these files",

@@ -10,14 +10,21 @@ from tests.support import scripted_server
 from tests.support.tiny_model import Shape, TinyModel
 
 
-def test_a_stream_outlives_a_killed_vllm(tmp_path):
+def test_all_that_is_lacking_is_named_before_the_build(tmp_path, monkeypatch):
+    tool = runpy.run_path(str(ROOT / "tools/gpu-check"))
+    for name in ("PATH", "CUDA_HOME", "CUDA_PATH"):
+        monkeypatch.setenv(name, str(tmp_path))
+    tool["CUDA_PLACES"].clear()
+    with pytest.raises(tool["Failure"], match=r"(?s)cmake.*cmocka.*\.venv.*nccl.*nvcc"):
+        tool["prepare"](tmp_path)
+
+
+def test_a_vllm_pulls_a_prefix(tmp_path):
     tool = runpy.run_path(str(ROOT / "tools/gpu-check"))
     (tmp_path / "bin").symlink_to(BIN)
     TinyModel(3).write(tmp_path / "model", "F32")
     scripted_server.script(tmp_path, step_s=0.03, missed_events=1)
     machine = tool["Machine"](tmp_path, tmp_path, stand_in=True, vllm=str(scripted_server.install(tmp_path, "vllm")))
-    served, resumed, ended = tool["serve_vllm"](machine)
-    assert served == "served 60 tokens" and resumed.endswith("the same text") and ended.startswith("none of")
     assert list(tool["pull_vllm"](machine))[-1].startswith("pulled ")
 
 

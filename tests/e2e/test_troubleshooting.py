@@ -62,9 +62,11 @@ def test_a_bug_report_has_no_secrets(cluster, desk, home):
     key = desk.key("bank")
     desk.shoal("budget set --tenant bank --tokens-day 40 --alert-url", f"{cluster.url}/hook?hush")
     wait_for("the webhook", lambda: desk.ask(key, "hush") and "room=budgets event=alert" in desk.shoal("logs"))
-    desk.shoal("model add --name other --engine vllm --engine-env NCCL_DEBUG=hush --engine-arg=--dtype=hush --detach", cluster.model)
+    desk.shoal("model add --name other --engine vllm --engine-env NCCL_DEBUG=hush --engine-arg=--dtype=hush --engine-arg=--max-num-seqs=37 --detach", cluster.model)
     wait_for("the server's last words", lambda: "hush" in desk.shoal("status") and "hush" in desk.shoal("model show other").split("\nreason ")[-1])
-    files = debug(home, "--timeout", 60)
+    files, whole = debug(home, "--timeout", 60), debug(home, "--timeout", 60, "--server-output")
+    assert "--max-num-seqs=37" in files["models.json"] and key not in "".join(whole.values())
+    assert any("hush" in line and " level=" not in line for name, text in whole.items() if "other_1" in name for line in text.splitlines())
     desk.shoal("model remove other --yes")
     secrets = ["hush", "http://1", key, cluster.api_key, *(json.loads(path.read_text())["secret"] for path in cluster.folder.glob("keys/*.key"))]
     assert not [(name, line) for name, text in files.items() for line in text.splitlines() if any(map(line.__contains__, secrets))]

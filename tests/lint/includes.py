@@ -77,7 +77,7 @@ LAYERS = {
     "proto": ". tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
-    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up".split(),
+    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),
     "operate": ". cost manifest".split(),
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request batches console

@@ -29,7 +29,7 @@ static void test_only_secrets_go(void **state)
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct buf out;
         buf_init(&out, 1024);
-        redact_text(bytes_of_text(cases[i].text), cases[i].form, &out);
+        redact_text(bytes_of_text(cases[i].text), cases[i].form, &(struct redact_rules){0}, &out);
         assert_string_equal(buf_text(&out), cases[i].kept != NULL ? cases[i].kept : cases[i].text);
         buf_free(&out);
     }
