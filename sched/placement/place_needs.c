@@ -48,9 +48,30 @@ uint32_t place_wanted(const struct place_pool *pool)
 
 /* ---- the replicas that stay -------------------------------------------------------------------------------------- */
 
-static struct place_worth worth_as_next(const struct place_run *run, const struct place_seen *seen)
+/* How many of a pool's kept replicas are inside each rule. */
+struct rule_counts {
+    int64_t kept[PLACE_RULES_MAX];
+};
+
+/* Returns whether one of its rules then has at most one. */
+static bool count_inside(struct rule_counts *counts, const struct place_seen *seen, int change)
 {
-    const uint64_t needed = seen->is_placed ? place_alone_in(seen, place_is_kept) : 0;
+    bool is_scarce = false;
+    for (uint64_t rules = place_is_kept(seen) ? seen->inside : 0; rules != 0; rules &= rules - 1) {
+        counts->kept[__builtin_ctzll(rules)] += change;
+        is_scarce |= counts->kept[__builtin_ctzll(rules)] <= 1;
+    }
+    return is_scarce;
+}
+
+static struct place_worth worth_as_next(const struct place_run *run, const struct place_seen *seen,
+                                        const struct rule_counts *counts)
+{
+    uint64_t needed = 0; /* the rules that have no other */
+    for (uint64_t rules = seen->is_placed ? seen->inside : 0; rules != 0; rules &= rules - 1) {
+        const int rule = __builtin_ctzll(rules);
+        needed |= (uint64_t)(counts->kept[rule] == place_is_kept(seen)) << rule;
+    }
     const struct place_node *node = seen->is_placed ? &run->input->nodes[seen->spots[0].node] : NULL;
     const bool saves_power = node != NULL && node->has_auto_power;
     const int link = seen->before != NULL && seen->before->grade != GRADE_SOUND ? 1 : -(seen->before != NULL);
@@ -80,14 +101,22 @@ static void thin_out(const struct place_run *run, const struct place_pool *pool,
             run->list[count++] = seen;
         }
     }
-    while (count > wanted) {
-        size_t least = 0;
-        for (size_t i = 0; i < count; i++) { /* again each time: another may be its rule's last one now */
-            run->list[i]->worth = worth_as_next(run, run->list[i]);
-            least = is_better(run->list[least], run->list[i]) ? i : least;
+    if (count <= wanted) {
+        return;
+    }
+    struct rule_counts counts = {0};
+    EACH_SEEN (seen, pool) {
+        (void)count_inside(&counts, seen, seen->pool == pool);
+    }
+    for (bool must_rank = true; count > wanted; count--) { /* ranks change only when one becomes its rule's last */
+        if (must_rank) {
+            for (size_t i = 0; i < count; i++) {
+                run->list[i]->worth = worth_as_next(run, run->list[i], &counts);
+            }
+            qsort((void *)run->list, count, sizeof(struct place_seen *), compare_worth);
         }
-        run->list[least]->is_next = false;
-        run->list[least] = run->list[--count];
+        must_rank = count_inside(&counts, run->list[count - 1], -1);
+        run->list[count - 1]->is_next = false;
     }
 }
 
@@ -232,7 +261,8 @@ static void match_stand_ins(const struct place_run *run, struct place_pool *pool
         }
     }
     for (size_t i = 0; i < count; i++) {
-        for (struct place_need *need = pool->needs; need < end && run->list[i] != NULL; need++) {
+        const bool is_evidence = run->list[i] != NULL && place_policies[run->list[i]->grade].is_evidence;
+        for (struct place_need *need = pool->needs; is_evidence && need < end; need++) {
             hold_evidence(run, need, run->list[i]);
         }
     }

@@ -1,6 +1,7 @@
+set(counted_by_place_labels sched/placement/place_needs.c)
 file(GLOB_RECURSE sched_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${sched_tests})
     get_filename_component(name ${path} NAME_WE)
     string(REGEX REPLACE "^test_(.*)" "\\1" name ${name})
-    shoal_unit_test(sched ${name} LIBS shoal_sched)
+    shoal_unit_test(sched ${name} LIBS shoal_sched COUNTED ${counted_by_${name}})
 endforeach()

@@ -4,6 +4,7 @@
 
 #include "base/rng.h"
 #include "tests/support/seeds.h"
+#include "tests/support/steps.h"
 
 static const struct labels racks[3] = {{.list = {"rack=r1"}, .count = 1},
                                        {.list = {"rack=r2"}, .count = 1},
@@ -157,9 +158,48 @@ static void test_labels_move_what_must_move(void **state)
     }
 }
 
+/* Only the two replicas that would go first are inside the rule. */
+static uint64_t steps_to_halve(uint32_t count)
+{
+    enum { MOST = 800 };
+    static struct place_node nodes[MOST];
+    static struct place_replica replicas[MOST];
+    static struct place_action actions[MOST];
+    static char names[MOST][2][16];
+    const struct place_rules rules = {.labels = {"rack=r2"}, .count = 1, .active = 1, .recent = 1};
+    const struct place_model model = {.name = "a", .replicas = count / 2, .memory_bytes = 600, .rules = &rules};
+    for (uint32_t i = 0; i < count; i++) {
+        (void)snprintf(names[i][0], sizeof(names[i][0]), "n%04u", i);
+        (void)snprintf(names[i][1], sizeof(names[i][1]), "a/%u", 1000 + i);
+        nodes[i] = (struct place_node){
+            .name = names[i][0], .usable = true, .memory_bytes = 1000, .labels = &racks[i + 2 >= count]};
+        replicas[i] = (struct place_replica){
+            .name = names[i][1], .model = "a", .nodes = {names[i][0]}, .nodes_count = 1, .reason = "", .serves = true};
+    }
+    const struct place_input input = {.nodes = nodes,
+                                      .nodes_count = count,
+                                      .models = &model,
+                                      .models_count = 1,
+                                      .replicas = replicas,
+                                      .replicas_count = count};
+    (void)steps_take();
+    assert_int_equal(place_step(&input, actions, MOST), count / 2);
+    for (uint32_t i = 0; i < count / 2; i++) {
+        assert_string_not_equal(actions[i].replica, names[count - 2][1]);
+    }
+    return steps_take();
+}
+
+static void test_halving_a_model_keeps_its_rule_and_is_not_quadratic(void **state)
+{
+    (void)state;
+    assert_true(steps_to_halve(800) < 6 * steps_to_halve(200));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_halving_a_model_keeps_its_rule_and_is_not_quadratic),
         cmocka_unit_test(test_replicas_are_spread_as_far_as_there_are_racks),
         cmocka_unit_test(test_a_substitute_keeps_the_spread),
         cmocka_unit_test(test_a_model_runs_only_where_it_may),
