@@ -8,6 +8,7 @@
 #include "base/arena.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "coordinator/accounting/purses.h"
 #include "coordinator/control/cluster_time.h"
 #include "coordinator/control/control_demand.h"
@@ -26,6 +27,7 @@ enum {
     ANSWER_ARENA_BYTES = 64 << 20,
     TOKEN_NOTICE_S = 14 * 86400,
     DETAIL_BYTES = 64,
+    REASONS_BYTES = 481,
     STAGE_NAME_BYTES = 128,
     STATE_BYTES = 32
 };
@@ -213,6 +215,18 @@ static const char *why_distrusted(const struct control *control, const struct co
 }
 
 /* Only of a server that some model needs. */
+/* A node's reason lists its problems, the gravest first, as far as they fit. */
+static void add_reason(struct proto_status_row *row, struct bytes reason, struct arena *arena)
+{
+    char *text = reason.length > 0 ? room_for(arena, 1, REASONS_BYTES) : NULL;
+    if (text != NULL) {
+        const size_t used = strlen(bytes_to_text(text, REASONS_BYTES, row->reason));
+        snprintf(text + used, REASONS_BYTES - used, "%s%.*s", used > 0 ? "; also, " : "", (int)reason.length,
+                 (const char *)reason.data);
+        row->reason = bytes_of(text, utf8_valid_prefix(bytes_of_text(text)));
+    }
+}
+
 static void add_old_server(struct proto_status_row *row, const struct fsm *fsm, const struct control_node *heard,
                            struct arena *arena)
 {
@@ -224,7 +238,7 @@ static void add_old_server(struct proto_status_row *row, const struct fsm *fsm, 
             const struct bytes engine = bytes_of_text(settings_server(spec->engine, spec->engine_build, server));
             struct error *error = bytes_is(engine, kind->name) ? room_for(arena, 1, sizeof(*error)) : NULL;
             if (error != NULL && kind_is_too_old(engine, bytes_of_text(kind->version), error)) {
-                row->reason = bytes_of_text(error->text);
+                add_reason(row, bytes_of_text(error->text), arena);
                 return;
             }
         }
@@ -239,26 +253,27 @@ static void add_nodes(struct proto_status *status, const struct fsm *fsm, const 
         struct proto_status_row *row =
             add_row(status, "node", node->name, node->host, node_state(fsm, node, control, now_us));
         const struct control_node *heard = control_node(control, node->name);
-        row->reason = control_gpu_trouble(node, heard, arena);
-        const char *distrust = row->reason.length == 0 ? why_distrusted(control, heard, row->state) : NULL;
-        row->reason = distrust != NULL ? bytes_of_text(distrust) : row->reason;
-        add_old_server(row, fsm, heard, arena);
-        char *power = node->power == PROTO_POWER_AUTO || node->sleep != PROTO_SLEEP_NONE
-                          ? room_for(arena, 1, CONTROL_POWER_REASON_BYTES)
-                          : NULL;
-        if (power != NULL && control_power_warns(control, fsm, node, power)) {
-            row->reason = bytes_of_text(power);
+        const char *twin = control_twin(control, node->name, now_us);
+        if (twin != NULL) {
+            add_reason(row, why_twice(twin, arena), arena);
+        }
+        if (node->unfit) {
+            add_reason(row, why_unfit(heard, arena), arena);
         }
         const uint64_t held_us = node->state != PROTO_NODE_DOWN ? control_held_us(control, node->name, now_us) : 0;
         if (held_us > 0) {
-            row->reason = why_held(heard, held_us, arena);
+            add_reason(row, why_held(heard, held_us, arena), arena);
         }
-        if (node->unfit) {
-            row->reason = why_unfit(heard, arena);
+        char power[CONTROL_POWER_REASON_BYTES];
+        const bool is_powered = node->power == PROTO_POWER_AUTO || node->sleep != PROTO_SLEEP_NONE;
+        if (is_powered && control_power_warns(control, fsm, node, power)) {
+            add_reason(row, bytes_of_text(power), arena);
         }
-        const char *twin = control_twin(control, node->name, now_us);
-        if (twin != NULL) {
-            row->reason = why_twice(twin, arena);
+        add_reason(row, control_gpu_trouble(node, heard, arena), arena);
+        add_old_server(row, fsm, heard, arena);
+        const char *distrust = why_distrusted(control, heard, row->state);
+        if (distrust != NULL && row->reason.length == 0) { /* any of the others explains it */
+            row->reason = bytes_of_text(distrust);
         }
     }
 }

@@ -313,6 +313,19 @@ static void test_nodes_tells_what_their_preflights_found(void **state)
     const struct proto_status status = decoded().any.status;
     assert_row(&status.rows[3], "node", "n1", "h", "unfit");
     assert_text(status.rows[3].reason, "disk: full; empty it");
+    heartbeat.inventory.checks_count = 2;
+    struct proto_heartbeat twin = heartbeat;
+    twin.incarnation++;
+    twin.host = BYTES_LITERAL("10.0.0.7");
+    for (uint64_t now_us = SECOND; now_us < 6 * SECOND; now_us += SECOND / 10) {
+        twin.sequence = ++heartbeat.sequence;
+        control_heartbeat(&control, &heartbeat, "key", now_us);
+        control_heartbeat(&control, &twin, "key", now_us);
+    }
+    buf_clear(&frame);
+    assert_int_equal(answer_status(&fsm, &control, &leader, 1, 6 * SECOND, &frame, &error), STATUS_OK);
+    const struct bytes both = decoded().any.status.rows[3].reason;
+    assert_true(bytes_contains(both, "same key") && bytes_contains(both, "; also, disk: full"));
     control_free(&control);
     fsm_free(&fsm);
 }
