@@ -183,13 +183,17 @@ static void describe_verdict(struct events *events, const struct proto_cmd_repli
     }
 }
 
+/* What is wrong with the replica, if anything, and then why placement lets it go now. */
 static void describe_end(struct events *events, struct bytes name)
 {
     const struct fsm_replica *was = find(&events->fsm->replicas, name);
     if (was != NULL && !was->leaving) {
-        const char *why = why_unwanted(events->fsm, was);
-        add(events, of_replica(was), "stopped", "%s",
-            why != NULL ? why : "the model was scaled down, moved or preempted");
+        const char *fault = why_unwanted(events->fsm, was), *why = events->why != NULL ? events->why : "";
+        if (fault == NULL || strcmp(fault, why) == 0) {
+            add(events, of_replica(was), "stopped", "%s", why[0] != '\0' ? why : "its engine or its model is gone");
+        } else {
+            add(events, of_replica(was), "stopped", "%s%s%s", fault, why[0] != '\0' ? "; " : "", why);
+        }
     }
 }
 

@@ -13,6 +13,7 @@ struct events {
     const struct fsm *fsm;
     const struct control *control;
     const char *who; /* the operator; NULL: the leader */
+    const char *why; /* as in control_command */
     uint64_t wall_s;
     size_t room_bytes; /* in the log's entry; events beyond it are left out */
     /* The result, which is empty while the log has no events. It points into the state and the command. */

@@ -297,6 +297,7 @@ struct control {
 
 struct control_command {
     enum proto_opcode opcode;
+    const char *why; /* placement's reason for a stop, for its event; NULL: none */
     union {
         struct proto_cmd_node cmd_node;
         struct proto_cmd_node_wish cmd_node_wish;

@@ -83,10 +83,12 @@ static void add_place_command(const struct fsm *fsm, const struct place_action *
     case PLACE_LEAVE:
         control_add_command(commands, PROTO_CMD_REPLICA_LEAVE)->any.cmd_replica_leave =
             (struct proto_cmd_replica_leave){.replica = replica, .expected_epoch = action->expected_epoch};
+        commands->list[commands->count - 1].why = action->reason;
         break;
     case PLACE_REMOVE:
         control_add_command(commands, PROTO_CMD_UNPLACE)->any.cmd_unplace =
             (struct proto_cmd_unplace){.replica = replica, .expected_epoch = action->expected_epoch};
+        commands->list[commands->count - 1].why = action->reason;
         break;
     case PLACE_YIELD:
     case PLACE_REST:

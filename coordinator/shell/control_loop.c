@@ -17,20 +17,25 @@ static uint64_t next_incarnation(uint64_t before)
     return upkeep_next_incarnation(before, drawn);
 }
 
-static bool propose_command(struct shell *shell, enum proto_opcode opcode, const void *command)
+static bool propose_because(struct shell *shell, enum proto_opcode opcode, const void *command, const char *why)
 {
     struct buf frame;
     struct error error;
     buf_init(&frame, COMMAND_BYTES_MAX);
     enum status status = proto_encode(&frame, opcode, command, &error);
     if (status == STATUS_OK) {
-        status = shell_propose_own(shell, buf_bytes(&frame));
+        status = shell_propose_because(shell, buf_bytes(&frame), why);
     }
     if (status != STATUS_OK) {
         LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(opcode), status_name(status));
     }
     buf_free(&frame);
     return status == STATUS_OK;
+}
+
+static bool propose_command(struct shell *shell, enum proto_opcode opcode, const void *command)
+{
+    return propose_because(shell, opcode, command, NULL);
 }
 
 static int compare_coordinators(const void *a, const void *b)
@@ -304,7 +309,8 @@ void shell_control_step(struct shell *shell)
             crypto_random(secret, sizeof(secret));
             commands.list[i].any.cmd_place.secret = bytes_of(secret, sizeof(secret));
         }
-        if (propose_command(shell, commands.list[i].opcode, &commands.list[i].any) && !log_idle(&commands.list[i])) {
+        if (propose_because(shell, commands.list[i].opcode, &commands.list[i].any, commands.list[i].why) &&
+            !log_idle(&commands.list[i])) {
             log_command(&commands.list[i]);
         }
     }

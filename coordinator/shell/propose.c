@@ -127,12 +127,14 @@ static void open_note(const struct shell *shell, struct bytes command, struct no
 }
 
 /* The majority's time lags by up to a second, so ours matches the logs better, unless it is wrong. */
-static void open_events(struct shell *shell, const char *who, struct bytes command, struct events *events)
+static void open_events(struct shell *shell, const char *who, const char *why, struct bytes command,
+                        struct events *events)
 {
     const uint64_t agreed_s = shell_time_s(shell), own_s = clock_wall_us() / 1000000;
     *events = (struct events){.fsm = &shell->fsm,
                               .control = &shell->control,
                               .who = who,
+                              .why = why,
                               .wall_s = agreed_s == 0 || own_s - agreed_s <= CLOCK_LAG_S ? own_s : agreed_s,
                               .room_bytes =
                                   ONCE_BYTES_MAX - MIN_OF(command.length + WRAPPER_BYTES_MAX, (size_t)ONCE_BYTES_MAX)};
@@ -154,12 +156,13 @@ static enum status propose_wrapped(struct shell *shell, enum proto_opcode opcode
 }
 
 /* Under the leader's name, if the audit log records such commands or it has events. */
-static enum status propose_as_leader(struct shell *shell, struct bytes command, const struct shell_pending *pending)
+static enum status propose_as_leader(struct shell *shell, struct bytes command, const char *why,
+                                     const struct shell_pending *pending)
 {
     struct note note;
     struct events events;
     open_note(shell, command, &note);
-    open_events(shell, NULL, command, &events);
+    open_events(shell, NULL, why, command, &events);
     const struct proto_cmd_leader wrapper = {.who = bytes_of_text(shell->self->name),
                                              .wall_s = shell_time_s(shell),
                                              .command = command,
@@ -176,6 +179,11 @@ static enum status propose_as_leader(struct shell *shell, struct bytes command, 
 
 enum status shell_propose_own(struct shell *shell, struct bytes command)
 {
+    return shell_propose_because(shell, command, NULL);
+}
+
+enum status shell_propose_because(struct shell *shell, struct bytes command, const char *why)
+{
     enum proto_opcode opcode;
     unsigned level;
     struct error error;
@@ -183,7 +191,7 @@ enum status shell_propose_own(struct shell *shell, struct bytes command)
     if (status == STATUS_OK && level > shell->fsm.level && opcode != PROTO_CMD_LEVEL) {
         status = STATUS_UNSUPPORTED;
     }
-    return status == STATUS_OK ? propose_as_leader(shell, command, &(struct shell_pending){.own = true}) : status;
+    return status == STATUS_OK ? propose_as_leader(shell, command, why, &(struct shell_pending){.own = true}) : status;
 }
 
 /* ---- operators --------------------------------------------------------------------------------------------------- */
@@ -236,7 +244,7 @@ static enum status propose_once(struct shell *shell, const char *who, const stru
         command.note.reason = audit_cut(bytes_of_text(settled->detail), AUDIT_REASON_MAX);
     }
     struct events events;
-    open_events(shell, who, command.command, &events);
+    open_events(shell, who, NULL, command.command, &events);
     command.events = events.items;
     command.events_count = events.count;
     const enum status status = propose_wrapped(shell, PROTO_CMD_ONCE, &command, pending);
@@ -441,7 +449,7 @@ enum status shell_propose_purses(struct shell *shell, struct bytes command)
 
 enum status shell_propose_join(struct shell *shell, uint64_t channel, uint64_t request, struct bytes command)
 {
-    return propose_as_leader(shell, command,
+    return propose_as_leader(shell, command, NULL,
                              &(struct shell_pending){.is_join = true, .channel = channel, .client = request});
 }
 

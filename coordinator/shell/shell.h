@@ -261,6 +261,8 @@ void shell_close_reads(struct shell *shell);
 
 /* propose.c: sends a command of the leader's own through the log. UNSUPPORTED: it is above the log's format level. */
 MUST_CHECK enum status shell_propose_own(struct shell *shell, struct bytes command);
+MUST_CHECK enum status shell_propose_because(struct shell *shell, struct bytes command,
+                                             const char *why); /* for its event */
 /* An operator's: its outcome goes to the channel, now or later. NOT_LEADER: nothing happened, say who leads. */
 MUST_CHECK enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t channel,
                                            const struct proto_propose *propose);

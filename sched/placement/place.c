@@ -51,7 +51,7 @@ void place_fill_put(struct place_run *run, struct place_action *put, const struc
     }
 }
 
-void place_stop(struct place_run *run, struct place_seen *seen, bool retires)
+void place_stop(struct place_run *run, struct place_seen *seen, bool retires, const char *why)
 {
     static const enum place_kind kinds[] = {
         [GRADE_RETIRED] = PLACE_RETIRE, [GRADE_LEAVING] = PLACE_LEAVE, [GRADE_GONE] = PLACE_REMOVE};
@@ -61,7 +61,8 @@ void place_stop(struct place_run *run, struct place_seen *seen, bool retires)
     } else {
         seen->grade = seen->is_placed && seen->replica->serves ? GRADE_LEAVING : GRADE_GONE;
     }
-    (void)place_act(run, kinds[seen->grade], seen->model, seen->replica);
+    struct place_action *action = place_act(run, kinds[seen->grade], seen->model, seen->replica);
+    bytes_to_text(action->reason, sizeof(action->reason), bytes_of_text(why));
 }
 
 static bool occupies(const struct place_seen *seen)
@@ -240,14 +241,28 @@ static void match(struct place_run *run)
     }
 }
 
+static const char *why_unheld(const struct place_seen *seen)
+{
+    if (seen->model != seen->pool->model) {
+        return "another version replaces it";
+    }
+    if (seen->substitute != NULL && seen->substitute->holders > 0) {
+        return "its substitute has taken over";
+    }
+    if (seen->before != NULL && seen->before->holders > 0) {
+        return "the replica that it was to replace stays";
+    }
+    return seen->pool->wanted == 0 ? "the model was scaled to zero" : "the model has enough other replicas";
+}
+
 /* Only this and preemption stop a replica. Streams may be unable to leave an old version, so its replicas retire. */
 static void stop_unheld(struct place_run *run)
 {
     for (struct place_seen *seen = run->seen; seen < run->seen + run->input->replicas_count; seen++) {
         if (place_is_live(seen) && seen->holders == 0) {
-            place_stop(run, seen, seen->model != seen->pool->model);
+            place_stop(run, seen, seen->model != seen->pool->model, why_unheld(seen));
         } else if (seen->grade == GRADE_RETIRED && seen->replica->is_retired && place_roll_has_finished(seen)) {
-            place_stop(run, seen, false);
+            place_stop(run, seen, false, "it was retired");
         }
     }
 }

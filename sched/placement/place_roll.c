@@ -56,7 +56,8 @@ void place_roll_evict(struct place_run *run, struct place_seen *old)
     }
     /* Requests wait from now on, so the last one does not finish streams that can go on with the new one. */
     if (place_is_live(old)) {
-        place_stop(run, old, !is_last || old->model->weights != old->pool->current->model->weights);
+        place_stop(run, old, !is_last || old->model->weights != old->pool->current->model->weights,
+                   "its successor needs its room");
     }
 }
 

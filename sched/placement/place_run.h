@@ -269,7 +269,7 @@ struct place_action *place_act(struct place_run *run, enum place_kind kind, cons
 void place_fill_put(struct place_run *run, struct place_action *put, const struct place_model *model,
                     const struct place_spot *spots);
 /* If it `retires`, it finishes its streams first. Otherwise they move. */
-void place_stop(struct place_run *run, struct place_seen *seen, bool retires);
+void place_stop(struct place_run *run, struct place_seen *seen, bool retires, const char *why);
 /* Marks the nodes that run the version, or got it in this call, and no others. */
 void place_mark_nodes(struct place_run *run, const struct place_model *model);
 void place_mark_spots(struct place_run *run, const struct place_spot *spots, const struct place_model *model,

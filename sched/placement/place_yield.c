@@ -428,7 +428,9 @@ static void preempt(struct place_run *run, struct place_seen *seen, const char *
     snprintf(place_act(run, is_last ? PLACE_REST : PLACE_YIELD, seen->model, seen->replica)->reason,
              PLACE_REASON_MAX + 1, "%s", winner);
     if (!is_last) {
-        place_stop(run, seen, false);
+        char why[PLACE_REASON_MAX + 1];
+        snprintf(why, sizeof(why), "it was preempted by %s", winner);
+        place_stop(run, seen, false, why);
     }
 }
 
