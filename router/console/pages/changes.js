@@ -16,5 +16,5 @@ function changesList(changes) {
   changes[i + 1] && command(`shoal revert ${changes[i + 1].index}`))));
 }
 
-const changesPage = (fleet) => card(["Recent changes", h("small", "The command beside a change undoes it, and all later ones.")],
+const changesPage = (fleet) => card(["Recent changes", h("small", "A command undoes all changes from there, except the API's.")],
   command("shoal history"), changesList(fleet.changes));
