@@ -89,7 +89,7 @@ static enum status read_architecture(const struct json *whole, const struct json
     if (type == NULL && !options->vocab_only)
         return error_set(error, STATUS_INVALID, "model_type is missing");
     snprintf(desc->architecture, sizeof desc->architecture, "%s", type == NULL ? "" : type);
-    desc->family = family_of_folder(type);
+    desc->family = family_of_folder(desc->architecture);
     desc->encoder = desc->family != NULL && desc->family->traits & FAMILY_ENCODER;
     if (options->vocab_only)
         return STATUS_OK;
