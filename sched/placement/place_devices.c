@@ -5,7 +5,7 @@
  * Whole devices are neighbours where possible. Shares are packed into the fullest device that holds them, so that whole ones stay
  * free; but replicas of one model go to different devices while there are any, since on one they add neither speed nor safety.
  *
- * A stage's devices are of one kind, unless its node has too few of every kind. */
+ * A stage's devices are of one kind, unless its node has too few of every kind. So are those of all stages, if enough are free. */
 #include "base/hash.h"
 #include "sched/placement/place_run.h"
 
@@ -84,7 +84,8 @@ uint64_t place_free_devices(const struct place_run *run, size_t node, const stru
     CHECK(of->devices_count <= PLACE_DEVICES_MAX);
     for (uint32_t i = 0; i < of->devices_count; i++) {
         const bool holds = of->device_bytes[i] > 0 && of->device_bytes[i] >= use->shares[i] + bytes;
-        free |= (uint64_t)(holds && (model->gpu_bytes > 0 || use->shares[i] == 0)) << i;
+        const bool is_alike = run->search.kind == NULL || *run->search.kind == of->marks.kinds[i];
+        free |= (uint64_t)(holds && is_alike && (model->gpu_bytes > 0 || use->shares[i] == 0)) << i;
     }
     free &= ~(use->devices | use->suspects | of->marks.out | (run->search.takes_held ? 0 : of->marks.held) |
               (has_size ? 0 : of->marks.occupied));

@@ -437,6 +437,53 @@ static void group_spots(struct place_spot *spots, uint32_t count)
     }
 }
 
+/* Whether all stages fit into what is free on devices of that kind. It takes no room. */
+static bool fits_kind(struct place_run *run, const struct place_model *model, const uint32_t *kind, uint32_t stages)
+{
+    struct place_spot spots[PLACE_STAGES_MAX] = {0};
+    struct place_lacks lacks;
+    uint32_t placed = 0;
+    run->search.kind = kind;
+    while (placed < stages && choose_node(run, model, &spots[placed], &lacks) && spots[placed].devices != 0) {
+        take_room(run, &spots[placed++], model);
+    }
+    for (uint32_t i = 0; i < placed; i++) {
+        give_room(run, &spots[i], model);
+    }
+    run->search.kind = NULL;
+    return placed == stages;
+}
+
+/* The best node's kind of devices if that has room for all stages, or else any kind that has. NULL: they may mix. */
+static const uint32_t *choose_kind(struct place_run *run, const struct place_model *model, uint32_t stages)
+{
+    struct place_spot best = {0};
+    struct place_lacks lacks;
+    if (stages < 2 || !choose_node(run, model, &best, &lacks) || best.devices == 0) {
+        return NULL;
+    }
+    const uint32_t *kinds[PLACE_DEVICES_MAX] = {
+        &run->input->nodes[best.node].marks.kinds[__builtin_ctzll(best.devices)]};
+    size_t count = 1;
+    for (const struct place_node *node = run->input->nodes; node < run->input->nodes + run->input->nodes_count;
+         node++) {
+        for (uint32_t i = 0; i < node->devices_count && count < COUNT_OF(kinds); i++) {
+            size_t at = 0;
+            kinds[count] = &node->marks.kinds[i];
+            while (*kinds[at] != *kinds[count]) {
+                at++;
+            }
+            count += at == count;
+        }
+    }
+    for (size_t i = 0; count > 1 && i < count; i++) {
+        if (fits_kind(run, model, kinds[i], stages)) {
+            return kinds[i];
+        }
+    }
+    return NULL;
+}
+
 bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
                   char *reason)
 {
@@ -445,6 +492,7 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
     place_mark_nodes(run, model);
     count_alike(run, model);
     run->lacks_held = false;
+    run->search.kind = choose_kind(run, model, stages);
     while (placed < stages) {
         struct place_lacks lacks;
         if (!choose_node(run, model, &spots[placed], &lacks) &&
@@ -464,6 +512,7 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
             give_room(run, &spots[i], model);
         }
     }
+    run->search.kind = NULL;
     group_spots(spots, placed);
     return placed == stages;
 }

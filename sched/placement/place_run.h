@@ -143,7 +143,8 @@ struct place_search {
     enum place_claim claim;     /* none: no other model gives way to it */
     enum place_roll rolls;
     bool flees, is_attached;
-    bool takes_held; /* devices that are held out */
+    bool takes_held;      /* devices that are held out */
+    const uint32_t *kind; /* of the devices of all stages; NULL: any */
     struct server_url server;
     const struct place_replica *retried; /* it is moved after failed starts */
 };

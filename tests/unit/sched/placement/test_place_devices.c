@@ -215,6 +215,30 @@ static void test_a_replica_gets_cards_of_one_kind_that_its_weights_fit(void **st
     }
 }
 
+static void test_all_stages_get_cards_of_one_kind_if_enough_are_free(void **state)
+{
+    (void)state;
+    static const char *const names[] = {"n1", "n2", "n3"};
+    static const struct {
+        const char *kinds; /* of each node's one card */
+        const char *first, *second;
+    } cases[] = {{"aba", "n1", "n3"}, {"abb", "n2", "n3"}, {"abc", "n1", "n2"}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct place_node nodes[3];
+        for (size_t n = 0; n < COUNT_OF(nodes); n++) {
+            nodes[n] = (struct place_node){
+                .name = names[n], .usable = true, .memory_bytes = 10000, .device_bytes = large, .devices_count = 1};
+            (void)place_mark_device(&nodes[n].marks, 0, bytes_of(cases[i].kinds + n, 1), 400, 0, false, false);
+        }
+        const struct place_model model = {.name = "a", .replicas = 1, .stages = 2, .memory_bytes = 600};
+        const struct place_input input = {.nodes = nodes, .nodes_count = 3, .models = &model, .models_count = 1};
+        struct place_action action;
+        assert_int_equal(place_step(&input, &action, 1), 1);
+        assert_string_equal(action.nodes[0], cases[i].first);
+        assert_string_equal(action.nodes[1], cases[i].second);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -227,6 +251,7 @@ int main(void)
         cmocka_unit_test(test_replicas_go_where_the_model_runs_less),
         cmocka_unit_test(test_random_fleets),
         cmocka_unit_test(test_a_replica_gets_cards_of_one_kind_that_its_weights_fit),
+        cmocka_unit_test(test_all_stages_get_cards_of_one_kind_if_enough_are_free),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
