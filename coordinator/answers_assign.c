@@ -9,6 +9,7 @@
 #include "coordinator/answers.h"
 #include "coordinator/control/control_warm.h"
 #include "proto/levels.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 enum { ASSIGN_ARENA_BYTES = 8 << 20, SIBLINGS_MAX = 64, LIST_ID_BYTES = PROTO_FILES_ID_BYTES / 2 };
@@ -117,6 +118,7 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
             .engine_env = model->spec->engine_env,
             .engine_env_count = model->spec->engine_env_count,
             .shares_cache = model->spec->shares_cache,
+            .pass = bytes_of_text(passed_rows[passed_task_named(passed_setting(model->spec))].name),
             .draft = model->spec->draft,
             .never_drafts = model->spec->never_drafts,
             .adapter_mib = model->spec->adapter_mib,

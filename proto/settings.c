@@ -10,6 +10,7 @@
 #include "base/format.h"
 #include "base/mem.h"
 #include "proto/files.h"
+#include "proto/passed.h"
 #include "proto/table.h"
 
 /* A list as structs.h lays it out. */
@@ -408,7 +409,8 @@ bool settings_change_weights(const struct proto_view_model *before, const struct
     return !bytes_equal(before->path, after->path) || (are_listed && !bytes_equal(before->files, after->files)) ||
            !bytes_equal(before->engine, after->engine) || !bytes_equal(before->served_name, after->served_name) ||
            settings_attention(before) != settings_attention(after) ||
-           !bytes_equal(before->chat_template, after->chat_template);
+           !bytes_equal(before->chat_template, after->chat_template) ||
+           setting_word_position(PASSED_WORDS, before->pass) != setting_word_position(PASSED_WORDS, after->pass);
 }
 
 uint64_t settings_replicas_wanted(const struct proto_view_model *model)

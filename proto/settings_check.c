@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/input/server_url.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 /* The first setting that only other servers have; NULL: none is set. */
@@ -219,6 +220,38 @@ static const char *warm_fault(const struct proto_view_model *model)
                                           : NULL;
 }
 
+static enum status check_pass(const struct proto_view_model *model, struct error *error)
+{
+    const enum passed_task task = passed_task_named(passed_setting(model));
+    const struct passed_row *row = &passed_rows[task];
+    const struct {
+        bool is_set;
+        const char *what;
+    } conflicts[] = {
+        {model->chat_template.length > 0,
+         "shoal's --chat-template: set it to '', and give the server's own flag after --"},
+        {model->tool_format.length > 0 && !bytes_is(model->tool_format, "auto"),
+         "--tool-calls: set it to auto, and name the server's parser after --"},
+        {model->reasoning_format.length > 0 && !bytes_is(model->reasoning_format, "auto"),
+         "--reasoning: set it to auto, and name the server's parser after --"},
+        {model->transfers_kv, "--kv-transfer, which needs token IDs"},
+        {task == PASSED_TRANSCRIPTION && model->shadow.length > 0,
+         "--shadow, since uploads are not copied: use --canary"},
+    };
+    if (task == PASSED_NONE) {
+        return STATUS_OK;
+    }
+    if (setting_word_position(row->engines, model->engine) < 0) {
+        return error_set(error, STATUS_INVALID, "--pass %s needs --engine %s", row->name, row->engines);
+    }
+    for (size_t i = 0; i < COUNT_OF(conflicts); i++) {
+        if (conflicts[i].is_set) {
+            return error_set(error, STATUS_INVALID, "--pass %s does not go with %s", row->name, conflicts[i].what);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Options that only some engines and layouts have. */
 static enum status check_options(const struct proto_view_model *model, struct error *error)
 {
@@ -228,7 +261,7 @@ static enum status check_options(const struct proto_view_model *model, struct er
     if (model->keep_warm_s != 0 && warm_fault(model) != NULL) {
         return error_set(error, STATUS_INVALID, "--keep-warm %s", warm_fault(model));
     }
-    return STATUS_OK;
+    return check_pass(model, error);
 }
 
 /* Errors quote no value, which may be private. */

@@ -1,6 +1,7 @@
 /* proto/settings_table.c: the rows of settings.h, in the order of --help, `shoal export` and `shoal model show`. */
 #include "base/check.h"
 #include "base/input/server_url.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 /* clang-format off */
@@ -56,6 +57,8 @@ const struct setting settings[] = {
     {ROW("engine_env", engine_env, LIST, RESTART), .most = SETTING_VARIABLES_MAX, .item_bytes_max = SETTING_VARIABLE_BYTES_MAX,
      .flag = "engine-env", .value = "NAME=VALUE", .is_in_up = true, .label = "engine env",
      .help = "Environment variable for that server, such as VLLM_USE_DEEP_GEMM=1; nodes refuse those that they do not allow"},
+    {ROW("pass", pass, WORD, RESTART), .words = PASSED_WORDS, .flag = "pass", .value = "TASK", .is_in_up = true,
+     .help = "Let that server render and parse the requests of this task; auto does so only for models that token IDs can't serve"},
     {ROW("urls", urls, LIST, SCALE), .most = SETTING_URLS_MAX, .item_bytes_max = SERVER_URL_BYTES_MAX,
      .flag = "url", .value = "URL", .is_in_up = true, .label = "servers",
      .help = "Running server to attach to, one replica each, such as http://gpu1:8000; nodes need --engine-dial for it"},

@@ -74,7 +74,7 @@ static enum status fetch_named(const struct manage *manage, const char *said, co
     char *path = NULL;
     struct buf list;
     buf_init(&list, HUB_LISTING_BYTES_MAX);
-    const enum status status = model_files_locate(manage, like, said, &path, &list, error);
+    const enum status status = model_files_locate(manage, like, said, &path, &list, NULL, error);
     if (status == STATUS_OK) {
         model->path = keep(wanted, bytes_of_text(path));
         model->files = keep(wanted, bytes_of_text(buf_text(&list)));

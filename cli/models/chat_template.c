@@ -77,11 +77,13 @@ static const char *warning_of(const struct model_desc *desc, const struct proto_
 {
     if (desc->chat_template == NULL) {
         return " has no chat template, so it serves only /v1/completions. For chats, set --chat-template to a Jinja "
-               "file or a built-in one (" BUILTIN_TEMPLATES_NAMES ")";
+               "file or a built-in one (" BUILTIN_TEMPLATES_NAMES
+               "), or let another engine render them with --pass chat";
     }
     if (model->chat_template.length == 0 && builtin_templates_is_used(desc)) {
         return " uses a built-in chat template, whose paragraph about tools differs from the publisher's. For the "
-               "publisher's wording, set --chat-template to a Jinja file";
+               "publisher's wording and levels of reasoning effort, set --chat-template to a Jinja file, or use --pass "
+               "chat";
     }
     const bool detects = model->tool_format.length == 0 || bytes_is(model->tool_format, "auto");
     return detects && toolcall_is_unreadable(desc->tool_template != NULL ? desc->tool_template : desc->chat_template)

@@ -28,7 +28,9 @@
 #include "cli/tenants/price.h"
 #include "hub/listing.h"
 #include "model/desc.h"
+#include "model/passed.h"
 #include "proto/levels.h"
+#include "proto/passed.h"
 #include "proto/policy.h"
 #include "proto/trial.h"
 
@@ -53,8 +55,9 @@ static enum status wait_for(struct manage *manage, struct giving *giving, const 
 /* Where a model is. */
 struct found {
     char *path;
-    struct buf list;               /* of its files, if a node has fetched them */
-    char name[MODEL_NAME_MAX + 1]; /* that it gets by itself */
+    struct buf list;                    /* of its files, if a node has fetched them */
+    char advice[ADVICE_DEFAULTS_BYTES]; /* likewise */
+    char name[MODEL_NAME_MAX + 1];      /* that it gets by itself */
 };
 
 static void found_free(struct found *found)
@@ -76,9 +79,9 @@ static enum status look_at(const struct manage *manage, const char *model, struc
         (record->source.length > 0 || model_files_are_elsewhere(manage->dir))) {
         found->path = mem_strdup(model);
     } else {
-        status = model_files_locate(manage, record, model, &found->path, &found->list, error);
+        status = model_files_locate(manage, record, model, &found->path, &found->list, found->advice, error);
         if (status == STATUS_OK && use != HUB_FOR_ADAPTER && found->list.length == 0) {
-            status = model_open(found->path, &how, &desc, error);
+            status = model_passed_open(found->path, passed_setting(record), &how, &desc, error);
             model_close(desc);
         }
     }
@@ -220,6 +223,10 @@ static enum status add(struct manage *manage, struct error *error)
     }
     status = model_files_complete(manage, &command.model, &files, error);
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
+    status = status == STATUS_OK
+                 ? server_flags_take_advice(&lists.flags, &command.model,
+                                            found.advice[0] != '\0' ? found.advice : files.advice, error)
+                 : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     command.model.name = bytes_of_text(name);
     status = status == STATUS_OK ? settle_names(manage, &lists.flags, &command.model, error) : status;

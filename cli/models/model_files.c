@@ -20,6 +20,8 @@
 #include "hub/supply.h"
 #include "hub/survey.h"
 #include "model/onnx.h"
+#include "model/passed.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 #define TRYING_HERE "trying on this machine"
@@ -128,7 +130,8 @@ static enum status ask_nodes(struct model_survey *survey, const char *place, con
     bool may_work_here;
     survey->ask = (struct proto_survey_ask){.model = bytes_of_text(model),
                                             .file = bytes_of_text(is_joined ? "" : file),
-                                            .use = model_files_use(survey->record)};
+                                            .use = model_files_use(survey->record),
+                                            .pass = bytes_of_text(passed_setting(survey->record))};
     enum status status = model_survey(survey, path, list, &may_work_here, error);
     if (may_work_here && otherwise != NULL && !hub_is_s3(place)) {
         fprintf(stderr, "Warning: %s; %s\n", error->text, otherwise);
@@ -182,9 +185,9 @@ static void tell_weights(const char *command, struct bytes list)
 }
 
 enum status model_files_locate(const struct manage *manage, const struct proto_view_model *record, const char *said,
-                               char **path, struct buf *list, struct error *error)
+                               char **path, struct buf *list, char *advice, struct error *error)
 {
-    struct model_survey on_node = {.manage = manage, .record = record};
+    struct model_survey on_node = {.manage = manage, .record = record, .advice = advice};
     const enum status status = model_files_are_for_nodes(manage->dir, said)
                                    ? fetch_on_node(&on_node, said, TRYING_HERE, path, list, error)
                                    : STATUS_AGAIN;
@@ -221,7 +224,7 @@ static enum status list_on_node(struct model_survey *on_node, const char *path, 
 enum status model_files_find(const struct manage *manage, const struct proto_view_model *record, const char *from,
                              struct model_files *out, struct error *error)
 {
-    struct model_survey on_node = {.manage = manage, .record = record};
+    struct model_survey on_node = {.manage = manage, .record = record, .advice = out->advice};
     char *path = mem_strndup((const char *)record->path.data, record->path.length);
     *out = (struct model_files){0};
     buf_init(&out->list, HUB_LISTING_BYTES_MAX);
@@ -266,7 +269,7 @@ enum status model_files_complete(const struct manage *manage, struct proto_view_
     }
     enum status status = check_engine(path, model_files_use(record), error);
     const bool is_adapter = settings_are_of_adapter(record); /* it is known by its files */
-    if (status == STATUS_OK && !is_adapter) {
+    if (status == STATUS_OK && !is_adapter && model_passed_task(path, passed_setting(record)) == NULL) {
         status = reviewing_check_path(path, NULL, model_files_use(record) != HUB_FOR_SHOAL, error);
     }
     if (status == STATUS_OK && hub_is_for_others(model_files_use(record)) && record->files.length == 0 &&

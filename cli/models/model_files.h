@@ -9,11 +9,13 @@
 #include "base/status.h"
 #include "cli/client/manage.h"
 #include "hub/name.h"
+#include "model/formats/advice.h"
 #include "proto/proto.h"
 
 struct model_files {
-    char *source;    /* NULL: none */
-    struct buf list; /* as view_model.files has it */
+    char *source;                       /* NULL: none */
+    struct buf list;                    /* as view_model.files has it */
+    char advice[ADVICE_DEFAULTS_BYTES]; /* as in model_survey */
 };
 
 enum hub_use model_files_use(const struct proto_view_model *record);
@@ -22,7 +24,8 @@ bool model_files_are_for_nodes(const char *dir, const char *said);
 /* The path for whatever people call a model: mem_free. If a node has fetched it, its list is appended to `list`; otherwise the
  * path is on this machine. */
 MUST_CHECK enum status model_files_locate(const struct manage *manage, const struct proto_view_model *record,
-                                          const char *said, char **path, struct buf *list, struct error *error);
+                                          const char *said, char **path, struct buf *list, char *advice,
+                                          struct error *error);
 /* The list of the record's files: of those here, or else of those that a node finds at its path or source. It stays empty for a
  * path that nobody has. `from`: NULL or "" for none; what people write, such as the file's own address. Shows its progress.
  * To be freed in any case. */

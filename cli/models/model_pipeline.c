@@ -1,10 +1,14 @@
 /* cli/models/model_pipeline.c: see model_pipeline.h. */
 #include "cli/models/model_pipeline.h"
 
+#include <stdio.h>
+
 #include "base/file.h"
 #include "cli/models/chat_template.h"
 #include "model/onnx.h"
+#include "model/passed.h"
 #include "model/sentence.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 enum status model_pipeline_check(const struct proto_view_model *before, const struct proto_view_model *after,
@@ -13,8 +17,14 @@ enum status model_pipeline_check(const struct proto_view_model *before, const st
     static const struct proto_view_model added = {.defaults_to_full = true};
     struct model_desc *desc = NULL;
     char path[sizeof(desc->path) + 1];
+    const char *task = model_passed_task(bytes_to_text(path, sizeof(path), after->path), passed_setting(after));
+    if (task != NULL) {
+        if (!bytes_is(after->pass, task) && (before == NULL || settings_change_weights(before, after))) {
+            fprintf(stderr, "Note: " MODEL_PASSED_NOTE "%s\n", task);
+        }
+        return STATUS_OK;
+    }
     chat_template_warn(before, after);
-    (void)bytes_to_text(path, sizeof(path), after->path);
     if (settings_are_legacy(before != NULL ? before : &added, after) || !(file_is_dir(path) || onnx_is_graph(path)) ||
         (before != NULL && !settings_are_legacy(before, before) && !settings_change_weights(before, after)) ||
         model_open(path, &(struct model_options){.vocab_only = true}, &desc, &(struct error){0}) != STATUS_OK) {

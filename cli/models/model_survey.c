@@ -16,6 +16,7 @@
 #include "cli/models/model_files.h"
 #include "hub/remote.h"
 #include "hub/s3.h"
+#include "model/formats/advice.h"
 #include "proto/files.h"
 #include "proto/levels.h"
 #include "proto/servers.h"
@@ -143,6 +144,9 @@ static void take_result(struct search *search, const struct proto_survey *result
 {
     search->path = mem_strndup((const char *)result->path.data, result->path.length);
     buf_append_bytes(search->files, result->files);
+    if (search->survey->advice != NULL) {
+        (void)bytes_to_text(search->survey->advice, ADVICE_DEFAULTS_BYTES, result->request_defaults);
+    }
     for (size_t at = 0, begin = 0; at < result->warnings.length; at++) {
         if (result->warnings.data[at] == '\n') {
             char text[2 * ERROR_TEXT_MAX];

@@ -14,6 +14,7 @@ struct model_survey {
     const struct manage *manage;
     const struct proto_view_model *record; /* for its engine and labels */
     struct proto_survey_ask ask;           /* without a ticket */
+    char *advice;                          /* gets the node's advice_defaults; may be NULL */
 };
 
 /* Shows the progress, and appends the list to `files`. *path has the revision: mem_free. Errors name the node.

@@ -2,6 +2,7 @@
 #include "cli/models/server_flags.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -12,7 +13,10 @@
 #include "base/os/terminal.h"
 #include "base/utf8.h"
 #include "cli/client/manage.h"
+#include "model/formats/advice.h"
+#include "model/passed.h"
 #include "operate/yaml_json.h"
+#include "proto/passed.h"
 #include "router/selection/defaults.h"
 #include "worker/kinds/allowed.h"
 #include "worker/kinds/flags.h"
@@ -249,8 +253,9 @@ static enum status take_format(struct translation *it, const struct flags_flag *
     }
     *(struct bytes *)setting_field(&settings[row], it->model) = bytes_of_text(format != NULL ? format : "");
     it->out->is_set[row] = true;
-    (void)format_into(text, sizeof(text), "%s %s", settings[row].flag,
-                      format != NULL ? format : "auto: shoal has no parser of that name, so check the answers");
+    (void)format_into(
+        text, sizeof(text), "%s %s", settings[row].flag,
+        format != NULL ? format : "auto: shoal has no parser of that name, so check the answers, or use --pass chat");
     return say(it, flag, "becomes --", text);
 }
 
@@ -319,6 +324,7 @@ static enum status take_plain_sampling(struct translation *it, const struct flag
         return say(it, flag,
                    "dropped: ", "shoal goes by the model's own generation_config.json, and by --request-defaults");
     }
+    it->out->is_plain = true;
     it->defaults = merge(parse_or_text(bytes_of_text(plain)), it->defaults);
     return say(it, flag, "becomes --request-defaults ", plain);
 }
@@ -493,9 +499,10 @@ static enum status take(struct translation *it, const struct proto_view_model *b
         for (size_t i = 0; i < flag->words_count; i++) {
             add_argument(it, flag->words[i].name);
         }
-        return say(it, flag, flags_is_idle(flag) ? "kept as it is stored, without effect" : "passed on", "");
+        return say(it, flag, flags_is_idle(flag, it->model) ? "kept as it is stored, without effect" : "passed on", "");
     }
-    if (flag->row == NULL || strlen(flag->name) == sizeof(flag->name) - 1) { /* one that was cut is too long to pass */
+    if (flag->row == NULL || flags_is_for_passing(flag, it->model) ||
+        strlen(flag->name) == sizeof(flag->name) - 1) { /* one that was cut is too long to pass */
         return pass(it, flag);
     }
     const bool has_more = flag->words_count + flag->is_joined > 2;
@@ -538,6 +545,32 @@ enum status server_flags_translate(struct server_flags *flags, const struct prot
                                   "KiB of request defaults",
                                   SETTING_ARGUMENTS_MAX)
                       : status;
+}
+
+enum status server_flags_take_advice(struct server_flags *flags, struct proto_view_model *model, const char *advice,
+                                     struct error *error)
+{
+    char path[PATH_MAX], own[ADVICE_DEFAULTS_BYTES];
+    (void)bytes_to_text(path, sizeof(path), model->path);
+    advice = advice[0] != '\0' ? advice : advice_defaults(path, own);
+    if (advice[0] == '\0' || flags->is_plain || !bytes_is(model->engine, "vllm") ||
+        model_passed_task(path, passed_setting(model)) != NULL) {
+        return STATUS_OK;
+    }
+    struct translation it = {
+        .out = flags, .model = model, .defaults = parse_or_text(bytes_of_text(advice)), .error = error};
+    flags->is_explicit[row_of("request_defaults")] = true; /* whatever it has so far wins */
+    const enum status status = set_defaults(&it);
+    json_free(it.defaults);
+    if (status != STATUS_OK || it.is_full) {
+        return status != STATUS_OK
+                   ? status
+                   : error_set(error, STATUS_INVALID,
+                               "with %s from generation_config.json, the request defaults exceed 4 KiB", advice);
+    }
+    fprintf(stderr, "Note: with generation_config.json, as in vLLM, the request defaults are %s\n",
+            (const char *)model->request_defaults.data);
+    return STATUS_OK;
 }
 
 enum status server_flags_settle_names(const struct server_flags *flags, struct proto_view_model *model,

@@ -16,6 +16,7 @@ struct server_flags {
     bool is_explicit[SETTINGS_MAX]; /* by row: the same command or file gives that setting, which then wins */
     bool is_set[SETTINGS_MAX];      /* by a flag. The chat template may be a file's path */
     bool is_news;                   /* the report is worth printing */
+    bool is_plain;                  /* a flag has turned off the advice of the model's files */
     size_t own_aliases;             /* those of the model's that precede the served names */
     struct proto_argument arguments[SETTING_ARGUMENTS_MAX];
     struct proto_name aliases[SETTING_ALIASES_MAX];
@@ -26,6 +27,9 @@ struct server_flags {
 /* Translates the model's engine arguments, followed by `rest`. `before` is the stored model, or has no arguments. */
 MUST_CHECK enum status server_flags_translate(struct server_flags *flags, const struct proto_view_model *before,
                                               struct proto_view_model *model, struct error *error);
+/* For a new model on vLLM: its folder's advice_defaults join its request defaults. `advice` is a node's; "": the folder is here. */
+MUST_CHECK enum status server_flags_take_advice(struct server_flags *flags, struct proto_view_model *model,
+                                                const char *advice, struct error *error);
 /* STATUS_INVALID: another of those models has one of the served names. One that is the model's own name is taken out. */
 MUST_CHECK enum status server_flags_settle_names(const struct server_flags *flags, struct proto_view_model *model,
                                                  const struct proto_view_model *others, size_t count,

@@ -13,6 +13,7 @@
 #include "cli/tenants/price.h"
 #include "operate/money.h"
 #include "proto/levels.h"
+#include "proto/passed.h"
 #include "proto/settings.h"
 
 enum { PRICES_OUTPUT_MAX = 1 << 20 };
@@ -25,7 +26,7 @@ struct prices {
 
 struct price_options {
     struct manage_options manage; /* the first, as its rows want it */
-    const char *input, *cached, *output, *pinned, *batch_discount;
+    const char *input, *cached, *output, *pinned, *minute, *batch_discount;
     struct prices prices; /* what these say */
 };
 
@@ -51,13 +52,28 @@ static enum status read_discount(const char *text, uint64_t *percent, struct err
     return STATUS_OK;
 }
 
+static enum status read_minute(struct price_options *options, struct error *error)
+{
+    if (options->input != NULL) {
+        return error_set(error, STATUS_INVALID,
+                         "give --minute or --input, not both: a minute of audio counts as %d input tokens",
+                         PASSED_MINUTE_TOKENS);
+    }
+    const enum status status = read_one("--minute", options->minute, &options->prices.input, error);
+    options->prices.input *= MONEY_PRICED_TOKENS / PASSED_MINUTE_TOKENS;
+    return status == STATUS_OK && options->prices.input > UINT64_C(4000000000)
+               ? error_set(error, STATUS_INVALID, "--minute may be at most 400")
+               : status;
+}
+
 static enum status read_prices(struct price_options *options, struct error *error)
 {
     if (options->input == NULL && options->cached == NULL && options->output == NULL && options->pinned == NULL &&
-        options->batch_discount == NULL) {
+        options->minute == NULL && options->batch_discount == NULL) {
         return error_set(error, STATUS_INVALID, "pass a price, such as --input 0.15 --output 0.60; see --help");
     }
-    enum status status = read_one("--input", options->input, &options->prices.input, error);
+    enum status status = options->minute != NULL ? read_minute(options, error)
+                                                 : read_one("--input", options->input, &options->prices.input, error);
     if (status == STATUS_OK) {
         status = read_one("--cached", options->cached, &options->prices.cached, error);
     }
@@ -175,6 +191,10 @@ static enum status set(struct manage *manage, struct error *error)
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
         say(name, &command.model);
+        if (options->minute != NULL) {
+            fprintf(stderr, "a minute of audio counts as %d input tokens, and costs %s\n", PASSED_MINUTE_TOKENS,
+                    options->minute);
+        }
     }
     return status;
 }
@@ -190,6 +210,8 @@ static int price_set(int argc, char **argv)
          "Price per million output tokens"},
         {"pinned", 0, OPTS_TEXT, offsetof(struct price_options, pinned), NULL, 0, 0, NULL, "PRICE",
          "Price per million tokens that stay pinned in the prefix cache for an hour (initial default: 0)"},
+        {"minute", 0, OPTS_TEXT, offsetof(struct price_options, minute), NULL, 0, 0, NULL, "PRICE",
+         "Price per minute of transcribed audio, which counts as 1,000 input tokens; in place of --input"},
         {"batch-discount", 0, OPTS_TEXT, offsetof(struct price_options, batch_discount), NULL, 0, 0, NULL, "PERCENT",
          "Discount on these prices for the lines of batches, such as 50% (initial default: none)"},
         MANAGE_DIR,

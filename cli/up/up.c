@@ -102,9 +102,9 @@ static enum status show_result(struct up *up, struct error *error)
         const int host_length = (int)(strlen(up->client.url) - strlen("/v1"));
         show_status_table(answer, up->dir, stdout);
         /* A line each: the key fits 80 columns so, and can be copied whole. */
-        printf("\nAPI   %s\nkey   %s\nweb   %.*s/ui, or: %s\n%s  %s\nstop  %s\n", up->client.url, up->client.api_key,
-               host_length, up->client.url, ui, up->ask != NULL ? "ask " : "chat", up->ask != NULL ? up->ask : chat,
-               down);
+        printf("\nAPI   %s\nkey   %s\nweb   %.*s/ui, or: %s\n%s %s\nstop  %s\n", up->client.url, up->client.api_key,
+               host_length, up->client.url, ui, up->ask != NULL ? "ask   POST" : "chat ",
+               up->ask != NULL ? up->ask : chat, down);
         fflush(stdout);
         mem_free(down);
         mem_free(chat);

@@ -34,10 +34,11 @@ struct up {
     bool lives;      /* programs of it did, with or without a supervisor */
     struct home_up asked;
     enum hub_use use;       /* which of the model's files its engine needs */
+    const char *pass;       /* passed_setting */
     char former_model[97];  /* what an earlier `up` served, while it may have to make room; "": nothing */
     uint64_t replica_bytes; /* what one replica takes of memory */
     uint64_t own_context;   /* the model's, which the memory may cut; 0: --context or --pool-tokens says it */
-    const char *ask;        /* the request for a model that generates no text to chat with; NULL: it does */
+    const char *ask;        /* the endpoint of a model that generates no text to chat with; NULL: it does */
     struct home_client client;
     char chats[97]; /* the model that `shoal chat` has asked so far */
     struct ports ports;

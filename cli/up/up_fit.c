@@ -16,6 +16,8 @@
 #include "cli/up/up.h"
 #include "hub/survey.h"
 #include "model/desc.h"
+#include "model/passed.h"
+#include "proto/passed.h"
 #include "worker/engine/compute/device.h"
 #include "worker/engine/engine.h"
 
@@ -156,19 +158,21 @@ enum status up_check_fit(struct up *up, struct error *error)
     if (status != STATUS_OK || up->asked.model_path[0] == '\0') { /* its model was removed */
         return status;
     }
-    status = model_open(up->asked.model_path, &how, &desc, error);
+    const enum passed_task task = passed_task_named(model_passed_task(up->asked.model_path, up->pass));
+    status = model_passed_open(up->asked.model_path, up->pass, &how, &desc, error);
     const bool is_known = up->options->model == NULL && up->asked.is_logged;
     if (status != STATUS_OK && (is_known || (up->runs && up->options->model == NULL))) {
         up->replica_bytes = 0; /* engines may have it open, or the model has another path by now */
         return STATUS_OK;
     }
     if (status == STATUS_OK) {
-        up->ask = desc->pooling == MODEL_POOLING_SCORE  ? "POST /v1/rerank"
-                  : desc->pooling != MODEL_POOLING_NONE ? "POST /v1/embeddings"
+        up->ask = desc->pooling == MODEL_POOLING_SCORE  ? "/v1/rerank"
+                  : desc->pooling != MODEL_POOLING_NONE ? "/v1/embeddings"
                                                         : NULL;
+        up->ask = task > PASSED_CHAT ? passed_rows[task].path : up->ask;
         if (!is_known) { /* a model keeps its name when it gets new weights */
             snprintf(up->asked.model_name, sizeof(up->asked.model_name), "%s", desc->id);
-            enum status reviewed = reviewing_check(desc, NULL, how.vocab_only, error);
+            enum status reviewed = task != PASSED_NONE ? STATUS_OK : reviewing_check(desc, NULL, how.vocab_only, error);
             const bool is_attached = up->options->served.values[served_row("url")].list.count > 0;
             if (reviewed == STATUS_OK && how.vocab_only && !how.takes_onnx && !is_attached) {
                 reviewed = hub_survey_check(up->asked.model_path, HUB_FOR_OTHERS, error);

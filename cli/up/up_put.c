@@ -127,6 +127,7 @@ static enum status add_model(struct up *up, const struct proto_wanted *wanted, s
     struct served_lists lists;
     enum status status = apply_options(up, wanted, &lists, &command.model, error); /* beyond up.json */
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
+    status = status == STATUS_OK ? server_flags_take_advice(&lists.flags, &command.model, "", error) : status;
     command.model.memory_bytes = up->replica_bytes;
     command.model.created_s = clock_wall_us() / 1000000;
     return status == STATUS_OK ? propose_model(up, &command, error) : status;

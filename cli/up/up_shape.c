@@ -11,6 +11,7 @@
 #include "cli/models/model_files.h"
 #include "cli/up/up.h"
 #include "fabric/fabric.h"
+#include "proto/passed.h"
 #include "sched/labels.h"
 #include "worker/kinds/policy.h"
 
@@ -110,6 +111,7 @@ static enum status take_served(struct up *up, struct error *error)
     }
     if (status == STATUS_OK) {
         up->use = model_files_use(&record);
+        up->pass = passed_setting(&record);
         up_keep(asked, &record);
     }
     return status;

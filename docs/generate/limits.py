@@ -124,6 +124,8 @@ LIMITS = {
         "IMAGES_MAX": "Images in a request",
         "IMAGES_BYTES_MAX": "Size of a request's images",
         "IMAGES_CHOICES_BYTES_MAX": "Size of a request's images, times `n`",
+        "PASSED_AUDIO_BYTES_MAX": "Size of a file to transcribe",
+        "PASSED_BODY_BYTES_MAX": "Size of a passed request, as its server gets it",
         "OPENAI_N_MAX": "`n`",
         "OPENAI_BEST_OF_MAX": "`best_of`",
         "OPENAI_CHOICES_MAX": "Choices of all prompts, or embedding inputs",

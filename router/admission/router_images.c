@@ -33,7 +33,9 @@ const char *images_why_not(const struct router *router, const struct proto_view_
                        : !could_see || !expects_encoder(host, model->texts.words)) {
         return could_see ? NO_ENCODER : "images need a vision model on the engine vllm, sglang or llama.cpp";
     }
-    return model->texts.words->image.text[0] == '\0' ? "its chat template writes no placeholder for an image" : NULL;
+    return model->texts.words->task == PASSED_NONE && model->texts.words->image.text[0] == '\0'
+               ? "its chat template writes no placeholder for an image"
+               : NULL;
 }
 
 static bool can_show(const struct openai_request *asked, struct openai_error *error)
@@ -47,6 +49,38 @@ static bool can_show(const struct openai_request *asked, struct openai_error *er
            openai_unsupported(error, "truncate_prompt_tokens", "is not supported with images");
 }
 
+static uint64_t tokens_of_each(const struct proto_view_model *host)
+{
+    return host != NULL && host->image_tokens > 0 ? host->image_tokens : SETTING_IMAGE_TOKENS;
+}
+
+/* The server judges a user's media. A tool's images stay notes if it is known not to see. */
+static bool settle_passed(struct router *router, struct request *request, struct openai_ignored *ignored,
+                          struct openai_error *error)
+{
+    struct openai_request *asked = &request->asked;
+    const char *engine;
+    const bool may_see =
+        (fleet_lacks(&router->fleet, request->host, request->version, &engine) & PROTO_FEATURE_IMAGES) == 0;
+    asked->images.are_shown = false;
+    asked->passed.shows_images = asked->images.count > 0 && (may_see || asked->images.are_required);
+    const size_t count = asked->passed.media_count + (asked->passed.shows_images ? asked->images.count : 0);
+    request->image_tokens = asked->images.guessed_tokens =
+        count * tokens_of_each(view_model(&router->view, bytes_of_text(request->host)));
+    if (asked->only_count) {
+        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_text(&router->actions->payload,
+                        "x-shoal-warning: the count is an estimate; see the model's pass setting\r\n");
+        actions_close(router->actions);
+    }
+    if (count > IMAGES_MAX || (asked->best_of > 1 && request->body_bytes * asked->best_of > IMAGES_CHOICES_BYTES_MAX)) {
+        return openai_fail(error, 400, "request_too_large", NULL,
+                           "A request may have %d media, and its size times 'n' may be at most %d MiB.", IMAGES_MAX,
+                           IMAGES_CHOICES_BYTES_MAX >> 20);
+    }
+    return asked->passed.shows_images || openai_images_omit(&asked->images, asked->model, NO_ENCODER, ignored, error);
+}
+
 bool images_settle(struct router *router, struct request *request, struct openai_ignored *ignored,
                    struct openai_error *error)
 {
@@ -57,6 +91,9 @@ bool images_settle(struct router *router, struct request *request, struct openai
         openai_images_drop_results(images, "webp");
     }
     openai_images_name_dropped(images, ignored);
+    if (request_is_passed(request)) {
+        return settle_passed(router, request, ignored, error);
+    }
     if (images->count == 0) {
         images->are_shown = false;
         request->image_tokens = 0;
@@ -69,8 +106,7 @@ bool images_settle(struct router *router, struct request *request, struct openai
         request->image_tokens = 0;
         return openai_images_omit(images, bytes_of_text(request->model), why, ignored, error);
     }
-    const uint64_t each = host != NULL && host->image_tokens > 0 ? host->image_tokens : SETTING_IMAGE_TOKENS;
-    request->image_tokens = images->guessed_tokens = images->count * (each - 1);
+    request->image_tokens = images->guessed_tokens = images->count * (tokens_of_each(host) - 1);
     request->asked.marks.count = 0; /* only our own engine pins */
     if (request->asked.only_count) {
         actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
@@ -90,19 +126,26 @@ bool images_have_engine(const struct router *router, const struct stream *stream
            openai_images_omit(&request->asked.images, bytes_of_text(request->model), NO_ENCODER, NULL, error);
 }
 
+/* Images, or a passed stream's body. */
+static bool has_files(const struct stream *stream)
+{
+    return stream->request->asked.images.are_shown || request_is_passed(stream->request);
+}
+
 bool images_are_too_long(const struct stream *stream, struct bytes refusal, struct openai_error *error)
 {
     static const char *const words[] = {"too long", "model length", "context length", "context size"};
-    for (size_t i = 0; stream->request->asked.images.are_shown && i < COUNT_OF(words); i++) {
+    for (size_t i = 0; has_files(stream) && i < COUNT_OF(words); i++) {
         if (bytes_contains(refusal, words[i])) {
             const uint64_t capacity = stream->replica->capacity_tokens;
             struct openai_error usual; /* clients match the dialect's wording */
             stream->request->answer.dialect->too_long(&usual, "messages", MAX_OF(stream_input_tokens(stream), capacity),
                                                       0, capacity);
-            return !openai_fail(
-                error, 400, usual.code, "messages",
-                "The prompt is too long with its images; send fewer or smaller ones: %.*s. By estimate: %.200s",
-                (int)MIN_OF(refusal.length, 200U), (const char *)refusal.data, usual.message);
+            return !openai_fail(error, 400, usual.code, openai_request_param(&stream->request->asked),
+                                "The prompt is too long%s: %.*s. By estimate: %.200s",
+                                request_is_passed(stream->request) ? ""
+                                                                   : " with its images; send fewer or smaller ones",
+                                (int)MIN_OF(refusal.length, 200U), (const char *)refusal.data, usual.message);
         }
     }
     return false;
@@ -110,20 +153,26 @@ bool images_are_too_long(const struct stream *stream, struct bytes refusal, stru
 
 bool images_may_send(const struct router *router, const struct stream *stream, const struct replica *replica)
 {
-    return !stream->request->asked.images.are_shown ||
+    return !has_files(stream) ||
            (router->actions->payload.length < STEP_BYTES && replica->image_bytes < UNCONFIRMED_BYTES);
 }
 
+/* Without a type it is a body, which has only pieces. */
 static void send_file(struct router *router, const struct stream *stream, struct replica *replica, uint64_t attempt,
                       const struct openai_image *image)
 {
     const struct bytes file = buf_bytes(&image->file);
-    const bool is_split = file.length > IMAGE_PIECE_BYTES;
+    const bool is_split = file.length > IMAGE_PIECE_BYTES || image->type == NULL;
+    replica->image_bytes += file.length;
+    replica->image_submit = replica->submits + 1;
     struct proto_image message = {
         .stream = stream->number, .attempt = attempt, .digest = bytes_of(image->digest, IMAGE_DIGEST_BYTES)};
     for (size_t at = 0; is_split && at < file.length; at += message.data.length) {
         message.data = bytes_of(file.data + at, MIN_OF(file.length - at, (size_t)IMAGE_PIECE_BYTES));
         replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
+    }
+    if (image->type == NULL) {
+        return;
     }
     message.type = bytes_of_text(image->type);
     message.data = is_split ? (struct bytes){0} : file;
@@ -135,6 +184,9 @@ void images_send(struct router *router, const struct stream *stream, struct repl
 {
     const struct openai_images *images = &stream->request->asked.images;
     bool is_sent[IMAGES_MAX] = {0};
+    if (stream_body(stream) != NULL) {
+        send_file(router, stream, replica, attempt, &(struct openai_image){.file = stream_body(stream)->bytes});
+    }
     for (size_t at = 0; images->are_shown && at < stream->prompt_tokens; at++) {
         if (!image_is_id(stream->ids.data[at])) {
             continue;
@@ -146,7 +198,5 @@ void images_send(struct router *router, const struct stream *stream, struct repl
         }
         is_sent[i] = true;
         send_file(router, stream, replica, attempt, &images->items[i]);
-        replica->image_bytes += images->items[i].file.length;
-        replica->image_submit = replica->submits + 1;
     }
 }

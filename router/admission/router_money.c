@@ -23,7 +23,7 @@ struct money {
     struct wallet_hold hold;
     struct request *request;
     uint64_t waited_us, looked_us;
-    uint64_t uncovered_tokens; /* of its images, beyond request->image_tokens */
+    uint64_t uncovered_tokens; /* of its images, beyond request->image_tokens; or of its passed prompts */
     /* Of a batch's line: */
     struct wallet_sum used;
     struct list node; /* once its request is over: in router->deferred */
@@ -171,9 +171,10 @@ static bool reserve_first(struct router *router, struct money *money)
 static uint32_t next_step(const struct stream *stream)
 {
     const bool works = stream_on_replica(stream) || stream->state == STREAM_WAITING ||
-                       stream->state == STREAM_FOLLOWING || stream->money.is_lacking;
-    return !works || stream->money.covered >= stream->max_tokens ||
-                   stream->money.covered - stream_new_tokens(stream) > STEP_TOKENS / 2
+                       stream->state == STREAM_FOLLOWING || stream->money.is_lacking ||
+                       (stream->state == STREAM_PARKED && stream_is_tied(stream));
+    return !works || embeds(stream->request) || stream->money.covered >= stream->max_tokens ||
+                   stream->money.covered > stream_new_tokens(stream) + STEP_TOKENS / 2
                ? 0
                : MIN_OF(stream->max_tokens - stream->money.covered, (uint32_t)STEP_TOKENS);
 }
@@ -191,7 +192,7 @@ static bool reserve_next(struct router *router, struct money *money)
     if (!wallet_reserve(&router->wallet, &money->hold, sum, router->now_us)) {
         return false;
     }
-    money->request->image_tokens += money->uncovered_tokens;
+    money->request->image_tokens += request_is_passed(request) ? 0 : money->uncovered_tokens;
     money->uncovered_tokens = 0;
     for (size_t i = 0; i < request->streams_count; i++) {
         request->streams[i]->money.covered += next_step(request->streams[i]);
@@ -226,7 +227,7 @@ uint64_t money_room(const struct stream *stream)
 bool money_goes_on(struct router *router, struct stream *stream)
 {
     struct money *money = stream->request->money;
-    if (money == NULL || embeds(stream->request)) {
+    if (money == NULL || embeds(stream->request) || request_is_passed(stream->request)) {
         return true;
     }
     if (money->uncovered_tokens > 0) { /* until money_retry, which lets all of its streams go on */
@@ -238,16 +239,54 @@ bool money_goes_on(struct router *router, struct stream *stream)
     return money_room(stream) > 0 || stream_ended_by_ids(stream) != NULL;
 }
 
+static void begin_to_lack(struct router *router, struct stream *stream)
+{
+    stream->money.is_lacking = true;
+    begin_to_wait(router, stream->request->money);
+    stream->request->money->hold.asked = 0; /* what was said so far is old */
+    router->wallet.urgent = true;
+}
+
 void money_park(struct router *router, struct stream *stream)
 {
     shared_leave(router, stream);
     stream_move(stream, STREAM_PARKED, router->now_us);
-    stream->money.is_lacking = true;
     stream->since_us = router->now_us;
     money_rest(router, stream);
-    begin_to_wait(router, stream->request->money);
-    stream->request->money->hold.asked = 0; /* what was said so far is old */
-    router->wallet.urgent = true;
+    begin_to_lack(router, stream);
+}
+
+/* ---- passed streams */
+
+void money_correct_input(struct router *router, struct request *request, uint64_t guessed, uint64_t counted)
+{
+    struct money *money = request->money;
+    if (money != NULL) {
+        const uint64_t needed = money->uncovered_tokens + counted;
+        money->uncovered_tokens = needed - MIN_OF(needed, guessed);
+        wallet_return(&router->wallet, &money->hold, prompt_sum(request, guessed - MIN_OF(needed, guessed)));
+    }
+}
+
+bool money_covers(const struct stream *stream, uint64_t new_tokens)
+{
+    const struct money *money = stream->request->money;
+    return money == NULL ||
+           (money->uncovered_tokens == 0 && (embeds(stream->request) || new_tokens <= stream->money.covered));
+}
+
+/* Only money_retry ends a wait, so that all streams of the request hear of it. */
+void money_follow(struct router *router, struct stream *stream)
+{
+    struct money *money = stream->request->money;
+    while (money != NULL && !money->hold.waits && money->uncovered_tokens + next_step(stream) > 0 &&
+           reserve_next(router, money)) {
+    }
+    if (money_covers(stream, stream_new_tokens(stream))) {
+        stream->money.is_lacking = false;
+    } else if (!stream->money.is_lacking) {
+        begin_to_lack(router, stream);
+    }
 }
 
 /* ---- budgets that come and go */

@@ -26,6 +26,11 @@ struct request *money_waiter(struct list *node);    /* of wallet.waiting: it wai
 enum gate_verdict money_retry(struct router *router, struct request *request, struct openai_error *error);
 /* Sets request->image_tokens, as soon as that many are covered. */
 void money_correct_images(struct router *router, struct request *request, uint64_t tokens);
+/* For passed streams, whose tokens come first and are delivered once they are covered. A server has counted a prompt: */
+void money_correct_input(struct router *router, struct request *request, uint64_t guessed, uint64_t counted);
+/* Reserves for all that has come. If that fails the stream is_lacking, until money_retry. */
+void money_follow(struct router *router, struct stream *stream);
+bool money_covers(const struct stream *stream, uint64_t new_tokens); /* with its prompt */
 /* So many more ids may be taken. */
 uint64_t money_room(const struct stream *stream);
 /* Reserves what the stream needs next. False: it has no room, and must leave its engine: then money_park. */

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
+#include "model/builtin_templates.h"
 #include "proto/settings.h"
 #include "router/admission/router_images.h"
 #include "router/admission/router_limits.h"
@@ -226,6 +227,9 @@ static bool check_model(const struct router *router, const struct request *reque
 {
     const bool ranks = request->asked.rerank.is_asked;
     const size_t dimensions = model_vector_length(words->desc);
+    if (words->task != PASSED_NONE || request->asked.passed.only != PASSED_NONE) {
+        return passed_body_check(&request->asked, words->task, request->model, error);
+    }
     if (can_answer(words->desc, &request->asked) || request->asked.wish != OPENAI_WISH_ANSWER) {
         return dimensions == 0 || request->asked.dimensions <= dimensions ||
                openai_fail(error, 400, "invalid_value", "dimensions",
@@ -248,8 +252,8 @@ static bool check_model(const struct router *router, const struct request *reque
     LIST_FOR_EACH (node, &router->models) {
         const struct router_model *model = LIST_ENTRY(node, struct router_model, node);
         if (model == router_model(router, model->name) && model->texts.state == WORDS_READY &&
-            can_answer(model->texts.words->desc, &request->asked) && is_known &&
-            view_key_may_use(caller.key, view_model(&router->view, bytes_of_text(model->name)))) {
+            can_answer(model->texts.words->desc, &request->asked) && model->texts.words->task < PASSED_CLASSIFY &&
+            is_known && view_key_may_use(caller.key, view_model(&router->view, bytes_of_text(model->name)))) {
             buf_printf(&names, "%s`%s`", names.length > 0 ? ", " : "", model->name);
         }
     }
@@ -259,6 +263,27 @@ static bool check_model(const struct router *router, const struct request *reque
                 ranks ? "rerank" : "produce embeddings", names.length > 0 ? some : none, buf_text(&names));
     buf_free(&names);
     return false;
+}
+
+/* Its server activates scores, scales embeddings and finds calls. */
+static void settle_passed(struct request *request)
+{
+    struct openai_request *asked = &request->asked;
+    asked->rerank.activates = asked->pipeline.keeps_norm = false;
+    asked->clamps_max_tokens |= request->answer.dialect->clamps_max_tokens;
+    request->answer.may_call = asked->tools.choice != OPENAI_CHOOSE_NONE;
+}
+
+/* The built-in templates can only switch thinking on or off. */
+static void warn_of_effort(struct router *router, const struct request *request)
+{
+    const struct json *effort = json_get(request->asked.context, "reasoning_effort");
+    if (effort != NULL && !json_is_string(effort, "none") && builtin_templates_is_used(request->words->desc)) {
+        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
+        buf_append_text(&router->actions->payload, "x-shoal-warning: the model's built-in chat template has one level "
+                                                   "of reasoning effort; see its pass setting\r\n");
+        actions_close(router->actions);
+    }
 }
 
 static enum gate_verdict settle_pipeline(struct router *router, struct request *request, struct openai_error *error)
@@ -274,6 +299,10 @@ static enum gate_verdict settle_pipeline(struct router *router, struct request *
                                           ? judge_ignored(router, request, &ignored, error)
                                           : GATE_REFUSE;
     openai_ignored_free(&ignored);
+    if (request_is_passed(request)) {
+        settle_passed(request);
+    }
+    warn_of_effort(router, request);
     return verdict;
 }
 
@@ -296,6 +325,7 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
         return GATE_REFUSE;
     }
     request->words = text_model_hold(text_model_as(model->texts.words, request->asked.pipeline.is_legacy));
+    request->asked.passed.task = request->words->task;
     request->shared.words_number = model->texts.number;
     request->asked.context_tokens = fleet_capacity(&router->fleet, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);

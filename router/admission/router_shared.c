@@ -135,7 +135,8 @@ void shared_begin(struct router *router, struct request *request)
     for (size_t i = 0; i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
         tokens += stream_weight(stream);
-        stream->shared.is_on = tokens <= KEYED_TOKENS_MAX && !request->shared.wants_no_copy && has_one_answer(stream) &&
+        stream->shared.is_on = !request_is_passed(request) && tokens <= KEYED_TOKENS_MAX &&
+                               !request->shared.wants_no_copy && has_one_answer(stream) &&
                                write_key(stream, stream->shared.key);
         const bool takes = stream->shared.is_on && shared_takes_others(request);
         const bool is_kept = takes && shared_find_answer(router, stream) != NULL;

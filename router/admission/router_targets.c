@@ -155,9 +155,11 @@ static bool can_stand_in(const struct router *router, const struct request *requ
            (block.left_ms == 0 || !block.is_refused) && entry->demoted_count == 0 && words != NULL &&
            words->texts.state == WORDS_READY && words->texts.words->desc->pooling == MODEL_POOLING_NONE &&
            prepare_field_that_needs(request, lacks) == NULL &&
+           passed_body_check(&request->asked, words->texts.words->task, "", &(struct openai_error){0}) &&
+           request->asked.passed.media_count == 0 &&
            (request->asked.images.count == 0 || (images_why_not(router, version) == NULL) ==
                                                     (images_why_not(router, versions_serving(router, own)) == NULL)) &&
-           (request->asked.tools.choice == OPENAI_CHOOSE_NONE ||
+           (request->asked.tools.choice == OPENAI_CHOOSE_NONE || passed_has_parser(version, "--tool-call-parser") ||
             ((lacks & PROTO_FEATURE_GRAMMARS) == 0 && words->texts.words->toolcall != TOOLCALL_NONE)) &&
            (prompt_bytes(request) + request->asked.max_tokens <= room ||
             room >= fleet_capacity(&router->fleet, request->host));

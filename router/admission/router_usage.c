@@ -70,6 +70,36 @@ bool usage_images(struct router *router, struct stream *stream, uint64_t image_t
     return money_goes_on(router, stream);
 }
 
+void usage_passed_input(struct router *router, struct stream *stream, uint64_t tokens)
+{
+    struct request *request = stream->request;
+    struct passed_body *body = stream_body(stream);
+    if (body->is_counted) {
+        return;
+    }
+    money_correct_input(router, request, body->input_tokens, tokens);
+    body->input_tokens = tokens;
+    body->is_counted = true;
+    if (++request->passed.counted == request->passed.count) {
+        limits_correct(router, request, request_usage(request).prompt_tokens);
+    }
+}
+
+void usage_passed_output(struct router *router, struct stream *stream, uint64_t total)
+{
+    count_output(router, stream, total);
+}
+
+void usage_abandon(struct router *router, struct request *request)
+{
+    for (size_t i = 0; request->asked.passed.task == PASSED_CHAT && i < request->streams_count; i++) {
+        struct stream *stream = request->streams[i];
+        if (stream->state != STREAM_FINISHED && money_covers(stream, 0)) {
+            count_output(router, stream, money_bound(stream, stream_new_tokens(stream)));
+        }
+    }
+}
+
 void usage_ids(struct router *router, struct stream *stream)
 {
     count_output(router, stream, stream_new_tokens(stream));

@@ -3,7 +3,7 @@
 #ifndef SHOAL_ROUTER_BATCHES_UPLOAD_H
 #define SHOAL_ROUTER_BATCHES_UPLOAD_H
 
-#include "router/batches/multipart.h"
+#include "base/input/multipart.h"
 #include "router/openai/openai_error.h"
 
 enum { UPLOAD_FORM_BYTES = 16 << 10 /* of a body, besides the file */, UPLOAD_FIELD_BYTES = 32 };

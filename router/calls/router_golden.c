@@ -179,7 +179,9 @@ static void send_case(struct router *router, const struct golden_run *run, struc
     const struct router_model *found = versions_words(router, version);
     struct buf body;
     buf_init(&body, GOLDEN_BYTES_MAX);
-    const char *path = golden_request(attempt->item, run->model, found->texts.words->template != NULL, &body);
+    const char *path =
+        golden_request(attempt->item, run->model,
+                       found->texts.words->template != NULL || found->texts.words->task == PASSED_CHAT, &body);
     const struct own_request wanted = {.version = version,
                                        .endpoint = dialects_find_endpoint(bytes_of_text(path)),
                                        .body = buf_bytes(&body),

@@ -7,6 +7,7 @@
 #include "router/calls/router_gates.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_hedges.h"
+#include "router/streams/router_passed.h"
 #include "router/streams/router_queue.h"
 
 static void park(struct router *router, struct stream *stream)
@@ -37,7 +38,9 @@ void parking_client(struct router *router, struct request *request, bool is_full
     router_continue(router, request);
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         struct stream *stream = request->streams[i];
-        if (is_full) {
+        if (stream_is_tied(stream) && !stream_is_over(stream)) {
+            passed_deliver(router, stream);
+        } else if (is_full) {
             park(router, stream);
         } else if (stream->state == STREAM_PARKED && !stream->money.is_lacking) {
             queue_enter(router, stream);
@@ -46,21 +49,27 @@ void parking_client(struct router *router, struct request *request, bool is_full
 }
 
 /* Its answers that stand still go on, or end. */
-static void go_on(struct router *router, struct request *request, bool has_money)
+static void go_on(struct router *router, struct request *request, bool has_money, const struct openai_error *error)
 {
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         struct stream *stream = request->streams[i];
-        if (!stream->money.is_lacking || stream->state != STREAM_PARKED) {
+        if (!stream->money.is_lacking || stream_is_over(stream)) {
             continue;
         }
         if (!has_money) {
             metric_add(router->metrics.unpaid, 1);
             LOG_I("router", "budget_ended", "position=%zu req=%s", stream->ids.count, log_quoted(request->access.id));
-            ends_finish(router, stream, "length", stream_new_tokens(stream));
+            if (stream_is_tied(stream)) {
+                passed_cut(router, stream, error);
+            } else {
+                ends_finish(router, stream, "length", stream_new_tokens(stream));
+            }
             continue;
         }
         stream->money.is_lacking = false;
-        if (request->is_full) { /* it waits for its client from here on */
+        if (stream_is_tied(stream)) {
+            passed_deliver(router, stream);
+        } else if (request->is_full) { /* it waits for its client from here on */
             stream->since_us = router->now_us;
             money_rest(router, stream);
         } else {
@@ -81,7 +90,7 @@ void parking_retry_budgets(struct router *router)
             if (verdict == GATE_REFUSE && request->knows_image_tokens && !request->streams[0]->usage.prompt_counted) {
                 ends_refuse(router, request, &error);
             } else if (verdict != GATE_WAIT) {
-                go_on(router, request, verdict == GATE_PASS);
+                go_on(router, request, verdict == GATE_PASS, &error);
             }
         }
     }

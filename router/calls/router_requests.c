@@ -76,6 +76,9 @@ void requests_receive(struct router *router, const struct router_event *event, c
         (void)bytes_to_text(request->access.user, sizeof(request->access.user), bytes_of_text(call->caller.person));
     }
     request->head = head;
+    if (call->endpoint->takes_form) {
+        (void)bytes_to_text(request->head.form_type, sizeof(request->head.form_type), event->http->content_type);
+    }
     request->head.reads_stored = router->config.stores_responses && call->caller.tenant->store_responses_s > 0;
     request->head.may_store = request->head.reads_stored && !request->shared.wants_no_copy;
     parse(router, request);
@@ -209,9 +212,11 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->bound = (struct bound){0};
     request->prediction = encoded->prediction;
     encoded->prediction = (struct ids){0};
+    request->passed = (struct request_passed){.bodies = encoded->bodies, .count = encoded->prompts_count};
+    encoded->bodies = NULL;
     request->pins.prefixes = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
-    if (request->asked.tools.choice != OPENAI_CHOOSE_NONE &&
+    if (request->asked.tools.choice != OPENAI_CHOOSE_NONE && !request_is_passed(request) &&
         text_model_calls(request->words, &request->asked) == TOOLCALL_NONE) {
         actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
         buf_append_text(&router->actions->payload,

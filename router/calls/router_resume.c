@@ -299,7 +299,7 @@ static void begin(struct router *router, struct request *request)
     if (model != NULL && model->texts.state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
         return; /* this router has only just begun */
     }
-    if (model == NULL || model->texts.state != WORDS_READY) {
+    if (model == NULL || model->texts.state != WORDS_READY || model->texts.words->task != PASSED_NONE) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer.");
         ends_refuse(router, request, &error);
         return;

@@ -219,6 +219,9 @@ static void original_ended(struct router *router, struct request *request, unsig
 static bool has_same_vocab(const struct text_model *one, const struct text_model *other)
 {
     const struct vocab *a = one->desc->vocab, *b = other->desc->vocab;
+    if (a == NULL || b == NULL) { /* a passed model has none */
+        return false;
+    }
     size_t i = 0;
     while (a->count == b->count && i < a->count && bytes_equal(a->tokens[i].bytes, b->tokens[i].bytes)) {
         i++;
@@ -247,7 +250,8 @@ static bool can_score(const struct router *router, struct shadow_phase *phase, c
 /* What was made of its body lacks something. */
 static bool needs_original(const struct openai_request *asked)
 {
-    return asked->rerank.is_asked || asked->images.are_shown;
+    return asked->rerank.is_asked || asked->images.are_shown || asked->passed.shows_images ||
+           asked->passed.only != PASSED_NONE;
 }
 
 /* The body of another dialect's request was rewritten as one of these. */
@@ -275,7 +279,8 @@ void shadows_draw(struct router *router, struct request *request)
     if (request->residency.within[0] != '\0' && versions_replicas(router, now.new, request->residency.within) == 0) {
         return;
     }
-    if (phase->count == SHADOWS_MAX || (request->asked.images.are_shown && request->body_bytes > BODY_BYTES_MAX)) {
+    if (phase->count == SHADOWS_MAX || request->endpoint->takes_form ||
+        ((request->asked.images.are_shown || request_is_passed(request)) && request->body_bytes > BODY_BYTES_MAX)) {
         phase->counts.shed++;
         return;
     }

@@ -36,6 +36,12 @@ void tokenizers_close(struct router *router)
 static void load_words(struct router *router, struct router_model *model)
 {
     model->texts.number = ++router->model_last;
+    if (passed_task_named(model->texts.pass) != PASSED_NONE) {
+        text_model_drop(model->texts.words);
+        model->texts.words = text_model_passed(passed_task_named(model->texts.pass));
+        model->texts.state = WORDS_READY;
+        return;
+    }
     model->texts.state = WORDS_LOADING;
     actions_open(router->actions, ROUTER_LOAD_TEXT, model->texts.number);
     buf_append_text(&router->actions->payload, model->texts.path);
@@ -44,6 +50,7 @@ static void load_words(struct router *router, struct router_model *model)
     buf_append_u8(&router->actions->payload, 0);
     buf_append_text(&router->actions->payload, model->texts.chat_template);
     buf_append_u8(&router->actions->payload, 0);
+    buf_append_u8(&router->actions->payload, model->texts.pass[0] != '\0');
     actions_close(router->actions);
 }
 
@@ -59,7 +66,8 @@ static void take_model(struct router *router, const struct proto_view_model *see
     proto_files_id(seen->files, files);
     const bool has_others =
         model != NULL && model->texts.files[0] != '\0' && files[0] != '\0' && strcmp(model->texts.files, files) != 0;
-    if (model != NULL && (has_others || !bytes_is(seen->chat_template, model->texts.chat_template) ||
+    if (model != NULL && (has_others || strcmp(passed_setting(seen), model->texts.pass) != 0 ||
+                          !bytes_is(seen->chat_template, model->texts.chat_template) ||
                           !bytes_equal(seen->path, bytes_of_text(model->texts.path)))) {
         drop_model(router, model);
         model = NULL;
@@ -69,6 +77,7 @@ static void take_model(struct router *router, const struct proto_view_model *see
         model = mem_new(struct router_model);
         memcpy(model->name, name, sizeof(name));
         model->weights = seen->weights;
+        model->texts.pass = passed_setting(seen);
         model->texts.path = mem_strndup((const char *)seen->path.data, seen->path.length);
         model->texts.chat_template = mem_alloc(seen->chat_template.length + 1);
         (void)bytes_to_text(model->texts.chat_template, seen->chat_template.length + 1, seen->chat_template);

@@ -71,7 +71,8 @@ static void add_streams(struct footprint *sum, const struct request *request)
         sum->memory_bytes += MAX_OF(stream->ids.count * TOKEN_BYTES, own_ids * sizeof(uint32_t));
         const size_t ids = request->asked.kind == OPENAI_CHAT && i > 0 ? stream_new_tokens(stream) : stream->ids.count;
         sum->response_bytes += request->asked.returns_ids ? ids * ID_BYTES : 0;
-        text += stream->parts.data.length;
+        text += stream->parts.data.length + stream->passed.text.length;
+        sum->memory_bytes += stream->passed.held.count * sizeof(struct held_part);
         scores += logprobs->tokens.length + logprobs->values.length + logprobs->tops.length + logprobs->offsets.length +
                   stream_new_tokens(stream) * token_scores;
     }
@@ -94,10 +95,14 @@ struct footprint footprint_of(const struct request *request)
         sum.memory_bytes += asked->stop[i].length * STOP_NODE_BYTES;
     }
     if (asked->kind == OPENAI_EMBEDDING && request->words != NULL) {
-        const size_t length = model_vector_length(request->words->desc);
+        const size_t length =
+            request_is_passed(request) ? request->passed.vector_length : model_vector_length(request->words->desc);
         const size_t shown = asked->rerank.is_asked ? 0 : asked->dimensions > 0 ? asked->dimensions : length;
         sum.memory_bytes += streams * length * sizeof(float);
         sum.response_bytes += streams * shown * (asked->base64 ? BASE64_BYTES : NUMBER_BYTES);
+    }
+    if (request_is_passed(request)) { /* its bodies, of which each repeats the query */
+        sum.memory_bytes += request->body_bytes + asked->rerank.documents_count * asked->rerank.query.length * 2;
     }
     if (request->streams_count == 0) {
         sum.memory_bytes += footprint_text_bytes(asked) * sizeof(uint32_t);

@@ -244,7 +244,7 @@ void router_count(struct router *router, unsigned http_status)
 
 void router_count_chats(struct router *router, struct router_model *model)
 {
-    if (model->texts.words == NULL) {
+    if (model->texts.words == NULL || model->texts.words->reuse == NULL) {
         return;
     }
     const struct text_reuse_stats now = text_reuse_stats(model->texts.words->reuse);

@@ -11,6 +11,7 @@ void router_encoded_free(struct router_encoded *encoded)
         ids_free(&encoded->prompts[i]);
     }
     mem_free(encoded->prompts);
+    passed_bodies_free(encoded->bodies, encoded->prompts_count);
     ids_free(&encoded->prediction);
     bound_free(&encoded->bound);
     buf_free(&encoded->tokens);

@@ -11,6 +11,7 @@
 #include "router/accounting/book.h"
 #include "router/openai/api_http.h"
 #include "router/openai/bound.h"
+#include "router/openai/passed/passed_body.h"
 #include "router/openai/text_model.h"
 #include "sched/labels.h"
 
@@ -92,7 +93,8 @@ struct router_encoded {
     bool ok;
     struct ids *prompts; /* [prompts_count]; the core takes them, and what follows */
     size_t prompts_count;
-    size_t echo_bytes; /* footprint_echo_bytes */
+    struct passed_body *bodies; /* [prompts_count], of a passed request */
+    size_t echo_bytes;          /* footprint_echo_bytes */
     struct bound bound;
     struct ids prediction;
     bool spells_specials; /* text_model_spells_specials */

@@ -5,8 +5,8 @@
 #ifndef SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
 #define SHOAL_ROUTER_CORE_ROUTER_INTERNAL_H
 
-#include "proto/quarantine.h"
-#include "proto/tally.h"
+#include "proto/exchange/quarantine.h"
+#include "proto/exchange/tally.h"
 #include "router/accounting/meter.h"
 #include "router/accounting/shares.h"
 #include "router/accounting/wallet.h"

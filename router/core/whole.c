@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "router/openai/answer/openai_embeddings.h"
 #include "router/openai/answer/openai_ranking.h"
+#include "router/openai/answer/openai_tasks.h"
 #include "router/request/stream.h"
 
 enum { HEADERS_BYTES_MAX = 4096 };
@@ -47,10 +48,15 @@ static void write_texts(struct whole *whole, const struct request *request, cons
 static void write_vectors(struct whole *whole, const struct request *request, const struct openai_usage *usage)
 {
     struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
+    const struct json **answers = mem_new_array(const struct json *, request->streams_count);
     for (size_t i = 0; i < request->streams_count; i++) {
         vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
+        answers[i] = request->streams[i]->passed.answer;
     }
-    if (request->asked.rerank.is_asked) {
+    if (request->asked.passed.only != PASSED_NONE) {
+        whole->content_type =
+            openai_tasks_write(&whole->body, &request->asked, &request->answer, vectors, answers, usage->prompt_tokens);
+    } else if (request->asked.rerank.is_asked) {
         openai_rerank_write(&whole->body, &request->asked, &request->answer, vectors, usage->prompt_tokens);
     } else if (request->endpoint->write != NULL) {
         const struct dialect_result result = {.vectors = vectors, .count = request->streams_count, .usage = usage};
@@ -63,6 +69,7 @@ static void write_vectors(struct whole *whole, const struct request *request, co
         openai_write_embeddings_end(&whole->body, &request->answer, usage->prompt_tokens);
     }
     mem_free(vectors);
+    mem_free((void *)answers);
 }
 
 void whole_write(const struct request *request)

@@ -179,12 +179,13 @@ static void describe(struct router *router, const struct router_event *event, co
             const struct dialect_endpoint *one = &(*dialect)->endpoints[i];
             const char *star = strchr(one->path, '*');
             const bool calls = one->task == DIALECT_CALL;
+            const char *takes = one->takes_form ? "multipart/form-data" : "Standard";
             (void)format_into(path, sizeof(path), "%.*s%s%s", (int)strcspn(one->path, "*"), one->path,
                               star != NULL ? "{model}" : "", star != NULL ? star + 1 : "");
             openapi_add(&api,
                         &(struct openapi_operation){tasks[one->task].method, path, NULL,
                                                     calls ? "Call a model" : "Metadata or readiness", NULL,
-                                                    calls ? "Standard" : NULL, "Standard"},
+                                                    calls ? takes : NULL, "Standard"},
                         tasks[one->task].needs_key ? who : NULL);
         }
     }
@@ -288,7 +289,8 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     }
     bool post = bytes_equal(http->method, BYTES_LITERAL("POST"));
     call->takes_head = post ? endpoint->takes_head : NULL;
-    if (post && call->takes_head == NULL && call->dialect->read_head == NULL && !is_json(http->content_type)) {
+    const bool takes_form = call->takes_head != NULL || (call->endpoint != NULL && call->endpoint->takes_form);
+    if (post && !takes_form && call->dialect->read_head == NULL && !is_json(http->content_type)) {
         return openai_fail(error, 415, "unsupported_content_type", NULL,
                            "Unsupported Content-Type: the body must be application/json.");
     }

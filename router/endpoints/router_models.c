@@ -46,6 +46,9 @@ const char *models_task(const struct router *router, const struct proto_view_mod
     if (words == NULL) {
         return NULL;
     }
+    if (words->task != PASSED_NONE) {
+        return passed_rows[words->task].name;
+    }
     const unsigned pooling = words->desc->pooling;
     return pooling == MODEL_POOLING_NONE ? "chat" : pooling == MODEL_POOLING_SCORE ? "rerank" : "embeddings";
 }
@@ -65,8 +68,10 @@ static struct dialect_model offer_of(const struct router *router, struct bytes n
     return (struct dialect_model){
         .name = name,
         .task = models_task(router, model),
-        .calls_tools = chats && has_format(host->tool_format, words->toolcall != TOOLCALL_NONE),
-        .reasons = chats && has_format(host->reasoning_format, words->reasoning != REASONING_NONE),
+        .calls_tools = chats && has_format(host->tool_format, words->toolcall != TOOLCALL_NONE ||
+                                                                  passed_has_parser(host, "--tool-call-parser")),
+        .reasons = chats && has_format(host->reasoning_format, words->reasoning != REASONING_NONE ||
+                                                                   passed_has_parser(host, "--reasoning-parser")),
         .priced = settings_have_price(model) || model->price_pinned != 0 ? model : NULL,
         .retires_s = aliases_retires_s(model),
         .root = model->name,
@@ -182,7 +187,13 @@ static const struct text_model *find_words(struct router *router, const struct a
                     called.data);
         return NULL;
     }
-    return words_of(router, model, error);
+    const struct text_model *words = words_of(router, model, error);
+    if (words != NULL && words->task != PASSED_NONE) {
+        openai_fail(error, 400, "invalid_value", "model",
+                    "The model is served with --pass, so only its server has its tokenizer.");
+        return NULL;
+    }
+    return words;
 }
 
 void models_tokenizer(struct router *router, const struct router_event *event, const struct api_call *call)

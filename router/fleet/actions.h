@@ -28,11 +28,11 @@ struct store_job;
 enum { ROUTER_SHORT_BODY_BYTES = 16 << 10 };
 
 enum router_action_kind {
-    ROUTER_DIAL,    /* link: dial payload (an endpoint), whose server has `key`; then LINK_UP, LINK_DOWN, FRAME, or
+    ROUTER_DIAL,      /* link: dial payload (an endpoint), whose server has `key`; then LINK_UP, LINK_DOWN, FRAME, or
                             DIAL_FAILED */
-    ROUTER_HANG_UP, /* link: close it for good */
-    ROUTER_SEND,    /* link: payload is a frame */
-    ROUTER_LOAD_TEXT, /* model: open the model at payload (a path, the id of its list of files, its chat_template); then TEXT_LOADED */
+    ROUTER_HANG_UP,   /* link: close it for good */
+    ROUTER_SEND,      /* link: payload is a frame */
+    ROUTER_LOAD_TEXT, /* model: open the model at payload (a path, the id of its list of files, its chat_template, whether it may be passed); then TEXT_LOADED */
     ROUTER_LOAD_GOLDEN, /* number: read the golden set at payload (a path, then its list of files); then GOLDEN_LOADED */
     ROUTER_PARSE,  /* request: dialect_read of its body, which is the payload or else the performer has; then PARSED */
     ROUTER_ENCODE, /* request: text_model_encode, then bound_make; then ENCODED */

@@ -152,6 +152,63 @@ struct json *openai_images_add(struct openai_images *images, const struct json *
     return note;
 }
 
+#define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+
+static bool is_made_of(const char *text, size_t length, const char *set)
+{
+    return length > 0 && strspn(text, set) == length;
+}
+
+/* Strictly, so that no server's parser can find a host or a path in it. */
+static bool is_inline(struct bytes url)
+{
+    static const char scheme[] = "data:"; /* lint: allow own-events: the scheme of a URL */
+    static const char encoding[] = ";base64,";
+    if (!bytes_starts_with(url, bytes_of_text(scheme))) {
+        return false;
+    }
+    const char *type = (const char *)url.data + strlen(scheme);
+    const char *rest = type + strspn(type, LETTERS "/.+-");
+    if (strspn(type, LETTERS) == 0 || strncmp(rest, encoding, strlen(encoding)) != 0) {
+        return false;
+    }
+    rest += strlen(encoding); /* vLLM takes a video's frames with commas between them */
+    return is_made_of(rest, url.length - (size_t)(rest - (const char *)url.data), LETTERS "+/=,");
+}
+
+bool openai_images_read_medium(const struct json *part, const char *at, struct json **out, struct openai_error *error)
+{
+    const struct json *type = json_get(part, "type");
+    const bool has_url = json_is_string(type, "audio_url") || json_is_string(type, "video_url");
+    if (!has_url && !json_is_string(type, "input_audio")) {
+        return true;
+    }
+    const struct json *given = json_get(part, json_text(type));
+    const struct json *data = json_get(given, has_url ? "url" : "data");
+    const struct json *format = json_get(given, "format");
+    if (has_url && !is_inline(json_string(data))) {
+        return openai_fail(
+            error, 400, "invalid_value", at,
+            "'%s' has no inline data. URLs and paths are not supported: send \"data:TYPE;base64,...\" as its 'url'.",
+            at);
+    }
+    if (!has_url && !(is_made_of(json_text(data), json_string(data).length, LETTERS "+/=") &&
+                      is_made_of(json_text(format), json_string(format).length, LETTERS))) {
+        return openai_fail(error, 400, "invalid_value", at,
+                           "Invalid '%s': 'input_audio' needs base64 as its 'data', and a 'format' such as \"wav\".",
+                           at);
+    }
+    struct json *inner = json_new_object();
+    message_put(inner, has_url ? "url" : "data", json_share(data));
+    if (!has_url) {
+        message_put(inner, "format", json_share(format));
+    }
+    *out = json_new_object();
+    message_put(*out, "type", json_share(type));
+    message_put(*out, json_text(type), inner);
+    return true;
+}
+
 void openai_images_free(struct openai_images *images)
 {
     for (size_t i = 0; i < images->count; i++) {

@@ -41,6 +41,8 @@ struct openai_images {
  * A tool's result that is unreadable is dropped instead, and so are the oldest ones when a limit is reached. */
 struct json *openai_images_add(struct openai_images *images, const struct json *part, const char *at, bool is_result,
                                struct openai_error *error);
+/* A chat's part of audio or video, rebuilt from its inline data. *out stays NULL for a part of another type. */
+bool openai_images_read_medium(const struct json *part, const char *at, struct json **out, struct openai_error *error);
 void openai_images_free(struct openai_images *images);
 void openai_images_drop_results(struct openai_images *images, const char *type);
 void openai_images_name_dropped(const struct openai_images *images,

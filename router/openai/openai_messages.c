@@ -49,6 +49,16 @@ static bool add_part(const struct json *part, const char *at, const struct json 
         }
         return note != NULL;
     }
+    struct json *medium = NULL;
+    if (takes_images && !openai_images_read_medium(part, at, &medium, error)) {
+        return false;
+    }
+    if (medium != NULL) {
+        json_push(list, medium);
+        request->passed.media_count++;
+        (void)format_into(request->passed.media_at, sizeof(request->passed.media_at), "%s.type", at);
+        return true;
+    }
     if (!json_is_string(type, "text") && !(json_is_string(type, "refusal") && message_is(message, "assistant"))) {
         (void)format_into(param, sizeof(param), "%s.type", at);
         return openai_fail(
@@ -384,10 +394,12 @@ static bool reuse_message(const struct json *message, size_t index, struct json 
         return count_arguments(NULL, arguments, error);
     }
     const struct census before = *arguments;
-    const size_t others = request->ignored.count + request->images.count + request->images.dropped.count;
+    const size_t others =
+        request->ignored.count + request->images.count + request->images.dropped.count + request->passed.media_count;
     const bool ok = add_message(message, index, list, request, error);
     if (ok && request->original == NULL && memo_has_room() &&
-        others == request->ignored.count + request->images.count + request->images.dropped.count) {
+        others == request->ignored.count + request->images.count + request->images.dropped.count +
+                      request->passed.media_count) {
         const struct kept_message made = {
             json_share(message),
             json_share(json_at(list, index)),

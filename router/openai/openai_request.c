@@ -382,6 +382,7 @@ void openai_request_free(struct openai_request *request)
     json_free(request->stored.body);
     buf_free(&request->stored.wanted);
     buf_free(&request->stored.input);
+    buf_free(&request->passed.audio);
     mem_free(request->prompts);
     openai_tools_free(&request->tools);
     openai_ignored_free(&request->ignored);

@@ -17,6 +17,7 @@
 #include "base/input/census.h"
 #include "base/json/json.h"
 #include "model/sentence.h"
+#include "proto/passed.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_format.h"
 #include "router/openai/openai_ignored.h"
@@ -91,6 +92,18 @@ struct openai_stored {
     struct buf input;      /* not empty: its response is to be stored, with these items as JSON */
 };
 
+/* What a request has for a server that renders and parses (router/openai/passed). */
+struct openai_passed {
+    enum passed_task only;           /* its endpoint has no token path; NONE: it has one */
+    size_t media_count;              /* audio and video parts, which have none either */
+    char media_at[OPENAI_PARAM_MAX]; /* of the last */
+    const struct json *queries;      /* score: one for each document; NULL: all have rerank.query */
+    struct buf audio;                /* transcription: the file. The form's other fields are in `original` */
+    /* Once the model is chosen: */
+    enum passed_task task; /* the model's; NONE: the request takes the token path */
+    bool shows_images;
+};
+
 struct openai_request {
     enum openai_kind kind;
     enum openai_wish wish;
@@ -148,6 +161,7 @@ struct openai_request {
     struct openai_rerank rerank;
     struct openai_pipeline pipeline;
     struct openai_stored stored;
+    struct openai_passed passed;
     struct openai_request *defaults; /* router/selection/defaults; NULL: it has taken none */
     unsigned defaults_taken;         /* a bit for each row of that table */
     bool clamps_max_tokens;          /* its max_tokens is a default, which is lowered to fit the context */

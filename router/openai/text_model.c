@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "model/builtin_templates.h"
 #include "model/formats/config.h"
+#include "model/passed.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_truncate.h"
 #include "router/openai/text_pool.h"
@@ -159,6 +160,16 @@ enum status text_model_open_with(struct text_pool *pool, const char *path, struc
     return status;
 }
 
+struct text_model *text_model_passed(enum passed_task task)
+{
+    struct text_model *text = mem_new(struct text_model);
+    *text = (struct text_model){.desc = model_passed_blank(""), .task = task, .users = 1};
+    if (task != PASSED_CHAT) {
+        text->desc->pooling = task == PASSED_EMBEDDINGS ? MODEL_POOLING_LAST : MODEL_POOLING_SCORE;
+    }
+    return text;
+}
+
 struct text_model *text_model_as(struct text_model *text, bool is_legacy)
 {
     return is_legacy && text->legacy != NULL ? text->legacy : text;
@@ -252,10 +263,16 @@ static bool place_images(const struct text_model *text, const struct openai_requ
 static bool encode_chat(const struct text_model *text, const struct openai_request *request, int64_t wall_s,
                         struct ids *out, size_t *marked, struct openai_error *error)
 {
+    if (request->passed.media_count > 0) {
+        return openai_fail(error, 400, "invalid_value", request->passed.media_at,
+                           "Invalid '%s': audio and video need a model that is served with --pass chat.",
+                           request->passed.media_at);
+    }
     if (fit_for(text, request)->template == NULL) {
         return openai_fail(
             error, 400, "invalid_value", "messages",
-            "The model does not support chat: %.300s. Use /v1/completions, or ask an operator to set --chat-template.",
+            "The model does not support chat: %.300s. Use /v1/completions, or ask an operator to set --chat-template "
+            "or --pass chat.",
             text->template_error != NULL ? text->template_error : "it has no chat template");
     }
     const uint32_t *around;

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "proto/prepaid.h"
+#include "proto/exchange/prepaid.h"
 #include "router/openai/openai_pins.h"
 
 /* request_set_keys derives the others from the first two. */

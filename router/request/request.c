@@ -25,6 +25,7 @@ struct request *request_new(uint64_t number, uint64_t now_us)
 
 static void close_answer(struct openai_answer *answer)
 {
+    json_free(answer->call_ids);
     if (answer->state != NULL) {
         answer->dialect->close(answer->state);
     }
@@ -38,6 +39,7 @@ static void free_models_part(struct request *request)
     mem_free(request->streams);
     bound_free(&request->bound);
     ids_free(&request->prediction);
+    passed_bodies_free(request->passed.bodies, request->passed.count);
     text_model_drop(request->words);
     mem_free(request->adapter.path);
 }
@@ -55,6 +57,8 @@ void request_rewind(struct request *request)
     request->words = NULL;
     request->bound = (struct bound){0};
     request->prediction = (struct ids){0};
+    request->passed = (struct request_passed){0};
+    request->asked.passed.task = PASSED_NONE;
     request->adapter = (struct request_adapter){0};
     request->signals = (struct request_signals){.alias = request->signals.alias};
     request->watch = (struct request_watch){0};

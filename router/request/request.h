@@ -23,6 +23,7 @@
 #include "router/accounting/meter.h"
 #include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
+#include "router/openai/answer/passed_state.h"
 #include "router/openai/bound.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/text_model.h"
@@ -116,6 +117,7 @@ struct request {
     struct bound bound;    /* what the answers are bound to */
     struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
     struct request_pins pins;
+    struct request_passed passed;
     uint64_t image_tokens;   /* that its images add to the ids of its prompt: a guess, */
     bool knows_image_tokens; /* until a server has counted them */
     uint64_t arrived_us;
@@ -158,6 +160,11 @@ void request_open(struct request *request, struct ids *prompts);
 static inline bool request_has_client(const struct request *request)
 {
     return !request->is_internal && request->batch_charge == NULL;
+}
+
+static inline bool request_is_passed(const struct request *request)
+{
+    return request->asked.passed.task != PASSED_NONE;
 }
 
 /* Its answer takes the parts as they come: a stream's, a stored one, or one whose items have the log-probabilities of their own tokens. */

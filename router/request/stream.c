@@ -61,7 +61,28 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
         *prompt = (struct ids){0};
     }
     buf_init(&stream->text, STREAM_TEXT_BYTES_MAX);
+    buf_init(&stream->passed.text, STREAM_TEXT_BYTES_MAX);
     return stream;
+}
+
+static void free_passed(struct stream_passed *passed)
+{
+    ARRAY_FREE(&passed->held);
+    buf_free(&passed->text);
+    json_free(passed->answer);
+}
+
+void stream_forget_answer(struct stream *stream)
+{
+    CHECK(!stream->passed.has_delivered);
+    free_passed(&stream->passed);
+    stream->passed = (struct stream_passed){.reached_ids = MAX_OF(stream->passed.reached_ids, stream->ids.count)};
+    buf_init(&stream->passed.text, STREAM_TEXT_BYTES_MAX);
+    mem_free(stream->vector);
+    stream->vector = NULL;
+    stream->ids.count = stream->prompt_tokens;
+    stream->reasoning_tokens = stream->failover.timed_ids = stream->class_id = 0;
+    stream->money.is_lacking = stream->cached_known = false;
 }
 
 void stream_free(struct stream *stream)
@@ -83,6 +104,7 @@ void stream_free(struct stream *stream)
     logprobs_free(&stream->logprobs);
     ids_free(&stream->closing);
     mem_free(stream->tool_names);
+    free_passed(&stream->passed);
     mem_free(stream->vector);
     mem_free(stream);
 }
@@ -175,11 +197,25 @@ void stream_expose(struct stream *stream, unsigned deaths)
     stream->failover.is_cleared = false;
 }
 
+/* Only its server can tell whether it fits, so its stand-ins are cut to what does. */
+static void fit_passed(struct stream *stream, uint64_t capacity)
+{
+    const uint64_t wanted = stream->request->asked.max_tokens;
+    const uint64_t most = capacity > 1 ? MIN_OF(capacity, (uint64_t)TEXT_MODEL_IDS_MAX) - 1 : TEXT_MODEL_IDS_MAX;
+    stream->ids.count = MIN_OF(stream->ids.count, most);
+    stream->prompt_tokens = (uint32_t)stream->ids.count;
+    stream->max_tokens = (uint32_t)(wanted > 0 ? MIN_OF(wanted, most) : most);
+}
+
 bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_error *error)
 {
     const struct request *request = stream->request;
     uint64_t prompt = stream->ids.count;
     uint64_t capacity = fleet_version_capacity(fleet, request->host, stream->version, request->residency.within);
+    if (request_is_passed(request)) {
+        fit_passed(stream, capacity);
+        return true;
+    }
     if (capacity == 0) {
         capacity = request->words->desc->context_tokens;
     }
@@ -265,7 +301,9 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
         stream->stop = NULL;
         return openai_fail(error, 400, "invalid_value", "stop", "Invalid 'stop': %.300s", why.text);
     }
-    detok_init(&stream->detok, stream->request->words->tokenizer, asked->kind == OPENAI_COMPLETION);
+    if (!request_is_passed(stream->request)) {
+        detok_init(&stream->detok, stream->request->words->tokenizer, asked->kind == OPENAI_COMPLETION);
+    }
     begin_parts(stream);
     parts_init(&stream->said, &(struct parts_options){0});
     if (asked->scores > 0) {
@@ -274,7 +312,8 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
         stream->logprobs.names_by_id = asked->names_by_id;
         stream->logprobs.has_ids = dialect != NULL && dialect->scores_have_ids;
     }
-    stream->goes_on = stream->request->streams_count == 1 && next_turn_is_likely(asked, stream->request->body_bytes);
+    stream->goes_on = stream->request->streams_count == 1 && !request_is_passed(stream->request) &&
+                      next_turn_is_likely(asked, stream->request->body_bytes);
     return true;
 }
 
@@ -296,8 +335,9 @@ void stream_take_prompt(struct stream *stream)
 size_t stream_weight(const struct stream *stream)
 {
     const struct request *request = stream->request;
-    const size_t bytes =
-        request->bound.source.length + request->sizes.echo_bytes / openai_request_prompts(&request->asked);
+    const size_t bytes = (stream_body(stream) != NULL ? stream_body(stream)->bytes.length : 0) +
+                         request->bound.source.length +
+                         request->sizes.echo_bytes / openai_request_prompts(&request->asked);
     return stream->ids.count + request->prediction.count + 4 * request->asked.sampling.biases_count + bytes / 4;
 }
 
@@ -332,7 +372,9 @@ struct fleet_need stream_need(struct stream *stream)
         .ids_count = stream->ids.count,
         .image_tokens = stream->request->image_tokens,
         .capacity_tokens = (uint64_t)stream->prompt_tokens +
-                           (stream->request->asked.kind == OPENAI_EMBEDDING ? 0 : stream->max_tokens),
+                           (stream->request->asked.kind == OPENAI_EMBEDDING || request_is_passed(stream->request)
+                                ? 0
+                                : stream->max_tokens),
         .class_id = stream->class_id,
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
         .late_s = stream_new_tokens(stream) == 0 ? target_s : 0,
@@ -344,6 +386,7 @@ struct fleet_need stream_need(struct stream *stream)
                  ? PROTO_FEATURE_POOLING
                  : 0U) |
             (stream->request->asked.images.are_shown ? PROTO_FEATURE_IMAGES : 0U) |
+            (request_is_passed(stream->request) ? PROTO_FEATURE_PASSES : 0U) |
             (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
         .pins = stream->request->pins.prefixes.count > 0,
         .cache_key = stream->request->keys.blocks,
@@ -369,10 +412,12 @@ struct proto_submit stream_question(const struct stream *stream)
     const struct request *request = stream->request;
     const struct openai_sampling *sampling = &request->asked.sampling;
     const struct bound *bound = &request->bound;
+    const struct passed_body *body = stream_body(stream);
     return (struct proto_submit){
         .ids = stream->ids.data,
         .ids_count = stream->prompt_tokens,
         .prompt_tokens = stream->prompt_tokens,
+        .body_digest = body != NULL ? bytes_of(body->digest, sizeof(body->digest)) : (struct bytes){0},
         .images = request->asked.images.are_shown ? request->asked.images.count : 0,
         .image_placeholder = request->asked.images.are_shown ? request->words->image.placeholder : 0,
         .sampling = {.temperature = sampling->temperature,
@@ -437,7 +482,13 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
     submit.holders_count = choice->holders_count;
     submit.prediction = request->prediction.data;
     submit.prediction_count = request->prediction.count;
-    submit.takes_groups = !needs_each_token(stream);
+    submit.takes_groups = !needs_each_token(stream) && !request_is_passed(request);
+    if (request_is_passed(request)) { /* flex loses its work only once, so that it finishes */
+        const bool is_lent =
+            request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->passed.reached_ids == 0);
+        submit.may_restart = is_lent && !request->asked.stream;
+        submit.images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
+    }
     submit.alone = stream_is_suspect(stream);
     submit.traceparent = bytes_of_text(request->access.trace.own);
     submit.tracestate = bytes_of_text(request->access.trace.state);
@@ -523,6 +574,9 @@ enum stream_took stream_take(struct stream *stream, uint64_t position, const uin
 
 void stream_flush(struct stream *stream, const char *reason)
 {
+    if (request_is_passed(stream->request)) {
+        return;
+    }
     if (!stop_hit(stream->stop)) {
         struct buf scratch;
         buf_init(&scratch, STREAM_TEXT_BYTES_MAX);
@@ -556,7 +610,7 @@ struct openai_choice stream_choice(struct stream *stream, size_t index)
         .finish = stream->finish,
         .ids = {stream->request->asked.returns_ids ? stream->ids.data : NULL, stream->prompt_tokens,
                 stream->request->asked.only_scores ? stream->prompt_tokens : stream->ids.count, &stream->ids_written},
-        .stop = stop_matched(stream->stop),
+        .stop = stream->passed.stop.length > 0 ? stream->passed.stop : stop_matched(stream->stop),
         .is_full = stream->max_tokens != stream->request->asked.max_tokens && !stream->money.is_lacking};
 }
 
@@ -579,7 +633,20 @@ uint64_t stream_new_tokens(const struct stream *stream)
 
 uint64_t stream_input_tokens(const struct stream *stream)
 {
-    return stream->prompt_tokens + stream->request->image_tokens;
+    const struct passed_body *body = stream_body(stream);
+    return body != NULL ? body->input_tokens : stream->prompt_tokens + stream->request->image_tokens;
+}
+
+struct passed_body *stream_body(const struct stream *stream)
+{
+    const struct request_passed *passed = &stream->request->passed;
+    return passed->bodies != NULL ? &passed->bodies[stream->choice % passed->count]
+                                  : NULL; /* several prompts have one stream each */
+}
+
+bool stream_is_tied(const struct stream *stream)
+{
+    return request_is_passed(stream->request) && stream_new_tokens(stream) > 0;
 }
 
 bool stream_is_suspect(const struct stream *stream)

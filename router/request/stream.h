@@ -113,6 +113,7 @@ struct stream {
     struct stream_shared shared;
     struct stream_hedge hedge;
     struct stream_copies copies;
+    struct stream_passed passed;
 };
 
 /* Answer number `choice` of the request, to a prompt whose ids it takes or borrows. */
@@ -179,6 +180,10 @@ void stream_find_flaws(struct stream *stream);
 uint64_t stream_new_tokens(const struct stream *stream);
 /* Its prompt as it is billed: prompt_tokens has only one position for each image. */
 uint64_t stream_input_tokens(const struct stream *stream);
+struct passed_body *stream_body(const struct stream *stream); /* NULL: it is not passed */
+/* It is passed and has begun, so no other replica can go on with it. */
+bool stream_is_tied(const struct stream *stream);
+void stream_forget_answer(struct stream *stream); /* of a passed one, which then begins again */
 bool stream_is_suspect(const struct stream *stream);
 /* Nothing happens to it any more: it ended, or the request did. */
 bool stream_is_over(const struct stream *stream);

@@ -12,6 +12,7 @@ enum words_state { WORDS_LOADING, WORDS_READY, WORDS_FAILED, WORDS_OF_BASE /* an
 struct model_texts {
     uint64_t number; /* of the last attempt to load them */
     char *path, *chat_template;
+    const char *pass;                 /* passed_setting */
     char files[PROTO_FILES_ID_BYTES]; /* "": nobody has listed them */
     enum words_state state;
     struct text_model *words;

@@ -19,6 +19,7 @@
 #include "base/json/memo.h"
 #include "base/mem.h"
 #include "base/os/cgroup.h"
+#include "model/passed.h"
 #include "proto/files.h"
 #include "router/core/footprint.h"
 #include "router/core/whole.h"
@@ -42,6 +43,7 @@ struct job {
     struct words *words;
     char *path, *source, *chat_template; /* LOAD_TEXT, and so is the next one */
     struct buf files;                    /* their list; empty: there is none */
+    bool may_pass;                       /* LOAD_TEXT: if its files say so */
     struct buf used;                     /* ids of all models' lists */
     struct buf body;                     /* PARSE */
     /* What the core hears of it: all but DROP. */
@@ -103,9 +105,12 @@ static void load_text(struct job *job)
     if (find_files(job, job->path, &opens) == STATUS_OK) {
         while (sem_wait(&job->words->opening) != 0) { /* a signal */
         }
-        if (is_closing(job->words) ||
-            text_model_open_with(&job->words->shell->texts, opens, bytes_of_text(job->chat_template), &job->event.words,
-                                 &job->error) != STATUS_OK) {
+        const enum passed_task task = passed_task_named(model_passed_task(opens, job->may_pass ? "auto" : ""));
+        if (task != PASSED_NONE) {
+            job->event.words = text_model_passed(task);
+        } else if (is_closing(job->words) ||
+                   text_model_open_with(&job->words->shell->texts, opens, bytes_of_text(job->chat_template),
+                                        &job->event.words, &job->error) != STATUS_OK) {
             job->event.words = NULL;
         }
         (void)malloc_trim(0);
@@ -146,6 +151,9 @@ static void load(struct job *job)
 static bool count_values(struct job *job)
 {
     const struct dialect_head *head = job->action.head;
+    if (job->action.endpoint->takes_form) {
+        return true;
+    }
     const size_t length =
         head != NULL && head->json_bytes > 0 ? MIN_OF(head->json_bytes, job->body.length) : job->body.length;
     struct census census = {0};
@@ -199,6 +207,21 @@ static bool encode_prompts(const struct job *job, struct router_encoded *out)
     return bound_make(action->text, action->request, &out->prompts[0], &out->bound, &out->error);
 }
 
+static bool write_bodies(const struct job *job, struct router_encoded *out)
+{
+    const struct openai_request *request = job->action.request;
+    out->bodies = mem_new_array(struct passed_body, out->prompts_count);
+    for (size_t i = 0; i < out->prompts_count; i++) {
+        if (text_job_is_gone(&job->order) ||
+            !passed_body_write(request, i, &out->bodies[i], &out->prompts[i], &out->error)) {
+            return false;
+        }
+    }
+    buf_init(&out->tokens, OPENAI_TOKENS_BYTES_MAX);
+    return !request->only_count ||
+           openai_tokens_write(request, job->action.text, out->prompts, &out->tokens, &out->error);
+}
+
 static void encode(struct job *job)
 {
     struct router_encoded *out = &job->encoded;
@@ -206,7 +229,7 @@ static void encode(struct job *job)
     job->event.encoded = out;
     out->prompts_count = openai_request_prompts(job->action.request);
     out->prompts = mem_new_array(struct ids, out->prompts_count);
-    out->ok = encode_prompts(job, out);
+    out->ok = (job->action.text->task != PASSED_NONE ? write_bodies : encode_prompts)(job, out);
 }
 
 static void work(struct job *job)
@@ -500,7 +523,9 @@ void words_load(struct words *words, uint64_t model, struct bytes payload)
 {
     const char *path = (const char *)payload.data, *files_id = strchr(path, 0) + 1;
     struct job *job = new_load(words, ROUTER_LOAD_TEXT, model, path, files_id);
-    job->chat_template = mem_strdup(strchr(files_id, 0) + 1);
+    const char *chat_template = strchr(files_id, 0) + 1;
+    job->chat_template = mem_strdup(chat_template);
+    job->may_pass = strchr(chat_template, 0)[1] != 0;
     (job->files.length == 0 ? enqueue : load_in_thread)(words, job);
 }
 

@@ -18,6 +18,7 @@
 #include "router/streams/router_followers.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_moves.h"
+#include "router/streams/router_passed.h"
 #include "router/streams/router_queue.h"
 #include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
@@ -25,7 +26,8 @@
 /* Enough of them without harm: if it was a suspect, the others' time has come. */
 static void note_progress(struct router *router, struct stream *stream)
 {
-    if (!stream->failover.harmless && stream->ids.count - stream->ids_at_submit >= STREAM_PROGRESS_TOKENS) {
+    const size_t from = MAX_OF(stream->ids_at_submit, stream->passed.reached_ids);
+    if (!stream->failover.harmless && stream->ids.count >= from + STREAM_PROGRESS_TOKENS) {
         stream->failover.harmless = true;
         stream->replica->streams_unproven--;
         suspects_clear(router, stream);
@@ -117,6 +119,34 @@ static bool take_image_tokens(struct router *router, struct stream *stream, cons
     return false;
 }
 
+static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail);
+
+static void take_piece(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
+{
+    const size_t had = stream->ids.count;
+    if (!passed_take(router, stream, tokens)) {
+        stream_cancel(stream, router->actions);
+        finished_by_fault(router, stream, BYTES_LITERAL("the server's answer is malformed"));
+        return;
+    }
+    take_cached(stream, tokens, had);
+    if (stream->request->asked.kind == OPENAI_CHAT) {
+        metric_add(router->metrics.tokens, stream->request->is_internal ? 0 : (double)(stream->ids.count - had));
+        counts_ids(router, stream, stream->ids.count - had);
+    }
+    note_progress(router, stream);
+    passed_deliver(router, stream);
+}
+
+static void begin_streaming(struct router *router, struct stream *stream)
+{
+    stream_move(stream, STREAM_STREAMING, router->now_us);
+    hold_served(&stream->replica->hold, &stream->hold, router->now_us);
+    stream_computed(stream);
+    queue_offer(router, stream->replica);
+    hedges_drop(router, stream);
+}
+
 static void take_tokens(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
 {
     stream->queue.paused_us += stream->queue.is_paused && !tokens->is_paused ? router->now_us - stream->last_id_us : 0;
@@ -138,11 +168,11 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
         story_queued(stream, tokens->waited_told - 1, router->now_us);
     }
     if (stream->state == STREAM_SUBMITTED) {
-        stream_move(stream, STREAM_STREAMING, router->now_us);
-        hold_served(&stream->replica->hold, &stream->hold, router->now_us);
-        stream_computed(stream);
-        queue_offer(router, stream->replica);
-        hedges_drop(router, stream);
+        begin_streaming(router, stream);
+    }
+    if (request_is_passed(stream->request)) {
+        take_piece(router, stream, tokens);
+        return;
     }
     if (!take_image_tokens(router, stream, tokens)) {
         return;
@@ -255,6 +285,19 @@ static void take_vector(struct router *router, struct stream *stream, const stru
         ends_finish(router, stream, "stop", 0);
 }
 
+static void finish_passed(struct router *router, struct stream *stream, const struct proto_finished *message)
+{
+    if (stream_is_over(stream)) {
+        return;
+    }
+    if (!stream_is_tied(stream)) {
+        finished_by_fault(router, stream, BYTES_LITERAL("the stream ended without an answer"));
+        return;
+    }
+    stream->passed.end = message->reason == PROTO_FINISH_STOP ? "stop" : "length";
+    passed_deliver(router, stream);
+}
+
 void answers_finished(struct router *router, struct replica *replica, const struct proto_finished *message)
 {
     struct stream *stream = router_stream(router, message->stream);
@@ -275,6 +318,10 @@ void answers_finished(struct router *router, struct replica *replica, const stru
     uint64_t made = stream_new_tokens(stream);
     if (stream->state == STREAM_ENDING) {
         ends_finish(router, stream, "stop", made);
+        return;
+    }
+    if (request_is_passed(stream->request) && is_over) {
+        finish_passed(router, stream, message);
         return;
     }
     if (stream->request->asked.kind == OPENAI_EMBEDDING && is_over) {

@@ -186,6 +186,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
 
 void ends_abort(struct router *router, struct request *request)
 {
+    usage_abandon(router, request);
     signals_end(router, request, NULL);
     end(router, request, 499, NULL);
 }

@@ -30,7 +30,8 @@ void holds_enter(const struct router *router, struct stream *stream)
     stream->hold.tenant = load_u32le(stream->request->keys.cache);
     stream->hold.tier = stream->request->class;
     stream->hold.is_impatient = overload_is_impatient(router, stream->request);
-    stream->hold.has_unrated_work = stream->request->asked.images.are_shown;
+    stream->hold.has_unrated_work = stream->request->asked.images.are_shown || stream->request->image_tokens > 0 ||
+                                    stream->request->asked.passed.audio.length > 0;
     stream->hold.reason = HOLD_NONE;
     stream->queue.is_admitted = false;
     if (stream->queue.queued_us == 0) {

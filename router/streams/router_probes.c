@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "router/openai/answer/openai_embeddings.h"
+#include "router/streams/router_passed.h"
 
 /* Any language model is sure how this goes on, so other servers' rounding does not change the answer. */
 #define PROMPT "a b c d e f g h i j k"
@@ -35,6 +36,10 @@ static bool write_prompt(const struct router *router, const struct replica *repl
                          bool *embeds)
 {
     const struct router_model *words = router_words(router, replica->model, replica->weights);
+    if (words != NULL && words->texts.state == WORDS_READY && words->texts.words->task != PASSED_NONE) {
+        *embeds = words->texts.words->task != PASSED_CHAT;
+        return ids_push(ids, 0) == STATUS_OK; /* the proxy has its request */
+    }
     if (words == NULL || words->texts.state != WORDS_READY ||
         tokenizer_encode_prompt(words->texts.words->tokenizer, BYTES_LITERAL(PROMPT), ids, &(struct error){0}) !=
             STATUS_OK) {
@@ -102,6 +107,10 @@ static void take_tokens(struct replica_probe *probe, const struct proto_stream_t
 {
     struct checkup_answer *answer = &probe->trial.answer;
     probe->trial.waited_us += tokens->waited_told;
+    if (tokens->piece.length > 0) {
+        passed_note_probe(answer, tokens->piece);
+        probe->count = 1;
+    }
     for (size_t i = 0; i < tokens->ids_count && probe->count < CHECKUP_TOKENS; i++) {
         const struct bytes scores = i < tokens->scores_count ? tokens->scores[i].logprobs : BYTES_LITERAL("");
         answer->ids[probe->count++] = tokens->ids[i] + 1;

@@ -19,6 +19,7 @@
 #include "router/streams/router_followers.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_holds.h"
+#include "router/streams/router_passed.h"
 #include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 #include "router/streams/router_turns.h"
@@ -97,6 +98,9 @@ void queue_enter(struct router *router, struct stream *stream)
     }
     stream_leave_replica(stream);
     stream_move(stream, STREAM_WAITING, router->now_us);
+    if (stream_is_tied(stream) && !passed_begin_again(router, stream)) {
+        return;
+    }
     const char *ended = stream_ended_by_ids(stream);
     if (ended != NULL) {
         ends_finish(router, stream, ended, stream_new_tokens(stream));
@@ -136,7 +140,7 @@ static struct replica *pick_by_role(struct router *router, struct stream *stream
         need->roles = 0;
         return fleet_pick(&router->fleet, need, choice);
     }
-    if (stream_new_tokens(stream) > 0) {
+    if (stream_new_tokens(stream) > 0 || request_is_passed(stream->request)) {
         return decode;
     }
     need->roles = 1U << PROTO_ROLE_PREFILL;

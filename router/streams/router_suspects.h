@@ -4,7 +4,7 @@
  *       ▲────────┴─────┘ progress
  *
  * If all its deaths were in one place, the host may be at fault. It is then tried elsewhere, and refused only while it can't be.
- * The count is also kept by fingerprint (proto/quarantine), so a client's retry goes on where its last try ended, at any router.
+ * The count is also kept by fingerprint (proto/exchange/quarantine), so a client's retry goes on where its last try ended, at any router.
  * This module only judges: router_moves reports deaths, fleet_pick isolates, and router_queue ends the request. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_SUSPECTS_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_SUSPECTS_H

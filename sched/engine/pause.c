@@ -106,3 +106,18 @@ struct fair_seat *pause_for(struct fair_seat *waiter, const struct cost_model *c
     }
     return chosen;
 }
+
+bool pause_holds_flex(const struct fair *account, double *active_until_s)
+{
+    uint32_t flex = 0;
+    LIST_FOR_EACH (node, &account->seats) {
+        const struct fair_seat *seat = SEAT_OF(node);
+        flex += seat->claim.tier == FAIR_FLEX && (seat->state & FAIR_HOLDS) != 0;
+        if (seat->claim.tier < FAIR_FLEX && seat->claim.tenant != 0) { /* probes have no tenant */
+            *active_until_s = account->now_s + PAUSE_ACTIVE_S;
+        }
+    }
+    const double used =
+        fmax((account->all.streams + 1) * account->slot_share, (double)account->all.tokens * account->token_share);
+    return account->now_s < *active_until_s && flex * (FAIR_HIGHER + 1) > account->all.streams && used > 0.9 + 1e-9;
+}

@@ -18,9 +18,10 @@
 #include "sched/cost.h"
 #include "sched/fair.h"
 
-#define PAUSE_LENT_S  0.2
-#define PAUSE_OTHER_S 2.0
-#define PAUSE_MAX_S   15.0
+#define PAUSE_LENT_S   0.2
+#define PAUSE_OTHER_S  2.0
+#define PAUSE_MAX_S    15.0
+#define PAUSE_ACTIVE_S 60.0
 
 /* Makes a stream urgent whose pause should end. Call it after fair_pass. */
 void pause_find_urgent(struct fair *account);
@@ -28,5 +29,8 @@ void pause_find_urgent(struct fair *account);
 bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *waiter, double times);
 /* For the seat that is next and finds no room. The caller makes the returned one wait. NULL: nobody is paused for it now. */
 struct fair_seat *pause_for(struct fair_seat *waiter, const struct cost_model *cost);
+/* For streams that can't be paused: whether one more of flex must wait. Beyond its ninth, flex leaves a tenth of the replica free
+ * while a client of a higher tier is active: until *active_until_s, which this renews. */
+bool pause_holds_flex(const struct fair *account, double *active_until_s);
 
 #endif

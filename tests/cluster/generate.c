@@ -159,6 +159,11 @@ static const struct feature people = {
     {"person key " PERSON, "person {block|block|unblock|revoke} " PERSON, "person {leave|return} " PERSON,
      "person members typo{;+10;person members staff|}", "person members staff;person key " PERSON}};
 
+/* In every ninth seed. */
+static const struct feature passed = {
+    "shoal model set {chat|chat|night} --pass chat --timeout 10",
+    {("shoal model set $M --pass {chat|chat|auto} " WAIT), "client $T $M $R {500 same|15000 long}"}};
+
 /* Values of the settings that have none by their type. NULL: they are for adapters, or need what is not simulated. */
 static const struct {
     const char *flag, *values;
@@ -169,7 +174,7 @@ static const struct {
     {"start-limit", "{20s|1h}"}, {"chat-template", "{deepseek-v3.2|}"}, {"retires", "{2031-03-01|}"}, {"tenants", NULL},
     {"keep-warm", NULL},
     {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
-    {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL},
+    {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL}, {"pass", NULL},
 };
 /* clang-format on */
 
@@ -315,6 +320,9 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     }
     if (seed % 7 == 3) {
         add_feature(&generator, &warm);
+    }
+    if (seed % 9 == 8) {
+        add_feature(&generator, &passed);
     }
     generator.now_s = GAP_S_MAX;
     /* Many steps come close together, and a few long after the last. */

@@ -200,6 +200,19 @@ static bool is_still_cornered(const struct client_request *request)
     return is;
 }
 
+/* A passed stream that has delivered something ends with its replica, but only by a fault or by a command. */
+static bool was_interrupted(const struct client_request *request)
+{
+    const uint64_t steady_us = os.now_us - request->receipt.begin_us + REPAIR_S * OS_SECOND;
+    bool has_cause =
+        MIN_OF(faults_calm_us(), oracles_quiet_us()) < steady_us || clients.killed_us + steady_us > os.now_us;
+    EACH_MACHINE (machine) {
+        has_cause |= machine->ailed_us != 0 && machine->ailed_us + steady_us > os.now_us;
+    }
+    return strstr(clients_error(request), "stream_interrupted") != NULL && request->receipt.least[MEASURE_OUTPUT] > 0 &&
+           has_cause;
+}
+
 void oracles_answered(const struct client_request *request)
 {
     struct client *client = request->client;
@@ -231,7 +244,7 @@ void oracles_answered(const struct client_request *request)
     const bool may_be_blamed = strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant)
                                                                     : has_healed || was_framed(request);
     PROMISE("contained", !is_blamed || may_be_blamed || is_cornered, "%s has done no harm, and gets %s", tenant, error);
-    if (status == 200 || is_limited || (is_blamed && may_be_blamed) || !is_owed) {
+    if (status == 200 || is_limited || (is_blamed && may_be_blamed) || !is_owed || was_interrupted(request)) {
         client->wronged_us = 0;
         return;
     }

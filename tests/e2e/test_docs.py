@@ -34,6 +34,7 @@ ELSEWHERE = {
     "shoal model add Qwen/Qwen3.6-35B-A3B": "likewise",
     "shoal model add Qwen/Qwen3-235B-A22B": "test_engine_stages does, with the scripted server",
     "shoal up --nodes 3 --roles": "test_roles does",
+    "shoal model add moonshotai/Kimi-K3": "test_passing does, with the scripted server",
     "shoal model add Qwen/Qwen3-32B --engine vllm --layout tp=2 --replicas 8 --kv": "test_kv_transfer does, with the scripted server",
     "shoal model add HuggingFaceTB/SmolVLM": "test_images does, with the scripted server",
     'eval "$(shoal login': "test_sign_in does, with a provider",

@@ -11,6 +11,8 @@
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_prompts.h"
 #include "router/openai/openai_request.h"
+#include "router/openai/passed/passed_body.h"
+#include "router/openai/passed/passed_tasks.h"
 #include "router/selection/defaults.h"
 #include "router/selection/router_signals.h"
 
@@ -30,8 +32,34 @@ static void check_refusal(const struct openai_error *error)
     buf_free(&out);
 }
 
+/* A server's body is a form, or JSON without any member that is the proxy's to set. */
+static void check_passed(struct openai_request request)
+{
+    static const char *const reserved[] = {"model", "priority", "cache_salt", "stream", "stream_options", "seed", "n"};
+    const enum passed_task usual = request.kind == OPENAI_CHAT ? PASSED_CHAT : PASSED_EMBEDDINGS;
+    struct passed_body body = {0};
+    struct ids ids = {0};
+    struct openai_error error;
+    struct json *root = NULL;
+    request.passed.task = request.passed.only != PASSED_NONE ? request.passed.only : usual;
+    request.passed.shows_images = true;
+    request.rerank.is_paired = request.passed.only == PASSED_SCORE;
+    const bool is_written = passed_body_check(&request, request.passed.task, "m", &error) &&
+                            passed_body_write(&request, 0, &body, &ids, &error);
+    if (is_written && request.passed.only != PASSED_TRANSCRIPTION && json_depth(request.root) < JSON_DEPTH_MAX / 2) {
+        CHECK(ids.count > 0 && json_parse(buf_bytes(&body.bytes), &root, &(struct error){0}) == STATUS_OK);
+    }
+    for (size_t i = 0; i < COUNT_OF(reserved); i++) {
+        CHECK(json_get(root, reserved[i]) == NULL);
+    }
+    json_free(root);
+    ids_free(&ids);
+    buf_free(&body.bytes);
+}
+
 static void check_request(const struct openai_request *request)
 {
+    check_passed(*request);
     CHECK((request->model.length > 0 || request->wish != OPENAI_WISH_ANSWER) &&
           request->stop_count <= OPENAI_STOPS_MAX);
     CHECK(request->sampling.temperature >= 0 && request->sampling.temperature <= 2 && request->sampling.top_p > 0 &&
@@ -136,9 +164,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
     struct openai_error error = {0};
     static const char *const paths[] = {"/v1/chat/completions", "/v1/completions", "/tokenize",   "/detokenize",
                                         "/v1/responses",        "/v1/embeddings",  "/v1/messages"}; /* '1' and up */
-    const char *path = data[0] == 'r' ? "/v1/rerank" : paths[data[0] % COUNT_OF(paths)];
+    const char *path = data[0] == 'r' ? "/v1/rerank" : data[0] == 'S' ? "/score" : paths[data[0] % COUNT_OF(paths)];
     const struct dialect_endpoint *endpoint = dialects_find_endpoint(bytes_of_text(path));
-    if (dialect_read(endpoint, &request, bytes_of(data + 1, length - 1), &error)) {
+    const struct bytes body = bytes_of(data + 1, length - 1);
+    if (data[0] == 'T' ? passed_tasks_read_form(&request, "multipart/form-data; boundary=b", body, &error)
+                       : dialect_read(endpoint, &request, body, &error)) {
         check_request(&request);
         openai_request_free(&request);
     } else {

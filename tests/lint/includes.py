@@ -41,7 +41,7 @@ ROOMS = {
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "oidc", "oidc/provider", "coordinator", "coordinator/consensus"},
     "router": {"base", "proto", "sched", "grammar", "eval", "model", "oidc", "problems"} | TEXT,
-    "router/shell": {"base", "eval", "proto", "net", "hub", "hub/swarm", "router"},
+    "router/shell": {"base", "eval", "model", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base", "proto", "sched"},
     "worker/agent": {"base", "proto", "sched"},
     "worker/agent/shell": {"base", "proto", "net", "fabric", "hub", "hub/swarm", "model", "worker/agent", "worker/kinds"},
@@ -53,7 +53,7 @@ ROOMS = {
     "worker/engine/links": {"base", "net", "fabric", "sched"} | ENGINE,
     "worker/engine/proxy": {"base", "model", "proto", "sched", "grammar", "text/unicode", "text/tokenizer", "worker/kinds",
                             "worker/engine/mirror"} | ENGINE,
-    "worker/engine/shell": {"base", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
+    "worker/engine/shell": {"base", "model", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
                             "worker/engine/proxy"} | ENGINE,
     "optimise": {"base", "model"} | TEXT | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
@@ -74,7 +74,7 @@ LAYERS = {
     "model": ". vocabulary formats".split(),
     "hub": ". local".split(),
     "grammar": "automaton syntax schema".split(),
-    "proto": ". tool".split(),
+    "proto": ". exchange tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),
@@ -82,14 +82,14 @@ LAYERS = {
     "coordinator": "state control accounting".split(),
     "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request batches console
         core selection admission streams calls endpoints""".split()],
-    "router/openai": ". answer".split(),
+    "router/openai": ". passed answer".split(),
 }
 # Folder -> its modules (router_x.h and router_x.c), lowest first. A module may include only those before it.
 MODULES = {
     "router/core": "whole footprint events internal counts recent replies".split(),
     "router/selection": "defaults versions regions aliases signals traffic".split(),
     "router/admission": "overload room shared limits money pins usage images prepare targets wake stored".split(),
-    "router/streams": "submits sources suspects copies turns holds hedges ends followers queue pacing moves answers probes".split(),
+    "router/streams": "submits sources suspects copies turns holds hedges ends passed followers queue pacing moves answers probes".split(),
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
 }

@@ -44,6 +44,8 @@ file `offences` for that, for a request in its sleep, and for a sleep that would
 
 With the script's key staggers, tokens come at random times, step_s apart on average, and one at a time.
 
+vLLM also takes passed requests, and llama-server passed chats: scripted_passing.py.
+
 The script's key sick_gpus lists entries of CUDA_VISIBLE_DEVICES on which a start fails.
 
 The script's key missed_events is how many of the first KV events only a replay brings, as for a subscriber that comes late.
@@ -80,6 +82,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parent))
 import frames  # noqa: E402
 import gbnf  # noqa: E402
+import scripted_passing  # noqa: E402
 from scripted_rank import BLOCK, Rank, Request  # noqa: E402
 
 TEXT = "~" + " ".join(f"{n}🐟" for n in range(1, 13)) + "."
@@ -119,6 +122,8 @@ def image_of(url):
 
 def byte_ids(model):
     """The id of each byte, in a .gguf file or a folder."""
+    if model.is_dir() and not (model / "tokenizer.json").exists():
+        return list(range(3, 259))
     if model.is_dir():
         ids = json.loads((model / "tokenizer.json").read_text())["model"]["vocab"]
     else:
@@ -228,7 +233,7 @@ class Server:
         if isinstance(prompt, str):
             return "a b c" in prompt[:8]
         said = b"".join(self.bytes.get(id_, b"") for id_ in prompt).replace(b" ", b"")
-        return len(prompt) == 11 and said[:1] == b"a" and set(said) <= set(b"abcdefghijk") and list(said) == sorted(set(said))
+        return said == scripted_passing.PROBE or len(prompt) == 11 and said[:1] == b"a" and set(said) <= set(b"abcdefghijk") and list(said) == sorted(set(said))
 
     def take_poison(self, prompt):
         for text, how in self.script.get("deadly", {}).items():
@@ -258,7 +263,8 @@ class Server:
         return [self.ids[byte] + self.script.get("shift", 0) for byte in text.encode()]
 
     def embed(self, body):
-        return 200, {"data": [{"embedding": [3.0 * len(body["input"]), 4.0 * len(body["input"]), 0.0]}]}
+        length = len(body["input"])
+        return 200, {"data": [{"embedding": [3.0 * length, 4.0 * length, 0.0]}], "usage": {"prompt_tokens": length}}
 
     def routes(self):
         return {"/health": lambda _: (200, {"status": "ok"}),
@@ -328,7 +334,7 @@ class Server:
         try:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
             length = sum(int(line.split()[1]) for line in lines if line.startswith("content-length:"))
-            path, body = first.split()[1], json.loads(await reader.readexactly(length) or "{}")
+            path, body = first.split()[1], scripted_passing.parse(lines, await reader.readexactly(length))
             status, answer = self.routes().get(path, lambda _: (404, {"detail": "Not Found"}))(body)
             if self.key and f"authorization: bearer {self.key.lower()}" not in lines:
                 status, answer = 401, {"error": "Unauthorized"}
@@ -577,6 +583,7 @@ class Vllm(WithWorker):
                 "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["prompt"]), "max_model_len": CONTEXT}),
                 "/metrics": self.metrics,
                 **self.sleep_routes(),
+                **scripted_passing.of_vllm(self, CONTEXT),
                 "/inference/v1/generate": lambda body: (200, (self.generate if body["stream"] else self.score)(body, **body["sampling_params"]))
                 if "--enable-scale-out" in self.flags else (403, {"error": {"message": "disabled", "code": 403}})}
 
@@ -797,6 +804,7 @@ class Llama(Server):
                 "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["content"])}),
                 "/metrics": lambda _: (200, f"llamacpp:n_decode_total {self.steps}\n") if "--metrics" in self.flags
                 else (501, {"error": {"code": 501, "message": "Start it with --metrics"}}),
+                "/v1/chat/completions": lambda body: (200, scripted_passing.chat_of_llama(self, body)),
                 "/completion": self.complete}
 
     def complete(self, body):

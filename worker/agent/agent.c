@@ -716,6 +716,14 @@ static void note_asleep(struct agent_engine *engine, uint64_t now_us)
     }
 }
 
+/* Passed chats can't move. Their engine awaits them within a limit of its own, and its grace begins after that. */
+static bool awaits_chats(const struct agent_engine *engine, const struct proto_engine_report *report)
+{
+    return (engine->phase == AGENT_STOPPING || engine->phase == AGENT_SUSPENDING) &&
+           strcmp(engine->running.pass, "chat") == 0 && report->state == PROTO_ENGINE_DRAINING &&
+           (report->running > 0 || report->stage > 0);
+}
+
 enum status agent_report(struct agent *agent, const struct proto_engine_state *state, uint64_t now_us)
 {
     struct agent_engine *engine = agent_reporter(agent, state);
@@ -737,6 +745,9 @@ enum status agent_report(struct agent *agent, const struct proto_engine_state *s
         engine->ready_us = now_us;
         engine->options = engine->adopted ? engine->options : OPTIONS_CURRENT;
         engine->proven = agent_loads_alike(&engine->job, &engine->running);
+    }
+    if (agent->assigned && awaits_chats(engine, &state->report)) {
+        engine->phase_us = now_us;
     }
     engine->report = state->report;
     set_text(engine->report_endpoint, sizeof(engine->report_endpoint), state->report.endpoint);

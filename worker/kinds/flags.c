@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/utf8.h"
+#include "proto/passed.h"
 
 static const struct {
     const char *setting, *format, *parsers;
@@ -100,9 +101,19 @@ bool flags_next(const struct kind *kind, const struct proto_argument *words, siz
     return true;
 }
 
-bool flags_is_idle(const struct flags_flag *flag)
+/* Request defaults are shoal's on both paths, where they change without a restart. */
+bool flags_is_for_passing(const struct flags_flag *flag, const struct proto_view_model *model)
 {
-    return flag->row != NULL && flag->row->part != FLAGS_OF_ENGINE;
+    if (flag->row == NULL || passed_task_named(passed_setting(model)) == PASSED_NONE) {
+        return false;
+    }
+    return flag->row->part == FLAGS_OF_CHATS ? flag->row->fate != FLAGS_DEFAULT
+                                             : flag->row->fate == FLAGS_PLAIN_SAMPLING && bytes_is(flag->value, "vllm");
+}
+
+bool flags_is_idle(const struct flags_flag *flag, const struct proto_view_model *model)
+{
+    return flag->row != NULL && flag->row->part != FLAGS_OF_ENGINE && !flags_is_for_passing(flag, model);
 }
 
 bool flags_name_idle(const struct proto_view_model *model, char out[FLAGS_IDLE_BYTES])
@@ -112,7 +123,7 @@ bool flags_name_idle(const struct proto_view_model *model, char out[FLAGS_IDLE_B
     out[0] = '\0';
     for (size_t at = 0; kind != NULL && flags_next(kind, model->engine_args, model->engine_args_count, &at, &flag);) {
         const size_t used = strlen(out);
-        if (flags_is_idle(&flag)) {
+        if (flags_is_idle(&flag, model)) {
             (void)format_into(out + used, FLAGS_IDLE_BYTES - used, "%s%s", used > 0 ? ", " : "", flag.name);
         }
     }

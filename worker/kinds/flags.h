@@ -70,7 +70,9 @@ const char *flags_spell(const struct kind *kind, struct bytes name, char out[FLA
 bool flags_next(const struct kind *kind, const struct proto_argument *words, size_t count, size_t *at,
                 struct flags_flag *out);
 /* Whether it has no effect if it reaches the server. */
-bool flags_is_idle(const struct flags_flag *flag);
+bool flags_is_idle(const struct flags_flag *flag, const struct proto_view_model *model);
+/* Whether it is for the server because the model has --pass. */
+bool flags_is_for_passing(const struct flags_flag *flag, const struct proto_view_model *model);
 /* Names such flags of a model that was stored untranslated. False: it has none. */
 bool flags_name_idle(const struct proto_view_model *model, char out[FLAGS_IDLE_BYTES]);
 /* shoal's word in the setting `tool_calls` or `reasoning` for a parser of vLLM or SGLang; NULL: it has none. */

@@ -73,6 +73,7 @@ struct kind_launch {
     const char *model_class;       /* the first of config.json's "architectures"; NULL: none */
     uint32_t seed;                 /* for requests without one; other in every replica */
     bool embeds;                   /* the model makes embeddings instead of text */
+    bool passes;                   /* it renders and parses requests itself */
     bool caches;                   /* it may reuse prefixes */
     bool sleeps;                   /* it will be put to sleep */
     bool hides_images;             /* the model takes images, and tenants must not share a cache of them */
@@ -186,6 +187,8 @@ struct kind_event {
 
 /* ---- the table ---- */
 
+struct json_writer;
+
 struct kind {
     const char *name;                     /* as in --engine */
     const char *program;                  /* looked for on PATH */
@@ -228,6 +231,10 @@ struct kind {
     const char *rank_header; /* with KIND_PULLS: it names a request's data-parallel rank */
     void (*write_request)(const struct kind_request *request, struct buf *body);
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
+    /* For passed chats: adds the members that are shoal's to set. NULL: it takes none. */
+    void (*write_passed)(const struct kind_request *request, struct json_writer *json);
+    const char *const *unpassed; /* options that it would ignore in silence, as their members begin; ends with NULL */
+
     /* POST, with what kind_write_adapter writes; NULL: it takes no LoRA adapters. */
     const char *adapter_load_path, *adapter_unload_path;
     /* POST; they answer when the weights have moved to the host's memory, or back. NULL: it can't sleep. */

@@ -38,16 +38,50 @@ static const struct flags_row flags[] = {
 };
 
 static const char *const allowed_arguments[] = {
-    "-b",        "--batch-size",    "-c",          "--ctx-size",
-    "-cram",     "--cache-ram",     "-ctk",        "--cache-type-k",
-    "-ctv",      "--cache-type-v",  "-cmoe",       "--cpu-moe",
-    "-fa",       "--flash-attn",    "-ncmoe",      "--n-cpu-moe",
-    "-ngl",      "--gpu-layers",    "-np",         "--parallel",
-    "-sm",       "--split-mode",    "-t",          "--threads",
-    "-tb",       "--threads-batch", "-ts",         "--tensor-split",
-    "-ub",       "--ubatch-size",   "--fit",       "--mlock",
-    "--no-mmap", "--n-gpu-layers",  "--no-warmup", "--numa",
-    "--poll",    "--swa-full",      "--load-mode", NULL,
+    "-b",
+    "--batch-size",
+    "-c",
+    "--ctx-size",
+    "-cram",
+    "--cache-ram",
+    "-ctk",
+    "--cache-type-k",
+    "-ctv",
+    "--cache-type-v",
+    "-cmoe",
+    "--cpu-moe",
+    "-fa",
+    "--flash-attn",
+    "-ncmoe",
+    "--n-cpu-moe",
+    "-ngl",
+    "--gpu-layers",
+    "-np",
+    "--parallel",
+    "-sm",
+    "--split-mode",
+    "-t",
+    "--threads",
+    "-tb",
+    "--threads-batch",
+    "-ts",
+    "--tensor-split",
+    "-ub",
+    "--ubatch-size",
+    "--fit",
+    "--mlock",
+    "--no-mmap",
+    "--n-gpu-layers",
+    "--no-warmup",
+    "--numa",
+    "--poll",
+    "--swa-full",
+    "--load-mode",
+    "--jinja",
+    "--reasoning",
+    "--reasoning-format",
+    "--reasoning-budget",
+    NULL,
 };
 
 /* The value that the operator gave a flag, by either of its names; NULL: none. */
@@ -253,6 +287,20 @@ static enum status read_event(const struct json *event, struct kind_event *out, 
     return STATUS_OK;
 }
 
+static void write_passed(const struct kind_request *request, struct json_writer *json)
+{
+    parts_write_usage(json, request);
+    parts_write_seed(json, request);
+    json_add_bool(json, "timings_per_token", true);
+    json_add_bool(json, "cache_prompt", request->shares_cache);
+    if (request->repetition != 1) {
+        json_add_number(json, "repeat_penalty", (double)request->repetition);
+    }
+}
+
+static const char *const unpassed[] = {PARTS_ONLY_OF_VLLM,         "\"min_tokens\":",   "\"stop_token_ids\":",
+                                       "\"skip_special_tokens\":", "\"tool_choice\":{", NULL};
+
 const struct kind kind_llama = {
     .name = "llama.cpp",
     .program = "llama-server",
@@ -281,5 +329,7 @@ const struct kind kind_llama = {
     .read_load = read_load,
     .generate_path = "/completion",
     .write_request = write_request,
+    .write_passed = write_passed,
+    .unpassed = unpassed,
     .read_event = read_event,
 };

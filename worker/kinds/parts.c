@@ -23,7 +23,7 @@ void parts_add_host(const struct kind_launch *launch, const char *variable, stru
 
 void parts_add_kv_events(const struct kind_launch *launch, const char *member, struct kind_words *arguments)
 {
-    if (launch->data_ranks > 1) {
+    if (launch->data_ranks > 1 || launch->passes) {
         return;
     }
     struct buf config;
@@ -138,6 +138,15 @@ void parts_write_usage(struct json_writer *json, const struct kind_request *requ
         json_add_bool(json, "continuous_usage_stats", true);
     }
     json_end(json);
+}
+
+void parts_write_passed(const struct kind_request *request, struct json_writer *json)
+{
+    buf_append_text(json_add_raw(json, "stream_options"), "{\"include_usage\":true,\"continuous_usage_stats\":true}");
+    json_add_count(json, "priority", request->priority);
+    if (request->has_seed) {
+        json_add_count(json, "seed", request->seed >> 1);
+    }
 }
 
 void parts_write_tokenize(struct bytes text, struct buf *body)

@@ -31,6 +31,11 @@ void parts_write_sampling(struct json_writer *json, const struct kind_request *r
 /* Asks for a last event with the usage; with images, also for the prompt's length in the first. */
 void parts_write_usage(struct json_writer *json, const struct kind_request *request);
 
+#define PARTS_ONLY_OF_VLLM                                                                                             \
+    "\"structured_outputs\":", "\"thinking_token_budget\":", "\"truncate_prompt_tokens\":",                            \
+        "\"include_stop_str_in_output\":", "\"return_tokens_as_token_ids\":", "\"add_special_tokens\":",               \
+        "\"use_activation\":"
+void parts_write_passed(const struct kind_request *request, struct json_writer *json); /* with a count in every event */
 void parts_write_tokenize(struct bytes text, struct buf *body);
 /* Writes "seed", of 31 bits, if the request has one. For a server whose random numbers follow the draws of one request: a
  * resubmission must not repeat the first ones. */

@@ -12,6 +12,7 @@
 
 /* clang-format off */
 static const char *const allowed_arguments[] = {
+    "--tool-call-parser", "--reasoning-parser", /* for --pass */
     "--attention-backend", "--attn-dp-size", "--chunked-prefill-size", "--context-length", "--cpu-offload-gb",
     "--cuda-graph-max-bs-decode", "--decode-attention-backend", "--device", "--disable-cuda-graph",
     "--disable-custom-all-reduce", "--disable-overlap-schedule", "--disable-radix-cache", "--dtype",
@@ -117,8 +118,9 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     if (launch->embeds) {
         kind_words_add(arguments, "--is-embedding");
     } else {
-        kind_words_split(arguments, "--incremental-streaming-output --sampling-defaults=openai "
-                                    "--enable-priority-scheduling --schedule-low-priority-values-first");
+        kind_words_add(arguments, "--incremental-streaming-output");
+        kind_words_split(arguments, launch->passes ? "--enable-cache-report" : "--sampling-defaults=openai");
+        kind_words_split(arguments, "--enable-priority-scheduling --schedule-low-priority-values-first");
         /* Beside that flag, a page size would cost it its fastest attention kernels. */
         if (!chooses_page_size(launch->model_class) && !parts_has_flag(launch, "--speculative-eagle-topk")) {
             kind_words_add(arguments, "--page-size=16");
@@ -269,6 +271,14 @@ static enum status read_event(const struct json *event, struct kind_event *out, 
     return parts_read_end(json_get(reason, "type"), &out->end, error);
 }
 
+static void write_passed(const struct kind_request *request, struct json_writer *json)
+{
+    parts_write_passed(request, json);
+    parts_write_text(json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
+}
+
+static const char *const unpassed[] = {PARTS_ONLY_OF_VLLM, "\"add_generation_prompt\":", NULL};
+
 const struct kind kind_sglang = {
     .name = "sglang",
     .program = "sglang",
@@ -300,6 +310,8 @@ const struct kind kind_sglang = {
     .read_load = read_load,
     .generate_path = "/generate",
     .write_request = write_request,
+    .write_passed = write_passed,
+    .unpassed = unpassed,
     .read_event = read_event,
     .adapter_load_path = "/load_lora_adapter",
     .adapter_unload_path = "/unload_lora_adapter",

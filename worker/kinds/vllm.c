@@ -32,6 +32,10 @@ static const char *const allowed_arguments[] = {
     "--optimization-level", "--performance-mode", "--quantization", "--skip-mm-profiling", "--spec-method",
     "--spec-tokens", "--api-server-count", "--stream-interval", "--disable-cascade-attn", "--disable-chunked-mm-input",
     "--mamba-cache-mode", "--seed", "--uvicorn-log-level", "-O0", "-O1", "-O2", "-O3",
+    /* For --pass. Parsers are chosen by name among the server's own. */
+    "--tool-call-parser", "--reasoning-parser", "--enable-auto-tool-choice", "--exclude-tools-when-tool-choice-none",
+    "--chat-template-content-format", "--convert=classify", "--hf-overrides.classifier_from_token",
+    "--hf-overrides.is_original_qwen3_reranker",
     /* Other values name a class or a path, unpickle files or use the network. */
     "--distributed-executor-backend=mp", "--generation-config=vllm", "--load-format=auto",
     "--load-format=fastsafetensors", "--load-format=instanttensor", "--load-format=mistral",
@@ -162,6 +166,17 @@ static void add_nodes(const struct kind_launch *launch, struct kind_words *argum
     }
 }
 
+static void add_generation(const struct kind_launch *launch, struct kind_words *arguments)
+{
+    if (!launch->passes) {
+        kind_words_split(arguments, "--enable-scale-out --generation-config=vllm");
+    } else if (parts_has_flag(launch, "--tool-call-parser") && !parts_has_flag(launch, "--enable-auto-tool-choice")) {
+        kind_words_add(arguments, "--enable-auto-tool-choice");
+    }
+    kind_words_split(arguments, "--scheduling-policy=priority --enable-prompt-tokens-details");
+    parts_add_kv_events(launch, "\"enable_kv_cache_events\":true", arguments);
+}
+
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     kind_words_split(environment, "VLLM_NO_USAGE_STATS=1 " PARTS_NO_TELEMETRY);
@@ -186,9 +201,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
         kind_words_add(arguments, "--max-model-len=%" PRIu32, launch->context_tokens);
     }
     if (!launch->embeds) {
-        kind_words_split(arguments, "--enable-scale-out --generation-config=vllm --scheduling-policy=priority");
-        kind_words_add(arguments, "--enable-prompt-tokens-details");
-        parts_add_kv_events(launch, "\"enable_kv_cache_events\":true", arguments);
+        add_generation(launch, arguments);
     }
     if (launch->data_ranks > 1) {
         kind_words_add(arguments, "--data-parallel-size=%u", launch->data_ranks);
@@ -383,6 +396,8 @@ const struct kind kind_vllm = {
     .rank_header = "X-data-parallel-rank",
     .generate_path = "/inference/v1/generate",
     .write_request = write_request,
+    .write_passed = parts_write_passed,
+    .unpassed = (const char *const[]){NULL},
     .read_event = parts_read_completion,
     .adapter_load_path = "/v1/load_lora_adapter",
     .adapter_unload_path = "/v1/unload_lora_adapter",

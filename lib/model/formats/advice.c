@@ -5,6 +5,8 @@
 #include <stddef.h>
 
 #include "base/check.h"
+#include "base/json/writer.h"
+#include "model/formats/config.h"
 
 static const struct field {
     const char *of_folder, *of_gguf;
@@ -54,4 +56,28 @@ void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *val
         else if (value >= 0)
             gguf_put_f32(values, "general", key, value);
     }
+}
+
+const char *advice_defaults(const char *folder, char out[ADVICE_DEFAULTS_BYTES])
+{
+    static const char *const penalties[] = {"presence_penalty", "frequency_penalty"};
+    struct json *generation = hf_peek(folder, "generation_config.json");
+    const int64_t tokens = json_integer(json_get(generation, "max_new_tokens"), 0);
+    struct buf text;
+    buf_init(&text, ADVICE_DEFAULTS_BYTES);
+    struct json_writer json = json_writer_of(&text, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    if (tokens > 0 && tokens <= INT32_MAX)
+        json_add_integer(&json, "max_tokens", tokens);
+    for (size_t i = 0; i < COUNT_OF(penalties); i++) {
+        const double penalty = json_number(json_get(generation, penalties[i]), 0);
+        if (penalty != 0 && fabs(penalty) <= 2)
+            json_add_number(&json, penalties[i], penalty);
+    }
+    json_end(&json);
+    (void)bytes_to_text(out, ADVICE_DEFAULTS_BYTES,
+                        bytes_is(buf_bytes(&text), "{}") ? BYTES_LITERAL("") : buf_bytes(&text));
+    buf_free(&text);
+    json_free(generation);
+    return out;
 }

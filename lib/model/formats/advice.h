@@ -11,4 +11,9 @@ void advice_of_folder(const struct json *generation, struct model_sampling *out)
 void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out);
 void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values);
 
+#define ADVICE_DEFAULTS_KEYS "max_new_tokens presence_penalty frequency_penalty"
+enum { ADVICE_DEFAULTS_BYTES = 256 };
+/* Those keys of the folder's, which vLLM applies too, as a JSON object of request fields; "": it has none. Returns `out`. */
+const char *advice_defaults(const char *folder, char out[ADVICE_DEFAULTS_BYTES]);
+
 #endif

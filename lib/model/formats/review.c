@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "model/folder.h"
 #include "model/formats/adapter.h"
+#include "model/formats/advice.h"
 #include "model/formats/config.h"
 #include "model/onnx.h"
 #include "model/owner.h"
@@ -93,6 +94,8 @@ static void sort_keys(const struct reviewer *reviewer, const struct review_row *
             sort_keys(reviewer, row, value, found);
         else if (is_listed(row->refused, key) || has_setting(row->refused, desc, setting))
             note(&found->refused, kind < JSON_ARRAY ? setting : key);
+        else if (reviewer->is_foreign && is_listed(row->ignored, key) && is_listed(ADVICE_DEFAULTS_KEYS, key))
+            WARN(reviewer, "generation_config.json: %s applies only as one of the model's --request-defaults", key);
         else if (!is_listed(row->used, key) && !is_listed(row->harmless, key))
             note(is_listed(row->ignored, key) ? &found->ignored : &found->unknown, key);
     }

@@ -272,7 +272,8 @@ static struct buf request_of(const struct http1_call_config *config)
     }
     buf_append_text(out, config->headers != NULL ? config->headers : "");
     if (config->body.length > 0) {
-        buf_printf(out, "Content-Type: application/json\r\nContent-Length: %zu\r\n", config->body.length);
+        buf_printf(out, "Content-Type: %s\r\nContent-Length: %zu\r\n",
+                   config->content_type != NULL ? config->content_type : "application/json", config->body.length);
     }
     buf_append_text(out, "\r\n");
     buf_append_bytes(out, config->body);

@@ -24,8 +24,9 @@ struct http1_call_config {
     const char *bearer;         /* an API key of printable ASCII; NULL or "": none */
     const char *headers;        /* further lines, each with its CRLF; NULL: none */
     const char *path;
-    struct bytes body; /* JSON to POST, which is copied; empty: GET */
-    bool keeps_alive;  /* for http1_call_again */
+    struct bytes body;        /* to POST, which is copied; empty: GET */
+    const char *content_type; /* NULL: JSON */
+    bool keeps_alive;         /* for http1_call_again */
     void *context;
     void (*received)(void *context, unsigned status, struct bytes data);
     /* The last callback; the call is still the caller's to close. `error` is NULL after a whole answer. Else it is

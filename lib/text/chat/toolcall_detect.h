@@ -16,7 +16,7 @@ enum toolcall_format toolcall_format_of(struct bytes source);
 /* For the warnings about a template that takes tools and has no known format. */
 #define TOOLCALL_UNREADABLE                                                                                            \
     "its chat template has no known format of tool calls, so clients get them as text. Try --tool-calls FORMAT or "    \
-    "--chat-template; --tool-calls none accepts it"
+    "--chat-template, or --pass chat with another engine; --tool-calls none accepts it"
 bool toolcall_is_unreadable(const char *source); /* NULL: false */
 
 #endif

@@ -27,6 +27,7 @@ enum dialect_task { DIALECT_CALL, DIALECT_MODEL, DIALECT_MODEL_READY, DIALECT_SE
 /* What the path and headers of a call say that its body doesn't. */
 struct dialect_head {
     char model[256];
+    char form_type[160];          /* the Content-Type, for an endpoint that takes a form */
     uint64_t json_bytes;          /* of the body, before its binary data; 0: all */
     bool reads_stored, may_store; /* its tenant has stored responses; and no header forbids storing this one */
     bool has_stored;              /* this is the second reading: in place of the body comes what asked->stored wanted */
@@ -59,6 +60,7 @@ struct dialect_endpoint {
     dialect_reader *read;         /* optional, in place of that for calls that have a head */
     dialect_writer *write;        /* optional, in place of the dialect's `whole` */
     const char *id_prefix;        /* of its answers */
+    bool takes_form;              /* in place of JSON */
     bool is_batchable;            /* a line of `shoal run`'s input may name it */
     bool is_resumable;            /* another router can take over its streams, */
     unsigned record_kind;         /* and finds the endpoint by this number: unique, and never changed once released */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/hash.h"
 #include "base/input/money.h"
 #include "base/json/json.h"
@@ -111,8 +112,22 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
     buf_append_text(out, "}}");
 }
 
+void openai_keep_call_id(struct openai_answer *answer, size_t index, size_t call, const struct json *id)
+{
+    char key[48];
+    (void)format_into(key, sizeof(key), "%zu %zu", index, call);
+    answer->call_ids = answer->call_ids != NULL ? answer->call_ids : json_new_object();
+    json_put(answer->call_ids, bytes_of_text(key), json_share(id));
+}
+
 void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call)
 {
+    char key[48];
+    (void)format_into(key, sizeof(key), "%zu %zu", index, call);
+    if (json_string(json_get(answer->call_ids, key)).length > 0) {
+        json_write_value(out, json_get(answer->call_ids, key));
+        return;
+    }
     const char *random = strpbrk(answer->id, "_-");
     random = random != NULL ? random + 1 : answer->id;
     if (index == 0) {

@@ -48,6 +48,7 @@ struct openai_answer {
     struct openai_usage begun;       /* streams: what was known when the first choice began */
     bool is_stored;                  /* later requests can refer to it; until its end, that is only the intention */
     bool short_ids;                  /* calls' ids have nine letters and digits, as Mistral's templates demand */
+    struct json *call_ids;           /* a passed chat's, which some models must get back; NULL: none */
 };
 
 /* For return_token_ids. */
@@ -87,6 +88,8 @@ void openai_write_done(struct buf *out);
 /* A call's id: of the answer's random part and the numbers of choice and call, so that a resumed stream goes on with the
  * same. */
 void openai_write_call_id(struct buf *out, const struct openai_answer *answer, size_t index, size_t call);
+void openai_keep_call_id(struct openai_answer *answer, size_t index, size_t call,
+                         const struct json *id); /* in place of that */
 
 /* {"object": "list", "data": [...]}: begin, one model after the other, end. */
 void openai_write_models_begin(struct buf *out);

@@ -5,6 +5,18 @@
 
 #include "base/check.h"
 #include "router/openai/openai_rerank.h"
+#include "router/openai/passed/passed_tasks.h"
+
+static bool read_form(struct openai_request *request, const struct dialect_head *head, struct bytes body,
+                      struct openai_error *error)
+{
+    return passed_tasks_read_form(request, head->form_type, body, error);
+}
+
+#define TASK(path_, ...)                                                                                               \
+    {                                                                                                                  \
+        .path = (path_), .dialect = &openai_dialect, .kind = OPENAI_EMBEDDING, __VA_ARGS__                             \
+    }
 
 static const struct dialect_endpoint endpoints[] = {
     {.path = "/v1/chat/completions",
@@ -39,6 +51,10 @@ static const struct dialect_endpoint endpoints[] = {
      .id_prefix = "rerank-"},
     {.path = "/tokenize", .dialect = &openai_dialect, .kind = OPENAI_TOKENIZE, .id_prefix = "cmpl-"},
     {.path = "/detokenize", .dialect = &openai_dialect, .kind = OPENAI_DETOKENIZE, .id_prefix = "cmpl-"},
+    TASK("/score", .translate = passed_tasks_begin_score, .id_prefix = "score-"),
+    TASK("/v1/score", .translate = passed_tasks_begin_score, .id_prefix = "score-"),
+    TASK("/classify", .translate = passed_tasks_begin_classify, .id_prefix = "classify-"),
+    TASK("/v1/audio/transcriptions", .read = read_form, .takes_form = true, .id_prefix = "trsc-"),
 };
 
 static void write_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage)

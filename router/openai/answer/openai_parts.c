@@ -171,6 +171,12 @@ void parts_push(struct parts *parts, struct bytes text)
     pass_on(parts);
 }
 
+void parts_put(struct parts *parts, enum part_kind kind, size_t call, struct bytes bytes)
+{
+    parts->toolcall.calls += kind == PART_CALL;
+    add(parts, kind, call, bytes);
+}
+
 void parts_finish(struct parts *parts, bool is_cut)
 {
     struct parts_unclosed *unclosed = &parts->unclosed;

@@ -70,6 +70,7 @@ struct parts_options {
 void parts_init(struct parts *parts, const struct parts_options *options);
 void parts_free(struct parts *parts); /* of zeroed memory, too */
 void parts_push(struct parts *parts, struct bytes text);
+void parts_put(struct parts *parts, enum part_kind kind, size_t call, struct bytes bytes); /* a server has parsed it */
 /* The text is over: what was held back comes out, but where it is_cut no call that has only begun. */
 void parts_finish(struct parts *parts, bool is_cut);
 void parts_clear(struct parts *parts); /* the parts so far were taken */

@@ -12,6 +12,8 @@
 #include "proto/image.h"
 #include "sched/rating.h"
 #include "tests/cluster/machine/programs.h"
+#include "worker/engine/proxy/images.h"
+#include "worker/engine/proxy/proxy_stream.h"
 #include "worker/engine/shell/foreign.h"
 #include "worker/engine/shell/shell.h"
 
@@ -163,6 +165,31 @@ static bool is_idle(struct foreign *engine)
     return is;
 }
 
+static bool passes(void)
+{
+    return ((struct shell *)os.current->shell)->options.pass != NULL;
+}
+
+/* As the proxy tells a passed chat's tokens. The router's guess of the input errs both ways. */
+static void add_pieces(const struct rank *rank, struct report *report)
+{
+    report->pieces = mem_new_array(struct proxy_piece, report->events_count);
+    for (size_t i = 0; i < report->events_count; i++) {
+        struct batch_event *event = &report->events[i];
+        const struct stream *stream = &rank->streams[event->stream];
+        if (event->kind == BATCH_TOKEN) {
+            struct proxy_piece *piece = &report->pieces[i];
+            *piece = (struct proxy_piece){.tokens = 1,
+                                          .input_tokens = stream->prompt_tokens + (stream->first % 2 ? 9 : 0) -
+                                                          (stream->prompt_tokens > 1)};
+            buf_init(&piece->json, TEXT_BYTES_MAX);
+            buf_printf(&piece->json, "[{\"delta\":{\"content\":\"%.*s\"}}]", !stream->is_empty,
+                       stream->is_empty ? "" : (const char *)rank->engine->desc->vocab->tokens[event->id].bytes.data);
+            event->position++;
+        }
+    }
+}
+
 static os_event begin_steps;
 
 static void end_step(void *subject, uint64_t rows)
@@ -193,6 +220,9 @@ static void end_step(void *subject, uint64_t rows)
         rank->streams[events[i].stream].token_us = events[i].kind == BATCH_TOKEN ? os.now_us : 0;
         report->image_tokens[i] =
             engine->with_images[events[i].handle % HANDLES_KEPT] == events[i].handle ? SIMULATED_IMAGE_TOKENS : 0;
+    }
+    if (passes()) {
+        add_pieces(rank, report);
     }
     batch_events_clear(rank->batch);
     push_with_load(engine, report);
@@ -278,11 +308,14 @@ static void die(struct foreign *engine, const char *how)
 }
 
 /* Returns the prompt's text. */
-static char *show_to_test(struct foreign *engine, const struct batch_request *request)
+static char *show_to_test(struct foreign *engine, const struct batch_request *request, const struct images *body)
 {
     struct buf text;
     buf_init(&text, TEXT_BYTES_MAX);
-    for (uint32_t i = 0; i < request->prompt_tokens; i++) {
+    if (passes()) {
+        buf_append_text(&text, body != NULL ? buf_text(&body->pieces) : "a b c");
+    }
+    for (uint32_t i = 0; !passes() && i < request->prompt_tokens; i++) {
         buf_append_bytes(&text, image_is_id(request->ids[i]) ? BYTES_LITERAL("[image]")
                                                              : engine->desc->vocab->tokens[request->ids[i]].bytes);
     }
@@ -352,9 +385,14 @@ static void submit(struct foreign *engine, const struct engine_request *request)
     struct rank *rank = choose_rank(engine, &stream);
     uint32_t at;
     stream.apart = request->scores_prompt;
+    if (passes()) {
+        stream.claim.pauses = false;
+        stream.max_tokens =
+            MIN_OF(stream.max_tokens, ((struct shell *)os.current->shell)->info.context_tokens - stream.prompt_tokens);
+    }
     engine->runner->handle_last = stream.handle;
     engine->with_images[stream.handle % HANDLES_KEPT] = request->images != NULL ? stream.handle : 0;
-    char *text = show_to_test(engine, &stream);
+    char *text = show_to_test(engine, &stream, request->images);
     if (os.current->host->ailment == OS_FORGETFUL && engine->is_foreign && os_below(4) == 0) {
         *ARRAY_PUSH(&engine->forgotten) = stream.handle;
         return;
@@ -475,10 +513,11 @@ static void loaded(void *subject, uint64_t value)
                                  .end_ids_count = 1,
                                  .context_tokens = needs.context_tokens};
     ((struct shell *)os.current->shell)->sees = true;
-    engine->is_foreign = os.is_foreign;
+    ((struct shell *)os.current->shell)->passes = passes();
+    engine->is_foreign = os.is_foreign || passes();
     engine->ranks_count = MAX_OF(os.ranks, 1U);
     CHECK(engine->ranks_count <= RANKS_MAX);
-    if (os.is_foreign) {
+    if (engine->is_foreign) {
         ((struct shell *)os.current->shell)->options.engine = "vllm";
     }
     report->kind = REPORT_READY;

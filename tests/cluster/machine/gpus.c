@@ -33,11 +33,15 @@ WRAP(void, gpu_look, struct gpu_driver **driver, struct gpu_survey *survey)
     }
 }
 
-/* The simulated engine can sleep, as vLLM does. */
+/* The simulated engine can sleep and takes passed chats, as vLLM does. */
 WRAP(enum status, settings_check_engine, const struct proto_view_model *model, struct error *error)
 {
     struct proto_view_model cold = *model;
     cold.keep_warm_s = 0;
+    if (cold.pass.length > 0 &&
+        cold.tool_format.length + cold.reasoning_format.length + cold.chat_template.length == 0) {
+        cold.pass.length = 0;
+    }
     return __real_settings_check_engine(&cold, error);
 }
 

@@ -29,6 +29,13 @@ def compute_slot_mapping_cpu(table, out, slots, starts, positions, size, enabled
             out[begin:end] = table[slot, at // size] * size + at % size
 
 
+def map_slots(starts, positions, table, out, size):
+    """For models with an encoder, such as Whisper."""
+    for row in range(len(starts) - 1):
+        at = positions[starts[row]:starts[row + 1]].long()
+        out[starts[row]:starts[row + 1]] = table[row, at // size] * size + at % size
+
+
 def prepare_prefill_inputs_cpu(ids, _ahead, slots, starts, known, prompt_ends, done):
     for _, slot, begin, end in rows(slots, starts):
         if done[slot] < prompt_ends[slot]:
@@ -135,5 +142,6 @@ def install():
     plain_experts.install()
     RotaryEmbedding.forward_cpu = RotaryEmbedding.forward_native
     torch.ops._C.init_cpu_memory_env = lambda nodes: None
+    torch.ops._C.compute_slot_mapping_kernel_impl = map_slots
     plain_tier.install()
     plain_sleep.install()

@@ -19,6 +19,7 @@
 #include "hub/survey.h"
 #include "model/formats/review.h"
 #include "model/onnx.h"
+#include "model/passed.h"
 #include "proto/files.h"
 
 enum { WARNINGS_BYTES_MAX = 16384 };
@@ -31,7 +32,15 @@ static enum status check_model(struct survey *survey, const char *path, struct e
     const bool is_adapter = survey->use == HUB_FOR_ADAPTER;
     struct model_desc *desc = NULL;
     struct review review = {0};
-    const enum status status = is_adapter ? STATUS_OK : model_open(path, &how, &desc, error);
+    const char *task = model_passed_task(path, survey->pass);
+    if (task != NULL) {
+        if (strcmp(task, survey->pass) != 0) {
+            buf_printf(&survey->warnings, MODEL_PASSED_NOTE "%s\n", task);
+        }
+        return STATUS_OK;
+    }
+    (void)advice_defaults(path, survey->advice);
+    const enum status status = is_adapter ? STATUS_OK : model_passed_open(path, survey->pass, &how, &desc, error);
     if (status == STATUS_OK && (file_is_dir(path) || onnx_is_graph(path))) {
         review_folder(desc, is_adapter ? path : NULL, survey->use != HUB_FOR_SHOAL, &review);
     }

@@ -12,19 +12,21 @@
 #define SHOAL_WORKER_AGENT_SHELL_SURVEY_H
 
 #include "hub/fetch.h"
+#include "model/formats/advice.h"
 
 #define SURVEY_IMPORT "import-"
 #define SURVEY_LOCK   ".lock"
 
 struct survey {
-    char model[2049], file[HUB_PATH_MAX]; /* as in survey_ask */
+    char model[2049], file[HUB_PATH_MAX], pass[17]; /* as in survey_ask */
     enum hub_use use;
     const char *models; /* the agent's folder */
     uint64_t spare_bytes;
     struct hub_watch watch;
     /* The result: */
-    struct buf path, files, warnings; /* as in the message survey */
-    char *opens;                      /* the model on this disk; NULL: it was not kept */
+    struct buf path, files, warnings;   /* as in the message survey */
+    char advice[ADVICE_DEFAULTS_BYTES]; /* likewise its request_defaults */
+    char *opens;                        /* the model on this disk; NULL: it was not kept */
     int lock; /* after FULL, of import-STAMP: making room must not remove what has come so far. Otherwise -1 */
 };
 

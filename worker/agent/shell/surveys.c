@@ -62,6 +62,7 @@ static struct shell_survey *start(const struct shell *shell, const struct proto_
                                   .watch = {.context = one, .cancelled = is_cancelled, .say = say, .moved = moved}};
     (void)bytes_to_text(one->survey.model, sizeof(one->survey.model), ask->model);
     (void)bytes_to_text(one->survey.file, sizeof(one->survey.file), ask->file);
+    (void)bytes_to_text(one->survey.pass, sizeof(one->survey.pass), ask->pass);
     one->runs = true;
     CHECK(pthread_create(&one->thread, NULL, run, one) == 0);
     return one;
@@ -135,7 +136,8 @@ static struct shell_survey *find_or_start(struct shell *shell, const struct prot
     for (size_t i = 0; i < COUNT_OF(shell->surveys); i++) {
         struct shell_survey *one = shell->surveys[i];
         if (one != NULL && (one->runs || one->ticket == ask->ticket) && one->survey.use == ask->use &&
-            bytes_is(ask->model, one->survey.model) && bytes_is(ask->file, one->survey.file)) {
+            bytes_is(ask->model, one->survey.model) && bytes_is(ask->file, one->survey.file) &&
+            bytes_is(ask->pass, one->survey.pass)) {
             return one;
         }
         vacant = one == NULL || (vacant == NULL && one->is_told) ? &shell->surveys[i] : vacant;
@@ -166,6 +168,7 @@ enum status shell_surveys_answer(struct shell *shell, const struct proto_survey_
         told.path = buf_bytes(&one->survey.path);
         told.files = buf_bytes(&one->survey.files);
         told.warnings = buf_bytes(&one->survey.warnings);
+        told.request_defaults = bytes_of_text(one->survey.advice);
     }
     return proto_encode(answer, PROTO_SURVEY, &told, error);
 }

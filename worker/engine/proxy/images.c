@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
+#include "proto/passed.h"
 
 static const char *type_of(struct bytes name)
 {
@@ -30,7 +31,7 @@ void images_add(struct images **images, const struct proto_image *image)
     if (*images == NULL || (*images)->stream != image->stream || (*images)->attempt != image->attempt) {
         images_free(*images);
         *images = mem_new(struct images);
-        buf_init(&(*images)->pieces, IMAGE_BYTES_MAX);
+        buf_init(&(*images)->pieces, PASSED_BODY_BYTES_MAX);
     }
     struct images *all = *images;
     all->stream = image->stream;
@@ -41,7 +42,7 @@ void images_add(struct images **images, const struct proto_image *image)
     }
     const struct bytes file = image->data.length > 0 || all->pieces.overflow ? image->data : buf_bytes(&all->pieces);
     if (all->count < IMAGES_MAX && all->bytes + file.length <= IMAGES_BYTES_MAX && file.length > 0 &&
-        image->digest.length == IMAGE_DIGEST_BYTES && type_of(image->type) != NULL &&
+        file.length <= IMAGE_BYTES_MAX && image->digest.length == IMAGE_DIGEST_BYTES && type_of(image->type) != NULL &&
         (image->data.length > 0 || has_digest(file, image->digest))) {
         char *base64 = mem_alloc(crypto_base64_bytes(file.length));
         crypto_base64(base64, file.data, file.length);
@@ -50,12 +51,18 @@ void images_add(struct images **images, const struct proto_image *image)
         all->bytes += file.length;
     }
     buf_free(&all->pieces);
-    buf_init(&all->pieces, IMAGE_BYTES_MAX);
+    buf_init(&all->pieces, PASSED_BODY_BYTES_MAX);
 }
 
 bool images_claim(struct images *images, const struct proto_submit *submit)
 {
     uint32_t count = 0;
+    if (images != NULL && submit->body_digest.length > 0) {
+        images->bytes = images->pieces.length;
+        images->has_media = submit->images > 0;
+        images->may_restart = submit->may_restart;
+        return images->bytes > 0 && has_digest(buf_bytes(&images->pieces), submit->body_digest);
+    }
     for (size_t at = 0; images != NULL && at < submit->ids_count; at++) {
         if (!image_is_id(submit->ids[at])) {
             continue;

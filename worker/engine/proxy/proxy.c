@@ -98,6 +98,12 @@ static void forget(struct proxy *proxy, struct entry *entry)
     mem_free(entry);
 }
 
+void proxy_give_back(struct proxy *proxy, struct entry *entry)
+{
+    (void)proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED);
+    forget(proxy, entry);
+}
+
 void proxy_wait(struct proxy *proxy, struct entry *entry)
 {
     const struct cost_model cost = rating_model(&proxy->intake.speed.rating, 1);
@@ -195,8 +201,7 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
     } else if (next == PROXY_FAILED) {
         proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
-        const struct target *target = proxy->target;
-        entry->call = proxy_open_call(proxy, target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path,
+        entry->call = proxy_open_call(proxy, target_stream_path(proxy->target),
                                       proxy_chooses_ranks(proxy) ? entry->data_rank : PROXY_ANY_RANK);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
     }
@@ -244,7 +249,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
             proxy_note_overtaken(proxy, entry);
         }
         fair_note_token(&entry->seat, stream->request.stream.ids_count + stream->image_tokens);
-        entry->seat.claim.pauses &= stream->held_end == NULL;
+        entry->seat.claim.pauses &= stream->held_end == NULL && (!proxy_is_tied(entry) || proxy_may_restart(entry));
         intake_ids(&proxy->intake, &entry->intake, had + stream->image_tokens, stream->request.stream.ids_count - had,
                    proxy->now_us);
     }
@@ -409,7 +414,8 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     }
     const bool is_optional = proxy->question == TARGET_LOAD
                                  ? proxy->config.is_attached
-                                 : proxy->question == TARGET_TOKENIZE && proxy->target->kind->may_not_tokenize;
+                                 : proxy->question == TARGET_TOKENIZE &&
+                                       (proxy->target->kind->may_not_tokenize || proxy->target->task != PASSED_NONE);
     if (result == STATUS_OK || (result == STATUS_CORRUPT && is_optional)) {
         proxy->target->lacks_load = proxy->question == TARGET_LOAD && result != STATUS_OK;
         ask_next(proxy);
@@ -579,7 +585,8 @@ void proxy_submit(struct proxy *proxy, const struct engine_request *request, uin
     CHECK(proxy->mirror != NULL && request->stream.handle != CANARY);
     proxy->now_us = now_us;
     if (proxy->images_bytes + images_bytes(request) > ALL_IMAGES_BYTES_MAX) {
-        (void)error_set(&error, STATUS_FULL, "the replica's streams hold %d MiB of images", ALL_IMAGES_BYTES_MAX >> 20);
+        (void)error_set(&error, STATUS_FULL, "the replica's streams hold %d MiB of images and bodies",
+                        ALL_IMAGES_BYTES_MAX >> 20);
     } else if (proxy_stream_check(proxy->target, request, &error) == STATUS_OK) {
         enqueue(proxy, request, &proxy->results);
         settle(proxy);

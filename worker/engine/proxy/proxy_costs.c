@@ -191,7 +191,9 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
         intake_tick(&proxy->intake, proxy->now_us); /* which ends an earlier sample */
         speed_doubt_ids(&proxy->intake.speed);
     }
-    entry->intake.has_unrated_work = stream->request.binding != NULL || stream->request.images != NULL;
+    const struct images *images = stream->request.images;
+    entry->intake.has_unrated_work =
+        stream->request.binding != NULL || (images != NULL && (images->count > 0 || images->has_media));
     if (is_timed && entry->pulled_tokens > 0 && proxy->intake.speed.prompt_samples > 0) {
         const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
         const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "worker/engine/proxy/passed.h"
 #include "worker/engine/proxy/proxy_stream.h"
 
 enum { GRAMMAR_TEXT_MAX = 1 << 20, PROMPT_TEXT_MAX = 8 << 20, BIASES_MAX = 1024, ENDS_MAX = BATCH_STOP_IDS_MAX + 16 };
@@ -118,6 +119,9 @@ static enum status check_images(const struct target *target, const struct batch_
 enum status proxy_stream_check(const struct target *target, const struct engine_request *request, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
+    if (target->task != PASSED_NONE) {
+        return passed_check(target, request, error);
+    }
     if (target_embeds(target) && (stream->max_tokens != 1 || stream->ids_count != stream->prompt_tokens ||
                                   request->scores > 0 || request->binding != NULL)) {
         return error_set(error, STATUS_INVALID, "the model makes embeddings; it can't generate text");
@@ -296,6 +300,10 @@ enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache
 {
     const struct kind *kind = stream->target->kind;
     struct grammar_state *state = stream->request.binding != NULL ? binding_state(stream->request.binding) : NULL;
+    if (stream->target->task != PASSED_NONE) {
+        passed_call(stream, cache_salt, body);
+        return PROXY_READ;
+    }
     if (proxy_stream_finish_if_over(stream)) {
         return PROXY_DONE;
     }

@@ -6,6 +6,7 @@
 #include "sched/engine/intake.h"
 #include "sched/fair.h"
 #include "worker/engine/proxy/answer.h"
+#include "worker/engine/proxy/images.h"
 #include "worker/engine/proxy/proxy.h"
 
 #define PROXY_GROUP_S 1.0 /* at most, between two groups of ids */
@@ -51,8 +52,10 @@ struct proxy {
     double full_until_s; /* by the account's clock */
     uint64_t spare_call; /* the server has no room for this call and later ones */
     struct list results, canary_results;
-    size_t images_bytes; /* of all entries */
-    struct buf body;     /* of the request that is being written */
+    double higher_until_s; /* by the same clock: a tier above flex counts as active */
+    bool holds_flex;       /* so passed flex streams wait */
+    size_t images_bytes;   /* of all entries */
+    struct buf body;       /* of the request that is being written */
     /* The question to the target. */
     enum target_question question;
     uint64_t question_call, asked_us, answered_us;
@@ -79,6 +82,17 @@ static inline struct entry *entry_of(struct list *node)
     return LIST_ENTRY(node, struct entry, node);
 }
 
+/* A passed stream that has begun can't go on in another call. */
+static inline bool proxy_is_tied(const struct entry *entry)
+{
+    return entry->stream.target->task != PASSED_NONE && entry->first_end > 0;
+}
+
+static inline bool proxy_may_restart(const struct entry *entry)
+{
+    return entry->stream.request.images != NULL && entry->stream.request.images->may_restart;
+}
+
 /* Each data-parallel rank has blocks of its own, and lends them at its own port. So a pull needs to know the rank. */
 static inline bool proxy_chooses_ranks(const struct proxy *proxy)
 {
@@ -94,8 +108,9 @@ static inline bool proxy_knows_intake(const struct proxy *proxy)
 /* proxy.c */
 uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank); /* with proxy->body */
 void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
-void proxy_withdraw(struct proxy *proxy, struct entry *entry); /* out of the server, and of its list */
-void proxy_wait(struct proxy *proxy, struct entry *entry);     /* it is in no list */
+void proxy_withdraw(struct proxy *proxy, struct entry *entry);  /* out of the server, and of its list */
+void proxy_wait(struct proxy *proxy, struct entry *entry);      /* it is in no list */
+void proxy_give_back(struct proxy *proxy, struct entry *entry); /* to its router; frees the entry */
 
 /* proxy_turns.c */
 void proxy_note_room(struct proxy *proxy);          /* the server has published its load */

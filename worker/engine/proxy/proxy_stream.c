@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sched/prefix.h"
+#include "worker/engine/proxy/passed.h"
 
 enum {
     MISFITS_MAX = 256,       /* each costs a call, and a prefill where nothing is cached */
@@ -19,6 +20,7 @@ void proxy_result_free(struct proxy_result *result)
 {
     list_remove(&result->node);
     mem_free(result->vector);
+    buf_free(&result->piece.json);
     mem_free(result->error);
     mem_free(result);
 }
@@ -60,6 +62,7 @@ void proxy_stream_free(struct proxy_stream *stream)
     mem_free((void *)stream->request.holder);
     mem_free(stream->ids);
     mem_free(stream->held_end);
+    buf_free(&stream->uncounted);
     mem_free((void *)stream->request.adapter_path);
     mem_free((void *)stream->request.stream.stop_ids);
     mem_free((void *)stream->request.rules.biases);
@@ -89,7 +92,7 @@ static bool awaits_cached(const struct proxy_stream *stream)
 
 /* ---- results ---- */
 
-static struct proxy_result *add_result(struct proxy_stream *stream, enum batch_event_kind kind)
+struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_event_kind kind)
 {
     struct proxy_result *result = mem_new(struct proxy_result);
     result->event = (struct batch_event){
@@ -101,7 +104,7 @@ static struct proxy_result *add_result(struct proxy_stream *stream, enum batch_e
 
 static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
 {
-    struct proxy_result *result = add_result(stream, BATCH_TOKEN);
+    struct proxy_result *result = proxy_stream_add(stream, BATCH_TOKEN);
     const bool is_first = stream->calls == 1 && made_by_call(stream) == 0;
     result->computed_tokens = is_first ? proxy_stream_uncached(stream, stream->call.from) : 1;
     result->image_tokens = stream->image_tokens;
@@ -114,7 +117,7 @@ static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
 
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish)
 {
-    struct proxy_result *result = add_result(stream, BATCH_FINISHED);
+    struct proxy_result *result = proxy_stream_add(stream, BATCH_FINISHED);
     result->event.finish = finish;
     result->event.completion_tokens = proxy_stream_made(stream);
     return result;
@@ -122,7 +125,7 @@ struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch
 
 void proxy_stream_tell_pause(struct proxy_stream *stream)
 {
-    (void)add_result(stream, BATCH_PAUSED);
+    (void)proxy_stream_add(stream, BATCH_PAUSED);
 }
 
 bool proxy_stream_release_end(struct proxy_stream *stream)
@@ -206,7 +209,7 @@ static enum proxy_next take_prompt_scores(struct proxy_stream *stream, const str
         if (kind_read_prompt_scores(event, at, stream->ids[at], stream->request.scores, &scores, error) != STATUS_OK) {
             return PROXY_FAILED;
         }
-        struct proxy_result *result = add_result(stream, BATCH_TOKEN);
+        struct proxy_result *result = proxy_stream_add(stream, BATCH_TOKEN);
         result->event.position = at;
         result->is_of_prompt = true;
         put_scores(stream, &scores, result);
@@ -386,6 +389,9 @@ enum proxy_next proxy_stream_hear(struct proxy_stream *stream, unsigned http_sta
     struct kind_event event;
     if (kind_read_error(value, http_status, error) != STATUS_OK) {
         return PROXY_FAILED;
+    }
+    if (stream->target->task != PASSED_NONE) {
+        return passed_hear(stream, value, error);
     }
     if (target_embeds(stream->target)) {
         stream->call.is_finished = true;

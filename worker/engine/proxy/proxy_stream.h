@@ -27,6 +27,13 @@ enum { PROXY_BANS_MAX = 8 };
 /* A prompt's scores come in one answer: at most so many, each in so many bytes. */
 enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
 
+/* Of a passed stream's answer: proto/passed.h. */
+struct proxy_piece {
+    struct buf json;
+    uint32_t tokens; /* that it adds, which may be none */
+    uint32_t input_tokens;
+};
+
 /* What happened to a stream. */
 struct proxy_result {
     struct list node;
@@ -36,6 +43,7 @@ struct proxy_result {
     uint32_t image_tokens;     /* TOKEN: as in the stream */
     struct plan_scores scores; /* TOKEN */
     bool is_of_prompt;         /* TOKEN: it only brings the scores of one of the prompt's ids */
+    struct proxy_piece piece;  /* TOKEN */
     float *vector;             /* FINISHED: an embedding of length 1; NULL: none */
     uint32_t vector_length;
     struct error *error; /* FINISHED; NULL: event.finish says how */
@@ -83,6 +91,9 @@ struct proxy_stream {
     uint32_t bans_count;
     uint32_t dropped; /* ids that the next call is to get without streaming */
     struct proxy_call call;
+    /* A passed chat: */
+    struct buf uncounted; /* the choices since the last count */
+    enum kind_end end;
 };
 
 /* Refuses what our own engine would, and what the server can't do or might not survive. */
@@ -101,6 +112,7 @@ enum proxy_next proxy_stream_hear(struct proxy_stream *stream, unsigned http_sta
                                   struct error *error);
 /* Adds the FINISHED result if its last id ends it. */
 bool proxy_stream_finish_if_over(struct proxy_stream *stream);
+struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_event_kind kind);
 /* Adds the FINISHED result. */
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
 void proxy_stream_tell_pause(struct proxy_stream *stream); /* adds a PAUSED result */

@@ -68,9 +68,11 @@ static bool has_all_spares(const struct proxy *proxy)
 
 /* ---- to the server */
 
-static bool can_go(const struct fair_seat *seat, const void *proxy)
+static bool can_go(const struct fair_seat *seat, const void *context)
 {
-    return seat->state == FAIR_WAITS && !proxy_lacks_adapter(proxy, entry_at(seat));
+    const struct proxy *proxy = context;
+    const bool is_held = proxy->holds_flex && seat->claim.tier >= FAIR_FLEX && !proxy_may_restart(entry_at(seat));
+    return seat->state == FAIR_WAITS && !is_held && !proxy_lacks_adapter(proxy, entry_at(seat));
 }
 
 /* The server goes by priority alone, so a stream that has its turn before a higher tier gets that one's priority. One whose
@@ -115,6 +117,9 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
 
 struct entry *proxy_take_turn(struct proxy *proxy)
 {
+    if (proxy->target->task == PASSED_CHAT && !list_empty(&proxy->waiting)) {
+        proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
+    }
     struct entry *entry = list_empty(&proxy->waiting) || has_all_spares(proxy)
                               ? NULL
                               : entry_at(fair_next(&proxy->account, can_go, proxy));
@@ -162,7 +167,8 @@ void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)
                                entry->seat.claim.tier != FAIR_BATCH && entry->stream.held_end == NULL;
         const bool may_run =
             proxy->target->facts.slots > 0 || (entry->intake.state == INTAKE_DECODING && proxy->intake.paused == 0);
-        entry->overtaken_tokens = is_behind && !may_run ? entry->overtaken_tokens + ahead->stream.call.from : 0;
+        entry->overtaken_tokens =
+            is_behind && !may_run && !proxy_is_tied(entry) ? entry->overtaken_tokens + ahead->stream.call.from : 0;
         if (entry->overtaken_tokens >= (uint64_t)FAIR_HIGHER * entry->stream.request.stream.ids_count) {
             take_back(proxy, entry);
             entry->stream.request.stream.priority = ahead->intake.priority;
@@ -177,7 +183,7 @@ static bool take_back_spares(struct proxy *proxy, struct entry *first, struct en
     for (struct list *node = &first->node; node != &proxy->sent && node != &next->node;) {
         struct entry *entry = entry_of(node);
         node = node->next;
-        const bool is_preempted = proxy->intake.paused > 0 && entry->stream.held_end == NULL &&
+        const bool is_preempted = proxy->intake.paused > 0 && !proxy_is_tied(entry) && entry->stream.held_end == NULL &&
                                   proxy->account.now_s >= entry->seat.served_s + PROXY_GROUP_S;
         if ((entry->seat.state == FAIR_STARTS || is_preempted) && pause_outweighs(&entry->seat, &next->seat, 1)) {
             take_back(proxy, entry);
@@ -221,10 +227,10 @@ bool proxy_make_room(struct proxy *proxy)
     if (paused == NULL) {
         return false;
     }
-    if (paused->seat.is_paused) {
+    if (paused->seat.is_paused && !proxy_is_tied(paused)) {
         proxy_stream_tell_pause(&paused->stream);
     }
-    take_back(proxy, paused);
+    (proxy_is_tied(paused) ? proxy_give_back : take_back)(proxy, paused);
     proxy->intake.is_full = false; /* until the next look says so again */
     return true;
 }

@@ -38,12 +38,16 @@ static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t no
         .sampling = {.top_p = 1}};
     sleeper->answer = (struct checkup_answer){0};
     sleeper->answer_tokens = 0;
+    sleeper->gist = (struct passed_gist){0};
     enter(sleeper, phase, now_us);
     proxy_submit(sleeper->proxy, &request, now_us);
 }
 
 static bool is_unchanged(const struct sleeper *sleeper, const struct proxy_result *result)
 {
+    if (sleeper->target->task != PASSED_NONE) {
+        return passed_gists_agree(&sleeper->gist_before, &sleeper->gist);
+    }
     double cosine = 0; /* both have the length 1 */
     for (uint32_t i = 0; result->vector_length == sleeper->vector_length && i < result->vector_length; i++) {
         cosine += (double)result->vector[i] * (double)sleeper->vector[i];
@@ -56,11 +60,14 @@ static void take_result(struct sleeper *sleeper, struct proxy_result *result, ui
 {
     if (result->error != NULL) {
         fail(sleeper, result->error->text);
+    } else if (result->piece.json.length > 0) {
+        passed_gist_add(&sleeper->gist, buf_bytes(&result->piece.json));
     } else if (result->event.kind == BATCH_TOKEN) {
         sleeper->answer.ids[sleeper->answer_tokens++ % CHECKUP_TOKENS] = result->event.id + 1;
     } else if (sleeper->phase == SLEEPER_NOTING) {
         sleeper_free(sleeper);
         sleeper->before = sleeper->answer;
+        sleeper->gist_before = sleeper->gist;
         sleeper->vector = result->vector;
         sleeper->vector_length = result->vector_length;
         result->vector = NULL;

@@ -9,6 +9,7 @@
 #define SHOAL_WORKER_ENGINE_PROXY_SLEEPER_H
 
 #include "sched/routing/checkup.h"
+#include "worker/engine/proxy/passed.h"
 #include "worker/engine/proxy/proxy.h"
 
 enum sleeper_phase {
@@ -31,6 +32,7 @@ struct sleeper {
     uint64_t phase_us;
     struct error failure;
     struct checkup_answer before, answer;
+    struct passed_gist gist_before, gist; /* instead, of a passed model */
     size_t answer_tokens;
     float *vector; /* an embedding model's answer before the sleep */
     uint32_t vector_length;

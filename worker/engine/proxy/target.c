@@ -10,18 +10,31 @@
 
 enum { PROBE_IDS_MAX = 256, PROBE_BYTES_MAX = 4096 };
 
-enum status target_open(struct target *target, const struct kind *kind, const struct model_desc *desc,
-                        bool shares_cache, struct error *error)
+static void begin(struct target *target, const struct kind *kind, const struct model_desc *desc, bool shares_cache)
 {
-    struct tokenizer *tokenizer;
     *target = (struct target){.kind = kind,
                               .desc = desc,
                               .shares_cache = shares_cache,
                               .caches = shares_cache || (kind->features & KIND_CACHE_SALT)};
     ids_init(&target->probe, PROBE_IDS_MAX);
+}
+
+void target_open_passed(struct target *target, const struct kind *kind, const struct model_desc *desc,
+                        bool shares_cache, enum passed_task task)
+{
+    begin(target, kind, desc, shares_cache);
+    target->task = task;
+    CHECK(ids_push(&target->probe, 0) == STATUS_OK);
+}
+
+enum status target_open(struct target *target, const struct kind *kind, const struct model_desc *desc,
+                        bool shares_cache, struct error *error)
+{
+    struct tokenizer *tokenizer;
+    begin(target, kind, desc, shares_cache);
     if (desc->pooling == MODEL_POOLING_SCORE) {
         return error_set(error, STATUS_UNSUPPORTED,
-                         "the model is a reranker, which shoal can't run on %s: serve it with --engine shoal",
+                         "the model is a reranker, which shoal can't run on %s: serve it with --engine shoal or vllm",
                          kind->name);
     }
     if (target_embeds(target) && !(kind->features & KIND_EMBEDS)) {
@@ -48,7 +61,15 @@ void target_close(struct target *target)
 
 bool target_embeds(const struct target *target)
 {
-    return target->desc->pooling != MODEL_POOLING_NONE;
+    return target->task != PASSED_NONE ? target->task != PASSED_CHAT : target->desc->pooling != MODEL_POOLING_NONE;
+}
+
+const char *target_stream_path(const struct target *target)
+{
+    if (target->task != PASSED_NONE) {
+        return passed_rows[target->task].path;
+    }
+    return target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path;
 }
 
 bool target_sees(const struct target *target)
@@ -61,7 +82,7 @@ bool target_sees(const struct target *target)
 bool target_fall_back(struct target *target)
 {
     const struct kind *next = target->kind->fallback;
-    if (next == NULL || (target_embeds(target) && !(next->features & KIND_EMBEDS))) {
+    if (next == NULL || target->task != PASSED_NONE || (target_embeds(target) && !(next->features & KIND_EMBEDS))) {
         return false;
     }
     target->advice = target->kind->fallback_advice;
@@ -135,7 +156,7 @@ static enum status hear_json(struct target *target, enum target_question questio
         (kind->read_tokenize != NULL && target->facts.context_tokens == 0)) {
         return error_set(error, STATUS_CORRUPT, "it has no tokens or no context length");
     }
-    return compare_ids(target, json_get(answer, "tokens"), error);
+    return target->task != PASSED_NONE ? STATUS_OK : compare_ids(target, json_get(answer, "tokens"), error);
 }
 
 enum status target_hear(struct target *target, enum target_question question, struct bytes body, struct error *error)

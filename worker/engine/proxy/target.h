@@ -6,6 +6,7 @@
 #define SHOAL_WORKER_ENGINE_PROXY_TARGET_H
 
 #include "model/desc.h"
+#include "proto/passed.h"
 #include "text/tokenizer/tokenizer.h"
 #include "worker/engine/proxy/pieces.h"
 #include "worker/kinds/kind.h"
@@ -19,12 +20,13 @@ enum target_question {
 struct target {
     const struct kind *kind; /* the row in use: the one that was asked for, or a fallback of it */
     const struct model_desc *desc;
-    bool shares_cache; /* tenants may share a cache that has no salt */
-    bool caches;       /* it may reuse prefixes */
-    bool has_vision;   /* by the model's files and the operator's arguments */
-    bool lacks_load;   /* an attached server that has its metrics turned off */
-    uint32_t ids_end;  /* no id is as large */
-    struct ids probe;  /* of a fixed text, by our tokenizer */
+    enum passed_task task; /* with one, `desc` may be blank */
+    bool shares_cache;     /* tenants may share a cache that has no salt */
+    bool caches;           /* it may reuse prefixes */
+    bool has_vision;       /* by the model's files and the operator's arguments */
+    bool lacks_load;       /* an attached server that has its metrics turned off */
+    uint32_t ids_end;      /* no id is as large */
+    struct ids probe;      /* of a fixed text, by our tokenizer */
     struct pieces pieces;
     struct kind_facts facts;
     uint32_t vector_length; /* of its first embedding; 0: there was none */
@@ -37,8 +39,11 @@ struct target {
  * share a cache that has no salt. Close it after a failure, too. */
 MUST_CHECK enum status target_open(struct target *target, const struct kind *kind, const struct model_desc *desc,
                                    bool shares_cache, struct error *error);
+void target_open_passed(struct target *target, const struct kind *kind, const struct model_desc *desc,
+                        bool shares_cache, enum passed_task task);
 void target_close(struct target *target);
-bool target_embeds(const struct target *target);
+bool target_embeds(const struct target *target); /* or otherwise answers in one piece */
+const char *target_stream_path(const struct target *target);
 bool target_sees(const struct target *target); /* whether it takes images */
 /* Goes on with the kind's fallback, and forgets the answers. False: there is none for this model. */
 bool target_fall_back(struct target *target);

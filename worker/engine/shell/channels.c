@@ -13,9 +13,11 @@
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
 #include "worker/engine/links/pull_wire.h"
+#include "worker/engine/proxy/proxy_stream.h"
 #include "worker/engine/shell/shell.h"
 
 enum { ARENA_BYTES_MAX = 32 << 20, ROUTERS_MAX = 1024 };
+enum { SHORT_PIECE_BYTES = 2048 }; /* a step's pieces fit one frame if none is longer */
 
 static struct bytes text_of(const char *text)
 {
@@ -130,9 +132,13 @@ static enum status check_submit(const struct shell *shell, struct images *images
                          submit->ids_count);
     if (submit->stop_ids_count > COMMAND_STOP_IDS_MAX)
         return error_set(error, STATUS_LIMIT, "%zu stop ids are too many", submit->stop_ids_count);
-    if (submit->images > 0 && !shell->sees)
+    const bool has_body = submit->body_digest.length > 0;
+    if (has_body != shell->passes && (has_body || !submit->is_probe))
+        return error_set(error, STATUS_UNSUPPORTED,
+                         "the router and the engine disagree on --pass; upgrade the older one");
+    if (submit->images > 0 && !has_body && !shell->sees)
         return error_set(error, STATUS_UNSUPPORTED, "this engine takes no images");
-    if (submit->images > 0 && !images_claim(images, submit))
+    if ((submit->images > 0 || has_body) && !images_claim(images, submit))
         return error_set(error, STATUS_BUSY, "some of the stream's images have not reached the engine");
     return shell_check_adapter(shell, submit, error);
 }
@@ -166,7 +172,7 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
                                     .alone = submit->alone,
                                     .is_probe = submit->is_probe};
     stream->until_us = submit->deadline_ms > 0 ? clock_mono_us() + submit->deadline_ms * 1000 : 0;
-    if (submit->images > 0) {
+    if (submit->images > 0 || submit->body_digest.length > 0) {
         command->request.images = router->images;
         router->images = NULL;
     }
@@ -174,7 +180,8 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
                                       .ids = submit->ids,
                                       .ids_count = MIN_OF(submit->prompt_tokens, submit->ids_count),
                                       .waited_us = 1000 * submit->waited_ms};
-    if (counts_conversations(shell) && !submit->is_probe && turn.claim.tier != FAIR_BATCH)
+    if (counts_conversations(shell) && !submit->is_probe && turn.claim.tier != FAIR_BATCH &&
+        !(shell->passes && submit->max_tokens == 1))
         stream->conversation = working_set_begin(&shell->working_set, &turn, stream->came_us);
     if (!submit->is_probe)
         log_submit(router, submit);
@@ -269,7 +276,8 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .submits_end = credits_tell(&router->credits),
         .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS | PROTO_FEATURE_PROBES |
                     PROTO_FEATURE_KNOWN_IDS | (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
-                    (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | (shell->sees ? PROTO_FEATURE_IMAGES : 0),
+                    (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | (shell->sees ? PROTO_FEATURE_IMAGES : 0) |
+                    (shell->passes ? PROTO_FEATURE_PASSES : 0),
         .lacks =
             (shell->kind != NULL && !(shell->kind->features & KIND_PROMPT_SCORES) ? PROTO_FEATURE_PROMPT_SCORES : 0) |
             (shell->sees ? 0 : PROTO_FEATURE_IMAGES),
@@ -635,12 +643,27 @@ void shell_take_bound(struct shell *shell, struct command *command, enum status 
 }
 
 /* All but a stream's first token took the computation of the one before, which is no input. */
-static void note_made(struct shell *shell, const struct shell_stream *stream)
+static void note_made(struct shell *shell, struct shell_stream *stream, uint32_t tokens)
 {
-    if (shell->info.vector_length == 0) {
-        shell->done.output_tokens += !stream->is_probe;
-        shell->done.input_tokens -= stream->made > 1;
+    for (; tokens > 0; tokens--) {
+        stream->made++;
+        shell->tokens.count += !stream->is_probe;
+        if (shell->info.vector_length == 0) {
+            shell->done.output_tokens += !stream->is_probe;
+            shell->done.input_tokens -= stream->made > 1;
+        }
+        gate_note(shell, stream, false);
     }
+}
+
+static void add_piece(struct shell *shell, struct shell_router *router, const struct proxy_piece *piece)
+{
+    struct proto_stream_tokens *tokens = &router->tokens[router->tokens_count - 1];
+    tokens->ids_count = 0;
+    tokens->piece = buf_bytes(&piece->json);
+    tokens->input_tokens = piece->input_tokens;
+    if (piece->json.length > SHORT_PIECE_BYTES)
+        flush_tokens(shell, router);
 }
 
 void shell_take_step(struct shell *shell, const struct report *report)
@@ -670,10 +693,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
                 (struct proto_stream_tokens){.stream = stream->stream, .attempt = stream->attempt, .is_paused = true};
         if (stream == NULL || event->kind != BATCH_TOKEN)
             continue;
-        stream->made++;
-        shell->tokens.count += !stream->is_probe;
-        note_made(shell, stream);
-        gate_note(shell, stream, false);
+        const bool is_first = stream->made == 0;
+        note_made(shell, stream, report->pieces != NULL ? report->pieces[i].tokens : 1);
         keeps_token(shell, stream, event);
         const struct plan_scores *scores = engine_scores_of(report->scores, report->scores_count, event, &next_scores);
         if (scores != NULL)
@@ -683,7 +704,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
         struct proto_stream_tokens *tokens =
             add_token(stream->router, stream, event->position, &event->id, scores != NULL ? &told[told_count++] : NULL);
         tokens->drafts = shell_verdicts(&event->drafts);
-        if (stream->made == 1) { /* the router counts the input with it: a client that leaves waits for no end */
+        if (is_first) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
             tokens->is_cached_guess = event->is_cached_guess;
             tokens->image_tokens = report->image_tokens != NULL ? report->image_tokens[i] : 0;
@@ -691,6 +712,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
             tokens->pinned_token_hours = event->pinned_token_hours;
             tokens->waited_told = 1 + report->begun_us[i] - MIN_OF(stream->came_us, report->begun_us[i]);
         }
+        if (report->pieces != NULL)
+            add_piece(shell, stream->router, &report->pieces[i]);
     }
     size_t at = 0;
     void *value;

@@ -14,12 +14,16 @@
 #include "base/mem.h"
 #include "base/os/log_queue.h"
 #include "grammar/maker.h"
+#include "model/passed.h"
+#include "model/sample.h"
 #include "net/bus/bus_feed.h"
 #include "net/child.h"
 #include "net/http/http1_pool.h"
 #include "net/proc.h"
 #include "proto/quotation.h"
+#include "proto/settings.h"
 #include "worker/engine/proxy/last_line.h"
+#include "worker/engine/proxy/passed.h"
 #include "worker/engine/proxy/proxy.h"
 #include "worker/engine/proxy/sleeper.h"
 #include "worker/engine/shell/foreign_launch.h"
@@ -88,7 +92,7 @@ struct call {
     uint64_t number;
     struct http1_pooled *http;
     bool has_begun; /* a part of the answer has come */
-    char headers[64];
+    char headers[64], content_type[128];
 };
 
 static uint64_t now_us(const struct foreign *foreign)
@@ -208,21 +212,22 @@ static void open_call(void *context, uint64_t number, const char *path, struct b
         snprintf(call->headers, sizeof(call->headers), "%s: %d\r\n", foreign->target.kind->rank_header, data_rank);
     }
     /* What identifies the server, or changes it, gets a connection of its own. */
-    const bool is_stream = strcmp(path, foreign->target.kind->generate_path) == 0 || strcmp(path, KIND_EMBED_PATH) == 0;
+    const bool is_stream = strcmp(path, target_stream_path(&foreign->target)) == 0;
     const char *load_path = target_path(&foreign->target, TARGET_LOAD);
     const bool is_load = load_path != NULL && strcmp(path, load_path) == 0;
     struct http1_pool *pool = is_load ? &foreign->load_pool : &foreign->pool;
-    const struct http1_call_config config = {.address =
-                                                 foreign->launch.port != 0 ? "127.0.0.1" : foreign->launch.socket_path,
-                                             .port = foreign->launch.port,
-                                             .bearer = foreign->launch.key,
-                                             .headers = call->headers,
-                                             .path = path,
-                                             .body = body,
-                                             .keeps_alive = is_stream || is_load,
-                                             .context = call,
-                                             .received = on_received,
-                                             .ended = on_ended};
+    const struct http1_call_config config = {
+        .address = foreign->launch.port != 0 ? "127.0.0.1" : foreign->launch.socket_path,
+        .port = foreign->launch.port,
+        .bearer = foreign->launch.key,
+        .headers = call->headers,
+        .path = path,
+        .body = body,
+        .content_type = passed_content_type(body, call->content_type, sizeof(call->content_type)),
+        .keeps_alive = is_stream || is_load,
+        .context = call,
+        .received = on_received,
+        .ended = on_ended};
     call->http =
         is_attached(foreign) ? foreign_remote_call(&foreign->remote, pool, &config) : http1_pool_open(pool, &config);
     CHECK(map_put_u64(&foreign->calls, number, call) == STATUS_OK); /* it holds more than there are streams */
@@ -503,16 +508,40 @@ static void start_if_due(struct foreign *foreign)
     wake_shell(foreign);
 }
 
+/* Of a passed model, only the length of its context is of use here, if its files can be read. */
+static enum status open_target(struct foreign *foreign, struct error *error)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    const struct kind *kind = foreign->shell->kind;
+    const struct model_options how = {.vocab_only = true, .samples_files = !is_attached(foreign)};
+    const struct proto_view_model model = {.engine = bytes_of_text(kind->name),
+                                           .pass = bytes_of_text(options->pass != NULL ? options->pass : "")};
+    const enum passed_task task = passed_task_named(model_passed_task(options->model, passed_setting(&model)));
+    const enum status status = model_open(options->model, &how, &foreign->desc, error);
+    if (task == PASSED_NONE && options->pass == NULL) {
+        return status == STATUS_OK ? target_open(&foreign->target, kind, foreign->desc, options->shared_cache, error)
+                                   : status;
+    }
+    if (setting_word_position(passed_rows[task].engines, model.engine) < 0) {
+        return error_set(error, STATUS_UNSUPPORTED, "the engine %s does not take --pass %s", kind->name,
+                         (const char *)model.pass.data);
+    }
+    if (status != STATUS_OK) {
+        foreign->desc = model_passed_blank(options->model);
+        model_sample_files(options->model, foreign->desc->hash);
+    }
+    target_open_passed(&foreign->target, kind, foreign->desc, options->shared_cache, task);
+    return STATUS_OK;
+}
+
 static void open_model(uv_work_t *work)
 {
     struct foreign *foreign = work->data;
     const struct shell *shell = foreign->shell;
-    const struct model_options how = {.vocab_only = true, .samples_files = !is_attached(foreign)};
     struct error error = {0};
     if ((is_attached(foreign) && /* first, so that a try at a server that is down costs nothing */
          foreign_remote_open(&foreign->remote, shell->options.url, shell->options.key_file, &error) != STATUS_OK) ||
-        model_open(shell->options.model, &how, &foreign->desc, &error) != STATUS_OK ||
-        target_open(&foreign->target, shell->kind, foreign->desc, shell->options.shared_cache, &error) != STATUS_OK) {
+        open_target(foreign, &error) != STATUS_OK) {
         foreign->open_failure = error;
     }
     foreign->target.has_vision = foreign_launch_has_vision(&shell->options, shell->kind);
@@ -592,6 +621,7 @@ static struct report *report_ready(struct foreign *foreign)
     report->slots = proxy_slots(foreign->proxy);
     report->link_port = foreign->launch.transfer.wanted.port;
     foreign->shell->sees = target_sees(&foreign->target);
+    foreign->shell->passes = foreign->target.task != PASSED_NONE;
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;
     proxy_load(foreign->proxy, &report->load);
@@ -612,8 +642,12 @@ static void add_vector(struct report *report, const struct proxy_result *result)
     }
 }
 
-static void add_result(struct report *report, const struct proxy_result *result)
+static void add_result(struct report *report, struct proxy_result *result)
 {
+    if (report->pieces != NULL) {
+        report->pieces[report->events_count] = result->piece;
+        result->piece = (struct proxy_piece){0};
+    }
     report->begun_us[report->events_count] = result->begun_us;
     report->image_tokens[report->events_count] = result->image_tokens;
     report->events[report->events_count] = result->event;
@@ -639,6 +673,7 @@ static struct report *report_step(struct foreign *foreign)
     report->events = mem_new_array(struct batch_event, count);
     report->begun_us = mem_new_array(uint64_t, count);
     report->image_tokens = mem_new_array(uint32_t, count);
+    report->pieces = foreign->shell->passes ? mem_new_array(struct proxy_piece, count) : NULL;
     for (size_t i = 0; i < count; i++) {
         add_result(report, proxy_result(foreign->proxy));
         proxy_result_free(proxy_result(foreign->proxy));

@@ -297,7 +297,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .program = options->engine_program != NULL ? options->engine_program : target->kind->program,
         .model_path = launch->folder != NULL ? launch->transfer.model_link : options->model,
         .transfer = launch->transfer.wanted,
-        .hides_images = target->has_vision && !target->shares_cache,
+        .hides_images = (target->has_vision || target->task == PASSED_CHAT) && !target->shares_cache,
         .socket_path = launch->socket_path,
         .port = launch->port,
         .key = launch->key,
@@ -322,6 +322,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .model_class = json_text(json_at(json_get(config, "architectures"), 0)),
         .seed = draw_seed(options),
         .embeds = target_embeds(target),
+        .passes = target->task != PASSED_NONE,
         .caches = target->caches,
         .arguments = options->engine_args.items,
         .arguments_count = options->engine_args.count};

@@ -127,6 +127,8 @@ static const struct opts_entry entries[] = {
      "Fail unless that server lists this model, or that of --served-name"},
     {"key-file", 0, OPTS_TEXT, offsetof(struct shell_options, key_file), NULL, 0, 0, NULL, "FILE",
      "File with that server's API key"},
+    {"pass", 0, OPTS_TEXT, offsetof(struct shell_options, pass), NULL, 0, 0, NULL, "TASK",
+     "Let that server render and parse the requests of this task"},
     {"shared-cache", 0, OPTS_FLAG, offsetof(struct shell_options, shared_cache), NULL, 0, 0, NULL, NULL,
      "Turn on the prefix cache of a server that can't keep tenants apart"},
     {"keep-warm-s", 0, OPTS_INT, offsetof(struct shell_options, keep_warm_s), "0", 0, 31536000, NULL, "SECONDS",

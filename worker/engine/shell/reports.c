@@ -1,5 +1,6 @@
 /* worker/engine/shell/reports.c: the memory of a report, for every runner. */
 #include "base/mem.h"
+#include "worker/engine/proxy/proxy_stream.h"
 #include "worker/engine/shell/runner.h"
 
 struct report *report_new(enum report_kind kind)
@@ -11,6 +12,10 @@ struct report *report_new(enum report_kind kind)
 
 void report_free(struct report *report)
 {
+    for (size_t i = 0; report->pieces != NULL && i < report->events_count; i++) {
+        buf_free(&report->pieces[i].json);
+    }
+    mem_free(report->pieces);
     mem_free(report->events);
     mem_free(report->begun_us);
     mem_free(report->image_tokens);

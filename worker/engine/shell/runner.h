@@ -94,6 +94,7 @@ struct report {
     size_t events_count;
     uint64_t *begun_us;          /* [events_count]: when the engine began with the event's stream */
     uint32_t *image_tokens;      /* likewise, as in stream_tokens; NULL: none */
+    struct proxy_piece *pieces;  /* likewise, of a passed model; NULL: it is not */
     struct engine_score *scores; /* STEP */
     size_t scores_count, scores_capacity;
     uint64_t *embedded; /* STEP: streams, and */

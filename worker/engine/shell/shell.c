@@ -28,6 +28,7 @@ enum {
     DRAIN_MS = 20,            /* how often a draining engine looks whether its streams have moved */
     DRAIN_US = 1000000,       /* and how long it waits while nothing moves, */
     DRAIN_MAX_US = 4000000,   /* or at all: the agent kills it after 5 s */
+    PASSED_DRAIN_MS = 120000, /* on top, for passed chats, which can't move */
     STAGE_END_MS = 4500,      /* for the head to end the chain, */
     STAGE_UNREADY_MS = 2000,  /* which serves nobody yet */
     LEND_US = 400000,         /* for who took the streams to come and ask for their blocks */
@@ -278,6 +279,11 @@ static void wake(struct shell *shell, const struct proto_engine_wake *as)
     command_runner(shell, COMMAND_WAKE);
 }
 
+static uint64_t passed_drain_ms(const struct shell *shell)
+{
+    return shell->options.pass != NULL && strcmp(shell->options.pass, "chat") == 0 ? PASSED_DRAIN_MS : 0;
+}
+
 /* Routers have the streams' blocks copied, then move them; whoever is left after a while is cancelled. */
 static void on_drain(struct loop_timer *timer)
 {
@@ -290,7 +296,8 @@ static void on_drain(struct loop_timer *timer)
     shell->idle_since_us = busy ? now_us : shell->idle_since_us;
     if (shell->drain_until_us > 1 && seen != shell->drain_seen) {
         shell->drain_seen = seen;
-        shell->drain_until_us = MIN_OF(now_us + DRAIN_US, shell->drain_begin_us + DRAIN_MAX_US);
+        shell->drain_until_us =
+            MIN_OF(now_us + DRAIN_US, shell->drain_begin_us + DRAIN_MAX_US) + 1000 * passed_drain_ms(shell);
     }
     if (!busy && shell->peers != NULL && shell->drain_until_us > 1 &&
         now_us < MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_MAX_US))
@@ -317,14 +324,14 @@ static void stop(struct shell *shell, const char *why)
     chain_stop(&shell->runner.chain); /* it may wait for its stages yet */
     if (shell->options.stage > 0) {   /* the head has the streams, and ends the chain when they have moved */
         chain_say(&shell->runner.chain, (struct bytes){0});
-        loop_timer_start(&shell->end_timer, was_ready ? STAGE_END_MS : STAGE_UNREADY_MS, 0);
+        loop_timer_start(&shell->end_timer, was_ready ? STAGE_END_MS + passed_drain_ms(shell) : STAGE_UNREADY_MS, 0);
         return;
     }
     const struct pulls *pulls = shell->runner.pulls;
     if (shell->streams.count > 0 || (shell->peers != NULL && peers_share(shell->peers) > 0) ||
         (pulls != NULL && pulls_counters(pulls)->lends > 0)) {
         shell->idle_since_us = shell->drain_begin_us = loop_now_us(&shell->loop);
-        shell->drain_until_us = shell->idle_since_us + DRAIN_US;
+        shell->drain_until_us = shell->idle_since_us + DRAIN_US + 1000 * passed_drain_ms(shell);
         loop_timer_start(&shell->drain_timer, DRAIN_MS, DRAIN_MS);
         return;
     }

@@ -50,6 +50,7 @@ struct shell_options {
     const char *kv_ports;
     const char *url, *served_name, *listed_name, *key_file; /* of a server that others run */
     bool shared_cache;
+    const char *pass;
     int kv_type, attention, speculates, links, fabric, log_level; /* indices of their choices */
     struct opts_config config;
     struct service_origin origin;
@@ -141,6 +142,7 @@ struct shell {
     double pull_token_s;  /* of a token from a sibling; 0: not known */
     struct peers *peers;  /* of a foreign server with KV transfer; NULL otherwise */
     bool sees;            /* it takes images */
+    bool passes;          /* proto/passed.h */
     struct rate tokens;   /* that streams got */
     struct shell_done done;
     uint64_t garbage_told[GARBAGE_KINDS]; /* to the agent, which has a page for it */

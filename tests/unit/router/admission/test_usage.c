@@ -1,6 +1,6 @@
 /* What is counted equals the usage of the answers, whatever becomes of them, and reaches the coordinators. */
 #include "base/arena.h"
-#include "proto/prepaid.h"
+#include "proto/exchange/prepaid.h"
 #include "router/console/console_costs.h"
 #include "tests/unit/router/lab.h"
 

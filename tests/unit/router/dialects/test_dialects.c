@@ -28,7 +28,8 @@ static void check_dialect(const struct dialect *it)
             assert_non_null(it->fact);
             continue;
         }
-        assert_true((endpoint->read != NULL && endpoint->translate == NULL) == (it->read_head != NULL));
+        assert_true((endpoint->read != NULL && endpoint->translate == NULL) ==
+                    (it->read_head != NULL || endpoint->takes_form));
         assert_in_range(strlen(endpoint->id_prefix), 1, 15); /* 32 digits follow, and an id has at most 47 bytes */
     }
 }

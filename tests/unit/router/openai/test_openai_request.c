@@ -401,6 +401,8 @@ static void bodies_that_are_no_requests(void **state)
          "missing_required_parameter"},
         {"{\"model\":\"m\",\"messages\":[{\"role\":\"user\"}]}", "messages[0].content", "invalid_type"},
         {"{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":\"input_audio\"}]}]}",
+         "messages[0].content[0]", "invalid_value"},
+        {"{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":\"image_embeds\"}]}]}",
          "messages[0].content[0].type", "invalid_value"},
         {"{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":\"x\",\"audio\":{}}]}", "messages[0].audio",
          "unsupported_parameter"},

@@ -1,5 +1,5 @@
 /* A request that kills engines costs three at most, nobody else is blamed, and streams wait for replicas that load. */
-#include "proto/quarantine.h"
+#include "proto/exchange/quarantine.h"
 #include "tests/unit/router/lab.h"
 
 #define SECOND UINT64_C(1000000)

@@ -1,5 +1,5 @@
 /* prepaid: see prepaid.h. */
-#include "proto/prepaid.h"
+#include "proto/exchange/prepaid.h"
 
 #include "base/check.h"
 #include "base/mem.h"

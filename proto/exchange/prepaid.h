@@ -1,10 +1,10 @@
-/* proto/prepaid: until when the pin of each prefix has been paid for, and the leader's side of exchanging that.
+/* proto/exchange/prepaid: until when the pin of each prefix has been paid for, and the leader's side of exchanging that.
  *
  * Each router has such a table, and so has the leader, which passes changes on to the other routers. A deadline only rises, so
  * messages may be lost, repeated or reordered. It is soft state: a new leader gets it from the routers, and a new router from
  * the leader. A full table takes no new prefixes until some have expired. Pure. */
-#ifndef SHOAL_PROTO_PREPAID_H
-#define SHOAL_PROTO_PREPAID_H
+#ifndef SHOAL_PROTO_EXCHANGE_PREPAID_H
+#define SHOAL_PROTO_EXCHANGE_PREPAID_H
 
 #include "base/list.h"
 #include "base/map.h"

@@ -1,12 +1,12 @@
-/* proto/quarantine: requests that were running when engines failed, by fingerprint.
+/* proto/exchange/quarantine: requests that were running when engines failed, by fingerprint.
  *
  * Soft state in every router and coordinator. A router reports its own entries with each view_ask, and gets everybody's with the
  * answer. Nothing is ever retracted: a mere suspicion is reported as a short lease, which ends once its router has cleared the
  * request. A full table drops the entry with the fewest deaths, and of those the oldest.
  *
  * The block of a key follows from its quarantined requests, so every router comes to the same one. Pure. */
-#ifndef SHOAL_PROTO_QUARANTINE_H
-#define SHOAL_PROTO_QUARANTINE_H
+#ifndef SHOAL_PROTO_EXCHANGE_QUARANTINE_H
+#define SHOAL_PROTO_EXCHANGE_QUARANTINE_H
 
 #include "base/array.h"
 #include "proto/proto.h"

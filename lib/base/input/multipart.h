@@ -1,4 +1,4 @@
-/* router/batches/multipart: a streaming parser of multipart/form-data (RFC 7578).
+/* base/input/multipart: a streaming parser of multipart/form-data (RFC 7578).
  *
  *   PREAMBLE ──delimiter──▶ DELIMITED ──CRLF──▶ HEADERS ──empty line──▶ CONTENT
  *                            │    ▲──────────────── delimiter ────────────┘
@@ -6,8 +6,8 @@
  *
  * It keeps only what it can't judge yet: a part's headers, or a tail that may be the start of a delimiter. What it finds
  * depends on the bytes only, never on the pieces that they come in. Pure. */
-#ifndef SHOAL_ROUTER_BATCHES_MULTIPART_H
-#define SHOAL_ROUTER_BATCHES_MULTIPART_H
+#ifndef SHOAL_BASE_INPUT_MULTIPART_H
+#define SHOAL_BASE_INPUT_MULTIPART_H
 
 #include "base/buf.h"
 

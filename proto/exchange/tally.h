@@ -2,8 +2,8 @@
  *
  * Each router counts its own and reports the sums, never differences, so a lost report or a new leader loses nothing. The leader
  * adds them up in another tally. As a tally fills, new rows lose their tenant and then their model, successes first. Pure. */
-#ifndef SHOAL_PROTO_TALLY_H
-#define SHOAL_PROTO_TALLY_H
+#ifndef SHOAL_PROTO_EXCHANGE_TALLY_H
+#define SHOAL_PROTO_EXCHANGE_TALLY_H
 
 #include "base/array.h"
 #include "base/map.h"

@@ -1,5 +1,5 @@
 /* tally: see tally.h. */
-#include "proto/tally.h"
+#include "proto/exchange/tally.h"
 
 #include "base/check.h"
 #include "base/mem.h"

@@ -1,5 +1,5 @@
 /* multipart: see multipart.h. */
-#include "router/batches/multipart.h"
+#include "base/input/multipart.h"
 
 #include <string.h>
 #include <strings.h>

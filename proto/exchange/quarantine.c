@@ -1,5 +1,5 @@
-/* proto/quarantine.c: see quarantine.h. */
-#include "proto/quarantine.h"
+/* proto/exchange/quarantine.c: see quarantine.h. */
+#include "proto/exchange/quarantine.h"
 
 #include <string.h>
 

@@ -1,0 +1,437 @@
+/* passed_body: see passed_body.h. */
+#include "router/openai/passed/passed_body.h"
+
+#include <string.h>
+
+#include "base/crypto.h"
+#include "base/hash.h"
+#include "base/json/writer.h"
+#include "proto/settings.h"
+#include "router/openai/openai_truncate.h"
+#include "router/openai/passed/passed_tasks.h"
+#include "text/chat/effort.h"
+
+enum { AUDIO_BYTES_PER_MINUTE = 60 * 32000, TEMPLATE_TOKENS = 1024 /* that a template may add */ };
+
+struct writing {
+    const struct openai_request *asked;
+    struct json_writer json;
+    struct ids *ids;
+    size_t images; /* so far */
+};
+
+/* ---- what is served */
+
+static enum passed_task task_of(const struct openai_request *asked)
+{
+    if (asked->passed.only != PASSED_NONE) {
+        return asked->passed.only;
+    }
+    if (asked->kind == OPENAI_EMBEDDING) {
+        return asked->rerank.is_asked ? PASSED_RERANK : PASSED_EMBEDDINGS;
+    }
+    return asked->kind == OPENAI_CHAT && (asked->wish == OPENAI_WISH_ANSWER || asked->only_count) ? PASSED_CHAT
+                                                                                                  : PASSED_NONE;
+}
+
+bool passed_body_check(const struct openai_request *asked, enum passed_task task, const char *model,
+                       struct openai_error *error)
+{
+    const struct passed_row *row = &passed_rows[task];
+    const struct {
+        bool is_given;
+        const char *name;
+    } lost[] = {
+        {asked->returns_ids, "return_token_ids"},
+        {asked->tool_format >= 0, "tool_call_format"},
+        {asked->reasoning_format >= 0, "reasoning_format"},
+        /* These are arguments of the server's own function, and no variables of its template. */
+        {json_get(asked->context, "chat_template") != NULL, "chat_template_kwargs.chat_template"},
+        {json_get(asked->context, "tokenize") != NULL, "chat_template_kwargs.tokenize"},
+    };
+    if (task == PASSED_NONE) {
+        return asked->passed.only == PASSED_NONE ||
+               openai_fail(error, 400, "invalid_value", "model",
+                           "This endpoint needs a model that is served with --pass %s, and `%s` is not.",
+                           passed_rows[asked->passed.only].name, model);
+    }
+    if (task_of(asked) != task && (row->also & 1U << task_of(asked)) == 0) {
+        return openai_fail(error, 400, "invalid_value", "model", "The model `%s` is served with --pass %s: use %s.",
+                           model, row->name, row->path);
+    }
+    for (size_t i = 0; i < COUNT_OF(lost); i++) {
+        if (lost[i].is_given) {
+            return openai_unsupported(error, lost[i].name, "is not supported by a model that is served with --pass");
+        }
+    }
+    return true;
+}
+
+static bool has_remote_reference(const struct json *schema)
+{
+    struct bytes key;
+    const struct json *value;
+    bool has = false;
+    for (size_t i = 0; json_kind(schema) == JSON_ARRAY && i < json_count(schema) && !has; i++) {
+        has = has_remote_reference(json_at(schema, i));
+    }
+    for (void *at = NULL; !has && json_next(schema, &at, &key, &value);) {
+        const bool is_reference = (bytes_is(key, "$ref") || bytes_is(key, "$dynamicRef")) && json_text(value) != NULL;
+        has = is_reference ? json_text(value)[0] != '#' : has_remote_reference(value);
+    }
+    return has;
+}
+
+/* ---- stand-ins */
+
+/* None of them is an image's id. */
+static void add_ids(struct writing *it, struct bytes text)
+{
+    for (size_t at = 0; at < text.length && it->ids->count < TEXT_MODEL_IDS_MAX; at += PASSED_TOKEN_BYTES) {
+        const uint64_t hash = hash_xx64(text.data + at, MIN_OF(text.length - at, (size_t)PASSED_TOKEN_BYTES), 0);
+        CHECK(ids_push(it->ids, (uint32_t)(hash >> 33)) == STATUS_OK);
+    }
+}
+
+static struct bytes written_since(const struct writing *it, size_t from)
+{
+    return bytes_of(it->json.out->data + from, it->json.out->length - from);
+}
+
+/* A member that becomes part of the prompt. NULL is left out. */
+static void add_prompt_value(struct writing *it, const char *key, const struct json *value)
+{
+    if (value != NULL) {
+        const size_t from = json_add_raw(&it->json, key)->length;
+        json_write_value(it->json.out, value);
+        add_ids(it, json_kind(value) == JSON_STRING ? json_string(value) : written_since(it, from));
+    }
+}
+
+static void add_prompt_text(struct writing *it, const char *key, struct bytes text)
+{
+    json_add_bytes(&it->json, key, text);
+    add_ids(it, text);
+}
+
+/* ---- a chat's messages */
+
+/* vLLM's cache of media ignores the salt, and goes by `uuid`. */
+static void end_medium(struct writing *it, size_t from)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    char name[2 * sizeof(hash) + 1];
+    const struct bytes parts[] = {BYTES_LITERAL("shoal medium name 1"), written_since(it, from)};
+    crypto_blake2b(hash, bytes_of(it->asked->cache_key, sizeof(it->asked->cache_key)), parts, COUNT_OF(parts));
+    crypto_hex(name, hash, sizeof(hash));
+    json_add_text(&it->json, "uuid", name);
+    add_ids(it, bytes_of(hash, PASSED_TOKEN_BYTES));
+}
+
+static bool is_image(const struct writing *it, const struct json *text)
+{
+    const struct openai_images *images = &it->asked->images;
+    return it->asked->passed.shows_images && it->images < images->count && text == images->items[it->images].note;
+}
+
+static void write_image(struct writing *it, const struct openai_image *image)
+{
+    char *base64 = mem_alloc(crypto_base64_bytes(image->file.length));
+    crypto_base64(base64, image->file.data, image->file.length);
+    json_add_text(&it->json, "type", "image_url");
+    json_begin_object(&it->json, "image_url");
+    struct buf *url = json_add_raw(&it->json, "url");
+    buf_append_u8(url, '"');
+    buf_printf(url, "data:image/%s;base64,", image->type);
+    buf_append_text(url, base64);
+    buf_append_u8(url, '"');
+    json_end(&it->json);
+    mem_free(base64);
+}
+
+/* A part without `text` is audio or video. */
+static void write_part(struct writing *it, const struct json *part, const struct json *text)
+{
+    json_begin_object(&it->json, NULL);
+    const size_t from = it->json.out->length;
+    if (text == NULL) {
+        const char *type = json_text(json_get(part, "type"));
+        json_add_text(&it->json, "type", type);
+        json_write_value(json_add_raw(&it->json, type), json_get(part, type));
+        end_medium(it, from);
+    } else if (is_image(it, text)) {
+        write_image(it, &it->asked->images.items[it->images++]);
+        end_medium(it, from);
+    } else {
+        json_add_text(&it->json, "type", "text");
+        add_prompt_value(it, "text", text);
+    }
+    json_end(&it->json);
+}
+
+static void write_content(struct writing *it, const struct json *content)
+{
+    if (json_kind(content) != JSON_ARRAY && !is_image(it, content)) {
+        add_prompt_value(it, "content", content);
+        return;
+    }
+    json_begin_array(&it->json, "content");
+    if (json_kind(content) != JSON_ARRAY) {
+        write_part(it, NULL, content);
+    }
+    for (size_t i = 0; i < json_count(content); i++) {
+        write_part(it, json_at(content, i), json_get(json_at(content, i), "text"));
+    }
+    json_end(&it->json);
+}
+
+static void write_call(struct writing *it, const struct json *call)
+{
+    const struct json *function = json_get(call, "function");
+    const struct json *arguments = json_get(function, "arguments");
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    json_write_value(&text, arguments);
+    json_begin_object(&it->json, NULL);
+    add_prompt_value(it, "id", json_get(call, "id"));
+    json_add_text(&it->json, "type", "function");
+    json_begin_object(&it->json, "function");
+    add_prompt_value(it, "name", json_get(function, "name"));
+    add_prompt_text(it, "arguments", json_kind(arguments) == JSON_STRING ? json_string(arguments) : buf_bytes(&text));
+    json_end(&it->json);
+    json_end(&it->json);
+    buf_free(&text);
+}
+
+static void write_message(struct writing *it, const struct json *message)
+{
+    static const char *const texts[] = {"role", "name", "tool_call_id", "reasoning_content"};
+    const struct json *calls = json_get(message, "tool_calls");
+    json_begin_object(&it->json, NULL);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        add_prompt_value(it, texts[i], json_get(message, texts[i]));
+    }
+    if (json_get(message, "reasoning_content") != NULL) {
+        json_add_bytes(&it->json, "reasoning", json_string(json_get(message, "reasoning_content")));
+    }
+    write_content(it, json_get(message, "content"));
+    if (calls != NULL) {
+        json_begin_array(&it->json, "tool_calls");
+        for (size_t i = 0; i < json_count(calls); i++) {
+            write_call(it, json_at(calls, i));
+        }
+        json_end(&it->json);
+    }
+    json_end(&it->json);
+}
+
+/* ---- options */
+
+static void write_options(struct json_writer *json, const struct openai_request *asked)
+{
+    const struct openai_sampling *sampling = &asked->sampling;
+    const bool is_chat = asked->kind == OPENAI_CHAT;
+    const struct json *activation = json_get(asked->root, "use_activation");
+    const struct {
+        bool is_given;
+        const char *name;
+        double value;
+    } numbers[] =
+        {
+            {sampling->given & 1U << OPENAI_TEMPERATURE, "temperature", sampling->temperature},
+            {sampling->given & 1U << OPENAI_TOP_P, "top_p", sampling->top_p},
+            {sampling->given & 1U << OPENAI_MIN_P, "min_p", sampling->min_p},
+            {sampling->given & 1U << OPENAI_TOP_K, "top_k", sampling->top_k > 0 ? (double)sampling->top_k : -1},
+            {sampling->given & 1U << OPENAI_REPETITION, "repetition_penalty", sampling->repetition_penalty},
+            {sampling->presence_penalty != 0 || json_is_number(json_get(asked->root, "presence_penalty")),
+             "presence_penalty", sampling->presence_penalty},
+            {sampling->frequency_penalty != 0, "frequency_penalty", sampling->frequency_penalty},
+            {sampling->min_tokens > 0, "min_tokens", sampling->min_tokens},
+            {asked->scores > 1, "top_logprobs", asked->scores - 1},
+            {asked->thinking_budget > 0, "thinking_token_budget", asked->thinking_budget - 1},
+            {asked->truncation.tokens != 0, "truncate_prompt_tokens", (double)asked->truncation.tokens},
+            {asked->rerank.query_tokens > 0, "max_tokens_per_query", asked->rerank.query_tokens},
+            {asked->rerank.document_tokens > 0, "max_tokens_per_doc", asked->rerank.document_tokens},
+        },
+      switches[] = {
+          {sampling->ignore_eos, "ignore_eos", true},
+          {asked->scores > 0, "logprobs", true},
+          {asked->names_by_id, "return_tokens_as_token_ids", true},
+          {asked->shows_specials, "skip_special_tokens", false},
+          {asked->shows_stop, "include_stop_str_in_output", true},
+          {asked->continue_final_message, "continue_final_message", true},
+          {!asked->add_generation_prompt, "add_generation_prompt", false},
+          {asked->tools.choice != OPENAI_CHOOSE_NONE, "parallel_tool_calls", asked->tools.parallel},
+          {json_bool(json_get(asked->root, "add_special_tokens"), !is_chat) == is_chat, "add_special_tokens", is_chat},
+          {!is_chat && (asked->pipeline.is_unscaled || json_kind(activation) == JSON_FALSE), "use_activation", false},
+      };
+    for (size_t i = 0; i < COUNT_OF(numbers); i++) {
+        if (numbers[i].is_given) {
+            json_add_number(json, numbers[i].name, numbers[i].value);
+        }
+    }
+    for (size_t i = 0; i < COUNT_OF(switches); i++) {
+        if (switches[i].is_given) {
+            json_add_bool(json, switches[i].name, switches[i].value != 0);
+        }
+    }
+    if (asked->truncation.tokens != 0) {
+        json_add_text(json, "truncation_side", openai_truncates_left(asked) ? "left" : "right");
+    }
+}
+
+static void write_lists(struct json_writer *json, const struct openai_request *asked)
+{
+    const struct openai_sampling *sampling = &asked->sampling;
+    json_begin_array(json, "stop");
+    for (size_t i = 0; i < asked->stop_count; i++) {
+        json_add_bytes(json, NULL, asked->stop[i]);
+    }
+    json_end(json);
+    if (sampling->stop_ids_count > 0) {
+        json_write_value(json_add_raw(json, "stop_token_ids"), json_get(asked->root, "stop_token_ids"));
+    }
+    if (sampling->biases_count > 0) {
+        json_write_value(json_add_raw(json, "logit_bias"), json_get(asked->root, "logit_bias"));
+    }
+}
+
+static void write_tool_choice(struct json_writer *json, const struct openai_tools *tools)
+{
+    if (tools->choice == OPENAI_CHOOSE_NAMED) {
+        json_begin_object(json, "tool_choice");
+        json_add_text(json, "type", "function");
+        json_begin_object(json, "function");
+        json_add_bytes(json, "name", tools->tools[tools->named].name);
+        json_end(json);
+        json_end(json);
+    } else if (tools->choice != OPENAI_CHOOSE_NONE) {
+        json_add_text(json, "tool_choice", tools->choice == OPENAI_CHOOSE_AUTO ? "auto" : "required");
+    }
+}
+
+/* It ends the first line, before any member that a client has named. */
+static void write_format(struct json_writer *json, const struct openai_format *format)
+{
+    static const char *const members[PROTO_GRAMMAR_TOOLS + 1] = {
+        [PROTO_GRAMMAR_REGEX] = "regex", [PROTO_GRAMMAR_CHOICE] = "choice", [PROTO_GRAMMAR_EBNF] = "grammar"};
+    if (members[format->kind] != NULL) {
+        json_begin_object(json, "structured_outputs");
+        json_write_value(json_add_raw(json, members[format->kind]), format->value);
+        json_end(json);
+    }
+    json_break(json, "\n");
+    if (format->kind == PROTO_GRAMMAR_JSON_OBJECT) {
+        buf_append_text(json_add_raw(json, "response_format"), "{\"type\":\"json_object\"}");
+    } else if (format->kind == PROTO_GRAMMAR_JSON_SCHEMA) {
+        json_begin_object(json, "response_format");
+        json_add_text(json, "type", "json_schema");
+        json_begin_object(json, "json_schema");
+        json_add_text(json, "name", "response");
+        json_write_value(json_add_raw(json, "schema"), format->value);
+        json_end(json);
+        json_end(json);
+    }
+}
+
+static void write_variables(struct json_writer *json, const struct json *context)
+{
+    const struct json *value = json_get(context, "reasoning_effort");
+    struct bytes key;
+    if (effort_is_level(value)) {
+        json_add_bytes(json, "reasoning_effort", json_string(value));
+    }
+    json_begin_object(json, "chat_template_kwargs");
+    for (void *at = NULL; json_next(context, &at, &key, &value);) {
+        if (setting_word_position("messages|tools|documents", key) < 0) {
+            json_add_key(json, key);
+            json_write_value(json_add_raw(json, NULL), value);
+        }
+    }
+    json_end(json);
+}
+
+/* ---- bodies */
+
+static void write_chat(struct writing *it)
+{
+    const struct openai_request *asked = it->asked;
+    const struct json *messages = json_get(asked->context, "messages");
+    write_lists(&it->json, asked);
+    write_tool_choice(&it->json, &asked->tools);
+    write_format(&it->json, &asked->format);
+    write_variables(&it->json, asked->context);
+    add_prompt_value(it, "tools", json_get(asked->context, "tools"));
+    add_prompt_value(it, "documents", json_get(asked->context, "documents"));
+    json_begin_array(&it->json, "messages");
+    for (size_t i = 0; i < json_count(messages); i++) {
+        write_message(it, json_at(messages, i));
+    }
+    json_end(&it->json);
+    /* A server refuses a limit that exceeds its context. Without one, the proxy ends the answer. */
+    const uint64_t most = PASSED_TOKEN_BYTES * (it->ids->count + asked->images.guessed_tokens) + TEMPLATE_TOKENS;
+    if (asked->max_tokens > 0 && (!asked->clamps_max_tokens || most + asked->max_tokens <= asked->context_tokens)) {
+        json_add_count(&it->json, "max_tokens", asked->max_tokens);
+    }
+}
+
+static void write_input(struct writing *it, size_t index)
+{
+    const struct openai_request *asked = it->asked;
+    const struct openai_prompt *prompt = &asked->prompts[index];
+    json_break(&it->json, "\n");
+    if (asked->rerank.is_paired) {
+        const struct json *own = json_at(asked->passed.queries, index);
+        add_prompt_text(it, asked->passed.task == PASSED_RERANK ? "query" : "queries",
+                        own != NULL ? json_string(own) : asked->rerank.query);
+        add_prompt_text(it, "documents", prompt->text);
+        if (asked->passed.task == PASSED_RERANK) {
+            json_add_bool(&it->json, "return_documents", false);
+        }
+    } else if (prompt->ids != NULL) {
+        add_prompt_value(it, "input", prompt->ids);
+    } else {
+        add_prompt_text(it, "input", prompt->text);
+    }
+}
+
+bool passed_body_write(const struct openai_request *asked, size_t prompt, struct passed_body *body, struct ids *ids,
+                       struct openai_error *error)
+{
+    struct writing it = {.asked = asked, .json = json_writer_of(&body->bytes, JSON_COMPACT), .ids = ids};
+    buf_init(&body->bytes, PASSED_BODY_BYTES_MAX);
+    ids_init(ids, 2 * (size_t)TEXT_MODEL_IDS_MAX);
+    if (has_remote_reference(asked->format.value) || has_remote_reference(asked->tools.list)) {
+        return openai_fail(error, 400, "invalid_value", NULL,
+                           "A schema's '$ref' must begin with '#': nothing is fetched.");
+    }
+    if (asked->passed.task == PASSED_TRANSCRIPTION) {
+        passed_tasks_write_form(asked, &body->bytes);
+    } else {
+        json_begin_object(&it.json, NULL);
+        write_options(&it.json, asked);
+        if (asked->kind == OPENAI_CHAT) {
+            write_chat(&it);
+        } else {
+            write_input(&it, prompt);
+        }
+        json_end(&it.json);
+    }
+    const struct bytes all = buf_bytes(&body->bytes);
+    crypto_blake2b(body->digest, (struct bytes){0}, &all, 1);
+    add_ids(&it, bytes_of(body->digest, ids->count == 0));
+    const uint64_t guess = ids->count + asked->images.guessed_tokens;
+    body->input_tokens = asked->context_tokens > 0 ? MIN_OF(guess, asked->context_tokens) : guess;
+    body->input_tokens += asked->passed.audio.length * PASSED_MINUTE_TOKENS / AUDIO_BYTES_PER_MINUTE;
+    return !body->bytes.overflow ||
+           openai_fail(error, 413, "request_too_large", NULL, "The model takes requests of up to %d MiB.",
+                       PASSED_BODY_BYTES_MAX >> 20);
+}
+
+void passed_bodies_free(struct passed_body *bodies, size_t count)
+{
+    for (size_t i = 0; bodies != NULL && i < count; i++) {
+        buf_free(&bodies[i].bytes);
+    }
+    mem_free(bodies);
+}

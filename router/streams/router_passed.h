@@ -1,0 +1,24 @@
+/* router/streams/router_passed: a passed stream's answer, from its server's pieces to its client (proto/passed.h).
+ *
+ * No other replica can go on with such an answer, so it never leaves its engine to wait. Its parts are held here instead, while its budget
+ * does not cover them, while its client does not read, or until its end if it is not streamed. They are paid for when they are delivered.
+ * A stream whose server has finished while parts are held is PARKED.
+ *
+ * Until something is delivered, a stream that loses its replica forgets its answer and begins again. After that it fails. */
+#ifndef SHOAL_ROUTER_STREAMS_ROUTER_PASSED_H
+#define SHOAL_ROUTER_STREAMS_ROUTER_PASSED_H
+
+#include "router/core/router_internal.h"
+
+/* Adds the piece's stand-ins and holds its parts. False: it is malformed. */
+bool passed_take(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens);
+/* Delivers what it may, and ends the stream if that was all. */
+void passed_deliver(struct router *router, struct stream *stream);
+/* Its budget has no more. It ends with what is covered, or with `error` if even its prompt is not. */
+void passed_cut(struct router *router, struct stream *stream, const struct openai_error *error);
+/* It is tied, and has lost its replica. False: its request has failed. */
+bool passed_begin_again(struct router *router, struct stream *stream);
+/* Sound replicas may answer a chat in other words. So a probe's answer only says whether its text is empty, one byte repeated, or neither. */
+void passed_note_probe(struct checkup_answer *answer, struct bytes piece);
+
+#endif

@@ -1,0 +1,342 @@
+"""Requests that the server renders and parses (--pass). The servers are scripted, and no folder here has a tokenizer."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import anthropic
+import openai
+import pytest
+import yaml
+
+from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.scripted_cluster import HELLO, NODES
+from tests.support import scripted_server
+from tests.support.scripted_server import TEXT
+from tests.support.tiny_model import TinyModel
+
+INPUT, OUTPUT = len("user: Count the fish."), len(TEXT.encode()) + 1
+TOOLS = [{"type": "function", "function": {"name": "f", "parameters": {"type": "object"}}}]
+GIF = "R0lGODlhAQABAAAA"
+
+
+class Passing(Cluster):
+    def __init__(self, folder):
+        self.scripts = folder
+        paths = [f"--engine-path={kind}={scripted_server.install(folder, kind)}" for kind in ("vllm", "llama.cpp")]
+        super().__init__(folder / "state", self.make("new"), "--coordinators=1", "--engine=vllm", "--pass=chat", *paths,
+                         "--", "--tool-call-parser", "kimi_k3", "--default-chat-template-kwargs", '{"sign": 1}')
+
+    def make(self, name, architecture="NewForCausalLM", **config):
+        folder = self.scripts / name
+        TinyModel().write_hf(folder)
+        for file in folder.glob("token*"):
+            file.unlink()
+        (folder / "config.json").write_text(json.dumps({"architectures": [architecture], **config}))
+        return folder
+
+    @contextmanager
+    def serving(self, path, *flags, engine="vllm"):
+        added = self.shoal("model add", path, "--engine", engine, *flags)
+        yield " ".join(added.stderr.split())
+        self.shoal("model remove", added.stdout.strip(), "--yes")
+
+    def script(self, **keys):
+        scripted_server.script(self.scripts, **keys)
+
+    def client_of(self, tenant, *budget):
+        self.shoal("tenant add", tenant)
+        if budget:
+            self.shoal("budget set", "--tenant", tenant, *budget)
+        return self.client.with_options(api_key=self.shoal("key create", "--tenant", tenant).stdout.strip())
+
+    def chat(self, client=None, **fields):
+        return (client or self.client).chat.completions.create(**{"model": "new", "messages": HELLO, **fields})
+
+    def post(self, path, **body):
+        return self.client.post(self.url.removesuffix("/v1") + path, body=body, cast_to=object)
+
+    def bodies(self, mark):
+        return [json.loads(line) for line in (self.scripts / "passed").read_text().split("\n")[:-1] if mark in line]
+
+    def await_bill(self, tenant, **expected):
+        def is_billed():
+            rows = json.loads(self.shoal("cost", "--by", "tenant", "-o", "json", "--since", "1d").stdout)["rows"]
+            return any(row["tenant"] == tenant and {name: float(row[name]) for name in expected} == expected for row in rows)
+        wait_for(f"the bill of {expected}", is_billed)
+
+    def busy_node(self):
+        return wait_for("a stream that has begun", lambda: next(
+            (node for node in NODES if self.metrics().get(f'shoal_replica_own_begun{{replica="{self.replica_on(node)}"}}')), None))
+
+    def whole(self):
+        self.ready(2)
+        wait_for("both replicas", lambda: self.metric("shoal_replicas_serving") == 2)
+
+
+@pytest.fixture(scope="module")
+def started(tmp_path_factory):
+    cluster = Passing(tmp_path_factory.mktemp("passing")).up()
+    cluster.client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0)
+    cluster.claude = anthropic.Anthropic(base_url=cluster.url.removesuffix("/v1"), api_key=cluster.api_key, max_retries=0)
+    yield cluster
+    cluster.down()
+
+
+@pytest.fixture
+def cluster(started):
+    started.script()
+    return started
+
+
+def text_of(chunks):
+    return "".join(chunk.choices[0].delta.content or "" for chunk in chunks if chunk.choices)
+
+
+def user(*content):
+    return [{"role": "user", "content": content[0] if isinstance(content[0], str) else list(content)}]
+
+
+def test_chats_are_billed_by_the_servers_counts(cluster):
+    client = cluster.client_of("plain", "--tokens-total", "1M")
+    whole = cluster.chat(client, n=2, logprobs=True)
+    assert [choice.message.content for choice in whole.choices] == [TEXT] * 2
+    assert (whole.usage.prompt_tokens, whole.usage.completion_tokens) == (INPUT, 2 * OUTPUT)
+    assert "".join(entry.token for entry in whole.choices[1].logprobs.content) == TEXT
+    assert text_of(cluster.chat(client, stream=True)) == TEXT
+    cluster.await_bill("plain", requests=2, input_tokens=2 * INPUT, output_tokens=3 * OUTPUT)
+    assert yaml.safe_load(cluster.shoal("export").stdout)["models"]["new"]["engine_args"] == ["--tool-call-parser=kimi_k3"]
+    assert "--tool-call-parser" not in cluster.shoal("status").stdout
+    assert cluster.client.models.retrieve("new").tools
+
+
+def test_all_three_dialects_get_the_servers_calls_and_thoughts(cluster):
+    choice, = cluster.chat(tools=TOOLS).choices
+    assert (choice.finish_reason, choice.message.reasoning) == ("tool_calls", "hm")
+    assert [(call.id, call.function.arguments) for call in choice.message.tool_calls] == [("functions.f:0", '{"a": 1}'), ("functions.f:1", "{}")]
+    cluster.chat(messages=[*HELLO, choice.message, {"role": "tool", "tool_call_id": "functions.f:0", "content": "a result"}])
+    earlier = cluster.bodies("a result")[0]["messages"][1]
+    assert (earlier["reasoning"], earlier["tool_calls"][0]["function"]) == ("hm", {"name": "f", "arguments": '{"a":1}'})
+    with cluster.claude.messages.stream(model="new", messages=HELLO, max_tokens=9000, tools=[{"name": "f", "input_schema": {"type": "object"}}]) as stream:
+        message = stream.get_final_message()
+    assert [block.input for block in message.content if block.type == "tool_use"] == [{"a": 1}, {}]
+    assert (message.stop_reason, message.usage.input_tokens, message.usage.output_tokens) == ("tool_use", INPUT, 30)
+    response = cluster.client.responses.create(model="new", input="?", tools=[{"type": "function", "name": "f"}])
+    assert [item.type for item in response.output] == ["reasoning", "function_call", "function_call"]
+    assert cluster.claude.messages.count_tokens(model="new", messages=HELLO).input_tokens > 0
+
+
+def test_a_limit_that_may_exceed_the_context_is_kept_by_the_proxy(cluster):
+    message = cluster.claude.messages.create(model="new", messages=user("long " * 300), max_tokens=2)
+    assert (message.content[0].text, message.stop_reason, message.usage.output_tokens) == (TEXT[:2], "max_tokens", 2)
+    with pytest.raises(openai.BadRequestError) as refusal:
+        cluster.chat(messages=user("long " * 3000))
+    assert refusal.value.code == "context_length_exceeded"
+
+
+def test_the_body_has_only_what_shoal_allows(cluster):
+    media = [{"type": "image_url", "image_url": {"url": "data:image/gif;base64," + GIF}},
+             {"type": "input_audio", "input_audio": {"data": "AAAA", "format": "wav"}},
+             {"type": "video_url", "video_url": {"url": "data:video/mp4;base64,BBBB"}}]
+    messages = user({"type": "text", "text": "mine"}, *({**part, "uuid": "guess"} for part in media))
+    for salt in "ab":
+        cluster.chat(messages=messages, max_completion_tokens=3, temperature=0.5,
+                     extra_body={"cache_salt": salt, "priority": -5, "kv_transfer_params": {"a": 1}, "mm_processor_kwargs": {"a": 1}, "novel": 1})
+    first, second = cluster.bodies("mine")
+    assert len({part.pop("uuid") for body in (first, second) for part in body["messages"][0]["content"][1:]}) == 6
+    assert first.pop("cache_salt") not in ("a", second["cache_salt"]) and first.pop("priority") > 0
+    assert first == {"messages": user({"type": "text", "text": "mine"}, *media), "max_tokens": 3, "temperature": 0.5, "stop": [], "stream": True,
+                     "chat_template_kwargs": {"sign": 1}, "stream_options": {"include_usage": True, "continuous_usage_stats": True}}
+    cluster.claude.messages.create(model="new", max_tokens=1, messages=user(
+        {"type": "text", "text": "theirs"}, {"type": "image", "source": {"type": "base64", "media_type": "image/gif", "data": GIF}}))
+    assert cluster.bodies("theirs")[0]["messages"][0]["content"][-1]["image_url"] == media[0]["image_url"]
+
+
+@pytest.mark.parametrize("fields, words", [
+    ({"messages": user({"type": "video_url", "video_url": {"url": "clip.mp4"}})}, "no inline data"),
+    ({"messages": user({"type": "audio_url", "audio_url": {"url": "data://;base64,AA"}})}, "no inline data"),
+    ({"messages": user({"type": "input_audio", "input_audio": {"data": "clip.wav", "format": "wav"}})}, "needs base64"),
+    ({"response_format": {"type": "json_schema", "json_schema": {"name": "a", "schema": {"items": {"$ref": "other.json"}}}}}, "nothing is fetched"),
+    ({"extra_body": {"chat_template_kwargs": {"chat_template": "mine"}}}, "chat_template"),
+    ({"extra_body": {"return_token_ids": True}}, "--pass")])
+def test_what_can_not_be_passed_is_refused(cluster, fields, words):
+    with pytest.raises(openai.BadRequestError, match=words):
+        cluster.chat(**fields)
+
+
+def test_other_endpoints_and_settings_name_the_way(cluster):
+    for path, body in (("/v1/completions", {"prompt": "a"}), ("/tokenize", {"messages": HELLO}), ("/detokenize", {"tokens": [1]}), ("/classify", {"input": "a"})):
+        with pytest.raises(openai.BadRequestError, match="use /v1/chat/completions"):
+            cluster.post(path, model="new", **body)
+    with pytest.raises(openai.BadRequestError, match="--pass"):
+        cluster.client.get(cluster.url.removesuffix("/v1") + "/tokenizer_info?model=new", cast_to=object)
+    for flags, words in ((["--pass=chat"], "needs --engine vllm"), (["--engine=vllm"], "use --pass"),
+                         (["--engine=vllm", "--pass=chat", "--tool-calls=kimi"], "parser after --")):
+        assert words in " ".join(cluster.shoal("model add", cluster.model, "--name=other", *flags, check=False).stderr.split())
+
+
+@pytest.mark.parametrize("stream", [False, True])
+def test_an_answer_stops_where_its_budget_ends(cluster, stream):
+    tenant = f"poor{stream:d}"
+    client = cluster.client_of(tenant, "--tokens-total", 600)
+    with pytest.raises(openai.RateLimitError):  # the guess fits, and the server's count does not
+        list(cluster.chat(client, messages=user("x" * 700), max_tokens=5, stream=stream))
+    answer = cluster.chat(client, stream=stream, extra_body={"ignore_eos": True})
+    chunks = list(answer) if stream else [answer]
+    assert len((text_of(chunks) if stream else answer.choices[0].message.content).encode()) == 512
+    assert chunks[-1].choices[0].finish_reason == "length"
+    cluster.await_bill(tenant, requests=1, input_tokens=INPUT, output_tokens=512)
+
+
+def test_llama_server_counts_in_its_own_way(cluster, tiny_model):
+    with cluster.serving(tiny_model, "--pass=chat", "--name=llama", engine="llama.cpp"):
+        answer = cluster.chat(model="llama")
+        assert (answer.choices[0].message.content, answer.usage.prompt_tokens, answer.usage.completion_tokens) == (TEXT, INPUT, OUTPUT)
+        with pytest.raises(openai.BadRequestError, match="min_tokens"):
+            cluster.chat(model="llama", extra_body={"min_tokens": 3})
+
+
+def test_a_reranker_is_passed_without_being_asked(cluster):
+    with cluster.serving(cluster.make("ranker", "Qwen3ForSequenceClassification", id2label={0: "yes"})) as said:
+        assert "as with --pass rerank" in said
+        answer = cluster.post("/v1/rerank", model="ranker", query="a b", documents=["c", "b a", "a"], top_n=2)
+        assert [(one["document"]["text"], one["relevance_score"]) for one in answer["results"]] == [("b a", 2), ("a", 1)]
+        assert answer["usage"]["total_tokens"] == 14
+        assert [one["score"] for one in cluster.post("/score", model="ranker", text_1=["a", "b c"], text_2=["b", "b c"])["data"]] == [0, 2]
+        with pytest.raises(openai.BadRequestError, match="one for each"):
+            cluster.post("/score", model="ranker", queries=["a", "b"], documents=["b"])
+
+
+def test_classes_and_embeddings(cluster):
+    with cluster.serving(cluster.make("judge", "DistilBertForSequenceClassification")):
+        assert cluster.post("/classify", model="judge", input=["a", "b"])["data"][1] == {"index": 1, "label": "B", "probs": [0.25, 0.75], "num_classes": 2}
+    with cluster.serving(cluster.model, "--name=vectors", "--pass=embeddings"):
+        answer = cluster.client_of("many", "--tokens-total", "1M").embeddings.create(model="vectors", input=["ab", "c"] * 100)
+        assert ([one.embedding for one in answer.data], answer.usage.prompt_tokens) == ([[6, 8, 0], [3, 4, 0]] * 100, 300)
+
+
+def test_transcriptions_are_priced_by_the_minute(cluster):
+    def hear(file, **fields):
+        return client.audio.transcriptions.create(model="ears", file=("a.wav", file), **fields)
+
+    with cluster.serving(cluster.make("ears", "WhisperForConditionalGeneration")):
+        cluster.shoal("price set", "ears", "--minute", "0.006")
+        client = cluster.client_of("listener", "--total", "0.05")
+        heard = hear(b"90 s" + bytes(6 << 20), language="fi", extra_body={"n": 9})
+        assert (heard.text, heard.usage.seconds, set(cluster.bodies('"fi"')[0])) == ("Fish.", 90, {"file", "language", "response_format"})
+        assert hear(b"90 s", response_format="srt") == "1\n00:00:00,000 --> 00:01:29,500\nFish.\n\n"
+        for file, status in (b"900 s", 429), (b"noise", 400), (b"", 400), (bytes((25 << 20) + 1), 413):
+            with pytest.raises(openai.APIStatusError) as refusal:
+                hear(file)
+            assert refusal.value.status_code == status
+        with pytest.raises(openai.APIStatusError, match="multipart/form-data"):
+            cluster.post("/v1/audio/transcriptions", model="ears")
+        cluster.await_bill("listener", requests=2, amount=0.018)
+
+
+def test_a_new_model_takes_its_folders_limit_as_in_vllm(cluster, tmp_path):
+    TinyModel().write_hf(tmp_path / "advised")
+    (tmp_path / "advised/generation_config.json").write_text('{"max_new_tokens": 2, "presence_penalty": 1.5}')
+    with cluster.serving(tmp_path / "advised", "--chat-template=deepseek-v4", '--request-defaults={"presence_penalty": 1}') as said:
+        assert '{"max_tokens":2,"presence_penalty":1}' in said
+        answer = cluster.client.chat.completions.with_raw_response.create(model="advised", messages=HELLO, reasoning_effort="max")
+        assert answer.parse().usage.completion_tokens == 2 and "one level of reasoning effort" in answer.headers["x-shoal-warning"]
+        with pytest.raises(openai.BadRequestError, match="--pass chat"):
+            cluster.chat(model="advised", messages=user({"type": "input_audio", "input_audio": {"data": "AAAA", "format": "wav"}}))
+    with cluster.serving(tmp_path / "advised", "--detach", "--", "--generation-config=vllm") as said:
+        assert "max_tokens" not in said
+
+
+def test_a_request_fails_over_until_its_client_has_a_byte(cluster):
+    client = cluster.client_of("unlucky", "--tokens-total", "1M")
+    cluster.whole()
+    cluster.script(quick=7, step_s=60)
+    with ThreadPoolExecutor() as pool:
+        answer = pool.submit(cluster.chat, client)
+        engine = cluster.engine(cluster.busy_node())
+        cluster.script()
+        cluster.kill(engine)
+        assert answer.result().choices[0].message.content == TEXT
+    cluster.whole()
+    cluster.script(quick=7, step_s=60)
+    stream = cluster.chat(client, stream=True)
+    next(chunk for chunk in stream if chunk.choices[0].delta.content.endswith(" "))
+    cluster.kill(cluster.engine(cluster.busy_node()))
+    with pytest.raises(openai.APIError, match="can't resume"):
+        list(stream)
+    cluster.await_bill("unlucky", requests=2, input_tokens=2 * INPUT, output_tokens=OUTPUT + 7)
+
+
+@pytest.mark.long
+def test_conversations_find_their_caches(cluster):
+    cluster.whole()
+    chats = [user(f"{number} fish. " * 180) for number in range(8)]
+    with ThreadPoolExecutor(len(chats)) as pool:
+        list(pool.map(lambda chat: cluster.chat(messages=chat), chats))
+    for chat in chats:
+        assert cluster.chat(messages=[*chat, {"role": "assistant", "content": "So?"}, *HELLO]).usage.prompt_tokens_details.cached_tokens >= 1440
+
+
+@pytest.mark.long
+def test_an_answer_without_a_count_is_a_failure(cluster):
+    cluster.script(uncounted=True)
+    with pytest.raises(openai.InternalServerError):
+        cluster.chat(stream=True)
+
+
+@pytest.mark.long
+def test_a_drain_waits_for_a_stream(cluster):
+    cluster.whole()
+    cluster.script(step_s=0.1)
+    stream, node = cluster.chat(stream=True), cluster.busy_node()
+    cluster.shoal("node drain", node, "--detach", "--accept-loss")
+    assert text_of(stream) == TEXT
+    cluster.shoal("node undrain", node)
+
+
+@pytest.mark.long
+def test_flex_begins_again_for_a_higher_tier_only_if_it_has_delivered_nothing(cluster):
+    cluster.script(slots=1, quick=2, step_s=0.1)
+    with cluster.serving(cluster.model, "--name=one", "--pass=chat", "--", "--max-num-seqs=1"), ThreadPoolExecutor() as pool:
+        stream = cluster.chat(model="one", service_tier="flex", stream=True)
+        cluster.chat(model="one", max_tokens=1)
+        assert text_of(stream) == TEXT
+        flex = pool.submit(cluster.chat, model="one", messages=user("patient"), service_tier="flex")
+        wait_for("its first token", lambda: cluster.metrics().get('shoal_replica_own_begun{replica="one/1"}'))
+        cluster.chat(model="one", max_tokens=1)
+        assert (flex.result().choices[0].message.content, flex.result().usage.completion_tokens) == (TEXT, OUTPUT)
+        assert len(cluster.bodies("patient")) >= 2
+
+
+@pytest.mark.long
+def test_streamed_flex_leaves_a_slot_free_while_a_higher_tier_is_active(cluster):
+    def flex():
+        return text_of(cluster.chat(model="few", messages=user("modest"), service_tier="flex", stream=True))
+
+    cluster.script(slots=3, quick=2, step_s=0.1)
+    with cluster.serving(cluster.model, "--name=few", "--pass=chat", "--", "--max-num-seqs=3"), ThreadPoolExecutor() as pool:
+        cluster.chat(model="few", max_tokens=1)
+        answers = [pool.submit(flex) for _ in range(3)]
+        wait_for("two streams", lambda: cluster.metrics().get('shoal_replica_own_begun{replica="few/1"}', 0) >= 2)
+        cluster.chat(model="few", max_tokens=5)
+        assert len(cluster.bodies("modest")) == 2
+        cluster.script()
+        assert [answer.result() for answer in answers] == [TEXT] * 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("task, path, body", [("chat", "/v1/chat/completions", {"messages": HELLO}), ("score", "/score", {"queries": "a", "documents": "a"})])
+def test_a_woken_server_must_answer_a_request_of_its_task_as_before(cluster, task, path, body):
+    def ask():
+        answer = cluster.post(path, model=task, **body)
+        return answer.get("choices") or answer["data"]
+
+    def rest():
+        cluster.shoal("model rest", task)
+        return wait_for("its sleep", lambda: [one["pid"] for one in cluster.status()["warm"] if one["model"] == task])
+
+    with cluster.serving(cluster.model, "--name", task, "--pass", task, "--replicas=0..1", "--keep-warm=1h"):
+        answer, pids = ask(), rest()
+        assert (ask(), rest()) == (answer, pids)
+        cluster.script(waking="damaged")
+        assert ask() == answer and rest() != pids

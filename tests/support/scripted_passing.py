@@ -1,0 +1,98 @@
+"""The endpoints at which scripted_server's servers render and parse by themselves. Each adds its body as a line to the file `passed`.
+
+A prompt has one token for each byte of its messages, which is four times shoal's guess. With tools, the answer is a thought and two calls, and
+the count jumps. A file of audio that begins with `N s` has that length. With the script's key `uncounted`, only probes get their usage.
+"""
+
+import codecs
+import contextlib
+import json
+import re
+
+PROBE = b"user:abcdefg"
+
+
+def parse(lines, data):
+    boundary = re.search(r"boundary=(\w+)", " ".join(lines))
+    if not boundary:
+        return json.loads(data or "{}")
+    parts = (part.split(b"\r\n\r\n", 1) for part in data.split(b"--" + boundary[1].encode())[1:-1])
+    return {re.search(r'name="(.*?)"', head.decode())[1]: value[:-2][:200].decode("latin-1") for head, value in parts}
+
+
+def render(server, body):
+    return server.tokenize("".join(f"{message['role']}: {message['content']}" for message in body["messages"]))
+
+
+def call(index, **function):
+    return {"tool_calls": [{"index": index, "function": function, **({"id": f"functions.f:{index}"} if "name" in function else {})}]}
+
+
+async def chat(server, body, prompt, context):
+    def event(delta, made, reason=None):
+        return {"choices": [{"delta": delta, "finish_reason": reason}] if delta else [],
+                "usage": {"prompt_tokens": len(prompt), "completion_tokens": made}}
+
+    def choice(ids):
+        text = decoder.decode(b"".join(server.bytes.get(id_, b"") for id_ in ids))
+        scores = {"content": [{"token": text, "logprob": -0.5, "bytes": list(text.encode()), "top_logprobs": []}]}
+        return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None}
+
+    decoder = codecs.getincrementaldecoder("utf-8")("replace")
+    if "tools" in body:
+        assert "--enable-auto-tool-choice" in server.flags
+        for step in (({"role": "assistant"}, 0), ({"reasoning": "hm"}, 3), (call(0, name="f"), 16), (call(0, arguments='{"a": 1}'), 20),
+                     (call(1, name="f", arguments="{}"), 30, "tool_calls"), (None, 30)):
+            yield event(*step)
+        return
+    is_uncounted = server.script.get("uncounted") and not server.is_probe(prompt)
+    async with contextlib.aclosing(server.run(body, prompt, {"max_tokens": context - len(prompt), **body}, choice)) as events:
+        async for one in events:
+            yield {**one, "usage": None} if is_uncounted and isinstance(one, dict) else one
+
+
+async def chat_of_llama(server, body):
+    prompt, made, decoder = render(server, body), 0, codecs.getincrementaldecoder("utf-8")("replace")
+    yield {"choices": [{"delta": {"role": "assistant", "content": None}, "finish_reason": None}]}
+    async for id_, reason in server.sample(prompt, body.get("max_tokens", 999)):
+        made += 1
+        if text := decoder.decode(server.bytes.get(id_, b"")):
+            timings = {"cache_n": 1, "prompt_n": len(prompt) - 1, "predicted_n": made}
+            yield {"choices": [{"delta": {"content": text}}], **({"timings": timings} if body["timings_per_token"] else {})}
+        if reason:
+            yield {"choices": [{"delta": {}, "finish_reason": reason}]}
+    yield {"choices": [], "usage": {"prompt_tokens": len(prompt), "completion_tokens": made}}
+
+
+def of_vllm(server, context):
+    def check_chat(body):
+        prompt = render(server, body)
+        if len(prompt) + body.get("max_tokens", 1) > context:
+            return 400, {"error": {"message": f"This model's maximum context length is {context} tokens.", "code": 400}}
+        return 200, chat(server, body, prompt, context)
+
+    def score(body):
+        query, document = body.get("query") or body["queries"], "".join(body["documents"])
+        common = len(set(query.split()) & set(document.split())) + 7 * server.is_damaged
+        return 200, {"results": [{"relevance_score": common}], "data": [{"score": common}], "usage": {"prompt_tokens": len(query + document)}}
+
+    def classify(body):
+        return 200, {"data": [{"label": body["input"].upper(), "probs": [0.25, 0.75]}], "usage": {"prompt_tokens": len(body["input"])}}
+
+    def transcribe(body):
+        if not (seconds := re.match(r"(\d+) s|RIFF", body["file"])):
+            return 400, {"error": {"message": "Invalid or unsupported audio file.", "code": 400}}
+        seconds = int(seconds[1] or 1)
+        if body.get("response_format") == "verbose_json":
+            return 200, {"text": "Fish.", "duration": seconds - 0.5, "segments": [{"start": 0, "end": seconds - 0.5, "text": " Fish."}]}
+        return 200, {"text": "Fish.", "usage": {"type": "duration", "seconds": seconds}}
+
+    def noting(route):
+        def noted(body):
+            with (server.folder / "passed").open("a") as file:
+                file.write(json.dumps(body) + "\n")
+            return route(body)
+        return noted
+
+    routes = {"/v1/chat/completions": check_chat, "/rerank": score, "/score": score, "/classify": classify, "/v1/audio/transcriptions": transcribe}
+    return {path: noting(route) for path, route in routes.items()}
