@@ -141,11 +141,16 @@ bool images_are_too_long(const struct stream *stream, struct bytes refusal, stru
             struct openai_error usual; /* clients match the dialect's wording */
             stream->request->answer.dialect->too_long(&usual, "messages", MAX_OF(stream_input_tokens(stream), capacity),
                                                       0, capacity);
-            return !openai_fail(error, 400, usual.code, openai_request_param(&stream->request->asked),
-                                "The prompt is too long%s: %.*s. By estimate: %.200s",
-                                request_is_passed(stream->request) ? ""
-                                                                   : " with its images; send fewer or smaller ones",
-                                (int)MIN_OF(refusal.length, 200U), (const char *)refusal.data, usual.message);
+            const char *param = openai_request_param(&stream->request->asked);
+            const int length = (int)MIN_OF(refusal.length, 200U);
+            if (request_is_passed(stream->request)) {
+                return !openai_fail(error, 400, usual.code, param, "The prompt is too long: %.*s. By estimate: %.200s",
+                                    length, (const char *)refusal.data, usual.message);
+            }
+            return !openai_fail(
+                error, 400, usual.code, param,
+                "The prompt is too long with its images; send fewer or smaller ones: %.*s. By estimate: %.200s", length,
+                (const char *)refusal.data, usual.message);
         }
     }
     return false;

@@ -254,6 +254,19 @@ static void test_nodes_tells_what_runs_there_and_what_it_costs(void **state)
     fsm_free(&fsm);
 }
 
+/* A second agent with the same key, until the sixth second. */
+static void beat_with_twin(struct control *control, struct proto_heartbeat heartbeat)
+{
+    struct proto_heartbeat twin = heartbeat;
+    twin.incarnation++;
+    twin.host = BYTES_LITERAL("10.0.0.7");
+    for (uint64_t now_us = SECOND; now_us < 6 * SECOND; now_us += SECOND / 10) {
+        twin.sequence = ++heartbeat.sequence;
+        control_heartbeat(control, &heartbeat, "key", now_us);
+        control_heartbeat(control, &twin, "key", now_us);
+    }
+}
+
 static void test_nodes_tells_what_their_preflights_found(void **state)
 {
     (void)state;
@@ -314,14 +327,7 @@ static void test_nodes_tells_what_their_preflights_found(void **state)
     assert_row(&status.rows[3], "node", "n1", "h", "unfit");
     assert_text(status.rows[3].reason, "disk: full; empty it");
     heartbeat.inventory.checks_count = 2;
-    struct proto_heartbeat twin = heartbeat;
-    twin.incarnation++;
-    twin.host = BYTES_LITERAL("10.0.0.7");
-    for (uint64_t now_us = SECOND; now_us < 6 * SECOND; now_us += SECOND / 10) {
-        twin.sequence = ++heartbeat.sequence;
-        control_heartbeat(&control, &heartbeat, "key", now_us);
-        control_heartbeat(&control, &twin, "key", now_us);
-    }
+    beat_with_twin(&control, heartbeat);
     buf_clear(&frame);
     assert_int_equal(answer_status(&fsm, &control, &leader, 1, 6 * SECOND, &frame, &error), STATUS_OK);
     const struct bytes both = decoded().any.status.rows[3].reason;
