@@ -25,6 +25,7 @@ struct conversation {
     uint64_t ended_us;
     uint32_t mark[2]; /* as in the report */
     bool has_returned, is_surplus;
+    bool needs_room; /* its last turn has made it large, which no router could see */
 };
 
 void working_set_init(struct working_set *set)
@@ -129,6 +130,16 @@ static void take_seat(struct working_set *set, struct fair_seat *seat, const str
     }
 }
 
+/* A router lets a small turn pass. Behind a shared prefix, it then takes the conversation for one that has its room already. */
+static bool outgrows_unseen(const struct working_set *set, const struct conversation *conversation, size_t tokens)
+{
+    if (conversation->is_surplus || conversation->tokens <= set->small_tokens || !is_small(set, conversation)) {
+        return false;
+    }
+    return tokens > conversation->shared_tokens + set->small_tokens &&
+           tokens <= conversation->tokens + set->small_tokens;
+}
+
 uint64_t working_set_begin(struct working_set *set, const struct working_turn *turn, uint64_t now_us)
 {
     if (turn->ids_count / PREFIX_BLOCK_TOKENS <= REWRITTEN_BLOCKS) {
@@ -153,6 +164,7 @@ uint64_t working_set_begin(struct working_set *set, const struct working_turn *t
     }
     conversation->name = name;
     take_seat(set, &conversation->seat, &turn->claim);
+    conversation->needs_room = outgrows_unseen(set, conversation, turn->ids_count);
     conversation->is_surplus = false;
     conversation->mark[0] = (uint32_t)blocks * PREFIX_BLOCK_TOKENS;
     conversation->mark[1] = mark_of(&turn->claim, turn->ids, conversation->mark[0]);
@@ -305,6 +317,11 @@ static void report_surplus(struct working_set *set, double usable_tokens, struct
     const struct list *seats = &set->account.seats;
     LIST_FOR_EACH (node, seats) {
         struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
+        if (conversation->needs_room && conversation->seat.state == FAIR_HOLDS) {
+            conversation->is_surplus =
+                2 * fair_room(&set->account, &conversation->seat.claim, usable_tokens) + conversation->seat.tokens < 0;
+            conversation->needs_room = false;
+        }
         if (conversation->is_surplus) {
             fair_set(&conversation->seat, FAIR_RESTS, 0);
         }

@@ -8,7 +8,8 @@
  * grow, so it counts at least as much as returning ones have on average. One that has not returned yet counts with the share of first
  * turns that lately did. With that it holds a seat in an account (sched/fair), which gives each tier, tenant and key its room. Whoever holds
  * less than its share has room even in a full cache. The youngest conversations of a key that then holds clearly more than its
- * share are *surplus*: they lose their seats, and their next turns need room like new conversations.
+ * share are *surplus*: they lose their seats, and their next turns need room like new conversations. So is one that came in
+ * while it was small, and finds no room when it grows.
  *
  * Room is reported only while computing the misses would saturate the replica: the conversations that fit into the cache come back
  * faster than it could compute them again. Otherwise it serves more turns by letting everybody in.

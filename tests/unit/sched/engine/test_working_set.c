@@ -151,9 +151,26 @@ static void keys_with_one_conversation_each_take_nothing_from_each_other(void **
     working_set_free(&set);
 }
 
+static void a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to_grow(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    take_turns(TENANT, 0, 10, 700);
+    take_turns(TENANT, 0, 10, 900);
+    assert_in_range(report_after(0).small_tokens, 120, 160);
+    take_turns(TENANT, 10, 1, 100);
+    assert_false(is_surplus(report_after(0), 10));
+    take_turns(TENANT, 10, 1, 200);
+    assert_true(is_surplus(report_after(0), 10));
+    take_turns(TENANT, 10, 1, 300);
+    assert_false(is_surplus(report_after(0), 10));
+    working_set_free(&set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to_grow),
         cmocka_unit_test(a_second_key_gets_half_of_a_full_cache_from_the_youngest_conversations_of_the_first),
         cmocka_unit_test(keys_with_one_conversation_each_take_nothing_from_each_other),
         cmocka_unit_test(returning_conversations_fill_the_cache_until_they_pause),
