@@ -115,15 +115,25 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
     return other != NULL && fair_goes_before(other, &entry->seat);
 }
 
+/* The server puts a higher tier before the streams that it has preempted, and often has room for a short prompt. So one may always try. */
+static bool passes_spares(const struct proxy *proxy, const struct entry *entry)
+{
+    const struct entry *spare = first_spare(proxy);
+    return spare != NULL && spare->intake.priority > entry->priority &&
+           spare->seat.claim.tier > entry->seat.claim.tier && fair_next(&proxy->account, starts, NULL) == NULL;
+}
+
 struct entry *proxy_take_turn(struct proxy *proxy)
 {
     if (proxy->target->task == PASSED_CHAT && !list_empty(&proxy->waiting)) {
         proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
     }
-    struct entry *entry = list_empty(&proxy->waiting) || has_all_spares(proxy)
-                              ? NULL
-                              : entry_at(fair_next(&proxy->account, can_go, proxy));
-    if (entry == NULL || is_turn_of_another(proxy, entry)) {
+    const bool is_full = has_all_spares(proxy);
+    if (list_empty(&proxy->waiting) || (is_full && proxy->target->facts.slots > 0)) {
+        return NULL;
+    }
+    struct entry *entry = entry_at(fair_next(&proxy->account, can_go, proxy));
+    if (entry == NULL || (is_full && !passes_spares(proxy, entry)) || is_turn_of_another(proxy, entry)) {
         return NULL;
     }
     struct engine_request *request = &entry->stream.request;
