@@ -58,7 +58,7 @@ struct link_config config_of(struct end *end, uint32_t member)
                                 .incarnation = 70 + member,
                                 .member = member,
                                 .silence_us = 3000000,
-                                .calls = {end, on_joined, on_message, on_lost, on_peer_closed}};
+                                .calls = {end, on_joined, on_message, on_lost, on_peer_closed, NULL}};
 }
 
 void open_end(struct end *end, const struct link_config *config)
