@@ -36,14 +36,14 @@ static const char *role_name(uint64_t role)
 
 /* ---- ls ---------------------------------------------------------------------------------------------------------- */
 
-struct list {
+struct member_list {
     struct json_writer *json; /* NULL: the table is wanted */
     struct table *table;
 };
 
 /* is_rotated: a former key still holds. */
-static void add_row(struct list *list, const char *role, struct bytes name, struct bytes key, struct bytes endpoint,
-                    struct bytes access, bool is_rotated, bool is_ephemeral)
+static void add_row(struct member_list *list, const char *role, struct bytes name, struct bytes key,
+                    struct bytes endpoint, struct bytes access, bool is_rotated, bool is_ephemeral)
 {
     struct json_writer *json = list->json;
     if (json != NULL) {
@@ -67,7 +67,7 @@ static void add_row(struct list *list, const char *role, struct bytes name, stru
                          is_ephemeral ? "ephemeral" : ""));
 }
 
-static void add_members(struct list *list, const struct proto_members *members)
+static void add_members(struct member_list *list, const struct proto_members *members)
 {
     const struct bytes nowhere = {0};
     for (size_t i = 0; i < members->coordinators_count; i++) {
@@ -94,8 +94,8 @@ static enum status list_members(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    struct list list = {.json = manage->options->output == MANAGE_JSON ? json_output_list() : NULL,
-                        .table = table_headed("MEMBER|PUBLIC KEY|ACCESS")};
+    struct member_list list = {.json = manage->options->output == MANAGE_JSON ? json_output_list() : NULL,
+                               .table = table_headed("MEMBER|PUBLIC KEY|ACCESS")};
     add_members(&list, members);
     if (list.json != NULL) {
         json_output_print(list.json, stdout);

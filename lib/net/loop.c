@@ -12,8 +12,13 @@ enum status loop_init(struct loop *loop, struct error *error)
      * dispositions again (uv_spawn resets them). */
     signal(SIGPIPE, SIG_IGN);
     int result = uv_loop_init(&loop->uv);
-    return result == 0 ? STATUS_OK
-                       : error_set(error, STATUS_IO, "The event loop could not start: %s.", uv_strerror(result));
+    if (result != 0) {
+        return error_set(error, STATUS_IO, "The event loop could not start: %s.", uv_strerror(result));
+    }
+    loop->reads.first_us = 0;
+    list_init(&loop->reads.postponed);
+    CHECK(uv_idle_init(&loop->uv, &loop->reads.next_turn) == 0);
+    return STATUS_OK;
 }
 
 void loop_run(struct loop *loop)

@@ -11,10 +11,16 @@
 
 #include <uv.h>
 
+#include "base/list.h"
 #include "base/status.h"
 
 struct loop {
     uv_loop_t uv;
+    struct loop_reads { /* net/tcp's, which shares each turn out among the loop's connections */
+        uv_idle_t next_turn;
+        uint64_t first_us; /* of this turn; 0: nothing has been read in it */
+        struct list postponed;
+    } reads;
 };
 
 MUST_CHECK enum status loop_init(struct loop *loop, struct error *error);

@@ -26,6 +26,8 @@ enum {
     READ_BYTES = 64 << 10,
     BACKLOG_USUAL = 511,
     ACCEPTS_PER_TURN = 64,
+    READING_US_PER_TURN = 20000,
+    POSTPONED_PER_TURN = 64, /* are read on top of that */
     KEEPALIVE_S = 60,
     FLUSH_MS = 10000,
     LINGER_MS = 2000,         /* without a byte */
@@ -54,9 +56,11 @@ struct tcp {
     bool write_busy;
     bool want_writable; /* a write was refused, or more than half of queue_max waited */
     bool reading;
-    bool ended;          /* `ended` was called */
-    size_t discarded;    /* LINGERING: so much, */
-    uint64_t lingers_us; /* since then */
+    struct list postponed; /* in the loop's list: it is `reading`, but not before its turn */
+    bool has_turn;         /* it comes from that list */
+    bool ended;            /* `ended` was called */
+    size_t discarded;      /* LINGERING: so much, */
+    uint64_t lingers_us;   /* since then */
 };
 
 struct tcp_listener {
@@ -234,19 +238,50 @@ enum status tcp_write(struct tcp *tcp, struct bytes data)
 /* ---- reading ------------------------------------------------------------------------------------------------------
  */
 
+static void read_postponed(uv_idle_t *next_turn)
+{
+    struct loop_reads *reads = CONTAINER_OF(next_turn, struct loop_reads, next_turn);
+    reads->first_us = 0;
+    for (int i = 0; i < POSTPONED_PER_TURN && !list_empty(&reads->postponed); i++) {
+        struct tcp *tcp = LIST_ENTRY(list_first(&reads->postponed), struct tcp, postponed);
+        tcp->reading = false;
+        tcp->has_turn = true;
+        tcp_read_pause(tcp, false);
+    }
+    if (list_empty(&reads->postponed)) {
+        (void)uv_idle_stop(next_turn);
+    }
+}
+
+static bool take_turn(struct tcp *tcp)
+{
+    struct loop_reads *reads = &tcp->loop->reads;
+    const uint64_t now_us = loop_now_us(tcp->loop);
+    if (reads->first_us == 0) {
+        reads->first_us = now_us;
+        (void)uv_idle_start(&reads->next_turn, read_postponed);
+    }
+    const bool may_read = tcp->has_turn || now_us - reads->first_us < READING_US_PER_TURN;
+    tcp->has_turn = false;
+    return may_read;
+}
+
+/* Without a buffer, libuv reads nothing and reports UV_ENOBUFS. */
 static void give_read_buffer(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
 {
     /* Between this and the callback that empties it nothing else of this thread reads. */
     static _Thread_local char buffer[READ_BYTES];
-    (void)handle;
     (void)suggested;
-    *out = uv_buf_init(buffer, sizeof(buffer));
+    *out = uv_buf_init(buffer, take_turn(CONTAINER_OF(handle, struct tcp, uv)) ? sizeof(buffer) : 0);
 }
 
 static void read_done(uv_stream_t *stream, ssize_t length, const uv_buf_t *buffer)
 {
     struct tcp *tcp = CONTAINER_OF(stream, struct tcp, uv);
-    if (length < 0) {
+    if (length == UV_ENOBUFS) {
+        uv_read_stop(stream);
+        list_push_back(&tcp->loop->reads.postponed, &tcp->postponed);
+    } else if (length < 0) {
         end(tcp);
     } else if (length > 0 && tcp->state == TCP_OPEN) {
         tcp->events->received(tcp->context, bytes_of(buffer->base, (size_t)length));
@@ -266,6 +301,7 @@ void tcp_read_pause(struct tcp *tcp, bool paused)
         return;
     }
     tcp->reading = !paused;
+    list_remove(&tcp->postponed);
     if (paused) {
         uv_read_stop((uv_stream_t *)&tcp->uv);
     } else if (uv_read_start((uv_stream_t *)&tcp->uv, give_read_buffer, read_done) != 0) {
@@ -286,6 +322,7 @@ static struct tcp *tcp_new(struct loop *loop, size_t queue_max)
     struct tcp *tcp = mem_new(struct tcp);
     tcp->loop = loop;
     tcp->queue_max = queue_max;
+    list_init(&tcp->postponed);
     buf_init(&tcp->in_flight, queue_max);
     buf_init(&tcp->waiting, queue_max);
     CHECK(uv_tcp_init(&loop->uv, &tcp->uv) == 0 && uv_idle_init(&loop->uv, &tcp->gathering) == 0);
@@ -319,6 +356,7 @@ void tcp_close(struct tcp *tcp)
     }
     tcp_flush(tcp);
     tcp->state = TCP_CLOSED;
+    list_remove(&tcp->postponed);
     uv_close((uv_handle_t *)&tcp->gathering, NULL);
     uv_close((uv_handle_t *)&tcp->uv, NULL);
     loop_timer_close(&tcp->timer);

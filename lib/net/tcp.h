@@ -6,8 +6,9 @@
  * has no limit of ours: with one, large answers would wait for every delayed acknowledgement. A connection is its owner's
  * from tcp_start on: tcp_close (or tcp_close_after_write), then `closed` is the last callback.
  *
- * A flood of connections can't starve the others: a bounded number is accepted per turn of the loop. Without
- * descriptors, new connections are closed at once. Loop's thread only. */
+ * A flood can't starve the loop's timers and its other sockets: each turn accepts a bounded number of connections, and reads for a
+ * bounded time. Those that come too late in a turn are read in the next ones, in order. Without descriptors, new connections are
+ * closed at once. Loop's thread only. */
 #ifndef SHOAL_NET_TCP_H
 #define SHOAL_NET_TCP_H
 
