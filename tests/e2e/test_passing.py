@@ -295,6 +295,18 @@ def test_a_drain_waits_for_a_stream(cluster):
 
 
 @pytest.mark.long
+def test_a_drain_waits_no_longer_than_its_deadline(cluster):
+    cluster.whole()
+    cluster.script(step_s=1)  # the answer would take over a minute
+    stream, node = cluster.chat(stream=True), cluster.busy_node()
+    cluster.shoal("node drain", node, "--detach", "--accept-loss", "--deadline=2s")
+    with pytest.raises(openai.APIError) as lost:
+        text_of(stream)
+    assert lost.value.code == "stream_interrupted"
+    cluster.shoal("node undrain", node)
+
+
+@pytest.mark.long
 def test_flex_begins_again_for_a_higher_tier_only_if_it_has_delivered_nothing(cluster):
     cluster.script(slots=1, quick=2, step_s=0.1)
     with cluster.serving(cluster.model, "--name=one", "--pass=chat", "--", "--max-num-seqs=1"), ThreadPoolExecutor() as pool:
