@@ -3,9 +3,8 @@
 #include "sched/routing/hold_parts.h"
 
 enum {
-    /* The room of so many small requests will do for any, or shorter ones would always take it first. */
-    ROOM_SMALLS_MAX = 4,
-    FORK_STREAMS = 3, /* that have left the cache at one place, from which that is the end of a system prompt */
+    UNREPORTED_SMALLS = 4, /* as which a stream counts that the replica's report lacks: it may be a new conversation */
+    FORK_STREAMS = 3,      /* that have left the cache at one place, from which that is the end of a system prompt */
 };
 
 static bool has_conversations(const struct hold_replica *replica, const struct hold_stream *stream)
@@ -48,19 +47,19 @@ static bool begins_conversation(const struct hold_question *question, uint64_t c
     return cached == 0 || (fork->place == place && fork->count >= FORK_STREAMS);
 }
 
-/* For a stream that adds so many tokens. */
+/* For a stream that adds so many tokens. Any room will do, whatever its size: otherwise new conversations would always take the room
+ * before it suffices for an older and longer one. */
 bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens)
 {
     const struct working_set_report *set = &replica->working_set;
     if (set->room_told == 0 || tokens <= set->small_tokens) {
         return false;
     }
-    const uint64_t enough = ROOM_SMALLS_MAX * set->small_tokens;
-    uint64_t unreported = 0; /* each may be a new conversation, which will grow */
+    uint64_t unreported = 0;
     for (size_t i = 0; i < replica->load->sent_count; i++) {
-        unreported += MAX_OF(replica->load->sent[i].tokens, enough);
+        unreported += MAX_OF(replica->load->sent[i].tokens, UNREPORTED_SMALLS * set->small_tokens);
     }
-    return unreported + MIN_OF(tokens, enough) >= working_set_room(set, &stream->seat.claim);
+    return unreported >= working_set_room(set, &stream->seat.claim);
 }
 
 static bool find_surplus(const struct hold_question *question)

@@ -128,10 +128,22 @@ static void more_routers_buy_nothing_where_each_has_few_places(void **state)
     end();
 }
 
+/* About 5 % of the turns are held. In order of arrival they all wait about as long. */
+static void an_evicted_conversation_waits_no_longer_than_new_ones(void **state)
+{
+    (void)state;
+    world = (struct world){.routers = 1, .slots = 256, .pool_tokens = 20480};
+    *first = (struct client_group){.clients = 48, .prompt_tokens = 150, .answer_tokens = 2, .turns = 20, .pause_s = 2};
+    play(0, 270);
+    assert_true(world_ttft_s(0, 0.97) > 30 && world_ttft_s(0, 1) < 1.5 * world_ttft_s(0, 0.97));
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(more_routers_buy_nothing_where_each_has_few_places),
+        cmocka_unit_test(an_evicted_conversation_waits_no_longer_than_new_ones),
         cmocka_unit_test(some_cells_of_the_grid_keep_the_rules),
         cmocka_unit_test(a_weight_of_three_gets_three_quarters_also_of_slots_that_nobody_has_told),
         cmocka_unit_test(without_pauses_no_stream_stands_still),

@@ -185,15 +185,14 @@ static void new_conversations_wait_for_room_and_take_it_one_by_one(void **state)
     lab_free(lab);
 }
 
-static void a_request_needs_room_for_its_own_size_in_its_own_tier(void **state)
+static void a_request_that_is_not_small_needs_some_room_in_its_own_tier(void **state)
 {
     (void)state;
     static const struct {
         uint32_t small_tokens, priority_room, default_room;
         bool is_priority, goes;
-    } cases[] = {{20, 30, 30, false, false}, {20, 60, 60, false, true}, {60, 0, 0, false, true},
-                 {5, 30, 30, false, true},   {20, 60, 0, false, false}, {20, 60, 0, true, true},
-                 {20, 0, 0, true, false}};
+    } cases[] = {{20, 0, 0, false, false},  {20, 1, 1, false, true}, {60, 0, 0, false, true},
+                 {20, 60, 0, false, false}, {20, 60, 0, true, true}, {20, 0, 0, true, false}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct lab *lab = lab_with_full_caches(1);
         lab->tiers[0] = cases[i].is_priority ? PROTO_TIER_PRIORITY : lab->tiers[0];
@@ -329,7 +328,7 @@ int main(void)
         cmocka_unit_test(a_stream_that_may_hang_its_replica_is_not_taken_to_the_next),
         cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
         cmocka_unit_test(unrated_work_is_taken_back_only_before_it_has_begun),
-        cmocka_unit_test(a_request_needs_room_for_its_own_size_in_its_own_tier),
+        cmocka_unit_test(a_request_that_is_not_small_needs_some_room_in_its_own_tier),
         cmocka_unit_test(an_older_engine_tells_its_room_in_conversations),
         cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),

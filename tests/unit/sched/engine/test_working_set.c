@@ -167,11 +167,29 @@ static void a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to
     working_set_free(&set);
 }
 
+static void with_more_holders_than_a_report_has_each_tier_gets_what_is_left(void **state)
+{
+    (void)state;
+    enum { KEYS = WORKING_SET_HOLDERS_MAX + 1 };
+    working_set_init(&set);
+    for (uint32_t turn = 0; turn < 2 * KEYS; turn++) {
+        key = 1 + turn % KEYS;
+        now_us -= key > 1 ? SECOND_US : 0;
+        take_turns(TENANT, 2 * (turn % KEYS), 2, 40 + turn / KEYS * 24);
+    }
+    const struct working_set_report report = report_after(0);
+    assert_int_equal(report.holders_count, 0);
+    assert_int_equal(report.room_tokens[FAIR_PRIORITY], 8000);
+    assert_true(report.room_told == 1 && room_of(report, TENANT) == 0 && report.room_tokens[FAIR_FLEX] == 0);
+    working_set_free(&set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to_grow),
         cmocka_unit_test(a_second_key_gets_half_of_a_full_cache_from_the_youngest_conversations_of_the_first),
+        cmocka_unit_test(with_more_holders_than_a_report_has_each_tier_gets_what_is_left),
         cmocka_unit_test(keys_with_one_conversation_each_take_nothing_from_each_other),
         cmocka_unit_test(returning_conversations_fill_the_cache_until_they_pause),
         cmocka_unit_test(nobody_waits_for_conversations_whose_clients_pause_for_longer_than_their_misses_take),
