@@ -1,4 +1,4 @@
-/* working_set: see working_set.h. */
+/* working_set: counts conversations, and judges whether their misses would saturate the replica; see working_set.h. */
 #include "sched/engine/working_set.h"
 
 #include <math.h>
@@ -6,27 +6,15 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "sched/engine/working_set_parts.h"
 #include "sched/prefix.h"
 
 #define RETURNED_SHARE 0.25 /* of the cache, at least: first turns alone may be a burst of requests that never return */
 #define PAUSES         5.0  /* times their geometric mean, which is about half of the mean */
-#define USABLE_SHARE   0.8  /* of the cache; the rest keeps conversations that pause for longer */
-#define SMALL_TIMES    8.0  /* as large as a small conversation, is the mean one */
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
 
 enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, MEAN_OF_CONVERSATIONS = 16, REWRITTEN_BLOCKS = 1 };
-enum { QUEUED_TIMES = 8, MARK_TOKENS = 256 };
-
-struct conversation {
-    struct fair_seat seat;
-    uint64_t name;
-    uint32_t tokens, shared_tokens;
-    uint32_t running; /* turns */
-    uint64_t ended_us;
-    uint32_t mark[2]; /* as in the report */
-    bool has_returned, is_surplus;
-    bool needs_room; /* its last turn has made it large, which no router could see */
-};
+enum { QUEUED_TIMES = 8 };
 
 void working_set_init(struct working_set *set)
 {
@@ -68,16 +56,6 @@ static struct conversation *new_conversation(struct working_set *set, const uint
     return conversation;
 }
 
-static uint32_t own_tokens(const struct conversation *conversation)
-{
-    return conversation->tokens - conversation->shared_tokens;
-}
-
-static bool is_small(const struct working_set *set, const struct conversation *conversation)
-{
-    return own_tokens(conversation) <= set->small_tokens;
-}
-
 /* The client's own pause is without the wait in the router. Where turns queue, a pause of a few such waits may be turns that queued for
  * another replica, and tells nothing about the client. Short chats return often, so a pause counts by its conversation's size. */
 static void add_pause(struct working_set *set, uint32_t tokens, uint64_t pause_us, uint64_t waited_us)
@@ -112,12 +90,6 @@ static struct conversation *take_continued(struct working_set *set, const uint64
         return map_remove_u64(&set->conversations, hashes[i]);
     }
     return NULL;
-}
-
-static uint32_t mark_of(const struct fair_claim *claim, const uint32_t *ids, size_t end)
-{
-    const size_t count = MIN_OF(end, (size_t)MARK_TOKENS);
-    return (uint32_t)hash_xx64(ids + end - count, count * sizeof(*ids), claim->key);
 }
 
 /* A conversation keeps its age among the seats for as long as it keeps its room. */
@@ -167,7 +139,7 @@ uint64_t working_set_begin(struct working_set *set, const struct working_turn *t
     conversation->needs_room = outgrows_unseen(set, conversation, turn->ids_count);
     conversation->is_surplus = false;
     conversation->mark[0] = (uint32_t)blocks * PREFIX_BLOCK_TOKENS;
-    conversation->mark[1] = mark_of(&turn->claim, turn->ids, conversation->mark[0]);
+    conversation->mark[1] = working_set_mark(&turn->claim, turn->ids, conversation->mark[0]);
     conversation->tokens = (uint32_t)turn->ids_count;
     conversation->running++;
     CHECK(map_put_u64(&set->conversations, name, conversation) == STATUS_OK);
@@ -245,133 +217,6 @@ static bool misses_would_saturate(const struct working_set *set, const struct co
            (misses_s > margin * round_s || falls_behind(set, usable_tokens, round_s, now_us));
 }
 
-/* ---- room */
-
-/* Key 0 stands for those of the tenant that hold nothing. */
-static uint32_t name_of(const struct fair_claim *claim, uint64_t key)
-{
-    return (uint32_t)hash_xx64((const uint64_t[]){claim->tenant, key}, 2 * sizeof(uint64_t), claim->tier);
-}
-
-static const uint32_t *find_room(const struct working_set_report *report, uint32_t name)
-{
-    for (size_t i = 0; i + 1 < report->holders_count; i += 2) {
-        if (report->holders[i] == name) {
-            return &report->holders[i + 1];
-        }
-    }
-    return NULL;
-}
-
-uint32_t working_set_room(const struct working_set_report *report, const struct fair_claim *claim)
-{
-    const uint32_t *room = find_room(report, name_of(claim, claim->key));
-    room = room != NULL ? room : find_room(report, name_of(claim, 0));
-    return room != NULL ? *room : report->room_tokens[MIN_OF(claim->tier, (enum fair_class)FAIR_FLEX)];
-}
-
-void working_set_leave_room(struct working_set_report *report, size_t routers)
-{
-    const uint64_t tokens = routers * (uint64_t)SMALL_TIMES * report->small_tokens;
-    for (size_t i = 0; i < FAIR_CLASSES + report->holders_count / 2; i++) {
-        uint32_t *room = i < FAIR_CLASSES ? &report->room_tokens[i] : &report->holders[2 * (i - FAIR_CLASSES) + 1];
-        *room -= (uint32_t)MIN_OF(tokens, (uint64_t)*room);
-    }
-}
-
-static uint32_t room_of(const struct working_set *set, const struct fair_claim *claim, double usable_tokens)
-{
-    return (uint32_t)fmax(fair_room(&set->account, claim, usable_tokens), 0);
-}
-
-/* False: the report is full. */
-static bool add_room(const struct working_set *set, struct fair_claim claim, uint64_t key, double usable_tokens,
-                     struct working_set_report *out)
-{
-    if (find_room(out, name_of(&claim, key)) != NULL) {
-        return true;
-    }
-    if (out->holders_count == COUNT_OF(out->holders)) {
-        return false;
-    }
-    claim.key = key;
-    out->holders[out->holders_count++] = name_of(&claim, key);
-    out->holders[out->holders_count++] = room_of(set, &claim, usable_tokens);
-    return true;
-}
-
-/* By its part of all that is held. If everybody has grown alike, they keep their conversations until the cache evicts them. */
-static bool holds_too_much(const struct fair_seat *seat, double usable_tokens)
-{
-    if (seat->state != FAIR_HOLDS || seat->key->streams < 2) {
-        return false;
-    }
-    const double held = (double)seat->key->tokens;
-    const double room = fair_room(seat->account, &seat->claim, usable_tokens);
-    return 2 * room + seat->tokens < 0 &&
-           (held + room) / usable_tokens < USABLE_SHARE * held / (double)seat->account->all.tokens;
-}
-
-static void report_surplus(struct working_set *set, double usable_tokens, struct working_set_report *out)
-{
-    const struct list *seats = &set->account.seats;
-    LIST_FOR_EACH (node, seats) {
-        struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
-        if (conversation->needs_room && conversation->seat.state == FAIR_HOLDS) {
-            conversation->is_surplus =
-                2 * fair_room(&set->account, &conversation->seat.claim, usable_tokens) + conversation->seat.tokens < 0;
-            conversation->needs_room = false;
-        }
-        if (conversation->is_surplus) {
-            fair_set(&conversation->seat, FAIR_RESTS, 0);
-        }
-    }
-    for (struct list *node = seats->prev; node != seats && out->surplus_count < COUNT_OF(out->surplus);
-         node = node->prev) {
-        struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
-        conversation->is_surplus |= !is_small(set, conversation) && holds_too_much(&conversation->seat, usable_tokens);
-        if (conversation->is_surplus) {
-            fair_set(&conversation->seat, FAIR_RESTS, 0);
-            out->surplus[out->surplus_count++] = conversation->mark[0];
-            out->surplus[out->surplus_count++] = conversation->mark[1];
-        }
-    }
-}
-
-bool working_set_is_surplus(const struct working_set_report *report, const struct working_turn *turn)
-{
-    for (size_t i = 0; i + 1 < report->surplus_count; i += 2) {
-        const uint32_t end = report->surplus[i];
-        if (end < turn->ids_count && mark_of(&turn->claim, turn->ids, end) == report->surplus[i + 1]) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void report_rooms(const struct working_set *set, double usable_tokens, struct working_set_report *out)
-{
-    double left_tokens = usable_tokens;
-    double held[FAIR_CLASSES + 1] = {0};
-    bool has_all = true;
-    LIST_FOR_EACH (node, &set->account.seats) {
-        const struct fair_seat *seat = LIST_ENTRY(node, struct fair_seat, node);
-        held[seat->claim.tier] += seat->tokens;
-        if (seat->key->parent->streams > 1) {
-            has_all &= add_room(set, seat->claim, 0, usable_tokens, out);
-            has_all &= seat->key->streams <= 1 || add_room(set, seat->claim, seat->claim.key, usable_tokens, out);
-        }
-    }
-    out->holders_count = has_all ? out->holders_count : 0;
-    for (enum fair_class tier = 0; tier < FAIR_CLASSES; tier++) {
-        left_tokens = fmax(left_tokens - held[tier], 0);
-        out->room_tokens[tier] =
-            has_all ? room_of(set, &(struct fair_claim){.tier = tier}, usable_tokens) : (uint32_t)left_tokens;
-    }
-    out->small_tokens = set->small_tokens;
-    out->room_told = 1 + (uint64_t)ceil(left_tokens / fmax(set->tokens.value, 1));
-}
-
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,
                         struct working_set_report *out)
 {
@@ -414,7 +259,6 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         return;
     }
     /* A replica with nothing to do can afford to compute again, as much as it could have meanwhile. */
-    report_rooms(set, fmin(usable + (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), UINT32_MAX), out);
-    report_surplus(set, usable, out); /* afterwards, since their room is not free yet */
+    working_set_share(set, usable, (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), out);
     out->turn_tokens = present > usable ? (uint64_t)set->turn_tokens.value : 0;
 }
