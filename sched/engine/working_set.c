@@ -102,14 +102,15 @@ static void take_seat(struct working_set *set, struct fair_seat *seat, const str
     }
 }
 
-/* A router lets a small turn pass. Behind a shared prefix, it then takes the conversation for one that has its room already. */
+/* A router lets a small prompt pass. If that has left more than a small prefix in the cache, such as a shared one, it then takes the
+ * conversation for one that has its room already. */
 static bool outgrows_unseen(const struct working_set *set, const struct conversation *conversation, size_t tokens)
 {
-    if (conversation->is_surplus || conversation->tokens <= set->small_tokens || !is_small(set, conversation)) {
+    const size_t small_end = (size_t)conversation->shared_tokens + set->small_tokens;
+    if (conversation->is_surplus || conversation->tokens <= set->small_tokens) {
         return false;
     }
-    return tokens > conversation->shared_tokens + set->small_tokens &&
-           tokens <= conversation->tokens + set->small_tokens;
+    return conversation->prompt_tokens <= small_end && tokens > small_end;
 }
 
 uint64_t working_set_begin(struct working_set *set, const struct working_turn *turn, uint64_t now_us)
@@ -140,7 +141,7 @@ uint64_t working_set_begin(struct working_set *set, const struct working_turn *t
     conversation->is_surplus = false;
     conversation->mark[0] = (uint32_t)blocks * PREFIX_BLOCK_TOKENS;
     conversation->mark[1] = working_set_mark(&turn->claim, turn->ids, conversation->mark[0]);
-    conversation->tokens = (uint32_t)turn->ids_count;
+    conversation->tokens = conversation->prompt_tokens = (uint32_t)turn->ids_count;
     conversation->running++;
     CHECK(map_put_u64(&set->conversations, name, conversation) == STATUS_OK);
     return name;

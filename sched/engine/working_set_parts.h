@@ -11,7 +11,8 @@ struct conversation {
     struct fair_seat seat;
     uint64_t name;
     uint32_t tokens, shared_tokens;
-    uint32_t running; /* turns */
+    uint32_t prompt_tokens; /* of its last turn, which `tokens` has with the answer */
+    uint32_t running;       /* turns */
     uint64_t ended_us;
     uint32_t mark[2]; /* as in the report */
     bool has_returned, is_surplus;

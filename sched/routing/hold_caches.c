@@ -47,8 +47,8 @@ static bool begins_conversation(const struct hold_question *question, uint64_t c
     return cached == 0 || (fork->place == place && fork->count >= FORK_STREAMS);
 }
 
-/* For a stream that adds so many tokens. Any room will do, whatever its size: otherwise new conversations would always take the room
- * before it suffices for an older and longer one. */
+/* For a stream that adds so many tokens. Unless it is small, it needs more room than a small one, whatever its size. Otherwise new
+ * conversations would always take the room before it suffices for an older and longer one. */
 bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens)
 {
     const struct working_set_report *set = &replica->working_set;
@@ -59,7 +59,7 @@ bool hold_is_crowded(const struct hold_replica *replica, const struct hold_strea
     for (size_t i = 0; i < replica->load->sent_count; i++) {
         unreported += MAX_OF(replica->load->sent[i].tokens, UNREPORTED_SMALLS * set->small_tokens);
     }
-    return unreported >= working_set_room(set, &stream->seat.claim);
+    return unreported + set->small_tokens >= working_set_room(set, &stream->seat.claim);
 }
 
 static bool find_surplus(const struct hold_question *question)

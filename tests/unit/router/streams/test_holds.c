@@ -191,8 +191,8 @@ static void a_request_that_is_not_small_needs_some_room_in_its_own_tier(void **s
     static const struct {
         uint32_t small_tokens, priority_room, default_room;
         bool is_priority, goes;
-    } cases[] = {{20, 0, 0, false, false},  {20, 1, 1, false, true}, {60, 0, 0, false, true},
-                 {20, 60, 0, false, false}, {20, 60, 0, true, true}, {20, 0, 0, true, false}};
+    } cases[] = {{20, 20, 20, false, false}, {20, 21, 21, false, true}, {60, 0, 0, false, true},
+                 {20, 60, 0, false, false},  {20, 60, 0, true, true},   {20, 0, 0, true, false}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct lab *lab = lab_with_full_caches(1);
         lab->tiers[0] = cases[i].is_priority ? PROTO_TIER_PRIORITY : lab->tiers[0];

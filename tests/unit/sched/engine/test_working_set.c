@@ -6,6 +6,7 @@ enum { POOL = 10000, SHARED = 2000, TENANT = 7, SECOND_US = 1000000 };
 
 static struct working_set set;
 static uint64_t now_us, waited_us, key = 1;
+static uint32_t answer_tokens = 10;
 
 static struct fair_claim claim_of(uint32_t tenant)
 {
@@ -27,7 +28,7 @@ static void take_turns(uint32_t tenant, uint32_t first, uint32_t count, uint32_t
         ids[SHARED] = conversation;
         ids[SHARED + own_tokens - 1] = 1; /* which the next turn rewrites */
         const struct working_turn turn = {claim_of(tenant), ids, SHARED + own_tokens, waited_us};
-        working_set_end(&set, working_set_begin(&set, &turn, now_us), 10, now_us);
+        working_set_end(&set, working_set_begin(&set, &turn, now_us), answer_tokens, now_us);
         ids[SHARED + own_tokens - 1] = 0;
     }
 }
@@ -154,17 +155,22 @@ static void keys_with_one_conversation_each_take_nothing_from_each_other(void **
 static void a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to_grow(void **state)
 {
     (void)state;
-    working_set_init(&set);
-    take_turns(TENANT, 0, 10, 700);
-    take_turns(TENANT, 0, 10, 900);
-    assert_in_range(report_after(0).small_tokens, 120, 160);
-    take_turns(TENANT, 10, 1, 100);
-    assert_false(is_surplus(report_after(0), 10));
-    take_turns(TENANT, 10, 1, 200);
-    assert_true(is_surplus(report_after(0), 10));
-    take_turns(TENANT, 10, 1, 300);
-    assert_false(is_surplus(report_after(0), 10));
-    working_set_free(&set);
+    static const uint32_t answers[] = {10, 90}; /* the second makes it large while its prompt is still small */
+    for (size_t i = 0; i < COUNT_OF(answers); i++) {
+        working_set_init(&set);
+        take_turns(TENANT, 0, 10, 700);
+        take_turns(TENANT, 0, 10, 900);
+        assert_in_range(report_after(0).small_tokens, 120, 160);
+        answer_tokens = answers[i];
+        take_turns(TENANT, 10, 1, 100);
+        answer_tokens = 10;
+        assert_false(is_surplus(report_after(0), 10));
+        take_turns(TENANT, 10, 1, 200);
+        assert_true(is_surplus(report_after(0), 10));
+        take_turns(TENANT, 10, 1, 300);
+        assert_false(is_surplus(report_after(0), 10));
+        working_set_free(&set);
+    }
 }
 
 static void with_more_holders_than_a_report_has_each_tier_gets_what_is_left(void **state)
