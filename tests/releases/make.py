@@ -19,6 +19,7 @@ import urllib.request
 from collections.abc import Iterator
 from datetime import date, timedelta
 from pathlib import Path
+from typing import Any
 
 import openai
 
@@ -80,7 +81,7 @@ def fill(cluster, name):
                  "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
                  "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m "
                  "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy "
-                 "--step-budget 250ms --probes off --retires 2126-03-01 "
+                 "--step-budget 250ms --probes off --retires 2126-03-01 --wait-limit 90s --pauses off --scale-for-flex off "
                  '--request-defaults {"temperature":0.5} --detach')
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --engine-env VLLM_USE_DEEP_GEMM=1 "
@@ -89,6 +90,8 @@ def fill(cluster, name):
                  "--layout tp=2,dp=4 --replicas 1 --detach")
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-warm --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--keep-warm 12h --replicas 1 --detach")
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-passed --from {WORK}/source --on gpu=h100 --engine vllm "
+                 "--pass chat --layout dp=4,nodes=2 --replicas 1 --detach")
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
@@ -105,7 +108,7 @@ def fill(cluster, name):
         say(cluster, f"limit set {owner} --requests {scale}00/min --tokens {scale}00k/min --streams {scale}")
     say(cluster, f"token create --role node --name {name}-node --ttl 7d")
     say(cluster, "token create --role router --uses 5 --ephemeral 10m --ttl 7d")
-    say(cluster, f"tenant set {name} --ttft 4s --fallback on --log-users on")
+    say(cluster, f"tenant set {name} --ttft 4s --fallback on --log-users on --weight 3")
     say(cluster, f"budget set --tenant {name} --model tiny --total 700 --grace 2 --yes")
     say(cluster, f"limit set --tenant {name} --model tiny --streams 3")
     say(cluster, f"key create --tenant {name} --label console --scope view")
@@ -136,6 +139,41 @@ def add_people(cluster: Cluster, signer: people.Signer, name: str) -> dict[str, 
     wait_for("the usage to be counted", lambda: counted(cluster, f"{name}-team") == tokens)
     say(cluster, f"person block {name}-bob@example.com --yes")
     return {token("job"): 200, token("ada"): 200, ada["secret"]: 200, token("bob"): 403, bob["secret"]: 401}
+
+
+def add_company(cluster: Cluster, signer: people.Signer, name: str) -> dict[str, int]:
+    """An issuer with every setting, and what the admin API makes: a tenant, a service key, a suspended key, a block with a further
+    subject, and a tenant that is gone again. Returns the status that each key and token gets."""
+    issuer, url = f"{name}-corp", f"https://{name}.example.com"
+
+    def token(person: str, *groups: str, audience: str = "shoal") -> str:
+        return signer.token(f"sub-{person}", *groups, iss=f"{url}/v2", oid=f"oid-{person}", aud=audience, exp=int(time.time()) + KEEP_S)
+
+    keys = json.dumps({"keys": [people.public_jwk("rsa", signer.keys["rsa"])]})
+    people.apply(cluster, {"issuers": {
+        issuer: {"url": [signer.url + "/" + name, f"{url}/v2"], "audience": ["shoal", "api://shoal"], "subject": ["oid", "sub"],
+                 "groups": "groups", "keys": keys},
+        f"{name}-jobs": {"url": f"{url}/jobs", "audience": "shoal", "audience_claim": "client_id", "keys": keys}}})
+    with people.admin_api(cluster, people.free_port(), issuer=issuer) as api:
+        def call(caller: str, method: str, path: str, body: object = None) -> Any:
+            answer = people.call(method, f"{api}/v1/tenants/{name}-{path}", caller, body)
+            assert answer.status < 300, answer.body
+            return answer.body
+
+        admin = token("root", "platform", audience="shoal-api")
+        call(admin, "PUT", "legal", {"members": [f"{issuer}/legal", f"{issuer}/interns"], "budget": {"month": 200}})
+        service = call(admin, "PUT", "legal/keys/nightly", {"budget": {"day": 5}})
+        eve, ian, mal = (call(token(person, group, audience="shoal-api"), "POST", "legal/my-key")
+                         for person, group in (("eve", "legal"), ("ian", "interns"), ("mal", "legal")))
+        for key in (eve, ian):
+            say(cluster, f"key set {key['id']} --expires 36500d")
+        call(admin, "PUT", "legal", {"members": [f"{issuer}/legal"], "budget": {"month": 200}})
+        call(admin, "PUT", "gone", {})
+        gone = call(admin, "PUT", "gone/keys/old", {})
+        call(admin, "DELETE", "gone")
+    say(cluster, f"person block {issuer}/oid-mal --also oid-mal-before --yes")
+    return {service["secret"]: 200, eve["secret"]: 200, token("eve", "legal"): 200, ian["secret"]: 401, mal["secret"]: 401,
+            token("mal", "legal"): 403, token("mal-before", "legal"): 403, gone["secret"]: 401}
 
 
 def boot(cluster: Cluster, number: int) -> None:
@@ -274,7 +312,7 @@ def write(cluster, signer, out):
     boot(cluster, 1)
     say(cluster, "price set tiny --input 100 --cached 10 --output 400")
     say(cluster, f"budget set --alert-url {ALERT_URL} --yes")
-    keys = fill(cluster, "early") | add_people(cluster, signer, "early")
+    keys = fill(cluster, "early") | add_people(cluster, signer, "early") | add_company(cluster, signer, "early")
     for number in range(FOLDS_AFTER_BOOTS):
         cluster.down()
         boot(cluster, 2 + number)
@@ -288,7 +326,7 @@ def write(cluster, signer, out):
     cluster.down()
     take_snapshot(cluster)
     cluster.up()
-    keys |= fill(cluster, "late") | add_people(cluster, signer, "late")
+    keys |= fill(cluster, "late") | add_people(cluster, signer, "late") | add_company(cluster, signer, "late")
     begin_rollout(cluster, "late")
     batches = run_batch(cluster)
     add_gpu_node(cluster)
