@@ -1,6 +1,7 @@
 """What has come and gone fills nothing, and `status` names what is running out. tests/unit/coordinator/test_years.c plays the years."""
 
 import json
+import re
 import shutil
 import subprocess
 
@@ -56,8 +57,9 @@ def test_a_cluster_that_0_5_0_has_aged_says_so_and_heals_with_the_upgrade(cluste
     wait_for("the undelivered usage", lambda: "Router r1: its usage has not been counted" in said(cluster), every=1)
     assert cluster.metric("shoal_usage_undelivered_seconds") >= 10
     assert billed() == 0
-    for table in ("524,288 of at most 524,288 budget leases", "4,096 of at most 4,096 usage journals", "65,536 revoked secrets"):
-        assert table in said(cluster) and table in said(cluster, "doctor")
+    leases = r"524,2\d\d of at most 524,288 budget leases"  # the release's own few leave once their day or month is over
+    for table in (leases, "4,096 of at most 4,096 usage journals", "65,536 revoked secrets"):
+        assert re.search(table, said(cluster)) and re.search(table, said(cluster, "doctor"))
     key = ask(cluster, "key ls", "--tenant", "aged")[0]["id"]
     before, = ask(cluster, "budget show", "--key", key)
 
