@@ -129,7 +129,14 @@ def test_engines_outside_compute_and_hold_nothing_of_the_tenant(regions):
         for node in nodes:
             cluster.lab.fault(node, "kill", "shoal-engine")
 
-    disturbed_by(lambda: kill_engines("n1", "n2"))
+    def freeze_within_answers():
+        """The clients keep in step, so at some moments none of them is in the middle of an answer."""
+        for fault in ("resume", "pause"):
+            for node in ("n1", "n2"):
+                cluster.lab.fault(node, fault, "shoal-engine")
+        return cluster.metric("shoal_replica_own_begun") >= 4
+
+    disturbed_by(lambda: wait_for("frozen streams", freeze_within_answers) and kill_engines("n1", "n2"))
     assert cluster.metric("shoal_streams_resumed_total") > 0
     cluster.ready(3)
     disturbed_by(lambda: kill_engines("n3"))  # a new engine is offered the prefixes that are in demand
