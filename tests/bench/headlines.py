@@ -6,6 +6,7 @@ on the machine. Each measurement's method is at the top of its script in tests/b
 
   kill, cache, overhead   other_engines.py
   routing                 routing/peers.py
+  vllm                    bare_vllm/compare.py
   scaling                 scaling.py; only if it is named, since its peers are simulated
   requests, turn          router/router.py, router/turns.py
   neighbours              router/neighbours.py
@@ -35,6 +36,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.bench import commits, engine, other_engines, scaling, serving  # noqa: E402
+from tests.bench.bare_vllm import verdicts  # noqa: E402
 from tests.bench.other_engines import fetched  # noqa: E402
 from tests.bench.router import neighbours, router, turns  # noqa: E402
 from tests.bench.routing import peers as routing  # noqa: E402
@@ -43,7 +45,7 @@ from tests.e2e.cluster import BIN  # noqa: E402
 PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
 CHATS = "mooncake-conversation-first20min.jsonl.gz"
 TRACES = [CHATS, "AzureLLMInferenceTrace_code.csv.gz", "servegen-language-m-small.tar.gz"]
-SGLANG = "SGLang's gateway"
+SGLANG, VLLM = "SGLang's gateway", "Bare vLLM"
 BUSY_CORES = 0.2  # more than an idle machine uses
 SAME = 1.05  # a ratio below this is noise
 
@@ -99,6 +101,17 @@ def measure_routing(options: Namespace) -> Iterator[Row]:
                   less_is_better=True)
     yield Row("Turns of agents whose contexts overflow the caches", "{:,}", results["agents", "shoal"]["turns"],
               "Dynamo's ThunderAgent", routing.best(results, "agents", routing.DYNAMO, "turns"))
+
+
+def measure_vllm(_options: Namespace) -> Iterator[Row]:
+    """The figures count whatever the script's own verdict is."""
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([sys.executable, ROOT / "tests/bench/bare_vllm/compare.py", "burst", "agents", "--records", folder], stdout=sys.stderr, check=False)
+        burst, agents = ([json.loads(Path(folder, f"{load}-{side}-seed1-times1.json").read_text()) for side in ("shoal", "direct")]
+                         for load in ("burst", "agents"))
+    yield Row("Tokens/s in bursts of 600 short prompts", "{:,.0f}", verdicts.tokens_per_s(burst[0]), VLLM, verdicts.tokens_per_s(burst[1]))
+    ours, theirs = (verdicts.percentile([one for one in run["requests"] if one["kind"] == "agent"], "ttft_s", 0.9) for run in agents)
+    yield Row("p90 TTFT of agents on two servers", "{:.1f} s", ours, VLLM, theirs, less_is_better=True)
 
 
 def measure_scaling(options: Namespace) -> Iterator[Row]:
@@ -186,6 +199,7 @@ def measure_commits(_options: Namespace) -> Iterator[Row]:
 
 # Each with the option that it needs.
 MEASUREMENTS = {"kill": (measure_kill, None), "cache": (measure_cache, None), "routing": (measure_routing, "traces"),
+                "vllm": (measure_vllm, None),
                 "scaling": (measure_scaling, "traces"), "overhead": (measure_overhead, None), "requests": (measure_requests, None),
                 "turn": (measure_turn, None), "neighbours": (measure_neighbours, None),
                 "engine": (measure_engine, "llama-bench"), "depth": (measure_depth, "llama-bench"),

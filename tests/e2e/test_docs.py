@@ -112,7 +112,7 @@ SEARCHES = {
 SLOW_PAGES = {"evaluating", "load-testing", "quantizing", "speculation", "tools"}  # 10 s or more
 JOINED_QUICK = {"alerts", "backup", "budgets", "console", "contexts", "distilling", "fleet-file", "members", "power",
                 "rate-limits", "regions", "tenants"}
-GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX = 2000, 48_000
+GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX, BENCHMARKS_WORDS_MAX = 2000, 48_000, 4000
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 
@@ -175,6 +175,7 @@ def test_a_search_finds_its_page(term):
 
 def test_guides_are_short_and_begin_with_the_command():
     assert sum(len(page.read_text().split()) for page in GUIDES) <= ALL_GUIDES_WORDS_MAX, "merge or tighten"
+    assert len((ROOT / "docs/BENCHMARKS.md").read_text().split()) <= BENCHMARKS_WORDS_MAX, "drop a measurement that nobody decides by"
     for page in GUIDES:
         first = examples(page)[0]
         assert len(page.read_text().split()) <= GUIDE_WORDS_MAX, f"{name_of(page)}: split it by task"
