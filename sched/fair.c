@@ -100,7 +100,8 @@ static void use(struct fair_holder *holder, double seconds)
     holder->parent->level_s += holder->is_lower ? 0 : fmax(usage_s, 0) / (FAIR_HIGHER * holder->parent->active);
 }
 
-/* Debts fade while nobody waits, and seats cause none beyond two of their lifetimes. */
+/* Debts fade while nobody waits, and seats cause none beyond two of their lifetimes. A lower tier repays only as fast as its sibling is
+ * served, so its debt shrinks with the part of the replica that the two have left. */
 static void pass_children(struct fair *account, struct fair_holder *parent, double seconds)
 {
     double least_s = parent->waiting > 0 ? INFINITY : parent->level_s + seconds;
@@ -108,6 +109,10 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
         struct fair_holder *child = CHILD_OF(node);
         if (account->is_full && child->usage_s < parent->level_s + 2 * account->lasts_s) {
             use(child, seconds * share_of(account, child->streams, (double)child->tokens));
+        }
+        if (account->is_full && child->is_lower) {
+            const double part = share_of(account, MAX_OF(parent->streams, 1U), (double)parent->tokens);
+            child->usage_s = fmin(child->usage_s, parent->level_s + 2 * account->lasts_s * part);
         }
         const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
         child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);

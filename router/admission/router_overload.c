@@ -11,7 +11,7 @@
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
 
-enum { PASSED_MEMORY = 20 /* places */, OVERTAKEN_US = 5000000 };
+enum { PASSED_MEMORY = 20 /* places */, PASSED_OWN = 4, OVERTAKEN_US = 5000000 };
 
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
@@ -30,6 +30,12 @@ void overload_enter(struct router *router, const struct stream *stream)
     }
 }
 
+/* The mean reaches back over at least PASSED_OWN of the tier's own places. Otherwise each would seem to end a time of few. */
+static void note_turn(double *passed, bool is_served)
+{
+    *passed += (!is_served - *passed) * MIN_OF(1.0 / PASSED_MEMORY, (1 - *passed) / PASSED_OWN);
+}
+
 void overload_placed(struct router *router, const struct stream *stream)
 {
     struct router_model *model = router_model(router, stream_model(stream));
@@ -37,7 +43,9 @@ void overload_placed(struct router *router, const struct stream *stream)
         note(router, model, model->waiting - 1);
         for (size_t i = 0; i < FAIR_CLASSES; i++) {
             const bool waits = model->classes[i].waiting > 0, is_served = i == stream->request->class;
-            model->classes[i].passed += ((waits && !is_served) - model->classes[i].passed) / PASSED_MEMORY;
+            if (waits) {
+                note_turn(&model->classes[i].passed, is_served);
+            }
             if (stream->request->class < i) {
                 model->classes[i].overtaken_until_us = router->now_us + OVERTAKEN_US;
             }
@@ -147,6 +155,11 @@ void overload_tick(struct router *router)
         model->pace.taken =
             model->waiting > 0 && queue != NULL ? fleet_streams(&router->fleet, model->name) + queue->admitted : 0;
     }
+}
+
+double overload_passed(const struct router *router, const struct router_model *model, enum fair_class class)
+{
+    return router->now_us < model->classes[class].overtaken_until_us ? model->classes[class].passed : 0;
 }
 
 /* The places that it takes to serve so many streams of a class, and one more, while others go on overtaking them. A small share is

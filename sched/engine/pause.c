@@ -24,6 +24,13 @@ static bool is_lent(const struct fair_seat *holder, const struct fair_seat *wait
     return holder->claim.tier >= FAIR_FLEX && holder->claim.tier > waiter->claim.tier;
 }
 
+/* Without that stream, flex would have less than its ninth beside the default tier. Their excess over priority is then not its doing. */
+static bool is_owed_to_flex(const struct fair_seat *seat)
+{
+    const struct fair_holder *flex = seat->key->parent->parent;
+    return FAIR_HIGHER * (flex->streams - 1) < flex->parent->streams - flex->streams;
+}
+
 void pause_find_urgent(struct fair *account)
 {
     for (struct list *node = account->seats.next; account->keys > 1 && node != &account->seats; node = node->next) {
@@ -45,7 +52,7 @@ bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *wai
     }
     if (is_lent(holder, waiter)) {
         return holder->claim.tier == FAIR_BATCH ||
-               fair_share(holder, waiter, false) >= fair_share(waiter, holder, false);
+               (!is_owed_to_flex(holder) && fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
     }
     return fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
 }

@@ -6,6 +6,7 @@
  *   of any other key, in the          if no room has freed for PAUSE_OTHER_S, twice what the waiter's side will
  *     waiter's tier or a lower one    and it can be computed again in that
  *
+ * Flex keeps its ninth beside the default tier, whoever waits.
  * The lowest tier is paused first, then the largest holder, then its youngest stream. A stream that was paused runs for a multiple of what
  * that may have cost before it is paused again, so it finishes. One above flex stands still for PAUSE_MAX_S in all: after half of that it
  * takes the next free seat, and before the end it takes that of a younger stream. If no answer ends for minutes, the stream that had borrowed

@@ -97,9 +97,10 @@ static bool has_enough(const struct hold_replica *replica, const struct hold_str
             own_streams++;
         }
     }
-    /* Beside others it needs a reserve, since whoever has none there loses the turn. */
+    /* Beside others it needs a reserve, since whoever has none there loses the turn. A tier that gets few turns needs few. */
     const bool has_rivals = route_load_streams(load) > load->report.decode_streams + own_streams + 1;
-    if (!hold_has_slot(replica) && (double)own_streams >= (1 + has_rivals) * slot_waiters(replica, stream)) {
+    const double wanted = (1 - stream->passed) * (1 + has_rivals) * slot_waiters(replica, stream);
+    if (!hold_has_slot(replica) && own_streams > 0 && (double)own_streams >= wanted) {
         return true;
     }
     /* Routers share a replica evenly, but one whose queue is longer than the others' catches up. */

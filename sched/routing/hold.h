@@ -34,6 +34,7 @@ struct hold_stream {
     struct fair_seat seat; /* in the account of its queue, or in none */
     uint32_t tenant;       /* as the working set has it */
     unsigned tier;         /* the lower the sooner */
+    double passed;         /* the share of places that higher tiers take while its own waits */
     bool is_impatient;     /* sched/routing/patience: all such keys share one short queue at a replica */
     bool has_unrated_work; /* such as encoding images, so a prediction is only its least time */
     uint64_t came_us;
@@ -97,6 +98,11 @@ size_t hold_pick(const struct hold_question *question);
 /* Whatever is held, the replica is about to run out of prompts, and has a slot for one. */
 bool hold_is_idle(const struct hold_replica *replica);
 bool hold_has_slot(const struct hold_replica *replica);
+/* Higher tiers take most places. It then waits long at any replica, so its wait says nothing about that one, and needs a limit. */
+static inline bool hold_is_outranked(const struct hold_stream *stream)
+{
+    return stream->passed > 0.5;
+}
 
 /* One walk along a queue. */
 struct hold_walk {

@@ -246,7 +246,8 @@ static void ask(struct client *client)
     const unsigned number = (unsigned)(client - clients);
     const uint32_t turn = group->turns > 0 ? (number + client->turn++) % group->turns : 0;
     char authorization[32];
-    client->router = (group->first_router + number % MAX_OF(group->routers, 1U)) % world.routers;
+    const unsigned spread = group->per_s > 0 ? client->turn++ + number : number;
+    client->router = (group->first_router + spread % MAX_OF(group->routers, 1U)) % world.routers;
     if (group->awaits_idle &&
         !capacity_is_idle(routers[client->router].core, &world.model, "", &(struct batch_failover){0})) {
         rest(client, 0);
@@ -278,8 +279,10 @@ static void ask(struct client *client)
 
 static void act(struct client *client)
 {
-    const double patience_s = client->group->patience_s;
-    if (client->request == 0 && world.now_us >= client->due_us) {
+    struct client_group *group = client->group;
+    const double patience_s = group->patience_s;
+    if (client->request == 0 && world.now_us >= (group->per_s > 0 ? group->due_us : client->due_us)) {
+        group->due_us = group->per_s > 0 ? world.now_us + (uint64_t)(1e6 / group->per_s) - PASS_US / 2 : 0;
         ask(client);
     } else if (client->request != 0 && client->tokens == 0 && patience_s > 0 &&
                since_s(client->asked_us) > patience_s) {

@@ -34,6 +34,8 @@ struct client_group {
     uint32_t prompt_tokens, answer_tokens;
     uint32_t turns; /* of a conversation, each of which adds prompt_tokens; 0: it has none */
     double pause_s;
+    double per_s;      /* set after world_open: instead of pausing, they ask at this rate together */
+    uint64_t due_us;   /* of the next such request */
     double patience_s; /* for a first token; 0: no limit */
     struct got got;
 };
