@@ -25,10 +25,11 @@ static bool is_lent(const struct fair_seat *holder, const struct fair_seat *wait
 }
 
 /* Without that stream, flex would have less than its ninth beside the default tier. Their excess over priority is then not its doing. */
-static bool is_owed_to_flex(const struct fair_seat *seat)
+static bool is_owed_to_flex(const struct fair_seat *seat, const struct fair_seat *waiter)
 {
     const struct fair_holder *flex = seat->key->parent->parent;
-    return FAIR_HIGHER * (flex->streams - 1) < flex->parent->streams - flex->streams;
+    const uint32_t of_default = flex->parent->streams - flex->streams;
+    return waiter->claim.tier == FAIR_PRIORITY && FAIR_HIGHER * (flex->streams - 1) < of_default;
 }
 
 void pause_find_urgent(struct fair *account)
@@ -52,7 +53,8 @@ bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *wai
     }
     if (is_lent(holder, waiter)) {
         return holder->claim.tier == FAIR_BATCH ||
-               (!is_owed_to_flex(holder) && fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
+               (!is_owed_to_flex(holder, waiter) &&
+                fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
     }
     return fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
 }
