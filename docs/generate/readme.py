@@ -8,7 +8,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TABLE = re.compile(r"(?m)^\| Measurement \|.*\n(?:\|.*\n)+")
 # The beginnings of the rows to show. The row that shoal loses by the most is always added.
 SHOWN = ("Streams that finish", "p90 TTFT of real chats at full", "p99 TTFT of those", "CPU time to route a coding agent's turn",
-         "Tokens/s of 16 chats at once on Granite 1B, new", "Commits/s of the control plane, 64")
+         "Tokens/s in bursts", "p90 TTFT of agents", "Tokens/s of 16 chats at once on Granite 1B, new", "Commits/s of the control plane, 64")
 
 
 def loss(row: str) -> float:
