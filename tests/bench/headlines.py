@@ -109,7 +109,7 @@ def measure_vllm(_options: Namespace) -> Iterator[Row]:
         subprocess.run([sys.executable, ROOT / "tests/bench/bare_vllm/compare.py", "burst", "agents", "--records", folder], stdout=sys.stderr, check=False)
         burst, agents = ([json.loads(Path(folder, f"{load}-{side}-seed1-times1.json").read_text()) for side in ("shoal", "direct")]
                          for load in ("burst", "agents"))
-    yield Row("Tokens/s in bursts of 600 short prompts", "{:,.0f}", verdicts.tokens_per_s(burst[0]), VLLM, verdicts.tokens_per_s(burst[1]))
+    yield Row("Tokens/s in bursts of 600 short prompts, at a third of a GPU's pace", "{:,.0f}", verdicts.tokens_per_s(burst[0]), VLLM, verdicts.tokens_per_s(burst[1]))
     ours, theirs = (verdicts.percentile([one for one in run["requests"] if one["kind"] == "agent"], "ttft_s", 0.9) for run in agents)
     yield Row("p90 TTFT of agents on two servers", "{:.1f} s", ours, VLLM, theirs, less_is_better=True)
 
