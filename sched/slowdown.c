@@ -91,8 +91,10 @@ static void begin_past(struct slowdown *slowdown, struct slowdown_kind *kind, co
     if (fmax(seconds / rated_s, rated_s / seconds) > RISEN_TIMES || slowdown_factor(slowdown) > SLOWED_TIMES) {
         return;
     }
+    /* A kind may first appear because of a slowdown, as when answers begin to outlast a sample. The other kind's past then stays. */
+    const bool has_risen = slowdown_of_prices(slowdown, prices_s) > RISEN_TIMES;
     for (int i = 0; i < SLOWDOWN_TERMS; i++) {
-        slowdown->prices_s[i] = prices_s[i];
+        slowdown->prices_s[i] = has_risen ? slowdown->prices_s[i] : prices_s[i];
         kind->log_work[i] += weight * (log1p(work[i] / fmax(work[STEPS], 1)) - kind->log_work[i]);
     }
     kind->measured_s += counted_s;
