@@ -95,7 +95,7 @@ def test_a_prefix_of_128k_tokens_is_pulled_whole(tmp_path):
     fleet = Fleet(tmp_path, long_prefix.write_model(tmp_path), links=True, engine_options=long_prefix.ENGINE_OPTIONS)
     try:
         assert long_prefix.pulled_tokens(fleet) == long_prefix.TOKENS
-        assert wait_for("the engine's log of the pull", lambda: fetched(fleet)) == [(8192, 8192)]
+        assert fetched(fleet) == [(8192, 8192)]
     finally:
         fleet.stop()
 
