@@ -165,6 +165,7 @@ enum status shell_surveys_answer(struct shell *shell, const struct proto_survey_
         return error->status;
     }
     if (one->is_told) {
+        told.done = told.bytes != HUB_SIZE_UNKNOWN ? told.bytes : told.done; /* it has skipped known files */
         told.path = buf_bytes(&one->survey.path);
         told.files = buf_bytes(&one->survey.files);
         told.warnings = buf_bytes(&one->survey.warnings);
