@@ -11,7 +11,7 @@
 /* Of the time that a request may wait: a prediction errs, and it would be worse to wait in vain. */
 #define WAIT_SHARE 0.75
 
-enum { PASSED_MEMORY = 20 /* places */, PASSED_OWN = 4, OVERTAKEN_US = 5000000 };
+enum { OVERTAKEN_US = 5000000 };
 
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
@@ -30,12 +30,6 @@ void overload_enter(struct router *router, const struct stream *stream)
     }
 }
 
-/* The mean reaches back over at least PASSED_OWN of the tier's own places. Otherwise each would seem to end a time of few. */
-static void note_turn(double *passed, bool is_served)
-{
-    *passed += (!is_served - *passed) * MIN_OF(1.0 / PASSED_MEMORY, (1 - *passed) / PASSED_OWN);
-}
-
 void overload_placed(struct router *router, const struct stream *stream)
 {
     struct router_model *model = router_model(router, stream_model(stream));
@@ -44,7 +38,7 @@ void overload_placed(struct router *router, const struct stream *stream)
         for (size_t i = 0; i < FAIR_CLASSES; i++) {
             const bool waits = model->classes[i].waiting > 0, is_served = i == stream->request->class;
             if (waits) {
-                note_turn(&model->classes[i].passed, is_served);
+                pace_share_note(&model->classes[i].share, is_served);
             }
             if (stream->request->class < i) {
                 model->classes[i].overtaken_until_us = router->now_us + OVERTAKEN_US;
@@ -144,7 +138,7 @@ void overload_tick(struct router *router)
         for (size_t i = 0; i < FAIR_CLASSES; i++) {
             model->classes[i].waiting = 0;
             if (model->waiting == 0 && router->now_us >= model->classes[i].overtaken_until_us) {
-                model->classes[i].passed = 0;
+                model->classes[i].share = (struct pace_share){0};
             }
         }
         model->waiting = model->waiting_confined = 0;
@@ -159,14 +153,15 @@ void overload_tick(struct router *router)
 
 double overload_passed(const struct router *router, const struct router_model *model, enum fair_class class)
 {
-    return router->now_us < model->classes[class].overtaken_until_us ? model->classes[class].passed : 0;
+    return router->now_us < model->classes[class].overtaken_until_us ? pace_share_passed(&model->classes[class].share)
+                                                                     : 0;
 }
 
 /* The places that it takes to serve so many streams of a class, and one more, while others go on overtaking them. A small share is
  * a rough measurement, so up to a half is added. The first of a class is let in, or nothing would show when its share grows. */
 static uint64_t places_for(const struct router_model *model, enum fair_class class, uint64_t streams)
 {
-    const double passed = MIN_OF(model->classes[class].passed, 0.999);
+    const double passed = MIN_OF(pace_share_passed(&model->classes[class].share), 0.999);
     return streams > 0 ? (uint64_t)((double)(streams + 1) * (1 + passed / 2) / (1 - passed)) - 1 : 0;
 }
 

@@ -45,7 +45,7 @@ struct router_model {
     struct {
         size_t waiting;
         uint64_t overtaken_until_us; /* shortly after a higher class last got a place */
-        double passed;               /* the share of recent places that went to other classes while this one waited */
+        struct pace_share share;
     } classes[FAIR_CLASSES];
     struct pace pace; /* at which places become free there */
     struct hold_prefixes prefixes;

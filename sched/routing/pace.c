@@ -5,6 +5,8 @@
 
 #include "base/check.h"
 
+enum { SHARE_PLACES = 20, QUICK_OWN_PLACES = 4, SLOW_OWN_PLACES = 16 };
+
 void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us)
 {
     pace->open_s += pace->somebody_waits ? (double)(now_us - pace->at_us) / 1e6 : 0;
@@ -46,4 +48,21 @@ unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us)
     const double wanted_us = MIN_OF(MAX_OF((double)now_us + 1e6 * excess_s, next_us), last_us);
     pace->taken_us = (uint64_t)wanted_us;
     return (unsigned)MAX_OF(ceil((wanted_us - (double)now_us) / 1e6), 1.0);
+}
+
+/* The mean reaches back over SHARE_PLACES, or as far as it takes to include so many places of the tier itself. */
+static double with_place(double passed, bool is_own, double own_places)
+{
+    return passed + (!is_own - passed) * fmin(1.0 / SHARE_PLACES, (1 - passed) / own_places);
+}
+
+void pace_share_note(struct pace_share *share, bool is_own)
+{
+    share->quick = with_place(share->quick, is_own, QUICK_OWN_PLACES);
+    share->slow = with_place(share->slow, is_own, SLOW_OWN_PLACES);
+}
+
+double pace_share_passed(const struct pace_share *share)
+{
+    return fmax(share->quick, share->slow);
 }

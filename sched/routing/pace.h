@@ -43,4 +43,13 @@ double pace_wait_s(const struct pace *pace, uint64_t before);
 /* When somebody should come again who would wait `excess_s` too long: 1 to PACE_AGAIN_S_MAX. */
 unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us);
 
+/* The part of the places that went to other tiers while one tier waited. A tier with a small share gets its places in bunches, so
+ * there are two means, and the larger counts. The quick one follows a loss of capacity, and the slow one does not believe a bunch. */
+struct pace_share {
+    double quick, slow;
+};
+
+void pace_share_note(struct pace_share *share, bool is_own); /* a place was given while the tier waited */
+double pace_share_passed(const struct pace_share *share);
+
 #endif
