@@ -9,6 +9,7 @@
 
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
 #define REFILL_S     2.0   /* within which routers send the next streams of a holder that wants more */
+#define RECENT_S     5.0
 
 #define CHILD_OF(at)  LIST_ENTRY(at, struct fair_holder, sibling)
 #define QUEUED_OF(at) LIST_ENTRY(at, struct fair_seat, in_queue)
@@ -25,14 +26,14 @@ struct path {
     size_t count;
 };
 
-static struct path path_of(const struct fair_claim *claim)
+static struct path path_of(const struct fair *account, const struct fair_claim *claim)
 {
     const struct branch clients = {0, 1, false};
     const struct branch higher = {0, FAIR_HIGHER, false};
     const struct branch lower = {1, 1, true};
     const struct path tiers[] = {
         [FAIR_PRIORITY] = {{clients, higher}, 2},
-        [FAIR_DEFAULT] = {{clients, lower, higher}, 3},
+        [FAIR_DEFAULT] = {{clients, lower, {0, account->default_weight, false}}, 3},
         [FAIR_FLEX] = {{clients, lower, lower}, 3},
         [FAIR_BATCH] = {{{1, BATCH_WEIGHT, true}}, 1},
     };
@@ -69,7 +70,7 @@ static void forget(struct fair *account, struct fair_holder *holder)
 
 void fair_init(struct fair *account)
 {
-    *account = (struct fair){0};
+    *account = (struct fair){.default_weight = FAIR_HIGHER};
     list_init(&account->all.children);
     list_init(&account->all.queue);
     list_init(&account->seats);
@@ -100,20 +101,22 @@ static void use(struct fair_holder *holder, double seconds)
     holder->parent->level_s += holder->is_lower ? 0 : fmax(usage_s, 0) / (FAIR_HIGHER * holder->parent->active);
 }
 
-/* Debts fade while nobody waits, and seats cause none beyond two of their lifetimes. A lower tier repays only as fast as its sibling is
- * served, so its debt shrinks with the part of the replica that the two have left. */
+/* Debts fade while nobody waits, and seats cause none beyond two of their lifetimes. A lower tier owes only for the seats that it still
+ * holds, or for one. It would otherwise repay at a ninth of the pace what it had borrowed while nobody else wanted it. */
 static void pass_children(struct fair *account, struct fair_holder *parent, double seconds)
 {
     double least_s = parent->waiting > 0 ? INFINITY : parent->level_s + seconds;
     LIST_FOR_EACH (node, &parent->children) {
         struct fair_holder *child = CHILD_OF(node);
-        if (account->is_full && child->usage_s < parent->level_s + 2 * account->lasts_s) {
-            use(child, seconds * share_of(account, child->streams, (double)child->tokens));
+        const double held_s = account->is_full ? seconds * share_of(account, child->streams, (double)child->tokens) : 0;
+        if (child->usage_s < parent->level_s + 2 * account->lasts_s) {
+            use(child, held_s);
         }
         if (account->is_full && child->is_lower) {
-            const double part = share_of(account, MAX_OF(parent->streams, 1U), (double)parent->tokens);
-            child->usage_s = fmin(child->usage_s, parent->level_s + 2 * account->lasts_s * part);
+            const double share = share_of(account, MAX_OF(child->streams, 1U), (double)child->tokens);
+            child->usage_s = fmin(child->usage_s, parent->level_s + 2 * account->lasts_s * share);
         }
+        child->recent_s = child->recent_s * fmax(1 - seconds / RECENT_S, 0) + held_s;
         const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
         child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
         child->wants_s = child->waiting > 1 && account->is_full ? account->now_s + REFILL_S : child->wants_s;
@@ -128,6 +131,19 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
     parent->level_s = isinf(least_s) ? parent->level_s : fmax(parent->level_s, least_s);
 }
 
+/* Flex's ninth is one of the whole. So the less priority leaves, the less the default tier weighs beside flex, until they are equal. */
+static void weigh_default(struct fair *account)
+{
+    const struct path path = path_of(account, &(struct fair_claim){.tier = FAIR_DEFAULT});
+    const struct fair_holder *clients = map_get(&account->holders, ADDRESS(&account->all, path.branches[0].name));
+    const struct fair_holder *lower = map_get(&account->holders, ADDRESS(clients, path.branches[1].name));
+    struct fair_holder *tier = map_get(&account->holders, ADDRESS(lower, path.branches[2].name));
+    if (tier != NULL && clients->recent_s > 0) {
+        const double ninths = (FAIR_HIGHER + 1) * fmin(lower->recent_s / clients->recent_s, 1);
+        tier->weight = account->default_weight = fmax(ninths - 1, 1);
+    }
+}
+
 void fair_pass(struct fair *account, double seconds)
 {
     account->now_s += seconds;
@@ -136,6 +152,7 @@ void fair_pass(struct fair *account, double seconds)
         account->lasts_s += (lasts_s - account->lasts_s) * seconds / (account->lasts_s / 2 + seconds);
     }
     pass_children(account, &account->all, seconds);
+    weigh_default(account);
 }
 
 void fair_charge(const struct fair_seat *seat, double seconds)
@@ -143,6 +160,7 @@ void fair_charge(const struct fair_seat *seat, double seconds)
     for (struct fair_holder *holder = seat->key; !seat->account->is_full && holder->parent != NULL;
          holder = holder->parent) {
         use(holder, seconds);
+        holder->recent_s += fmax(seconds, 0);
         holder->last_s = seat->cost_s / holder->weight;
     }
 }
@@ -151,7 +169,7 @@ void fair_charge(const struct fair_seat *seat, double seconds)
 
 void fair_enter(struct fair *account, struct fair_seat *seat)
 {
-    const struct path path = path_of(&seat->claim);
+    const struct path path = path_of(account, &seat->claim);
     CHECK(seat->account == NULL && seat->state == FAIR_RESTS);
     seat->account = account;
     seat->served_s = account->now_s - seat->claim.waited_s;
@@ -375,7 +393,7 @@ static double ahead_within(const struct fair *account, const struct fair_holder 
 
 double fair_ahead(const struct fair *account, const struct fair_claim *claim)
 {
-    const struct path path = path_of(claim);
+    const struct path path = path_of(account, claim);
     return ahead_within(account, &account->all, path.branches, path.count);
 }
 
@@ -395,7 +413,7 @@ static double kept_by_others(const struct fair_holder *parent, const struct fair
 
 double fair_room(const struct fair *account, const struct fair_claim *claim, double tokens)
 {
-    const struct path path = path_of(claim);
+    const struct path path = path_of(account, claim);
     const struct fair_holder *holder = &account->all;
     for (size_t i = 0; i < path.count && holder != NULL; i++) {
         const struct fair_holder *own = map_get(&account->holders, ADDRESS(holder, path.branches[i].name));

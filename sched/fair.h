@@ -3,7 +3,7 @@
  * Each stream has a *seat* in it. The *holders* of seats form a tree, in which siblings share by their weights:
  *
  *   all ─┬─ clients ─┬─ priority (8) ── tenants (their weights) ── keys (1)
- *        │           └─ lower (1) ─┬─ default (8) ── …
+ *        │           └─ lower (1) ─┬─ default (8 to 1) ── …
  *        │                         └─ flex (1) ── …
  *        └─ batches (0) ── …
  *
@@ -58,9 +58,10 @@ struct fair_holder {
     double end_tokens;  /* with which its streams usually end */
     uint32_t active;    /* children that have seats */
     double usage_s;
-    double wants_s; /* until then it counts as waiting: its router is about to send more */
-    double last_s;  /* that its last prompt added */
-    double level_s; /* the usage with which a child begins to wait, at least */
+    double recent_s; /* what it has used in the last seconds, whatever its weight */
+    double wants_s;  /* until then it counts as waiting: its router is about to send more */
+    double last_s;   /* that its last prompt added */
+    double level_s;  /* the usage with which a child begins to wait, at least */
 };
 
 struct fair_seat {
@@ -91,6 +92,7 @@ struct fair {
     double now_s;
     double freed_s;           /* when a stream that held a seat last ended */
     double held_s, lasts_s;   /* the sum of the seats' held_s, and how long seats usually last */
+    double default_weight;    /* beside flex */
     struct fair_seat *urgent; /* it goes next whatever its holder has; NULL: none does */
 };
 

@@ -48,9 +48,7 @@ void holds_allow(const struct router *router, struct stream *stream, struct flee
     }
     need->answer_tokens = model->traffic.answer_tokens;
     stream->hold.passed = overload_passed(router, model, stream->request->class);
-    /* A stream that has lost its replica goes to another at once, unless it would only lengthen a queue that hardly moves. */
-    const bool may_hold = stream->attempt == 0 || hold_is_outranked(&stream->hold);
-    if (may_hold && stream_new_tokens(stream) == 0 && !stream_is_suspect(stream)) {
+    if (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !stream_is_suspect(stream)) {
         need->hold = &stream->hold;
         need->prefixes = &model->prefixes;
         need->now_us = router->now_us;
@@ -120,8 +118,7 @@ bool holds_pass(struct router *router, struct holds_walk *walk, struct stream *s
         walk->has_plans = true;
     }
     const uint64_t admitted = walk->queue->admitted, free = walk->places.free - MIN_OF(admitted, walk->places.free);
-    const bool keeps_limit = stream->request->has_wait_limit || hold_is_outranked(&stream->hold);
-    const bool may_admit = !keeps_limit || stream->hold.reason == HOLD_CACHES;
+    const bool may_admit = !stream->request->has_wait_limit || stream->hold.reason == HOLD_CACHES;
     if (!stream->queue.is_admitted && may_admit && free > 0 &&
         credits_may_take(free, walk->places.waiting + admitted, walk->places.running,
                          turns_places_left(router, stream, stream->hold.reason == HOLD_BACKLOG))) {

@@ -214,15 +214,13 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
     evacuate(context, replica, why, false);
 }
 
-/* Its engine may be back in a moment: only to whoever takes it at once. A stream that would wait long anywhere goes back to the queue,
- * where its wait has a limit. */
+/* Its engine may be back in a moment: only to whoever takes it at once. */
 static void leave_silent(struct router *router, struct stream *stream)
 {
     if (stream_is_suspect(stream) || stream->passed.has_delivered || !has_other_place(router, stream)) {
         return;
     }
-    const bool would_wait_long = hold_is_outranked(&stream->hold) && stream_new_tokens(stream) == 0;
-    if (stream_is_tied(stream) || would_wait_long) {
+    if (stream_is_tied(stream)) {
         stream_cancel(stream, router->actions);
         moves_submit_again(router, stream, "silent");
     } else {

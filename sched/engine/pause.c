@@ -24,12 +24,12 @@ static bool is_lent(const struct fair_seat *holder, const struct fair_seat *wait
     return holder->claim.tier >= FAIR_FLEX && holder->claim.tier > waiter->claim.tier;
 }
 
-/* Without that stream, flex would have less than its ninth beside the default tier. Their excess over priority is then not its doing. */
+/* Priority sees the two lower tiers as one side. If that side holds too much because of the default tier, flex is not paused for it. */
 static bool is_owed_to_flex(const struct fair_seat *seat, const struct fair_seat *waiter)
 {
     const struct fair_holder *flex = seat->key->parent->parent;
     const uint32_t of_default = flex->parent->streams - flex->streams;
-    return waiter->claim.tier == FAIR_PRIORITY && FAIR_HIGHER * (flex->streams - 1) < of_default;
+    return waiter->claim.tier == FAIR_PRIORITY && seat->account->default_weight * (flex->streams - 1) < of_default;
 }
 
 void pause_find_urgent(struct fair *account)

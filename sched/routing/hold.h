@@ -98,11 +98,6 @@ size_t hold_pick(const struct hold_question *question);
 /* Whatever is held, the replica is about to run out of prompts, and has a slot for one. */
 bool hold_is_idle(const struct hold_replica *replica);
 bool hold_has_slot(const struct hold_replica *replica);
-/* Higher tiers take most places. It then waits long at any replica, so its wait says nothing about that one, and needs a limit. */
-static inline bool hold_is_outranked(const struct hold_stream *stream)
-{
-    return stream->passed > 0.5;
-}
 
 /* One walk along a queue. */
 struct hold_walk {

@@ -89,7 +89,7 @@ bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica
     const struct route_report *report = &here->load->report;
     const double waited_s = since_s(stream->sent_us, now_us), left_s = stream->predicted_s - waited_s;
     const bool is_overdue = waited_s > OVERDUE_TIMES * stream->predicted_s + OVERDUE_LEAST_S;
-    const bool is_overtaken = since_s(stream->sent_us, there->served_us) > waited_s / 2 && !hold_is_outranked(stream);
+    const bool is_overtaken = since_s(stream->sent_us, there->served_us) > waited_s / 2;
     if (!hold_is_idle(there) && !(is_overdue && is_overtaken)) {
         return false;
     }

@@ -140,7 +140,7 @@ static void an_evicted_conversation_waits_no_longer_than_new_ones(void **state)
 }
 
 /* As in chaos/degrade. The replicas make nearly 18 answers a second, and flex borrows before the load outgrows them. */
-static void under_overload_flex_keeps_its_ninth_of_the_rest_and_is_refused_at_once(void **state)
+static void under_overload_flex_keeps_its_ninth_and_is_refused_at_once(void **state)
 {
     (void)state;
     static const uint64_t tiers[WORLD_GROUPS] = {PROTO_TIER_PRIORITY, PROTO_TIER_DEFAULT, PROTO_TIER_FLEX};
@@ -158,9 +158,10 @@ static void under_overload_flex_keeps_its_ninth_of_the_rest_and_is_refused_at_on
         assert_true(world_ttft_s(2, 1) < 70);
         world_forget();
         world_play(40);
-        print_message("flex: %u of %u finished, %u refused, %u of them late\n", flex->finished,
-                      flex->finished + second->got.finished, flex->refused, flex->refused_late);
-        assert_true(12 * flex->finished >= flex->finished + second->got.finished);
+        const unsigned lower = flex->finished + second->got.finished, all = lower + first->got.finished;
+        print_message("flex: %u of %u finished, %u refused, %u of them late\n", flex->finished, all, flex->refused,
+                      flex->refused_late);
+        assert_true(flex->finished >= 0.75 * MIN_OF(all / 9.0, lower / 2.0));
         assert_true(100 * flex->refused_late <= flex->refused);
     }
     end();
@@ -171,7 +172,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(more_routers_buy_nothing_where_each_has_few_places),
         cmocka_unit_test(an_evicted_conversation_waits_no_longer_than_new_ones),
-        cmocka_unit_test(under_overload_flex_keeps_its_ninth_of_the_rest_and_is_refused_at_once),
+        cmocka_unit_test(under_overload_flex_keeps_its_ninth_and_is_refused_at_once),
         cmocka_unit_test(some_cells_of_the_grid_keep_the_rules),
         cmocka_unit_test(a_weight_of_three_gets_three_quarters_also_of_slots_that_nobody_has_told),
         cmocka_unit_test(without_pauses_no_stream_stands_still),

@@ -84,6 +84,28 @@ static void each_comes_again_for_a_place_of_its_own(void **state)
     assert_int_equal(pace_again_s(&pace, 0, now_us + 1000 * (uint64_t)SECOND), 1); /* all of them have had their time */
 }
 
+static void give_one_in(struct pace_share *share, unsigned places, unsigned times)
+{
+    for (unsigned i = 1; i <= places * times; i++) {
+        pace_share_note(share, i % places == 0);
+    }
+}
+
+static void a_share_falls_quickly_and_does_not_believe_a_bunch(void **state)
+{
+    (void)state;
+    struct pace_share share = {0};
+    give_one_in(&share, 3, 100);
+    assert_true(fabs(pace_share_passed(&share) - 2.0 / 3) < 0.03);
+    give_one_in(&share, 16, 10);
+    assert_true(pace_share_passed(&share) > 0.9);
+    give_one_in(&share, 16, 100);
+    give_one_in(&share, 1, 5);
+    assert_true(pace_share_passed(&share) > 0.9);
+    give_one_in(&share, 1, 150);
+    assert_true(pace_share_passed(&share) < 0.01);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -91,6 +113,7 @@ int main(void)
         cmocka_unit_test(only_time_in_which_somebody_waits_counts),
         cmocka_unit_test(lost_replicas_lengthen_the_wait_at_once),
         cmocka_unit_test(the_mean_follows_what_changes),
+        cmocka_unit_test(a_share_falls_quickly_and_does_not_believe_a_bunch),
         cmocka_unit_test(each_comes_again_for_a_place_of_its_own),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
