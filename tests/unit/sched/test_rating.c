@@ -146,11 +146,31 @@ static void a_wrong_prior_is_not_a_past(void **state)
     assert_true(rating_slowdown(&rating) > 0.5 && rating_rested(&rating).base_s > 0.1);
 }
 
+/* Each quick answer fits one sample, with its prompt. Samples without one first appear when answers are slow. */
+static void a_slowdown_that_brings_a_new_kind_of_sample_is_noticed(void **state)
+{
+    (void)state;
+    const double quick_s[SLOWDOWN_TERMS] = {0.01, 1e-4};
+    const double slow_s[SLOWDOWN_TERMS] = {0.1, 1e-3};
+    const double with_prompt[SLOWDOWN_TERMS] = {1, 100};
+    const double without[SLOWDOWN_TERMS] = {1};
+    struct slowdown slowdown = {0};
+    for (int sample = 0; sample < 1000; sample++) {
+        slowdown_observe(&slowdown, with_prompt, 0.02, quick_s);
+    }
+    for (int sample = 0; sample < 50; sample++) {
+        const bool has_prompt = sample % 10 == 9;
+        slowdown_observe(&slowdown, has_prompt ? with_prompt : without, has_prompt ? 0.2 : 0.1, slow_s);
+    }
+    assert_true(slowdown_factor(&slowdown) > 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_wrong_prior_is_not_a_past),
         cmocka_unit_test(a_slowdown_lasts_as_long_as_its_cause),
+        cmocka_unit_test(a_slowdown_that_brings_a_new_kind_of_sample_is_noticed),
         cmocka_unit_test(new_kinds_of_work_are_no_slowdown),
         cmocka_unit_test(it_follows_a_change_within_ten_seconds_in_both_directions),
         cmocka_unit_test(neither_a_burst_nor_a_pause_dominates),
