@@ -95,14 +95,17 @@ const char *oracles_fallback(const struct client_request *request)
     return engines_offer(request, fallback) == ENGINES_FREE ? mem_strdup(fallback) : NULL;
 }
 
-/* Requests for its model wait long, or at all if its tenant has a TTFT target, which is judged by a prediction. */
-static bool has_backlog(const struct client_request *request)
+/* Requests for its model wait long, or at all if its tenant has a TTFT target, which is judged by a prediction. While an engine has
+ * room, only a request counts that has already waited for longer than that target, as on a network that loses frames. */
+static bool has_backlog(const struct client_request *request, bool is_full)
 {
     const uint64_t target_us = fsm_tenant(cluster_state(), request->tenant->name)->spec->ttft_ms * 1000;
     CLUSTER_EACH (client_request, open, clients.open) {
         const bool is_ahead = target_us != 0 && open != request && open->call.last_us <= open->receipt.begin_us;
         const bool waits_long = MAX_OF(open->receipt.begin_us, open->call.last_us) + BACKLOG_S * OS_SECOND < os.now_us;
-        if (open->client != NULL && (is_ahead || waits_long) &&
+        const bool counts =
+            is_full ? is_ahead || waits_long : is_ahead && open->receipt.begin_us + target_us < os.now_us;
+        if (open->client != NULL && counts &&
             (placement_runs_on(open->client->model, fsm_host(cluster_state(), request->client->model)) ||
              fsm_model(cluster_state(), request->client->model) == NULL)) {
             return true;
@@ -144,7 +147,7 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
     if (offer == ENGINES_NONE && !is_steady(request)) {
         return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
     }
-    if ((offer != ENGINES_FREE || clients_may_be_blocked(client->tenant)) && has_backlog(request)) {
+    if (has_backlog(request, offer != ENGINES_FREE || clients_may_be_blocked(client->tenant))) {
         return VERDICT_OVERLOAD;
     }
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;
