@@ -7,6 +7,8 @@ get_filename_component(CMAKE_SYSROOT ${CMAKE_CURRENT_LIST_DIR}/../build/arm64-ro
 if(NOT EXISTS ${CMAKE_SYSROOT}/debian12)
     message(FATAL_ERROR "ARM64's libraries are missing from ${CMAKE_SYSROOT}. Run tools/deps --arm64.")
 endif()
+# The cross compiler has its own glibc, which may be older. Its headers must not be mixed with these.
+set(CMAKE_C_STANDARD_INCLUDE_DIRECTORIES ${CMAKE_SYSROOT}/usr/include/aarch64-linux-gnu ${CMAKE_SYSROOT}/usr/include)
 set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
