@@ -143,7 +143,7 @@ static bool relieves(const struct place_run *run, const struct place_seen *next,
     if (next == NULL || !place_works(next)) {
         return false;
     }
-    if (!place_is_sick(other) || other->must_go) {
+    if (!place_is_sick(other) || other->must_go || (other->model->is_former && !next->model->is_former)) {
         return true;
     }
     const uint32_t node = next->spots[0].node;

@@ -196,10 +196,39 @@ static void test_halving_a_model_keeps_its_rule_and_is_not_quadratic(void **stat
     assert_true(steps_to_halve(800) < 6 * steps_to_halve(200));
 }
 
+/* A sick replica stays while its successor's node is blamed too, but not if that would keep a change from ending. */
+static void test_a_rule_keeps_no_sick_replica_of_an_old_version(void **state)
+{
+    (void)state;
+    const struct place_rules rules = {.labels = {"rack=r1"}, .count = 1, .active = 1, .recent = 1};
+    const struct place_node nodes[] = {
+        {.name = "n1", .usable = true, .memory_bytes = 1000, .labels = racks, .fault = PLACE_CRASHES},
+        {.name = "n2", .usable = true, .memory_bytes = 1000, .labels = racks, .fault = PLACE_CRASHES}};
+    const struct place_model models[] = {
+        {.name = "a", .replicas = 1, .memory_bytes = 600, .rules = &rules, .version = 2},
+        {.name = "a", .memory_bytes = 600, .rules = &rules, .version = 1, .is_former = true}};
+    struct place_replica replicas[] = {
+        {.name = "a/1", .model = "a", .nodes = {"n1"}, .nodes_count = 1, .serves = true, .version = 1},
+        {.name = "a/2", .model = "a", .nodes = {"n2"}, .nodes_count = 1, .serves = true, .version = 2}};
+    replicas[0].health = SICKNESS_DOUBTED;
+    const struct place_input input = {.nodes = nodes,
+                                      .nodes_count = 2,
+                                      .models = models,
+                                      .models_count = 2,
+                                      .replicas = replicas,
+                                      .replicas_count = 2,
+                                      .knows_nodes = true};
+    struct place_action actions[4];
+    assert_int_equal(place_step(&input, actions, COUNT_OF(actions)), 1);
+    assert_int_equal(actions[0].kind, PLACE_RETIRE);
+    assert_string_equal(actions[0].replica, "a/1");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_halving_a_model_keeps_its_rule_and_is_not_quadratic),
+        cmocka_unit_test(test_a_rule_keeps_no_sick_replica_of_an_old_version),
         cmocka_unit_test(test_replicas_are_spread_as_far_as_there_are_racks),
         cmocka_unit_test(test_a_substitute_keeps_the_spread),
         cmocka_unit_test(test_a_model_runs_only_where_it_may),
