@@ -13,12 +13,13 @@
 
 enum { OVERTAKEN_US = 5000000 };
 
+/* The time for which a suspect has a replica to itself says nothing about the model's pace. */
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
     model->waiting = waiting;
     const size_t serving = waiting > 0 ? fleet_serving(&router->fleet, model->name) : 0;
     pace_scale(&model->pace, serving);
-    pace_pass(&model->pace, serving > 0, router->now_us);
+    pace_pass(&model->pace, serving > 0 && fleet_suspect(&router->fleet, model->name) == NULL, router->now_us);
 }
 
 void overload_enter(struct router *router, const struct stream *stream)

@@ -34,6 +34,23 @@ static void a_suspect_is_cleared_after_sixteen_tokens(void **state)
     lab_free(lab);
 }
 
+static void the_time_of_a_suspect_is_not_taken_for_the_models_pace(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    const uint64_t suspect = lab_complete(lab, "abc", "\"stream\":true,\"max_tokens\":60");
+    restart(lab);
+    restart(lab);
+    lab->engines[0].running = 1;
+    lab_complete(lab, "abc", "");
+    lab_tokens(lab, 0, suspect, 0, "0");
+    lab_pass(lab, 60000000);
+    for (int i = 0; i < 10; i++) {
+        assert_false(lab_of(lab, lab_complete(lab, "abc", ""))->over);
+    }
+    lab_free(lab);
+}
+
 static void say(struct lab *lab, uint64_t request, size_t position)
 {
     const struct lab_submit *submit = lab_submit_of(lab, 0, request);
@@ -175,6 +192,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_suspect_is_cleared_after_sixteen_tokens),
+        cmocka_unit_test(the_time_of_a_suspect_is_not_taken_for_the_models_pace),
         cmocka_unit_test(two_kills_under_fifty_streams_lose_nothing),
         cmocka_unit_test(a_poisoned_one_takes_nobody_with_it),
         cmocka_unit_test(a_draining_engine_counts_as_a_death_only_if_it_hung),
