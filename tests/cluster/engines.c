@@ -21,6 +21,7 @@ struct seen_engine {
     uint64_t kept_us;                      /* or a right to stay warm */
     uint64_t weights, version;
     bool has_rollout; /* its weights' number is the version that a rollout began */
+    bool is_passed;
     bool is_on_trial;
     struct bad_answers {
         unsigned count;              /* in a row, beside a sound sibling */
@@ -74,6 +75,7 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     if (is_placed && fsm_replica_model(state, replica) != NULL) {
         engine->version = replica->version;
         engine->weights = fsm_replica_model(state, replica)->spec->weights;
+        engine->is_passed = bytes_is(fsm_replica_model(state, replica)->spec->pass, "chat");
         const struct fsm_rollout *rollout = fsm_rollout(state, now.model);
         engine->has_rollout |= rollout != NULL && rollout->version == engine->weights;
     }
@@ -132,7 +134,7 @@ uint64_t engines_version(const struct os_process *process)
     return 0;
 }
 
-/* A rollout keeps the streams of its two versions apart, even if their files are the same. */
+/* A rollout or a change of --pass keeps the streams of two versions apart, even if their files are the same. */
 static bool can_continue(const struct seen_engine *engine, const struct client_request *request)
 {
     if (request->class_id != engine->is.class_id || request->weights == engine->weights) {
@@ -140,6 +142,9 @@ static bool can_continue(const struct seen_engine *engine, const struct client_r
     }
     CLUSTER_EACH (seen_engine, other, engines) {
         if (other->has_rollout && other->weights == MAX_OF(request->weights, engine->weights)) {
+            return false;
+        }
+        if (other->weights == request->weights && other->is_passed != engine->is_passed) {
             return false;
         }
     }
