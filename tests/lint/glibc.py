@@ -2,7 +2,8 @@
 """The programs call nothing that glibc 2.34 lacks, so that they build on Ubuntu 22.04 and RHEL 9.
 
 This system's libraries say in which version each function first appeared. The sources are searched, not the programs: a
-newer glibc gives old functions such as strtol new symbols, which a build on an older system does not use.
+newer glibc gives old functions such as strtol new symbols, which a build on an older system does not use. But the
+archive and the RPM are built on Debian 12, so a function that got a new symbol up to its glibc counts as new.
 """
 
 import re
@@ -12,7 +13,7 @@ from pathlib import Path
 
 import tree
 
-OLDEST = (2, 34)
+OLDEST, DEBIAN_12 = (2, 34), (2, 36)
 PRODUCT = ("api", "bench", "cli", "coordinator", "lib", "operate", "optimise", "proto", "router", "sched", "sim", "worker")
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -23,7 +24,8 @@ def newer_functions() -> set[str]:
                            capture_output=True, text=True, check=True).stdout
     symbols = [(name, (2, int(minor))) for name, minor in re.findall(r"(\w+)@+GLIBC_2\.(\d+)", table)]
     assert symbols, "nm shows no versions"
-    return {name for name, _ in symbols} - {name for name, version in symbols if version <= OLDEST}
+    renewed = {name for name, version in symbols if OLDEST < version <= DEBIAN_12}
+    return renewed | ({name for name, _ in symbols} - {name for name, version in symbols if version <= OLDEST})
 
 
 def main() -> int:

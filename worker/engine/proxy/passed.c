@@ -292,8 +292,9 @@ bool passed_gists_agree(const struct passed_gist *one, const struct passed_gist 
     double distance = 0;
     double length = 0;
     for (size_t i = 0; i < COUNT_OF(one->numbers); i++) {
-        distance = hypot(distance, one->numbers[i] - other->numbers[i]);
-        length = hypot(length, one->numbers[i]);
+        const double difference = one->numbers[i] - other->numbers[i];
+        distance += difference * difference;
+        length += one->numbers[i] * one->numbers[i];
     }
-    return strcmp(one->text, other->text) == 0 && distance <= length / 10;
+    return strcmp(one->text, other->text) == 0 && sqrt(distance) <= sqrt(length) / 10;
 }
