@@ -150,13 +150,18 @@ def test_a_machine_that_was_lost_comes_back_newly_installed(machines):
         assert machines.on("h4", "pgrep", "shoal-engine")
 
 
+def names_h4(table):
+    """In its first column. A member's random key may have those letters too."""
+    return re.search(r"(?m)^(\w+/)?h4\b", table)
+
+
 def test_a_machine_that_does_not_come_back_is_forgotten(machines):
     machines.reinstall("h4")
     machines.wait_state("node", "h4", "down")
     machines.shoal("node", "remove", "h4", "--dead", "--yes")
     for role in ("node", "router"):
         machines.shoal("member", "remove", f"{role}/h4", "--yes")
-    assert "h4" not in machines.shoal("member", "ls") + machines.shoal("node", "ls")
+    assert not names_h4(machines.shoal("member", "ls") + machines.shoal("node", "ls"))
     assert machines.ask("Once") == 8
     machines.let_in((machines.desk / "id.pub").read_text())
     machines.play("site")  # its name is free for another
@@ -188,7 +193,7 @@ def test_a_machine_leaves_nothing_and_joins_without_a_look_at_the_others(machine
     with Load(machines):
         machines.play("remove", "--limit", "h4")
         assert machines.files("h4") == machines.bare["h4"]
-        assert "h4" not in machines.shoal("member", "ls")
+        assert not names_h4(machines.shoal("member", "ls"))
         assert machines.play("site", "--limit", "h4").keys() == {"h4"}
         machines.wait_state("node", "h4", "up")
     assert machines.ask("Once", "h4") == 8
