@@ -9,7 +9,7 @@
 
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
 #define REFILL_S     2.0   /* within which routers send the next streams of a holder that wants more */
-#define RECENT_S     5.0
+#define RECENT_S     5.0   /* over which a holder's recent_s fades */
 
 #define CHILD_OF(at)  LIST_ENTRY(at, struct fair_holder, sibling)
 #define QUEUED_OF(at) LIST_ENTRY(at, struct fair_seat, in_queue)

@@ -44,7 +44,7 @@ double pace_wait_s(const struct pace *pace, uint64_t before);
 unsigned pace_again_s(struct pace *pace, double excess_s, uint64_t now_us);
 
 /* The part of the places that went to other tiers while one tier waited. A tier with a small share gets its places in bunches, so
- * there are two means, and the larger counts. The quick one follows a loss of capacity, and the slow one does not believe a bunch. */
+ * there are two means, and the larger counts. The quick one follows a loss of capacity, and the slow one evens out the bunches. */
 struct pace_share {
     double quick, slow;
 };

@@ -165,7 +165,8 @@ enum status shell_surveys_answer(struct shell *shell, const struct proto_survey_
         return error->status;
     }
     if (one->is_told) {
-        told.done = told.bytes != HUB_SIZE_UNKNOWN ? told.bytes : told.done; /* it has skipped known files */
+        /* Files whose digests were known report no progress, so the last report may be far below the total. */
+        told.done = told.bytes != HUB_SIZE_UNKNOWN ? told.bytes : told.done;
         told.path = buf_bytes(&one->survey.path);
         told.files = buf_bytes(&one->survey.files);
         told.warnings = buf_bytes(&one->survey.warnings);
