@@ -215,6 +215,19 @@ static bool usual_cost(const struct fleet *fleet, const char *model, struct cost
     return count > 0;
 }
 
+/* Of all the model's open replicas, whatever their roles. */
+static const struct cost_model *quickest_cost(const struct fleet *fleet, const struct replica *one)
+{
+    const struct cost_model *quickest = &one->load.report.cost;
+    FLEET_FOR_EACH (replica, fleet, one->model) {
+        const struct cost_model *cost = &replica->load.report.cost;
+        if (replica_open(replica) && cost->token_s > 0 && cost->token_s < quickest->token_s) {
+            quickest = cost;
+        }
+    }
+    return quickest;
+}
+
 /* Others of the same salt that hold more than the chosen one: it may fetch from them what it lacks. */
 static void find_holders(const struct option *options, const struct route_candidate *candidates, size_t count,
                          size_t best, struct fleet_choice *choice)
@@ -296,6 +309,7 @@ bool replica_lacks_adapter(const struct replica *replica, const uint8_t *digest)
 static void rate(const struct fleet *fleet, const struct fleet_need *need, const struct cost_model *usual,
                  struct option *options, size_t count, size_t lenders, struct route_candidate *candidates)
 {
+    const struct cost_model *quickest = NULL;
     for (size_t i = 0; i < count; i++) {
         const struct replica *replica = options[i].replica;
         candidates[i] = (struct route_candidate){
@@ -314,6 +328,10 @@ static void rate(const struct fleet *fleet, const struct fleet_need *need, const
         };
         if (usual != NULL && !knows_cost(replica)) {
             candidates[i].last.cost = *usual;
+        } else if (candidates[i].last.has_few_samples && candidates[i].streams == 0) {
+            /* One pause may have spoiled its rating, and it would never get the streams that correct that. */
+            quickest = quickest != NULL ? quickest : quickest_cost(fleet, replica);
+            candidates[i].last.cost = *quickest;
         }
     }
     match_prefixes(need, options, count + lenders, candidates);

@@ -175,9 +175,6 @@ static size_t find_turn(const struct hold_question *question, size_t best)
 static enum hold_bias bias_of(const struct hold_question *question, size_t i)
 {
     const enum hold_bias bias = question->replicas[i]->bias;
-    if (question->candidates[i].last.has_few_samples && question->candidates[i].streams == 0) {
-        return HOLD_TOO_SLOW; /* or it might never get the streams that correct it */
-    }
     return bias == HOLD_TRUE && question->candidates[i].overdue_s > 0 ? HOLD_TOO_FAST : bias;
 }
 

@@ -157,6 +157,8 @@ def test_prefill_and_decode_run_apart(servers):
         servers.shoal("model set", servers.model_name, "--roles", f"prefill={count},decode={count}")
         wait_for("the router to know the roles", are_known)
 
+    wait_for("the probes of the start, whose tokens the servers count too",
+             lambda: servers.metric("shoal_probes_total") >= len(NODES) and servers.metric("shoal_replica_streams") == 0)
     prefiller, decoder = sorted(NODES, key=servers.replica_on)
     prompt, before, made = ids(300), pulled(servers), servers.of_server("vllm:generation_tokens_total", prefiller)
     set_roles(1)

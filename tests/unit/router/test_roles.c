@@ -167,6 +167,47 @@ static void nobody_queues_for_long_to_spare_others(void **state)
     lab_free(lab);
 }
 
+static void report_rating(struct lab *lab, size_t engine, double token_s, bool has_few_samples)
+{
+    const struct lab_engine *it = &lab->engines[engine];
+    lab_frame(lab, engine, PROTO_LOAD,
+              &(struct proto_load){.epoch = it->epoch,
+                                   .incarnation = it->incarnation,
+                                   .kv_sequence = it->kv_sequence,
+                                   .step_token_s = token_s,
+                                   .has_few_samples = has_few_samples});
+}
+
+/* As after a compilation at its first prompt. No other prompt would ever correct that rating. */
+static void an_early_rating_does_not_keep_prompts_from_who_prefills(void **state)
+{
+    (void)state;
+    for (int is_early = 0; is_early < 2; is_early++) {
+        struct lab *lab = lab_with_roles(PROTO_ROLE_DECODE);
+        report_rating(lab, PREFILL, 0.05, is_early);
+        assert_int_equal(lab_where(lab, lab_complete(lab, long_prompt, "\"max_tokens\":10")) == PREFILL, is_early);
+        lab_free(lab);
+    }
+}
+
+static void early_ratings_do_not_tear_a_prompt_from_its_prefix(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(2);
+    lab_view(lab, 2, PROTO_REPLICA_READY);
+    lab_pass(lab, 50000);
+    memset(long_prompt, 'a', sizeof(long_prompt) - 1);
+    const uint64_t first = lab_complete(lab, long_prompt, "\"max_tokens\":1");
+    const size_t holder = lab_where(lab, first);
+    lab_stored(lab, holder, lab_last(lab, holder), 0, 9);
+    lab_tokens(lab, holder, first, 0, "$");
+    lab_finished(lab, holder, first, PROTO_FINISH_STOP, 0);
+    report_rating(lab, holder, 0.5, true);
+    report_rating(lab, 1 - holder, 1e-3, true);
+    assert_int_equal(lab_where(lab, lab_complete(lab, long_prompt, "\"max_tokens\":1")), holder);
+    lab_free(lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -178,6 +219,8 @@ int main(void)
         cmocka_unit_test(who_prefills_may_die_at_any_time),
         cmocka_unit_test(without_who_decodes_the_others_do_all),
         cmocka_unit_test(nobody_queues_for_long_to_spare_others),
+        cmocka_unit_test(an_early_rating_does_not_keep_prompts_from_who_prefills),
+        cmocka_unit_test(early_ratings_do_not_tear_a_prompt_from_its_prefix),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
