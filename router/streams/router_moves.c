@@ -291,7 +291,18 @@ static void rescue(struct router *router, struct stream *stream)
     }
 }
 
-/* A paused stream does not wait beside a replica that has room, and computes alike. */
+/* At a full replica, which has paused it, or has preempted it for lack of memory and makes steps without it. */
+static bool stands_still(const struct stream *stream)
+{
+    const struct replica *replica = stream->replica;
+    if (hold_has_slot(&replica->hold) || !stream->hold.seat.claim.pauses) {
+        return false;
+    }
+    return stream->queue.is_paused || (stream->state == STREAM_STREAMING &&
+                                       replica->step_us >= stream->heard_us + PACE_US && !seems_dropped(stream));
+}
+
+/* Such a stream does not wait beside a replica that has room, and computes alike, for longer than that one needs to take it over. */
 static void go_on_elsewhere(struct router *router, struct stream *stream)
 {
     struct fleet_choice choice;
@@ -301,7 +312,7 @@ static void go_on_elsewhere(struct router *router, struct stream *stream)
     stream->failover.timed_us = router->now_us;
     struct replica *to = hedges_pick(router, stream, &choice);
     if (to != NULL && hold_is_idle(&to->hold) && to->class_id == stream->class_id &&
-        images_may_send(router, stream, to)) {
+        1e6 * choice.first_s <= (double)(router->now_us - stream->heard_us) && images_may_send(router, stream, to)) {
         spans_move(stream->request->spans, stream->choice, "paused", stream->ids.count, router->now_us);
         move_to(router, stream, to, &choice);
     }
@@ -328,7 +339,7 @@ static void tick_stream(struct router *router, struct stream *stream)
         }
     } else if (stream->copies.prefills) {
         (void)copies_ahead(router, stream);
-    } else if (stream->queue.is_paused && !hold_has_slot(&replica->hold)) {
+    } else if (stands_still(stream)) {
         go_on_elsewhere(router, stream);
     } else {
         take_back(router, stream);

@@ -80,6 +80,24 @@ static void a_paused_stream_goes_on_within_15_s_though_no_answer_ends(void **sta
     }
 }
 
+/* The answers fill two thirds of all KV memory on the mean, so one replica often runs out while the other has room. */
+static void a_preempted_stream_goes_on_where_there_is_room(void **state)
+{
+    (void)state;
+    for (int is_proxied = 0; is_proxied < 2; is_proxied++) {
+        unsigned long_gaps[2];
+        for (int stays = 0; stays < 2; stays++) {
+            world = (struct world){.routers = 1, .is_proxied = is_proxied, .slots = 256, .pool_tokens = 4096};
+            world.model.never_pauses = stays;
+            *first = (struct client_group){.clients = 30, .prompt_tokens = 100, .answer_tokens = 600, .pause_s = 100};
+            play(0, 2000);
+            long_gaps[stays] = first->got.long_gaps;
+            end();
+        }
+        assert_true(3 * long_gaps[0] < 2 * long_gaps[1]);
+    }
+}
+
 static void with_a_wait_limit_a_request_begins_in_time_or_is_refused_at_once(void **state)
 {
     (void)state;
@@ -177,6 +195,7 @@ int main(void)
         cmocka_unit_test(a_weight_of_three_gets_three_quarters_also_of_slots_that_nobody_has_told),
         cmocka_unit_test(without_pauses_no_stream_stands_still),
         cmocka_unit_test(a_paused_stream_goes_on_within_15_s_though_no_answer_ends),
+        cmocka_unit_test(a_preempted_stream_goes_on_where_there_is_room),
         cmocka_unit_test(with_a_wait_limit_a_request_begins_in_time_or_is_refused_at_once),
         cmocka_unit_test(without_a_wait_limit_a_patient_burst_is_served_whole),
         cmocka_unit_test(a_key_whose_clients_give_up_strands_no_patient_one),

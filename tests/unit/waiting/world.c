@@ -73,6 +73,7 @@ static void hear(struct client *client, struct bytes events)
             got->prompt_tokens += client->prompt_tokens;
         } else {
             got->longest_gap_s = fmax(got->longest_gap_s, since_s(client->heard_us));
+            got->long_gaps += since_s(client->heard_us) > 5;
         }
         got->tokens++;
         got->kv_tokens += client->prompt_tokens + client->tokens;

@@ -21,6 +21,7 @@ struct got {
     unsigned finished, refused, refused_late, gave_up;
     ARRAY(double) ttfts_s;
     double longest_gap_s;
+    unsigned long_gaps; /* of over 5 s */
 };
 
 /* Clients with one key. Each asks again after its pause. Lengths vary by half of their mean. */
