@@ -22,6 +22,7 @@ from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import Shape, TinyModel
 
 ADDRESSES = {"n1": "198.18.49.1", "n2": "198.18.49.2"}  # of the range for tests of networks
+OPENING_S = 10  # in which a new replica opens its places (sched/engine/credits), which no metric shows
 SEEDS = itertools.count()
 
 
@@ -157,6 +158,8 @@ def test_prefill_and_decode_run_apart(servers):
         servers.shoal("model set", servers.model_name, "--roles", f"prefill={count},decode={count}")
         wait_for("the router to know the roles", are_known)
 
+    opened_s = time.monotonic() + OPENING_S
+    wait_for("the decoder to have a place for a second stream", lambda: time.monotonic() > opened_s, 2 * OPENING_S)
     wait_for("the probes of the start, whose tokens the servers count too",
              lambda: servers.metric("shoal_probes_total") >= len(NODES) and servers.metric("shoal_replica_streams") == 0)
     prefiller, decoder = sorted(NODES, key=servers.replica_on)
