@@ -302,7 +302,13 @@ static bool stands_still(const struct stream *stream)
                                        replica->step_us >= stream->heard_us + PACE_US && !seems_dropped(stream));
 }
 
-/* Such a stream does not wait beside a replica that has room, and computes alike, for longer than that one needs to take it over. */
+static bool has_room_for(const struct replica *replica, const struct stream *stream)
+{
+    const uint64_t blocks = replica->blocks_used + stream->ids.count / PREFIX_BLOCK_TOKENS;
+    return hold_is_idle(&replica->hold) && (replica->blocks_total == 0 || blocks < replica->blocks_total);
+}
+
+/* A stream that stands still does not wait beside a replica that has room, and computes alike, for longer than that one needs to take it over. */
 static void go_on_elsewhere(struct router *router, struct stream *stream)
 {
     struct fleet_choice choice;
@@ -311,7 +317,7 @@ static void go_on_elsewhere(struct router *router, struct stream *stream)
     }
     stream->failover.timed_us = router->now_us;
     struct replica *to = hedges_pick(router, stream, &choice);
-    if (to != NULL && hold_is_idle(&to->hold) && to->class_id == stream->class_id &&
+    if (to != NULL && has_room_for(to, stream) && to->class_id == stream->class_id &&
         1e6 * choice.first_s <= (double)(router->now_us - stream->heard_us) && images_may_send(router, stream, to)) {
         spans_move(stream->request->spans, stream->choice, "paused", stream->ids.count, router->now_us);
         move_to(router, stream, to, &choice);

@@ -290,3 +290,14 @@ void engines_check_status(void)
     }
     json_free(status);
 }
+
+bool engines_sibling_has_room(const struct simulated_engine *engine, uint64_t tokens)
+{
+    bool has = false;
+    for (size_t i = 0; i < engines.count; i++) {
+        struct simulated_engine other;
+        has |= simulated_engine(engines.items[i]->process, &other) && other.works && other.free_tokens >= tokens &&
+               strcmp(other.model, engine->model) == 0 && strcmp(other.replica, engine->replica) != 0;
+    }
+    return has;
+}

@@ -35,6 +35,7 @@ bool engines_have_worked(const char *model, const char *within); /* so lately th
 uint64_t engines_weights(const struct os_process *process);      /* of its version */
 uint64_t engines_version(const struct os_process *process);
 void engines_check_answer(const struct client_request *request); /* that a broken one is avoided in time */
+bool engines_sibling_has_room(const struct simulated_engine *engine, uint64_t tokens); /* in its KV memory */
 void engines_check_status(void);
 
 /* features.c: autoscaling, gates, N+1 capacity and verdicts. */

@@ -226,8 +226,9 @@ static void frame(struct tenant *tenant, const char *model)
     tenant->framed_us = is_framed ? os.now_us : tenant->framed_us;
 }
 
-/* A stream that stands still on a sound engine was preempted. Only its client, a fault or a change is a reason to take it away. */
-static void stream_is_cancelled(const char *text, uint64_t token_us)
+/* A stream that stands still on a sound engine was preempted. Only its client, a fault, a change or a sibling with room for it is a
+ * reason to take it away. */
+static void stream_is_cancelled(const char *text, uint32_t prompt_tokens, uint64_t token_us)
 {
     const uint64_t still_us = os.now_us - token_us;
     const struct machine *node = cluster_machine(os.current->host->name);
@@ -238,7 +239,7 @@ static void stream_is_cancelled(const char *text, uint64_t token_us)
     const bool is_sound = faults_is_fit(node) && node->ailed_us == 0 && faults_calm_us() > still_us + ORACLES_SETTLE_US;
     const struct fsm_replica *replica = fsm_replica(cluster_state(), engine.replica);
     const bool stays = replica != NULL && replica->state == PROTO_REPLICA_READY && !replica->leaving;
-    if (!is_sound || !stays || oracles_quiet_us() < still_us) {
+    if (!is_sound || !stays || oracles_quiet_us() < still_us || engines_sibling_has_room(&engine, prompt_tokens)) {
         return;
     }
     CLUSTER_EACH (client_request, request, clients.open) {

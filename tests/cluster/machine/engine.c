@@ -63,7 +63,7 @@ struct foreign {
     size_t taken;
 };
 
-void (*simulated_stream_is_cancelled)(const char *text, uint64_t token_us);
+void (*simulated_stream_is_cancelled)(const char *text, uint32_t prompt_tokens, uint64_t token_us);
 void (*simulated_stream_begins)(const struct simulated_stream *stream);
 void (*simulated_stream_goes_on)(const char *text);
 void (*simulated_stream_is_spoiled)(const char *text);
@@ -75,15 +75,17 @@ bool simulated_engine(const struct os_process *process, struct simulated_engine 
     const struct shell *shell = process->is_alive ? process->shell : NULL;
     const struct foreign *engine = shell != NULL ? shell->runner.foreign : NULL;
     if (engine != NULL) {
-        *out = (struct simulated_engine){.model = shell->model_name,
-                                         .replica = shell->options.replica,
-                                         .epoch = (uint64_t)shell->options.epoch,
-                                         .incarnation = shell->incarnation,
-                                         .class_id = shell->info.class_id,
-                                         .works = shell->phase == PROTO_ENGINE_READY && !engine->is_over &&
-                                                  !process->is_paused,
-                                         .is_asleep = shell->sleep == SHELL_ASLEEP,
-                                         .full_us = engine->full_us};
+        *out = (struct simulated_engine){
+            .model = shell->model_name,
+            .replica = shell->options.replica,
+            .epoch = (uint64_t)shell->options.epoch,
+            .incarnation = shell->incarnation,
+            .class_id = shell->info.class_id,
+            .works = shell->phase == PROTO_ENGINE_READY && !engine->is_over && !process->is_paused,
+            .is_asleep = shell->sleep == SHELL_ASLEEP,
+            .full_us = engine->full_us,
+            .free_tokens =
+                (uint64_t)KV_BLOCK_TOKENS * (shell->load.batch.blocks_total - shell->load.batch.blocks_used)};
     }
     return engine != NULL;
 }
@@ -372,7 +374,8 @@ static void cancel(struct rank *rank, uint64_t handle)
 {
     for (size_t i = 0; i < COUNT_OF(rank->streams); i++) {
         if (rank->streams[i].handle == handle && rank->streams[i].token_us != 0) {
-            simulated_stream_is_cancelled(rank->streams[i].text, rank->streams[i].token_us);
+            simulated_stream_is_cancelled(rank->streams[i].text, rank->streams[i].prompt_tokens,
+                                          rank->streams[i].token_us);
         }
     }
     (void)batch_cancel(rank->batch, handle);

@@ -36,7 +36,7 @@ extern void (*simulated_stream_begins)(const struct simulated_stream *stream); /
 extern void (*simulated_stream_goes_on)(const char *text); /* likewise, now and then in a long answer */
 
 /* Likewise, when it is cancelled in the middle of its answer, whose last token came at that time. */
-extern void (*simulated_stream_is_cancelled)(const char *text, uint64_t token_us);
+extern void (*simulated_stream_is_cancelled)(const char *text, uint32_t prompt_tokens, uint64_t token_us);
 
 /* Likewise, when it answers wrongly: its host ails, its prefix was computed on such a host, or its model is the worse one. */
 extern void (*simulated_stream_is_spoiled)(const char *text);
@@ -47,7 +47,8 @@ struct simulated_engine {
     uint64_t epoch, incarnation, class_id;
     bool works; /* it has loaded, and neither hangs nor stops */
     bool is_asleep;
-    uint64_t full_us; /* when it last had no room for another stream */
+    uint64_t full_us;     /* when it last had no room for another stream */
+    uint64_t free_tokens; /* of its KV memory */
 };
 bool simulated_engine(const struct os_process *process,
                       struct simulated_engine *out); /* false: it has not begun to load */
