@@ -206,16 +206,17 @@ static bool falls_behind(const struct working_set *set, double usable_tokens, do
 }
 
 /* In a round, each conversation that fits takes one turn. Once every step is full of misses, a rating may book their time as that of
- * the steps, so the turns that do end count as evidence too. The end of holding lets everybody in at once, so it needs a clear margin. */
+ * the steps, so the turns that do end count as evidence too. The end of holding lets everybody in at once, so it needs a clear margin,
+ * and only the pauses count for it: an answer fills its room in the cache either way. */
 static bool misses_would_saturate(const struct working_set *set, const struct cost_model *cost, double usable_tokens,
                                   uint64_t now_us)
 {
     const uint64_t tokens = MAX_OF((uint64_t)set->tokens.value, 1U);
     const double misses_s = usable_tokens / (double)tokens * cost_prefill_s(cost, 0, tokens);
-    const double round_s = ROUND_PAUSES * expm1(set->log_client_s.value) + set->answer_tokens.value * cost->base_s;
-    const double margin = now_us < set->saturated_until_us ? 0.75 : 1;
-    return set->log_client_s.count > 0 &&
-           (misses_s > margin * round_s || falls_behind(set, usable_tokens, round_s, now_us));
+    const double pauses_s = ROUND_PAUSES * expm1(set->log_client_s.value);
+    const double round_s = pauses_s + set->answer_tokens.value * cost->base_s;
+    const double spare_s = now_us < set->saturated_until_us ? 0.75 * pauses_s : round_s;
+    return set->log_client_s.count > 0 && (misses_s > spare_s || falls_behind(set, usable_tokens, round_s, now_us));
 }
 
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,

@@ -97,6 +97,21 @@ static void turns_that_pile_up_show_saturation_whatever_the_rating(void **state)
     working_set_free(&set);
 }
 
+static void holding_goes_on_when_a_rating_books_the_misses_as_the_time_of_steps(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    take_turns(TENANT, 0, 10, 700);
+    take_turns(TENANT, 0, 10, 900);
+    struct working_set_report report = report_after(0);
+    for (unsigned seconds = 0; seconds < 60; seconds++) {
+        assert_int_equal(report.room_told, 1);
+        take_turns(TENANT, 0, 10, 900);
+        working_set_report(&set, POOL, &(struct cost_model){.base_s = 1, .token_s = 5e-4}, now_us, &report);
+    }
+    working_set_free(&set);
+}
+
 static void requests_that_never_return_or_only_repeat_fill_nothing(void **state)
 {
     (void)state;
@@ -200,6 +215,7 @@ int main(void)
         cmocka_unit_test(returning_conversations_fill_the_cache_until_they_pause),
         cmocka_unit_test(nobody_waits_for_conversations_whose_clients_pause_for_longer_than_their_misses_take),
         cmocka_unit_test(turns_that_pile_up_show_saturation_whatever_the_rating),
+        cmocka_unit_test(holding_goes_on_when_a_rating_books_the_misses_as_the_time_of_steps),
         cmocka_unit_test(requests_that_never_return_or_only_repeat_fill_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
