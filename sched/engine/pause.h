@@ -19,7 +19,7 @@
 #include "sched/cost.h"
 #include "sched/fair.h"
 
-#define PAUSE_LENT_S   0.2
+#define PAUSE_LENT_S   0.05
 #define PAUSE_OTHER_S  2.0
 #define PAUSE_MAX_S    15.0
 #define PAUSE_ACTIVE_S 60.0

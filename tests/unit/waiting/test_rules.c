@@ -67,6 +67,22 @@ static void without_pauses_no_stream_stands_still(void **state)
     end();
 }
 
+static void flex_that_fills_the_memory_delays_most_chats_by_about_a_step(void **state)
+{
+    (void)state;
+    double ttfts_s[2];
+    for (int has_flex = 0; has_flex < 2; has_flex++) {
+        world = (struct world){.routers = 1, .is_proxied = true, .slots = 256, .pool_tokens = 8192};
+        *first = (struct client_group){
+            .tier = PROTO_TIER_FLEX, .clients = has_flex ? 32 : 0, .prompt_tokens = 500, .answer_tokens = 1000};
+        *second = (struct client_group){.tenant = 1, .prompt_tokens = 200, .answer_tokens = 30, .pause_s = 3};
+        play(3, 600);
+        ttfts_s[has_flex] = world_ttft_s(1, 0.75);
+        end();
+    }
+    assert_true(ttfts_s[1] < ttfts_s[0] + 1.5 * WORLD_STEP_S);
+}
+
 static void a_paused_stream_goes_on_within_15_s_though_no_answer_ends(void **state)
 {
     (void)state;
@@ -194,6 +210,7 @@ int main(void)
         cmocka_unit_test(some_cells_of_the_grid_keep_the_rules),
         cmocka_unit_test(a_weight_of_three_gets_three_quarters_also_of_slots_that_nobody_has_told),
         cmocka_unit_test(without_pauses_no_stream_stands_still),
+        cmocka_unit_test(flex_that_fills_the_memory_delays_most_chats_by_about_a_step),
         cmocka_unit_test(a_paused_stream_goes_on_within_15_s_though_no_answer_ends),
         cmocka_unit_test(a_preempted_stream_goes_on_where_there_is_room),
         cmocka_unit_test(with_a_wait_limit_a_request_begins_in_time_or_is_refused_at_once),
