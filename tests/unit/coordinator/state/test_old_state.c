@@ -349,12 +349,41 @@ static void test_the_log_of_0_6_0_opens(void **state)
     open_release("tests/releases/0.6.0/state.tar.xz", check_0_6_0);
 }
 
+static void check_0_7_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 6);
+    assert_int_equal(fsm->models.count, 17);
+    assert_int_equal(fsm->issuers.count, 5);
+    assert_int_equal(fsm_tenant(fsm, "early")->spec->weight, 3);
+    assert_int_equal(fsm_model(fsm, "early-warm")->spec->keep_warm_s, 12 * 3600);
+    assert_int_equal(fsm_model(fsm, "late-passed")->spec->nodes, 2);
+    assert_true(bytes_is(fsm_model(fsm, "late-passed")->spec->pass, "chat"));
+    size_t suspended = 0, with_maker = 0;
+    const struct fsm_key **keys = fsm_keys_sorted(&fsm->keys);
+    for (size_t i = 0; i < fsm->keys.count; i++) {
+        suspended += keys[i]->state == PROTO_KEY_SUSPENDED;
+        with_maker += keys[i]->maker.length > 0;
+    }
+    mem_free(keys);
+    assert_int_equal(suspended, 2);
+    assert_int_equal(with_maker, 2);
+    assert_true(fsm->people.count > 0);
+}
+
+static void test_the_log_of_0_7_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.7.0/state.tar.xz", check_0_7_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_log_of_0_1_0_opens), cmocka_unit_test(test_the_log_of_0_2_0_opens),
         cmocka_unit_test(test_the_log_of_0_3_0_opens), cmocka_unit_test(test_the_log_of_0_4_0_opens),
         cmocka_unit_test(test_the_log_of_0_5_0_opens), cmocka_unit_test(test_the_log_of_0_6_0_opens),
+        cmocka_unit_test(test_the_log_of_0_7_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
