@@ -34,7 +34,7 @@ def fields_of(classes, name):
 
 
 def rows_in(path):
-    table = re.search(r"\b(?:fields|rows|flags)\[\] =(.*?)\n\};", (ROOT / path).read_text(), re.DOTALL)[1]
+    table = re.search(r"\b(?:fields|rows|\w+_flags)\[\] =(.*?)\n\};", (ROOT / path).read_text(), re.DOTALL)[1]
     return {name for names in re.findall(r'\{(".*?"),', table, re.DOTALL) for name in names.replace('"', " ").split()}
 
 
@@ -48,4 +48,4 @@ def test_every_request_field_has_a_row(kind):
 
 def test_every_flag_of_vllms_front_end_has_a_row():
     flags = {"--" + field.replace("_", "-") for field in fields_of(classes_in("vllm", "cli_args.py"), "FrontendArgs")}
-    assert flags - {flag for row in rows_in("worker/kinds/vllm.c") for flag in fnmatch.filter(flags, row)} == ACTIVE_FLAGS
+    assert flags - {flag for row in rows_in("worker/kinds/vllm_flags.c") for flag in fnmatch.filter(flags, row)} == ACTIVE_FLAGS

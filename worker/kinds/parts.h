@@ -8,11 +8,6 @@
 extern const struct kind kind_completions, kind_llama, kind_onnx, kind_sglang, kind_tensorrt, kind_vllm;
 
 #define PARTS_NO_TELEMETRY "DO_NOT_TRACK=1 HF_HUB_DISABLE_TELEMETRY=1 HF_HUB_OFFLINE=1"
-/* Rules of allowed.h for any server on PyTorch. Not all of NCCL_*: some load plugins, write files or choose a network. */
-#define PARTS_TUNING_VARIABLES                                                                                         \
-    "GPU_MAX_HW_QUEUES", "HIP_FORCE_DEV_KERNARG", "HSA_NO_SCRATCH_RECLAIM", "NCCL_CUMEM_ENABLE", "NCCL_DEBUG",         \
-        "NCCL_IGNORE_CPU_AFFINITY", "NCCL_MIN_NCHANNELS", "NCCL_MNNVL_ENABLE", "NCCL_NVLS_ENABLE", "NCCL_P2P_DISABLE", \
-        "OMP_NUM_THREADS", "PYTORCH_CUDA_ALLOC_CONF", "SAFETENSORS_FAST_GPU", "TORCH_BLAS_PREFER_HIPBLASLT"
 
 /* Sets `variable` to the address where the server's own processes meet: loopback, unless it spans machines. */
 void parts_add_host(const struct kind_launch *launch, const char *variable, struct kind_words *environment);

@@ -7,65 +7,8 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "worker/kinds/flags.h"
+#include "worker/kinds/flag_tables.h"
 #include "worker/kinds/parts.h"
-
-/* clang-format off */
-static const char *const allowed_arguments[] = {
-    "--tool-call-parser", "--reasoning-parser", /* for --pass */
-    "--attention-backend", "--attn-dp-size", "--chunked-prefill-size", "--context-length", "--cpu-offload-gb",
-    "--cuda-graph-max-bs-decode", "--decode-attention-backend", "--device", "--disable-cuda-graph",
-    "--disable-custom-all-reduce", "--disable-overlap-schedule", "--disable-radix-cache", "--dtype",
-    "--enable-deterministic-inference", "--enable-dp-lm-head", "--enable-lora", "--enable-mixed-chunk", "--ep-size",
-    "--kv-cache-dtype", "--lora-backend", "--lora-target-modules", "--mamba-backend", "--mamba-full-memory-ratio",
-    "--mamba-ssm-dtype", "--max-loaded-loras", "--max-lora-rank", "--max-loras-per-batch", "--max-prefill-tokens",
-    "--max-running-requests", "--max-total-tokens", "--mem-fraction-static", "--mm-attention-backend",
-    "--moe-a2a-backend",
-    "--moe-runner-backend", "--page-size", "--prefill-attention-backend", "--quantization", "--sampling-backend",
-    "--schedule-conservativeness", "--skip-server-warmup", "--sleep-on-idle", "--speculative-algorithm",
-    "--speculative-eagle-topk", "--speculative-num-draft-tokens", "--speculative-num-steps", "--stream-interval",
-    "--enable-multimodal", "--log-level", "--random-seed", "--watchdog-timeout",
-    /* Variables. */
-    PARTS_TUNING_VARIABLES, "SGLANG_ENABLE_JIT_DEEPGEMM", "SGLANG_USE_AITER",
-    NULL,
-};
-
-static const char *const spellings[] = {
-    "--tp", "--tp-size", "--tensor-parallel-size", "--tp-size", "--pp", "--pp-size", "--pipeline-parallel-size", "--pp-size",
-    "--dp", "--dp-size", "--data-parallel-size", "--dp-size", "--ep", "--ep-size", "--expert-parallel-size", "--ep-size",
-    "--attention-data-parallel-size", "--attn-dp-size", "--speculative-algo", "--speculative-algorithm", NULL,
-};
-
-static const struct flags_row flags[] = {
-    {"--config", FLAGS_OF_ENGINE, FLAGS_FILE, NULL},
-    {"--context-length", FLAGS_OF_ENGINE, FLAGS_PASSED, "context"},
-    {"--max-total-tokens", FLAGS_OF_ENGINE, FLAGS_PASSED, "pool_tokens"},
-    {"--tp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "tp"},
-    {"--pp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "pp"},
-    {"--dp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "dp"},
-    {"--nnodes", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "nodes"},
-    {"--enable-dp-attention", FLAGS_OF_ENGINE, FLAGS_DP_WITHIN_TP, "--attn-dp-size"},
-    {"--node-rank --dist-init-addr --nccl-init-addr", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_NODES},
-    {"--model --model-path --download-dir", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_MODEL},
-    {"--revision", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_REVISION},
-    {"--is-embedding --incremental-streaming-output --enable-cache-report", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_ALWAYS},
-    {"--chat-template", FLAGS_OF_CHATS, FLAGS_TEMPLATE, NULL},
-    {"--default-chat-template-kwargs", FLAGS_OF_CHATS, FLAGS_DEFAULT, "chat_template_kwargs"},
-    {"--tool-call-parser", FLAGS_OF_CHATS, FLAGS_FORMAT, "tool_calls"},
-    {"--reasoning-parser", FLAGS_OF_CHATS, FLAGS_FORMAT, "reasoning"},
-    {"--hf-chat-template-name --completion-template --tool-server --enable-strict-thinking --strip-thinking-cache --constrained-json-*",
-     FLAGS_OF_CHATS, FLAGS_DROPPED, FLAGS_NOTE_TEXT},
-    {"--served-model-name", FLAGS_OF_API, FLAGS_ALIASES, NULL},
-    {"--sampling-defaults", FLAGS_OF_API, FLAGS_PLAIN_SAMPLING, "openai"},
-    {"--preferred-sampling-params", FLAGS_OF_API, FLAGS_DEFAULT, ""},
-    {"--api-key --admin-api-key", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_KEYS},
-    {"--lora-paths", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_ADAPTERS},
-    {"--trust-request-* --allow-auto-truncate --return-input-ids --return-output-ids --stream-response-default-include-usage "
-     "--enable-response-store --file-storage-path --enable-custom-logit-processor", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_TEXT},
-    {"--host --port --grpc-* --ssl-* --enable-ssl-refresh --fastapi-root-path --enable-http2 --http2-*", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_HTTP},
-    {0},
-};
-/* clang-format on */
 
 /* Its usual page of one token is too small for the mirror. Most families that need another size override ours, but these
  * get theirs only if none is given. So do hybrid models, which fail with any other. */
@@ -286,9 +229,9 @@ const struct kind kind_sglang = {
     .version_prefix = "sglang version: ",
     .version_min = "1.0.1",
     .version_unnumbered = "0.0.0",
-    .allowed_arguments = allowed_arguments,
-    .spellings = spellings,
-    .flags = flags,
+    .allowed_arguments = sglang_allowed_arguments,
+    .spellings = sglang_spellings,
+    .flags = sglang_flags,
     .batch_flag = "--max-running-requests",
     .features = KIND_CACHE_SALT | KIND_KV_EVENTS | KIND_MIN_TOKENS | KIND_SPANS_NODES | KIND_LOOPBACK | KIND_GRAMMARS |
                 KIND_SCORES | KIND_EMBEDS | KIND_IMAGES,

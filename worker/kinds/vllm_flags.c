@@ -1,0 +1,105 @@
+/* worker/kinds/vllm_flags.c: vLLM's flags and variables. See flag_tables.h. */
+#include "worker/kinds/flag_tables.h"
+
+/* clang-format off */
+const char *const vllm_allowed_arguments[] = {
+    "--all2all-backend", "--async-scheduling", "--attention-backend", "--attention-config", "--block-size",
+    "--cpu-offload-gb", "--cudagraph-capture-sizes", "--dcp-comm-backend", "--decode-context-parallel-size",
+    "--disable-custom-all-reduce", "--disable-hybrid-kv-cache-manager", "--dtype", "--enable-chunked-prefill",
+    "--enable-dbo", "--enable-ep-weight-filter", "--enable-eplb", "--enable-expert-parallel",
+    "--enable-flashinfer-autotune", "--enable-lora", "--enable-mamba-cache-stochastic-rounding",
+    "--enable-prefix-caching", "--enable-sleep-mode", "--enforce-eager", "--gpu-memory-utilization", "--kernel-config",
+    "--kv-cache-dtype", "--kv-cache-memory-bytes", "--language-model-only", "--limit-mm-per-prompt", "--linear-backend",
+    "--long-prefill-token-threshold", "--lora-dtype", "--mamba-backend", "--mamba-block-size", "--mamba-cache-dtype",
+    "--mamba-cache-philox-rounds", "--mamba-ssm-cache-dtype", "--mamba-ssu-algorithm", "--max-cpu-loras",
+    "--max-cudagraph-capture-size", "--max-lora-rank", "--max-loras", "--max-model-len", "--max-num-batched-tokens",
+    "--max-num-seqs", "--mm-encoder-attn-backend", "--mm-encoder-tp-mode", "--mm-processor-cache-gb",
+    "--mm-processor-cache-type", "--moe-backend", "--no-async-scheduling", "--no-disable-hybrid-kv-cache-manager",
+    "--no-enable-chunked-prefill", "--no-enable-flashinfer-autotune", "--no-enable-prefix-caching",
+    "--optimization-level", "--performance-mode", "--quantization", "--skip-mm-profiling", "--spec-method",
+    "--spec-tokens", "--api-server-count", "--stream-interval", "--disable-cascade-attn", "--disable-chunked-mm-input",
+    "--mamba-cache-mode", "--seed", "--uvicorn-log-level", "-O0", "-O1", "-O2", "-O3",
+    /* For --pass. Parsers are chosen by name among the server's own. */
+    "--tool-call-parser", "--reasoning-parser", "--enable-auto-tool-choice", "--exclude-tools-when-tool-choice-none",
+    "--chat-template-content-format", "--convert=classify", "--hf-overrides.classifier_from_token",
+    "--hf-overrides.is_original_qwen3_reranker",
+    /* Other values name a class or a path, unpickle files or use the network. */
+    "--distributed-executor-backend=mp", "--generation-config=vllm", "--load-format=auto",
+    "--load-format=fastsafetensors", "--load-format=instanttensor", "--load-format=mistral",
+    "--load-format=safetensors", "--config-format=mistral", "--tokenizer-mode=auto", "--tokenizer-mode=deepseek_v32",
+    "--tokenizer-mode=deepseek_v4", "--tokenizer-mode=mistral", "--tokenizer-mode=inkling", "--runner=auto",
+    "--runner=generate", "--runner=pooling", "--convert=embed",
+    /* Other keys, such as a draft's model and a compiler's backend, open paths or import code. */
+    "--compilation-config.cudagraph_capture_sizes", "--compilation-config.cudagraph_mode",
+    "--compilation-config.custom_ops", "--compilation-config.max_cudagraph_capture_size", "--compilation-config.mode",
+    "--compilation-config.pass_config", "--compilation-config.use_inductor_graph_partition",
+    "--diffusion-config.canvas_length", "--hf-overrides.num_nextn_predict_layers", "--hf-overrides.rope_parameters",
+    "--hf-overrides.text_config.rope_parameters",
+    "--mm-processor-kwargs.do_image_splitting", "--mm-processor-kwargs.do_pan_and_scan",
+    "--mm-processor-kwargs.max_dynamic_patch", "--mm-processor-kwargs.max_pixels",
+    "--mm-processor-kwargs.max_soft_tokens", "--mm-processor-kwargs.min_pixels", "--mm-processor-kwargs.size",
+    "--speculative-config.attention_backend", "--speculative-config.draft_sample_method",
+    "--speculative-config.draft_tensor_parallel_size", "--speculative-config.enforce_eager",
+    "--speculative-config.method", "--speculative-config.moe_backend", "--speculative-config.num_speculative_tokens",
+    "--speculative-config.prompt_lookup_max", "--speculative-config.prompt_lookup_min",
+    "--speculative-config.rejection_sample_method",
+    /* Variables. */
+    TORCH_TUNING_VARIABLES, "AITER_BF16_FP8_MOE_BOUND", "AITER_MXFP4_INTERMEDIATE", "AMDGCN_USE_BUFFER_OPS",
+    "B12X_MLA_SM120_UNIFIED", "B12X_MOE_FORCE_A8", "CUTE_DSL_ARCH", "VLLM_ALLOW_LONG_MAX_MODEL_LEN",
+    "VLLM_ALLREDUCE_USE_*", "VLLM_ATTENTION_BACKEND", "VLLM_BLOCKSCALE_FP8_GEMM_FLASHINFER", "VLLM_CPU_ATTN_SPLIT_KV",
+    "VLLM_CPU_KVCACHE_SPACE", "VLLM_DEEP_GEMM_WARMUP", "VLLM_ENGINE_READY_TIMEOUT_S",
+    "VLLM_EXECUTE_MODEL_TIMEOUT_SECONDS", "VLLM_FLASHINFER_ALLREDUCE_BACKEND", "VLLM_FLASHINFER_MOE_BACKEND",
+    "VLLM_FLOAT32_MATMUL_PRECISION", "VLLM_KIMI_K3_SHARD_SP_SHARED_EXPERT", "VLLM_MEMORY_PROFILER_ESTIMATE_CUDAGRAPHS",
+    "VLLM_MEMORY_PROFILE_INCLUDE_ATTN", "VLLM_ROCM_QUICK_REDUCE_*", "VLLM_ROCM_SHUFFLE_KV_CACHE_LAYOUT",
+    "VLLM_ROCM_USE_*", "VLLM_RPC_TIMEOUT", "VLLM_SSM_CONV_STATE_LAYOUT", "VLLM_USE_AOT_COMPILE", "VLLM_USE_B12X_*",
+    "VLLM_USE_BREAKABLE_CUDAGRAPH", "VLLM_USE_DEEP_GEMM*", "VLLM_USE_FLASHINFER_*", "VLLM_USE_MEGA_AOT_ARTIFACT",
+    "VLLM_USE_NCCL_SYMM_MEM", "VLLM_USE_OINK_OPS", "VLLM_USE_TRTLLM_ATTENTION", "VLLM_USE_V2_MODEL_RUNNER",
+    "VLLM_WORKER_MULTIPROC_METHOD",
+    NULL,
+};
+
+const char *const vllm_spellings[] = {
+    "-ac", "--attention-config", "-cc", "--compilation-config", "-dc", "--diffusion-config",
+    "-dcp", "--decode-context-parallel-size", "-dp", "--data-parallel-size", "-dpa", "--data-parallel-address",
+    "-dpb", "--data-parallel-backend", "-dpe", "--data-parallel-external-lb", "-dph", "--data-parallel-hybrid-lb",
+    "-dpl", "--data-parallel-size-local", "-dpn", "--data-parallel-rank", "-dpp", "--data-parallel-rpc-port",
+    "-dpr", "--data-parallel-start-rank", "-ep", "--enable-expert-parallel", "-n", "--nnodes", "-O", "--optimization-level",
+    "-pp", "--pipeline-parallel-size", "-q", "--quantization", "-r", "--node-rank", "-sc", "--speculative-config",
+    "-tp", "--tensor-parallel-size", NULL,
+};
+
+const struct flags_row vllm_flags[] = {
+    {"--config", FLAGS_OF_ENGINE, FLAGS_FILE, NULL},
+    {"--max-model-len", FLAGS_OF_ENGINE, FLAGS_PASSED, "context"},
+    {"--tensor-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "tp"},
+    {"--pipeline-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "pp"},
+    {"--data-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "dp"},
+    {"--nnodes", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "nodes"},
+    {"--data-parallel-size-local", FLAGS_OF_ENGINE, FLAGS_LOCAL_RANKS, NULL},
+    {"--data-parallel-* --dp-supervisor-* --node-rank --master-addr --master-port --headless", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_NODES},
+    {"--model --download-dir --hf-token", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_MODEL},
+    {"--revision --tokenizer-revision", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_REVISION},
+    {"--enable-scale-out --enable-prompt-tokens-details --disable-uvicorn-access-log", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_ALWAYS},
+    {"--disable-log-stats", FLAGS_OF_ENGINE, FLAGS_DROPPED, "shoal needs the server's metrics"},
+    {"--disable-log-requests --swap-space --guided-decoding-backend --enable-reasoning --task", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_GONE},
+    {"--chat-template", FLAGS_OF_CHATS, FLAGS_TEMPLATE, NULL},
+    {"--default-chat-template-kwargs", FLAGS_OF_CHATS, FLAGS_DEFAULT, "chat_template_kwargs"},
+    {"--tool-call-parser", FLAGS_OF_CHATS, FLAGS_FORMAT, "tool_calls"},
+    {"--reasoning-parser", FLAGS_OF_CHATS, FLAGS_FORMAT, "reasoning"},
+    {"--enable-auto-tool-choice --exclude-tools-when-tool-choice-none --chat-template-content-format",
+     FLAGS_OF_CHATS, FLAGS_DROPPED, FLAGS_NOTE_ALWAYS},
+    {"--tool-* --reasoning-* --response-role --cohere-* --anthropic-*", FLAGS_OF_CHATS, FLAGS_DROPPED, FLAGS_NOTE_TEXT},
+    {"--served-model-name", FLAGS_OF_API, FLAGS_ALIASES, NULL},
+    {"--generation-config", FLAGS_OF_API, FLAGS_PLAIN_SAMPLING, "vllm"},
+    {"--override-generation-config", FLAGS_OF_API, FLAGS_DEFAULT, ""},
+    {"--api-key", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_KEYS},
+    {"--lora-modules", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_ADAPTERS},
+    {"--allowed-local-media-path --allowed-media-domains", FLAGS_OF_API, FLAGS_DROPPED, "clients must send images inline"},
+    {"--trust-request-* --return-tokens-as-token-ids --enable-force-include-usage --enable-per-request-metrics --fingerprint-* "
+     "--enable-tokenizer-info-endpoint --max-tokenize-tokens --max-logprobs", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_TEXT},
+    {"--host --port --uds --grpc* --ssl-* --enable-ssl-refresh --root-path --allow-credentials --allowed-origins --allowed-methods "
+     "--allowed-headers --enable-request-id-headers --disable-fastapi-docs --enable-offline-docs --h11-* --sse-keep-alive-interval "
+     "--enable-server-load-tracking --disable-access-log-for-endpoints", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_HTTP},
+    {0},
+};
+/* clang-format on */
