@@ -309,7 +309,7 @@ enum status kind_read_adapter(unsigned http_status, struct bytes answer, struct 
     } else {
         (void)error_set(error, STATUS_UNSUPPORTED,
                         "it answers the load of a LoRA adapter with status %u; it needs --enable-lora, and vLLM also "
-                        "VLLM_ALLOW_RUNTIME_LORA_UPDATING=1",
+                        "VLLM_ALLOW_RUNTIME_LORA_UPDATING=1, and SGLang the node's key as --admin-api-key",
                         http_status);
     }
     json_free(json);

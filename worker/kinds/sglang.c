@@ -27,6 +27,8 @@ static bool chooses_page_size(const char *model_class)
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     kind_words_split(environment, PARTS_NO_TELEMETRY);
+    /* After a failed step it would hold its streams open for 5 to 65 s, to collect stack traces and core dumps. */
+    kind_words_split(environment, "SGLANG_PYSPY_DUMP_BEFORE_CRASH=0 SGLANG_CUDA_COREDUMP_BEFORE_CRASH=0");
     parts_add_host(launch, "SGLANG_HOST_IP", environment);
     kind_words_add(arguments, "%s", launch->program);
     kind_words_split(arguments, "serve --model-type=llm");
@@ -79,10 +81,11 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     parts_add_arguments(launch, arguments);
 }
 
-/* On the command line every user of the machine could read it. */
+/* On the command line every user of the machine could read the key. Only the admin key may load adapters. */
 static void write_settings(const struct kind_launch *launch, struct buf *file)
 {
-    buf_printf(file, "api-key: \"%s\"\n", launch->key); /* lint: allow own-json: YAML, with a key that we drew */
+    buf_printf(file, "api-key: \"%s\"\n", launch->key);       /* lint: allow own-json: YAML, with a key that we drew */
+    buf_printf(file, "admin-api-key: \"%s\"\n", launch->key); /* lint: allow own-json: likewise */
 }
 
 /* It keeps a few tokens of the context back. After a failover all but the last token of a stream may be prompt. */

@@ -144,7 +144,9 @@ static void servers_on_a_port_get_loopback_and_no_key_in_their_arguments(void **
     assert_true(
         command_has("sglang", &launch, "|--host=127.0.0.1|--port=12345|--tp-size=2|--incremental-streaming-output|"));
     assert_false(command_has("sglang", &launch, launch.key));
-    assert_string_equal(settings_of("sglang", &launch, &file), "api-key: \"1e5\"\n");
+    assert_string_equal(settings_of("sglang", &launch, &file), "api-key: \"1e5\"\nadmin-api-key: \"1e5\"\n");
+    assert_true(
+        command_has("sglang", &launch, "|SGLANG_PYSPY_DUMP_BEFORE_CRASH=0|SGLANG_CUDA_COREDUMP_BEFORE_CRASH=0|"));
     assert_true(command_has("tensorrt-llm", &launch, "TRTLLM_NO_USAGE_STATS=1|"));
     assert_true(command_has("tensorrt-llm", &launch, "|serve|a model|--host=127.0.0.1|--port=12345|--tp_size=2|"));
     assert_non_null(strstr(settings_of("tensorrt-llm", &launch, &file), "enable_block_reuse: false"));
