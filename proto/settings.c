@@ -431,6 +431,7 @@ void settings_copy_state(struct proto_view_model *to, const struct proto_view_mo
     to->version = from->version;
     to->weights = from->weights;
     to->cache_generation = from->cache_generation;
+    to->capacity_tokens = from->capacity_tokens;
     to->on_trial = from->on_trial;
     to->fallback = from->fallback;
     to->withdrawn = from->withdrawn;

@@ -147,7 +147,7 @@ static void test_every_field_of_a_model_has_one_row_that_fits(void **state)
 {
     (void)state;
     static const char no_settings[] = "name|memory_bytes|created_s|changed_index|files|version|weights|on_trial|"
-                                      "private_base|defaults_to_full|cached_follows|cache_generation|"
+                                      "private_base|defaults_to_full|cached_follows|cache_generation|capacity_tokens|"
                                       "fallback|withdrawn|withdrawn_index|withdrawn_reason|"
                                       "rest|rest_index|gave_way_to|demoted|demoted_until_s|demoted_reason|"
                                       "scaled_prefill|scaled_decode|headroom_permille|start_ms|scaled_s|scaled_reason";
