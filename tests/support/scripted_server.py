@@ -42,6 +42,8 @@ The key waking is "damaged", "refused" or "hung". With the key
 remainder_gib, which it keeps in its sleep, it books its share of the stand-in GPUs, and dies if that is not free. It adds a line to the
 file `offences` for that, for a request in its sleep, and for a sleep that would end streams.
 
+With the script's key stops_decoding, which is read at the start, every request gets its first token and no other.
+
 With the script's key staggers, tokens come at random times, step_s apart on average, and one at a time.
 
 vLLM also takes passed requests, and llama-server passed chats: scripted_passing.py.
@@ -183,6 +185,7 @@ class Server:
         self.name, self.key = flags.get("--served-model-name", model), flags.get("--api-key")
         self.bytes = {id_: bytes([byte]) for byte, id_ in enumerate(self.ids)}
         self.steps, self.blocks, self.faults = 0, set(), {}
+        self.stops_decoding = self.script.get("stops_decoding")
         self.queue = Slots(self.script.get("slots", sys.maxsize))
 
     @staticmethod
@@ -223,7 +226,7 @@ class Server:
                 time.sleep(0.0002)  # the loop's timers fire together, once a millisecond
             if self.dying == "error":
                 raise EngineDead
-            if self.dying == "hang":
+            if self.dying == "hang" or made > 0 and self.stops_decoding:
                 await asyncio.Event().wait()
             self.steps += 1
             yield id_

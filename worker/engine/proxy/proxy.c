@@ -127,13 +127,18 @@ static void enqueue(struct proxy *proxy, const struct engine_request *request, s
     CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
 }
 
-static void send_canary(struct proxy *proxy)
+/* A canary for several tokens has half of the sentence, since a whole one may be answered by the end token alone. */
+void proxy_send_canary(struct proxy *proxy, uint32_t tokens)
 {
     const struct ids *probe = &proxy->target->probe;
-    const uint32_t count = (uint32_t)MIN_OF(probe->count, (size_t)proxy->info.context_tokens - 1);
-    const struct engine_request request = {
-        .stream = {.handle = CANARY, .ids = probe->data, .ids_count = count, .prompt_tokens = count, .max_tokens = 1},
-        .sampling = {.top_p = 1}};
+    const uint32_t whole = (uint32_t)MIN_OF(probe->count, (size_t)proxy->info.context_tokens - 1);
+    const uint32_t count = tokens > 1 ? (whole + 1) / 2 : whole;
+    const struct engine_request request = {.stream = {.handle = CANARY,
+                                                      .ids = probe->data,
+                                                      .ids_count = count,
+                                                      .prompt_tokens = count,
+                                                      .max_tokens = tokens},
+                                           .sampling = {.top_p = 1}};
     if (map_get_u64(&proxy->by_handle, CANARY) == NULL) {
         proxy->canary_us = proxy->now_us;
         enqueue(proxy, &request, &proxy->canary_results);
@@ -148,7 +153,7 @@ static void greet_peer(struct proxy *proxy)
     int rank = 0;
     const struct kind_source source = peers_greet(proxy->config.peers, proxy->now_us, &rank);
     if (source.port != 0) {
-        send_canary(proxy);
+        proxy_send_canary(proxy, 1);
         struct entry *entry = map_get_u64(&proxy->by_handle, CANARY);
         entry->stream.source = source;
         entry->data_rank = rank;
@@ -240,6 +245,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
     }
     if (stream->request.stream.ids_count > had) {
         note_progress(proxy);
+        proxy_decoding_note_ids(proxy, entry);
         entry->since_us = proxy->now_us;
         if (stream->has_groups) {
             intake_groups(&proxy->intake, &entry->intake);
@@ -346,7 +352,7 @@ static void begin_warming(struct proxy *proxy)
     const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy->info.pool_tokens / KV_BLOCK_TOKENS;
     proxy->mirror = mirror_new(proxy->info.cache_salt, MIN_OF(MAX_OF(blocks, 1U), (uint64_t)MIRROR_BLOCKS_MAX));
     proxy->phase = PROXY_WARMING;
-    send_canary(proxy);
+    proxy_send_canary(proxy, 1);
 }
 
 static void ask(struct proxy *proxy)
@@ -408,6 +414,7 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     }
     if (proxy->question == TARGET_LOAD && result == STATUS_OK) {
         proxy_note_load(proxy, proxy->target->facts.progress != progress);
+        proxy_decoding_note_load(proxy);
     }
     if (proxy->phase != PROXY_ASKING || is_early) {
         return;
@@ -472,8 +479,14 @@ static void watch_progress(struct proxy *proxy, uint64_t passed_us)
                         "%s hangs: no progress for %" PRIu64 " s; if a step can take that long, raise --stall-s",
                         proxy->target->kind->name, proxy->config.stall_us / 1000000);
         break_down(proxy, &error);
+    } else if (!proxy_decoding_watch(proxy, passed_us)) {
+        (void)error_set(&error, STATUS_TIMEOUT,
+                        "%s hangs: it computes prompts, but has decoded nothing for %" PRIu64
+                        " s; if such a pause is normal, raise --stall-s",
+                        proxy->target->kind->name, proxy->config.stall_us / 1000000);
+        break_down(proxy, &error);
     } else if (proxy->by_handle.count == 0 && proxy->stalled_us >= proxy->config.stall_us / 2) {
-        send_canary(proxy); /* routers that gave up send nothing more, so nothing else would decide it */
+        proxy_send_canary(proxy, 1); /* routers that gave up send nothing more, so nothing else would decide it */
     }
 }
 
@@ -520,7 +533,7 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
             report_error(proxy, entry, &entry->fault);
             break;
         }
-        send_canary(proxy);
+        proxy_send_canary(proxy, 1);
     }
     if (proxy->phase == PROXY_SERVING) {
         watch_progress(proxy, passed_us);

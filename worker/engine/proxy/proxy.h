@@ -7,8 +7,9 @@
  * over with the kind's fallback.
  *
  * Loading and warming up take as long as they take. A server that serves is judged by progress, never by its health
- * endpoint: if streams wait for stall_us without an id or a change of its counters, it has hung. After a fault of one
- * stream, a request for one token shows whether the fault is the whole server's.
+ * endpoint: if streams wait for stall_us without an id or a change of its counters, it has hung. So has a server that
+ * makes only first tokens (proxy_decoding.c). After a fault of one stream, a request for one token shows whether the
+ * fault is the whole server's.
  *
  * Streams wait here while the server has enough prompts to stay busy (sched/engine/intake), or no free slot, or is still to load their
  * LoRA adapter. They go in the order of its account (sched/fair), and one that is paused waits here again (sched/engine/pause).

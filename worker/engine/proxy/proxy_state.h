@@ -1,4 +1,4 @@
-/* worker/engine/proxy/proxy_state: what proxy.c, proxy_adapters.c, proxy_costs.c and proxy_turns.c share. */
+/* worker/engine/proxy/proxy_state: what proxy.c, proxy_adapters.c, proxy_costs.c, proxy_decoding.c and proxy_turns.c share. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
 #define SHOAL_WORKER_ENGINE_PROXY_PROXY_STATE_H
 
@@ -11,7 +11,7 @@
 
 #define PROXY_GROUP_S 1.0 /* at most, between two groups of ids */
 
-static const uint64_t CANARY = 0; /* the handle of our own request for one token */
+static const uint64_t CANARY = 0; /* the handle of our own request for one or two tokens */
 
 /* A stream, in one of the proxy's three lists. */
 struct entry {
@@ -33,6 +33,13 @@ struct entry {
     uint64_t batch_tokens;     /* of all streams in the server, when it was sent */
     uint64_t since_us;         /* of its fault, or of its last ids */
     struct error fault;
+};
+
+/* What has happened since a stream last got a token other than its first. */
+struct proxy_decoding {
+    uint64_t first_tokens;
+    uint64_t stalled_us; /* in which the server should have decoded */
+    double busy_s;       /* the server's counter at the last look, summed over its ranks */
 };
 
 struct proxy {
@@ -69,7 +76,8 @@ struct proxy {
     struct buf adapter_reply;
     /* Progress. */
     uint64_t step, stalled_us;
-    uint64_t canary_us; /* when the last request for one token was made */
+    struct proxy_decoding decoding;
+    uint64_t canary_us; /* when the last canary was made */
     struct intake intake;
     uint64_t begun_handle;
     /* For sched/routing/batch_limit: the largest batch that has worked, and the stream that makes a larger one, until it has an id. */
@@ -111,6 +119,12 @@ void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct er
 void proxy_withdraw(struct proxy *proxy, struct entry *entry);  /* out of the server, and of its list */
 void proxy_wait(struct proxy *proxy, struct entry *entry);      /* it is in no list */
 void proxy_give_back(struct proxy *proxy, struct entry *entry); /* to its router; frees the entry */
+void proxy_send_canary(struct proxy *proxy, uint32_t tokens);   /* unless one is on its way */
+
+/* proxy_decoding.c */
+void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry); /* it has got some */
+void proxy_decoding_note_load(struct proxy *proxy);                           /* the server has published it */
+bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us);           /* false: the server hangs */
 
 /* proxy_turns.c */
 void proxy_note_room(struct proxy *proxy);          /* the server has published its load */
