@@ -46,3 +46,8 @@ bool passed_has_parser(const struct proto_view_model *model, const char *flag)
     const bool needs_flag = !bytes_is(model->engine, "llama.cpp") && !settings_are_attached(model);
     return bytes_is(model->pass, "chat") && (!needs_flag || has_argument(model, flag));
 }
+
+bool passed_has_token_limits(const struct proto_view_model *model)
+{
+    return bytes_is(model->engine, "vllm");
+}

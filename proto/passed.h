@@ -2,7 +2,8 @@
  *
  * A passed request is an ordinary stream with a body. The router rebuilds that from the fields that it has checked, and sends it
  * before the submit as the pieces of an image (proto/image.h). The proxy adds what no client may choose, such as the priority and the
- * cache salt, and posts it to its task's one path. A JSON body has its options in its first line; a form begins with its boundary.
+ * cache salt, and posts it to its task's one path. A JSON body has its options in its first line, in vLLM's words;
+ * a form begins with its boundary.
  *
  * The stream's ids are stand-ins. The prompt has one for every PASSED_TOKEN_BYTES of its text, so equal beginnings have equal ids, and
  * routing and fairness work unchanged. The answer has one for each token that the server has counted. Bills go by the server's counts.
@@ -15,6 +16,9 @@
 #include "proto/proto.h"
 
 #define PASSED_WORDS "auto|chat|embeddings|rerank|score|classify|transcription"
+
+/* An option that only the proxy reads: the positions of the system messages that the client sent with the role `developer`. */
+#define PASSED_DEVELOPERS "developer_messages"
 
 enum passed_task {
     PASSED_NONE,
@@ -32,8 +36,10 @@ enum {
     PASSED_MINUTE_TOKENS = 1000, /* audio counts as input, in prices, budgets and limits alike */
     PASSED_AUDIO_BYTES_MAX = 25 << 20,
     PASSED_BODY_BYTES_MAX = 64 << 20,
-    PASSED_PIECE_BYTES_MAX = 2 << 20
+    PASSED_PIECE_BYTES_MAX = 7 << 20
 };
+
+#define PASSED_TOO_LARGE STATUS_NO_MEMORY /* the status of a refusal for an answer that fits no piece */
 
 struct passed_row {
     const char *name;
@@ -48,5 +54,7 @@ enum passed_task passed_task_named(const char *name); /* NULL is fine */
 const char *passed_setting(const struct proto_view_model *model);
 /* Whether its chats are passed to a server that has the parser of that flag, as far as the settings tell. */
 bool passed_has_parser(const struct proto_view_model *model, const char *flag);
+/* Whether its server can cut thoughts and inputs at a number of tokens. */
+bool passed_has_token_limits(const struct proto_view_model *model);
 
 #endif

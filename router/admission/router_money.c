@@ -24,6 +24,7 @@ struct money {
     struct request *request;
     uint64_t waited_us, looked_us;
     uint64_t uncovered_tokens; /* of its images, beyond request->image_tokens; or of its passed prompts */
+    uint64_t margin_tokens;    /* reserved beyond the guess, while a passed prompt has no count */
     /* Of a batch's line: */
     struct wallet_sum used;
     struct list node; /* once its request is over: in router->deferred */
@@ -174,7 +175,7 @@ static uint32_t next_step(const struct stream *stream)
                        stream->state == STREAM_FOLLOWING || stream->money.is_lacking ||
                        (stream->state == STREAM_PARKED && stream_is_tied(stream));
     return !works || embeds(stream->request) || stream->money.covered >= stream->max_tokens ||
-                   stream->money.covered > stream_new_tokens(stream) + STEP_TOKENS / 2
+                   stream->money.covered > stream_new_tokens_max(stream) + STEP_TOKENS / 2
                ? 0
                : MIN_OF(stream->max_tokens - stream->money.covered, (uint32_t)STEP_TOKENS);
 }
@@ -263,9 +264,31 @@ void money_correct_input(struct router *router, struct request *request, uint64_
     struct money *money = request->money;
     if (money != NULL) {
         const uint64_t needed = money->uncovered_tokens + counted;
-        money->uncovered_tokens = needed - MIN_OF(needed, guessed);
-        wallet_return(&router->wallet, &money->hold, prompt_sum(request, guessed - MIN_OF(needed, guessed)));
+        const uint64_t reserved = money->margin_tokens + guessed;
+        money->uncovered_tokens = needed - MIN_OF(needed, reserved);
+        money->margin_tokens = 0;
+        wallet_return(&router->wallet, &money->hold, prompt_sum(request, reserved - MIN_OF(needed, reserved)));
     }
+}
+
+bool money_cover_uncounted(struct router *router, const struct stream *stream)
+{
+    struct money *money = stream->request->money;
+    const struct passed_body *body = stream_body(stream);
+    if (money == NULL || body->is_counted || money->margin_tokens == body->margin_tokens) {
+        return true;
+    }
+    const struct wallet_sum sum = prompt_sum(stream->request, body->margin_tokens);
+    if (money->hold.waits || !wallet_reserve(&router->wallet, &money->hold, sum, router->now_us)) {
+        return false;
+    }
+    money->margin_tokens = body->margin_tokens;
+    return true;
+}
+
+uint64_t money_bound_input(const struct request *request, uint64_t tokens)
+{
+    return request->money != NULL ? tokens - MIN_OF(tokens, request->money->uncovered_tokens) : tokens;
 }
 
 bool money_covers(const struct stream *stream, uint64_t new_tokens)
@@ -310,6 +333,7 @@ static void cover_so_far(struct stream *stream)
 static struct wallet_sum under_way(const struct request *request)
 {
     struct wallet_sum sum = request->money->used;
+    add_sum(&sum, prompt_sum(request, request->money->margin_tokens));
     for (size_t i = 0; is_past_gate(request) && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {

@@ -266,9 +266,12 @@ static bool check_model(const struct router *router, const struct request *reque
 }
 
 /* Its server activates scores, scales embeddings and finds calls. */
-static void settle_passed(struct request *request)
+static void settle_passed(const struct router *router, struct request *request, struct openai_ignored *ignored)
 {
     struct openai_request *asked = &request->asked;
+    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
+    asked->passed.has_token_limits = version == NULL || passed_has_token_limits(version);
+    passed_body_name_ignored(asked, ignored);
     asked->rerank.activates = asked->pipeline.keeps_norm = false;
     asked->clamps_max_tokens |= request->answer.dialect->clamps_max_tokens;
     request->answer.may_call = asked->tools.choice != OPENAI_CHOOSE_NONE;
@@ -294,14 +297,13 @@ static enum gate_verdict settle_pipeline(struct router *router, struct request *
         openai_fail(error, 400, "invalid_value", "model", "The model `%s` can't be served: %s.", request->model, fault);
         return GATE_REFUSE;
     }
-    const enum gate_verdict verdict = openai_pipeline_settle(request->words, &request->asked, &ignored, error) &&
-                                              images_settle(router, request, &ignored, error)
-                                          ? judge_ignored(router, request, &ignored, error)
-                                          : GATE_REFUSE;
-    openai_ignored_free(&ignored);
+    const bool is_settled = openai_pipeline_settle(request->words, &request->asked, &ignored, error) &&
+                            images_settle(router, request, &ignored, error);
     if (request_is_passed(request)) {
-        settle_passed(request);
+        settle_passed(router, request, &ignored);
     }
+    const enum gate_verdict verdict = is_settled ? judge_ignored(router, request, &ignored, error) : GATE_REFUSE;
+    openai_ignored_free(&ignored);
     warn_of_effort(router, request);
     return verdict;
 }

@@ -27,6 +27,11 @@ static void count_prompt(struct router *router, struct stream *stream)
     if (first->usage.prompt_counted || request->is_internal) {
         return;
     }
+    struct passed_body *body = stream_body(stream);
+    if (body != NULL) { /* half of the guess is the lower bound, which stands if no count has come */
+        usage_passed_input(router, stream, (body->input_tokens + 1) / 2);
+        body->input_tokens = money_bound_input(request, body->input_tokens);
+    }
     first->usage.prompt_counted = request->knows_image_tokens = true;
     first->usage.prompt_known = stream->cached_known;
     first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream_input_tokens(stream));
@@ -46,7 +51,9 @@ static void count_output(struct router *router, struct stream *stream, uint64_t 
     if (total <= stream->usage.output_counted || stream->request->is_internal) {
         return;
     }
-    count_prompt(router, stream);
+    if (stream_body(stream) == NULL || stream_body(stream)->is_counted) { /* a bill can't be lowered later */
+        count_prompt(router, stream);
+    }
     if (!stream->request->asked.only_scores) {
         const uint64_t count = total - stream->usage.output_counted;
         stream->usage.output_counted = total;
@@ -125,6 +132,11 @@ void usage_settle(struct router *router, struct request *request)
 {
     struct meter_cached sum = {0};
     bool has_guessed = false;
+    for (size_t i = 0; request_is_passed(request) && i < request->streams_count; i++) {
+        if (request->streams[i]->usage.output_counted > 0) {
+            count_prompt(router, request->streams[i]);
+        }
+    }
     for (size_t i = 0; i < request->streams_count; i++) {
         struct stream *first = request->streams[i];
         if (first->usage.is_unsettled) {

@@ -109,9 +109,8 @@ static const struct field {
     {"audio", FOR_CHAT, only_empty},
     {"web_search_options", FOR_CHAT, only_empty},
     /* Likewise, of other servers: without them the answer would be another one. */
+    {"echo", FOR_CHAT, only_false},
     {"use_beam_search", FOR_BOTH, only_false},
-    {"allowed_token_ids", FOR_BOTH, only_empty},
-    {"bad_words", FOR_BOTH, only_empty},
     {"grammar", FOR_BOTH, only_empty},
     {"json_schema", FOR_BOTH, only_empty},
     /* Of /tokenize, beside those of a chat or a completion; of /detokenize. */
@@ -383,6 +382,7 @@ void openai_request_free(struct openai_request *request)
     buf_free(&request->stored.wanted);
     buf_free(&request->stored.input);
     buf_free(&request->passed.audio);
+    json_free(request->passed.fields);
     mem_free(request->prompts);
     openai_tools_free(&request->tools);
     openai_ignored_free(&request->ignored);

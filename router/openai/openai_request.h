@@ -97,11 +97,13 @@ struct openai_passed {
     enum passed_task only;           /* its endpoint has no token path; NONE: it has one */
     size_t media_count;              /* audio and video parts, which have none either */
     char media_at[OPENAI_PARAM_MAX]; /* of the last */
+    struct json *fields;             /* of a chat: those that only a server can apply; NULL: none */
     const struct json *queries;      /* score: one for each document; NULL: all have rerank.query */
     struct buf audio;                /* transcription: the file. The form's other fields are in `original` */
     /* Once the model is chosen: */
     enum passed_task task; /* the model's; NONE: the request takes the token path */
     bool shows_images;
+    bool has_token_limits; /* passed_has_token_limits */
 };
 
 struct openai_request {
@@ -213,5 +215,7 @@ enum { FOR_RERANK = 32, FOR_PROMPTS = FOR_BOTH | FOR_EMBEDDING | FOR_RERANK, FOR
 /* Reads a field of vLLM or SGLang (openai_servers.c) that is not null. Any other is listed among the ignored. */
 bool openai_servers_read(struct openai_request *request, int where, struct bytes name, const struct json *value,
                          struct openai_error *error);
+/* False: it has one of those fields that only a passed request can have. */
+bool openai_servers_fit_token_path(const struct openai_request *request, struct openai_error *error);
 
 #endif

@@ -34,6 +34,18 @@ static bool refused(const struct reading *it)
     return is_neutral(it->value) || openai_unsupported(it->error, it->name, it->why);
 }
 
+/* A chat keeps it for a model that is served with --pass, and the token path refuses it later. */
+static bool only_passed(const struct reading *it)
+{
+    struct openai_passed *passed = &it->request->passed;
+    if (it->request->kind != OPENAI_CHAT || is_neutral(it->value)) {
+        return refused(it);
+    }
+    passed->fields = passed->fields != NULL ? passed->fields : json_new_object();
+    json_put(passed->fields, bytes_of_text(it->name), json_share(it->value));
+    return true;
+}
+
 static bool read_later(const struct reading *it)
 {
     (void)it;
@@ -136,10 +148,11 @@ static const struct row {
     {"lora_path ", FOR_BOTH | FOR_EMBEDDING, read_adapter, "is not supported: name the adapter in 'model'"},
     {"chat_template ", FOR_CHAT, refused, "is not supported: an operator can set the model's --chat-template"},
     {"input_ids ", FOR_CHAT, refused, "is not supported: send token IDs as the 'prompt' of /v1/completions"},
-    {"logprob_token_ids ", FOR_BOTH, refused, "is not supported: ask for the likeliest tokens with 'logprobs'"},
+    {"allowed_token_ids bad_words watermarking ", FOR_BOTH, only_passed, "is not supported"},
+    {"logprob_token_ids ", FOR_BOTH, only_passed, "is not supported: ask for the likeliest tokens with 'logprobs'"},
     {"stop_regex ", FOR_BOTH, refused, "is not supported: use 'stop'"},
     {"instruction instruct ", FOR_RERANK, refused, "is not supported: use 'prompt_name', or put it into the query"},
-    {"repetition_detection vllm_xargs watermarking watermark prompt_embeds custom_logit_processor session_params "
+    {"repetition_detection vllm_xargs watermark prompt_embeds custom_logit_processor session_params "
      "previous_input_messages ", FOR_BOTH, refused, "is not supported"},
     {"embed_overrides ", FOR_EMBEDDING, refused, "is not supported"},
 
@@ -179,4 +192,12 @@ bool openai_servers_read(struct openai_request *request, int where, struct bytes
     }
     openai_ignore(&request->ignored, "", name);
     return true;
+}
+
+bool openai_servers_fit_token_path(const struct openai_request *request, struct openai_error *error)
+{
+    struct bytes name;
+    const struct json *value;
+    return !json_next(request->passed.fields, &(void *){NULL}, &name, &value) ||
+           openai_unsupported(error, (const char *)name.data, "is not supported, except by vLLM with --pass chat");
 }

@@ -263,6 +263,9 @@ static bool place_images(const struct text_model *text, const struct openai_requ
 static bool encode_chat(const struct text_model *text, const struct openai_request *request, int64_t wall_s,
                         struct ids *out, size_t *marked, struct openai_error *error)
 {
+    if (!openai_servers_fit_token_path(request, error)) {
+        return false;
+    }
     if (request->passed.media_count > 0) {
         return openai_fail(error, 400, "invalid_value", request->passed.media_at,
                            "Invalid '%s': audio and video need a model that is served with --pass chat.",

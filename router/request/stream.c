@@ -69,6 +69,7 @@ static void free_passed(struct stream_passed *passed)
 {
     ARRAY_FREE(&passed->held);
     buf_free(&passed->text);
+    deltas_free(&passed->deltas);
     json_free(passed->answer);
 }
 
@@ -486,6 +487,7 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
     if (request_is_passed(request)) { /* flex loses its work only once, so that it finishes */
         const bool is_lent =
             request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->passed.reached_ids == 0);
+        submit.takes_any_piece = true;
         submit.may_restart = is_lent && !request->asked.stream;
         submit.images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
     }
@@ -600,6 +602,18 @@ const char *stream_finish_reason(const struct stream *stream, const char *reason
     return calls && strcmp(reason, "stop") == 0 ? "tool_calls" : reason;
 }
 
+/* Only the server knows how long a passed prompt is, and some servers stop a few tokens before the context's end. */
+static bool has_filled_context(const struct stream *stream)
+{
+    enum { SLACK_TOKENS = 8 };
+    const struct openai_request *asked = &stream->request->asked;
+    if (stream->max_tokens != asked->max_tokens) {
+        return true;
+    }
+    return stream->completion_tokens < stream->max_tokens &&
+           stream_input_tokens(stream) + stream->completion_tokens + SLACK_TOKENS >= asked->context_tokens;
+}
+
 struct openai_choice stream_choice(struct stream *stream, size_t index)
 {
     const bool has_scores = stream->request->asked.scores > 0;
@@ -611,7 +625,7 @@ struct openai_choice stream_choice(struct stream *stream, size_t index)
         .ids = {stream->request->asked.returns_ids ? stream->ids.data : NULL, stream->prompt_tokens,
                 stream->request->asked.only_scores ? stream->prompt_tokens : stream->ids.count, &stream->ids_written},
         .stop = stream->passed.stop.length > 0 ? stream->passed.stop : stop_matched(stream->stop),
-        .is_full = stream->max_tokens != stream->request->asked.max_tokens && !stream->money.is_lacking};
+        .is_full = stream->finish != NULL && !stream->money.is_lacking && has_filled_context(stream)};
 }
 
 void stream_find_flaws(struct stream *stream)
@@ -629,6 +643,13 @@ double stream_mean_logprob(const struct stream *stream)
 uint64_t stream_new_tokens(const struct stream *stream)
 {
     return stream->ids.count - stream->prompt_tokens;
+}
+
+uint64_t stream_new_tokens_max(const struct stream *stream)
+{
+    const struct stream_passed *passed = &stream->passed;
+    const uint64_t most = passed->counted_tokens + (passed->deltas.bytes - passed->counted_bytes);
+    return MAX_OF(stream_new_tokens(stream), MIN_OF(most, (uint64_t)stream->max_tokens));
 }
 
 uint64_t stream_input_tokens(const struct stream *stream)

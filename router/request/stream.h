@@ -180,6 +180,8 @@ void stream_find_flaws(struct stream *stream);
 uint64_t stream_new_tokens(const struct stream *stream);
 /* Its prompt as it is billed: prompt_tokens has only one position for each image. */
 uint64_t stream_input_tokens(const struct stream *stream);
+/* As stream_new_tokens, with a token for each byte that its server has sent and not yet counted. */
+uint64_t stream_new_tokens_max(const struct stream *stream);
 struct passed_body *stream_body(const struct stream *stream); /* NULL: it is not passed */
 /* It is passed and has begun, so no other replica can go on with it. */
 bool stream_is_tied(const struct stream *stream);

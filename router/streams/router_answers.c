@@ -124,9 +124,12 @@ static void finished_by_fault(struct router *router, struct stream *stream, stru
 static void take_piece(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
 {
     const size_t had = stream->ids.count;
-    if (!passed_take(router, stream, tokens)) {
+    const enum passed_took took = passed_take(router, stream, tokens);
+    if (took == PASSED_MALFORMED) {
         stream_cancel(stream, router->actions);
         finished_by_fault(router, stream, BYTES_LITERAL("the server's answer is malformed"));
+    }
+    if (took != PASSED_TOOK) {
         return;
     }
     take_cached(stream, tokens, had);
@@ -265,6 +268,10 @@ static void turn_away(struct router *router, struct stream *stream, const char *
 static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
     checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
+    if (stream->passed.has_delivered) {
+        passed_interrupt(router, stream, detail);
+        return;
+    }
     if (++stream->failover.faults < STREAM_FAULTS_MAX) {
         turn_away(router, stream, "fault", true);
         return;
@@ -294,8 +301,7 @@ static void finish_passed(struct router *router, struct stream *stream, const st
         finished_by_fault(router, stream, BYTES_LITERAL("the stream ended without an answer"));
         return;
     }
-    stream->passed.end = message->reason == PROTO_FINISH_STOP ? "stop" : "length";
-    passed_deliver(router, stream);
+    passed_finish(router, stream, message->reason == PROTO_FINISH_STOP ? "stop" : "length");
 }
 
 void answers_finished(struct router *router, struct replica *replica, const struct proto_finished *message)
@@ -384,6 +390,10 @@ void answers_refused(struct router *router, struct replica *replica, const struc
     if (bytes_equal(message->status, BYTES_LITERAL("timeout")) && stream->request->until_us != 0) {
         overload_say_over(router, stream->request, &error);
         ends_fail(router, stream, &error);
+        return;
+    }
+    if (request_is_passed(stream->request) && bytes_is(message->status, status_name(PASSED_TOO_LARGE))) {
+        passed_reject(router, stream, message->detail);
         return;
     }
     if (images_are_too_long(stream, message->detail, &error)) {

@@ -102,7 +102,8 @@ def test_fields_are_honoured_or_refused(cluster):
     assert choice.logprobs.content[0].token == f"token_id:{choice.token_ids[0]}"
     schema = {"type": "json_schema", "json_schema": {"name": "a", "schema": {"const": 7}}}
     assert json.loads(cluster.client.completions.create(model="chat", prompt="?", extra_body={"response_format": schema}).choices[0].text) == 7
-    for name, value in {"chat_template": "a", "logprob_token_ids": [1], "vllm_xargs": {"a": 1}, "lora_path": "a", "watermarking": True}.items():
+    for name, value in {"chat_template": "a", "logprob_token_ids": [1], "vllm_xargs": {"a": 1}, "lora_path": "a", "watermarking": True,
+                        "allowed_token_ids": [5], "bad_words": ["no"]}.items():
         with pytest.raises(openai.BadRequestError, match=name):
             chat(cluster, {name: value})
         chat(cluster, {name: type(value)()})

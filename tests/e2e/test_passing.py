@@ -12,10 +12,12 @@ import yaml
 from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.scripted_cluster import HELLO, NODES
 from tests.support import scripted_server
+from tests.support.scripted_passing import call
 from tests.support.scripted_server import TEXT
 from tests.support.tiny_model import TinyModel
 
 INPUT, OUTPUT = len("user: Count the fish."), len(TEXT.encode()) + 1
+LEAST_INPUT = 3  # a token for every eight bytes
 TOOLS = [{"type": "function", "function": {"name": "f", "parameters": {"type": "object"}}}]
 GIF = "R0lGODlhAQABAAAA"
 
@@ -116,7 +118,7 @@ def test_all_three_dialects_get_the_servers_calls_and_thoughts(cluster):
     assert [(call.id, call.function.arguments) for call in choice.message.tool_calls] == [("functions.f:0", '{"a": 1}'), ("functions.f:1", "{}")]
     cluster.chat(messages=[*HELLO, choice.message, {"role": "tool", "tool_call_id": "functions.f:0", "content": "a result"}])
     earlier = cluster.bodies("a result")[0]["messages"][1]
-    assert (earlier["reasoning"], earlier["tool_calls"][0]["function"]) == ("hm", {"name": "f", "arguments": '{"a":1}'})
+    assert (earlier["reasoning"], earlier["tool_calls"][0]["function"]) == ("hm", {"name": "f", "arguments": '{"a": 1}'})
     with cluster.claude.messages.stream(model="new", messages=HELLO, max_tokens=9000, tools=[{"name": "f", "input_schema": {"type": "object"}}]) as stream:
         message = stream.get_final_message()
     assert [block.input for block in message.content if block.type == "tool_use"] == [{"a": 1}, {}]
@@ -126,9 +128,95 @@ def test_all_three_dialects_get_the_servers_calls_and_thoughts(cluster):
     assert cluster.claude.messages.count_tokens(model="new", messages=HELLO).input_tokens > 0
 
 
-def test_a_limit_that_may_exceed_the_context_is_kept_by_the_proxy(cluster):
+@pytest.mark.parametrize("late", [False, True])
+def test_mixed_deltas_arrive_whole_in_all_dialects(cluster, late):
+    cluster.script(late=late, deltas=[
+        {"reasoning": "hm", "content": "So \ud83d"}, {"tool_calls": [{"index": 0, "id": "early"}]}, call(0, name="f"), call(1, name="f", arguments='{"b":'),
+        {"content": "\n", **call(0, arguments='{"a": 1}')}, call(1, arguments="2}"), call(2, name="f")])
+    expected = [("early", {"a": 1}), ("functions.f:1", {"b": 2}), ("functions.f:2", {})]
+    chat = cluster.chat(tools=TOOLS)
+    assert [(one.id, json.loads(one.function.arguments)) for one in chat.choices[0].message.tool_calls] == expected
+    assert (chat.choices[0].message.content, chat.usage.completion_tokens_details.reasoning_tokens) == ("So \ufffd", 2)
+    with cluster.claude.messages.stream(model="new", messages=HELLO, max_tokens=99, tools=[{"name": "f", "input_schema": {"type": "object"}}]) as stream:
+        message = stream.get_final_message()
+    assert [(block.id, block.input) for block in message.content if block.type == "tool_use"] == expected
+    assert (message.stop_reason, message.usage.output_tokens) == ("tool_use", 21)
+    with cluster.client.responses.stream(model="new", input="?", tools=[{"type": "function", "name": "f"}]) as stream:
+        assert [(item.call_id, json.loads(item.arguments)) for item in stream.get_final_response().output if item.type == "function_call"] == expected
+
+
+def test_a_failed_answer_ends_once_with_its_reason(cluster):
+    cluster.script(deltas=[call(0, arguments='{"a": 1}')])
+    with pytest.raises(openai.InternalServerError, match="a tool call has no name"):
+        cluster.chat(tools=TOOLS, messages=user("nameless"))
+    assert len(cluster.bodies("nameless")) == 1
+    cluster.script(deltas=[{"content": "So"}, {"error": {"message": "the parser broke", "code": 500}}])
+    with pytest.raises(openai.APIError, match="the parser broke"):
+        list(cluster.chat(tools=TOOLS, stream=True))
+
+
+def test_late_counts_delay_nothing_and_settle_the_bill(cluster):
+    client = cluster.client_of("late", "--tokens-total", "1M")
+    cluster.script(late=True)
+    assert text_of(cluster.chat(client, stream=True)) == TEXT
+    cluster.await_bill("late", requests=1, input_tokens=INPUT, output_tokens=OUTPUT)
+    cluster.script(late=True, quick=7, step_s=60)
+    with cluster.chat(client, stream=True, timeout=20) as stream:
+        next(chunk for chunk in stream if chunk.choices[0].delta.content.endswith(" "))
+    cluster.await_bill("late", requests=2, input_tokens=INPUT + LEAST_INPUT, output_tokens=OUTPUT + TEXT.index(" ") + 1)  # an event has one character
+
+
+def test_an_answer_without_a_count_is_billed_by_its_lower_bound(cluster):
+    cluster.script(uncounted=True)
+    assert cluster.chat(cluster.client_of("uncounted")).choices[0].message.content == TEXT
+    cluster.await_bill("uncounted", requests=1, input_tokens=LEAST_INPUT, output_tokens=len(TEXT))
+
+
+def test_uncounted_events_of_several_tokens_overspend_nothing(cluster):
+    cluster.script(late=True, deltas=[{"content": "abc"}] * 1000)
+    chunks = list(cluster.chat(cluster.client_of("tight", "--tokens-total", 700), tools=TOOLS, stream=True))
+    assert 250 < len(text_of(chunks)) <= 700 - INPUT and chunks[-1].choices[0].finish_reason == "length"
+
+
+@pytest.mark.parametrize("refuses, expected", [
+    ([], "system A, developer B, user C, system D"),
+    (["developer", "late_system", "variables"], "system A\n\nB, user C, user D"),
+    (["developer", "late_system", "repeated_user"], "system A\n\nB\n\nD, user C")])
+def test_a_conversation_is_adapted_only_where_the_template_needs_it(cluster, refuses, expected):
+    cluster.script(refuses=refuses)
+    with cluster.serving(cluster.model, "--name=strict", "--pass=chat"):
+        cluster.client.responses.create(model="strict", instructions="A", input=[
+            {"role": "developer", "content": "B"}, {"role": "user", "content": "C"}, {"role": "system", "content": "D"}])
+        assert ", ".join(f"{one['role']} {one['content']}" for one in cluster.bodies('"C"')[-1]["messages"]) == expected
+        assert cluster.claude.messages.create(model="strict", messages=HELLO, max_tokens=999).content[0].text == TEXT
+        assert "test request" not in cluster.shoal("status").stdout
+
+
+def test_dialects_are_probed_with_their_clients_bodies(cluster):
+    def last_bodies():
+        return [{**body, "cache_salt": "", "priority": 0} for body in cluster.bodies('"system"')]
+
+    cluster.script(refuses=["system"])
+    with cluster.serving(cluster.model, "--name=picky", "--pass=chat"):
+        assert cluster.chat(model="picky").choices[0].message.content == TEXT
+        said = " ".join(cluster.shoal("status", check=False).stdout.split())
+        assert "fails on /v1/chat/completions, /v1/responses, /v1/messages: vllm: The template takes no system." in said
+        probes, question, usual = last_bodies()[-6:], user("a b c d e f g"), {"model": "picky", "temperature": 0}
+        cluster.script()
+        cluster.chat(messages=[{"role": "system", "content": "a"}, *question], max_tokens=1, **usual)
+        cluster.post("/v1/responses", instructions="a", input=[{"role": "developer", "content": "a"}, *question], max_output_tokens=1, **usual)
+        cluster.post("/v1/messages", system="a", messages=question, max_tokens=1, **usual)
+        assert last_bodies()[-3:] == [probes[0], *probes[-2:]]
+
+
+def test_a_limit_reaches_the_server_unless_it_exceeds_the_context(cluster):
     message = cluster.claude.messages.create(model="new", messages=user("long " * 300), max_tokens=2)
     assert (message.content[0].text, message.stop_reason, message.usage.output_tokens) == (TEXT[:2], "max_tokens", 2)
+    assert cluster.bodies("long " * 300)[0]["max_tokens"] == 2
+    context = cluster.client.models.retrieve("new").max_model_len
+    message = cluster.claude.messages.create(model="new", messages=user("y" * (context - len("user: ") - 2)), max_tokens=50)
+    assert (message.content[0].text, message.stop_reason) == (TEXT[:2], "model_context_window_exceeded")
+    assert cluster.claude.messages.create(model="new", messages=HELLO, max_tokens=0).content == []
     with pytest.raises(openai.BadRequestError) as refusal:
         cluster.chat(messages=user("long " * 3000))
     assert refusal.value.code == "context_length_exceeded"
@@ -141,11 +229,12 @@ def test_the_body_has_only_what_shoal_allows(cluster):
     messages = user({"type": "text", "text": "mine"}, *({**part, "uuid": "guess"} for part in media))
     for salt in "ab":
         cluster.chat(messages=messages, max_completion_tokens=3, temperature=0.5,
-                     extra_body={"cache_salt": salt, "priority": -5, "kv_transfer_params": {"a": 1}, "mm_processor_kwargs": {"a": 1}, "novel": 1})
+                     extra_body={"cache_salt": salt, "priority": -5, "kv_transfer_params": {"a": 1}, "mm_processor_kwargs": {"a": 1}, "novel": 1,
+                                 "bad_words": ["no"], "seed": 7})
     first, second = cluster.bodies("mine")
     assert len({part.pop("uuid") for body in (first, second) for part in body["messages"][0]["content"][1:]}) == 6
     assert first.pop("cache_salt") not in ("a", second["cache_salt"]) and first.pop("priority") > 0
-    assert first == {"messages": user({"type": "text", "text": "mine"}, *media), "max_tokens": 3, "temperature": 0.5, "stop": [], "stream": True,
+    assert first == {"messages": user({"type": "text", "text": "mine"}, *media), "max_tokens": 3, "temperature": 0.5, "bad_words": ["no"], "seed": 7, "stream": True,
                      "chat_template_kwargs": {"sign": 1}, "stream_options": {"include_usage": True, "continuous_usage_stats": True}}
     cluster.claude.messages.create(model="new", max_tokens=1, messages=user(
         {"type": "text", "text": "theirs"}, {"type": "image", "source": {"type": "base64", "media_type": "image/gif", "data": GIF}}))
@@ -157,6 +246,7 @@ def test_the_body_has_only_what_shoal_allows(cluster):
     ({"messages": user({"type": "audio_url", "audio_url": {"url": "data://;base64,AA"}})}, "no inline data"),
     ({"messages": user({"type": "input_audio", "input_audio": {"data": "clip.wav", "format": "wav"}})}, "needs base64"),
     ({"response_format": {"type": "json_schema", "json_schema": {"name": "a", "schema": {"items": {"$ref": "other.json"}}}}}, "nothing is fetched"),
+    ({"extra_body": {"structured_outputs": {"json": '{"$ref": "other.json"}'}}}, "nothing is fetched"),
     ({"extra_body": {"chat_template_kwargs": {"chat_template": "mine"}}}, "chat_template"),
     ({"extra_body": {"return_token_ids": True}}, "--pass")])
 def test_what_can_not_be_passed_is_refused(cluster, fields, words):
@@ -194,6 +284,9 @@ def test_llama_server_counts_in_its_own_way(cluster, tiny_model):
         assert (answer.choices[0].message.content, answer.usage.prompt_tokens, answer.usage.completion_tokens) == (TEXT, INPUT, OUTPUT)
         with pytest.raises(openai.BadRequestError, match="min_tokens"):
             cluster.chat(model="llama", extra_body={"min_tokens": 3})
+        thought = cluster.claude.messages.with_raw_response.create(
+            model="llama", messages=HELLO, max_tokens=2000, thinking={"type": "enabled", "budget_tokens": 1024})
+        assert thought.headers["x-shoal-ignored"] == "thinking.budget_tokens"
 
 
 def test_a_reranker_is_passed_without_being_asked(cluster):
@@ -213,6 +306,8 @@ def test_classes_and_embeddings(cluster):
     with cluster.serving(cluster.model, "--name=vectors", "--pass=embeddings"):
         answer = cluster.client_of("many", "--tokens-total", "1M").embeddings.create(model="vectors", input=["ab", "c"] * 100)
         assert ([one.embedding for one in answer.data], answer.usage.prompt_tokens) == ([[6, 8, 0], [3, 4, 0]] * 100, 300)
+        with pytest.raises(openai.BadRequestError, match="has at most 3"):
+            cluster.client.embeddings.create(model="vectors", input="a", dimensions=4)
 
 
 def test_transcriptions_are_priced_by_the_minute(cluster):
@@ -232,6 +327,11 @@ def test_transcriptions_are_priced_by_the_minute(cluster):
         with pytest.raises(openai.APIStatusError, match="multipart/form-data"):
             cluster.post("/v1/audio/transcriptions", model="ears")
         cluster.await_bill("listener", requests=2, amount=0.018)
+        client = cluster.client
+        assert hear(b"10800 s", response_format="srt").count(" --> ") == 10800
+        with pytest.raises(openai.InternalServerError, match="can't be passed on"):
+            hear(b"36000 s", response_format="srt")
+        assert len(cluster.bodies("36000 s")) == 1
 
 
 def test_a_new_model_takes_its_folders_limit_as_in_vllm(cluster, tmp_path):
@@ -275,13 +375,6 @@ def test_conversations_find_their_caches(cluster):
         list(pool.map(lambda chat: cluster.chat(messages=chat), chats))
     for chat in chats:
         assert cluster.chat(messages=[*chat, {"role": "assistant", "content": "So?"}, *HELLO]).usage.prompt_tokens_details.cached_tokens >= 1440
-
-
-@pytest.mark.long
-def test_an_answer_without_a_count_is_a_failure(cluster):
-    cluster.script(uncounted=True)
-    with pytest.raises(openai.InternalServerError):
-        cluster.chat(stream=True)
 
 
 @pytest.mark.long

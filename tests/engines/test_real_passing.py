@@ -111,3 +111,19 @@ def test_minilm_reranks_with_the_scores_of_our_own_engine(tmp_path, monkeypatch)
         assert {one["index"]: one["relevance_score"] for one in passed["results"]} == pytest.approx(scores, abs=1e-3)
         assert (passed["results"][0]["index"], passed["usage"]) == (1, own["usage"])
         assert {one["index"]: one["score"] for one in post("/score", "ranker", queries=query)["data"]} == pytest.approx(scores, abs=1e-3)
+
+
+def test_truncated_embeddings_equal_those_of_our_own_engine(tmp_path, monkeypatch):
+    def both(path, **body):
+        return [servers.openai.post(path, cast_to=object, body={"model": model, **body}) for model in ("vectors", "own")]
+
+    text = "Fish live in water, and birds live in nests. " * 80
+    in_vllm("-c", DOWNLOAD, "sentence-transformers/all-MiniLM-L6-v2", tmp_path / "vectors")
+    monkeypatch.setitem(KINDS, "vllm", Kind([word for word in KINDS["vllm"].arguments if "model-len" not in word], 0, 60))
+    with Servers(tmp_path / "state", "vllm", *ONE, "--pass=embeddings", model=tmp_path / "vectors") as servers:
+        servers.shoal("model add", tmp_path / "vectors", "--name=own")
+        passed, own = both("/embeddings", input=text, truncate_prompt_tokens=20)
+        assert passed["data"][0]["embedding"] == pytest.approx(own["data"][0]["embedding"], abs=1e-3)
+        passed, own = both("/rerank", query="Where do fish live?", documents=[text], max_tokens_per_doc=30)
+        assert passed["results"][0]["relevance_score"] == pytest.approx(own["results"][0]["relevance_score"], abs=1e-3)
+        assert passed["usage"] == own["usage"]

@@ -51,7 +51,7 @@ ROOMS = {
     "worker/engine": {"base", "model", "sched", "grammar"} | ENGINE,
     "worker/engine/mirror": {"base", "proto", "sched"},
     "worker/engine/links": {"base", "net", "fabric", "sched"} | ENGINE,
-    "worker/engine/proxy": {"base", "model", "proto", "sched", "grammar", "text/unicode", "text/tokenizer", "worker/kinds",
+    "worker/engine/proxy": {"base", "model", "proto", "sched", "grammar", "text/unicode", "text/tokenizer", "text/chat", "worker/kinds",
                             "worker/engine/mirror"} | ENGINE,
     "worker/engine/shell": {"base", "model", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
                             "worker/engine/proxy"} | ENGINE,

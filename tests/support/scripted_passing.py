@@ -1,7 +1,12 @@
 """The endpoints at which scripted_server's servers render and parse by themselves. Each adds its body as a line to the file `passed`.
 
 A prompt has one token for each byte of its messages, which is four times shoal's guess. With tools, the answer is a thought and two calls, and
-the count jumps. A file of audio that begins with `N s` has that length. With the script's key `uncounted`, only probes get their usage.
+the count jumps. A file of audio that begins with `N s` has that length. The script's keys:
+
+    uncounted   only probes get their usage
+    late        only the last event has the usage
+    deltas      with tools, the answer has these deltas, of three tokens each; one that has `error` is sent as it is
+    refuses     what the template refuses: late_system, developer, system, repeated_user, variables
 """
 
 import codecs
@@ -39,6 +44,12 @@ async def chat(server, body, prompt, context):
         return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None}
 
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
+    if "tools" in body and (deltas := server.script.get("deltas")):
+        for number, delta in enumerate(deltas, 1):
+            yield delta if "error" in delta else {**event(delta, 3 * number), **({"usage": None} if server.script.get("late") else {})}
+        yield {"choices": [{"delta": {}, "finish_reason": "stop"}]}
+        yield {"choices": [], "usage": {**event(None, 3 * len(deltas))["usage"], "completion_tokens_details": {"reasoning_tokens": 2}}}
+        return
     if "tools" in body:
         assert "--enable-auto-tool-choice" in server.flags
         for step in (({"role": "assistant"}, 0), ({"reasoning": "hm"}, 3), (call(0, name="f"), 16), (call(0, arguments='{"a": 1}'), 20),
@@ -48,7 +59,15 @@ async def chat(server, body, prompt, context):
     is_uncounted = server.script.get("uncounted") and not server.is_probe(prompt)
     async with contextlib.aclosing(server.run(body, prompt, {"max_tokens": context - len(prompt), **body}, choice)) as events:
         async for one in events:
-            yield {**one, "usage": None} if is_uncounted and isinstance(one, dict) else one
+            lacks_count = isinstance(one, dict) and (is_uncounted or server.script.get("late") and one["choices"])
+            yield {**one, "usage": None} if lacks_count else one
+
+
+def refusals(server, body):
+    roles = [message["role"] for message in body["messages"]]
+    has = {"late_system": "system" in roles[1:], "developer": "developer" in roles, "system": "system" in roles,
+           "repeated_user": "user user" in " ".join(roles), "variables": "chat_template_kwargs" in body}
+    return [form for form in server.script.get("refuses", []) if has[form]]
 
 
 async def chat_of_llama(server, body):
@@ -67,6 +86,8 @@ async def chat_of_llama(server, body):
 def of_vllm(server, context):
     def check_chat(body):
         prompt = render(server, body)
+        if refused := refusals(server, body):
+            return 400, {"error": {"message": f"The template takes no {refused[0]}.", "code": 400}}
         if len(prompt) + body.get("max_tokens", 1) > context:
             return 400, {"error": {"message": f"This model's maximum context length is {context} tokens.", "code": 400}}
         return 200, chat(server, body, prompt, context)
@@ -83,6 +104,8 @@ def of_vllm(server, context):
         if not (seconds := re.match(r"(\d+) s|RIFF", body["file"])):
             return 400, {"error": {"message": "Invalid or unsupported audio file.", "code": 400}}
         seconds = int(seconds[1] or 1)
+        if seconds >= 3600:  # a segment for each second, of 1 MiB an hour in all
+            return 200, {"text": "Fish.", "duration": seconds, "segments": [{"start": at, "end": at + 1, "text": "Fish. " * 42} for at in range(seconds)]}
         if body.get("response_format") == "verbose_json":
             return 200, {"text": "Fish.", "duration": seconds - 0.5, "segments": [{"start": 0, "end": seconds - 0.5, "text": " Fish."}]}
         return 200, {"text": "Fish.", "usage": {"type": "duration", "seconds": seconds}}

@@ -233,7 +233,8 @@ struct kind {
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
     /* For passed chats: adds the members that are shoal's to set. NULL: it takes none. */
     void (*write_passed)(const struct kind_request *request, struct json_writer *json);
-    const char *const *unpassed; /* options that it would ignore in silence, as their members begin; ends with NULL */
+    /* Adds one of a passed body's options, in the server's own words. False: the server would ignore it in silence. */
+    bool (*write_option)(const struct json *options, const char *name, struct json_writer *json);
 
     /* POST, with what kind_write_adapter writes; NULL: it takes no LoRA adapters. */
     const char *adapter_load_path, *adapter_unload_path;

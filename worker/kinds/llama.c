@@ -290,16 +290,25 @@ static enum status read_event(const struct json *event, struct kind_event *out, 
 static void write_passed(const struct kind_request *request, struct json_writer *json)
 {
     parts_write_usage(json, request);
-    parts_write_seed(json, request);
     json_add_bool(json, "timings_per_token", true);
     json_add_bool(json, "cache_prompt", request->shares_cache);
-    if (request->repetition != 1) {
-        json_add_number(json, "repeat_penalty", (double)request->repetition);
+    if (request->has_seed) {
+        json_add_count(json, "seed", (uint32_t)request->seed);
     }
 }
 
-static const char *const unpassed[] = {PARTS_ONLY_OF_VLLM,         "\"min_tokens\":",   "\"stop_token_ids\":",
-                                       "\"skip_special_tokens\":", "\"tool_choice\":{", NULL};
+static bool write_option(const struct json *options, const char *name, struct json_writer *json)
+{
+    const struct json *value = json_get(options, name);
+    if (strcmp(name, "structured_outputs") == 0) {
+        return parts_write_option(json, "grammar", json_get(value, "grammar"), "");
+    }
+    if (strcmp(name, "tool_choice") == 0 && json_kind(value) == JSON_OBJECT) {
+        return false;
+    }
+    return parts_write_option(json, strcmp(name, "repetition_penalty") == 0 ? "repeat_penalty" : name, value,
+                              PARTS_ONLY_OF_VLLM "|min_tokens|stop_token_ids|skip_special_tokens|separate_reasoning");
+}
 
 const struct kind kind_llama = {
     .name = "llama.cpp",
@@ -330,6 +339,6 @@ const struct kind kind_llama = {
     .generate_path = "/completion",
     .write_request = write_request,
     .write_passed = write_passed,
-    .unpassed = unpassed,
+    .write_option = write_option,
     .read_event = read_event,
 };

@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "proto/settings.h"
 
 enum { ID_BYTES_MAX = 12, NUMBER_BYTES_MAX = 40, LABEL_BYTES_MAX = 64, MESSAGE_BYTES_MAX = 300 };
 
@@ -145,8 +146,17 @@ void parts_write_passed(const struct kind_request *request, struct json_writer *
     buf_append_text(json_add_raw(json, "stream_options"), "{\"include_usage\":true,\"continuous_usage_stats\":true}");
     json_add_count(json, "priority", request->priority);
     if (request->has_seed) {
-        json_add_count(json, "seed", request->seed >> 1);
+        json_add_integer(json, "seed", (int64_t)request->seed);
     }
+}
+
+bool parts_write_option(struct json_writer *json, const char *name, const struct json *value, const char *lacking)
+{
+    if (value == NULL || setting_word_position(lacking, bytes_of_text(name)) >= 0) {
+        return false;
+    }
+    json_write_value(json_add_raw(json, name), value);
+    return true;
 }
 
 void parts_write_tokenize(struct bytes text, struct buf *body)

@@ -27,9 +27,10 @@ void parts_write_sampling(struct json_writer *json, const struct kind_request *r
 void parts_write_usage(struct json_writer *json, const struct kind_request *request);
 
 #define PARTS_ONLY_OF_VLLM                                                                                             \
-    "\"structured_outputs\":", "\"thinking_token_budget\":", "\"truncate_prompt_tokens\":",                            \
-        "\"include_stop_str_in_output\":", "\"return_tokens_as_token_ids\":", "\"add_special_tokens\":",               \
-        "\"use_activation\":"
+    "structured_outputs|thinking_token_budget|truncate_prompt_tokens|include_stop_str_in_output|return_tokens_as_"     \
+    "token_ids|add_special_tokens|use_activation|allowed_token_ids|bad_words|watermarking|logprob_token_ids"
+/* Adds a member unless its value is NULL, or its name is among the `lacking` ones, as in "a|b". */
+bool parts_write_option(struct json_writer *json, const char *name, const struct json *value, const char *lacking);
 void parts_write_passed(const struct kind_request *request, struct json_writer *json); /* with a count in every event */
 void parts_write_tokenize(struct bytes text, struct buf *body);
 /* Writes "seed", of 31 bits, if the request has one. For a server whose random numbers follow the draws of one request: a

@@ -223,7 +223,19 @@ static void write_passed(const struct kind_request *request, struct json_writer 
     parts_write_text(json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
 }
 
-static const char *const unpassed[] = {PARTS_ONLY_OF_VLLM, "\"add_generation_prompt\":", NULL};
+static bool write_option(const struct json *options, const char *name, struct json_writer *json)
+{
+    const struct json *value = json_get(options, name);
+    if (strcmp(name, "structured_outputs") == 0) {
+        return parts_write_option(json, "regex", json_get(value, "regex"), "") ||
+               parts_write_option(json, "ebnf", json_get(value, "grammar"), "");
+    }
+    if (strcmp(name, "add_generation_prompt") == 0) { /* it leaves that prompt out only where it continues a message */
+        return json_get(options, "continue_final_message") != NULL;
+    }
+    return parts_write_option(json, strcmp(name, "include_stop_str_in_output") == 0 ? "no_stop_trim" : name, value,
+                              PARTS_ONLY_OF_VLLM);
+}
 
 const struct kind kind_sglang = {
     .name = "sglang",
@@ -257,7 +269,7 @@ const struct kind kind_sglang = {
     .generate_path = "/generate",
     .write_request = write_request,
     .write_passed = write_passed,
-    .unpassed = unpassed,
+    .write_option = write_option,
     .read_event = read_event,
     .adapter_load_path = "/load_lora_adapter",
     .adapter_unload_path = "/unload_lora_adapter",

@@ -258,6 +258,11 @@ static void write_request(const struct kind_request *request, struct buf *body)
     json_end(&json);
 }
 
+static bool write_option(const struct json *options, const char *name, struct json_writer *json)
+{
+    return parts_write_option(json, name, json_get(options, name), "separate_reasoning");
+}
+
 const struct kind kind_vllm = {
     .name = "vllm",
     .program = "vllm",
@@ -294,7 +299,7 @@ const struct kind kind_vllm = {
     .generate_path = "/inference/v1/generate",
     .write_request = write_request,
     .write_passed = parts_write_passed,
-    .unpassed = (const char *const[]){NULL},
+    .write_option = write_option,
     .read_event = parts_read_completion,
     .adapter_load_path = "/v1/load_lora_adapter",
     .adapter_unload_path = "/v1/unload_lora_adapter",

@@ -3,24 +3,27 @@
 #define SHOAL_ROUTER_OPENAI_ANSWER_PASSED_STATE_H
 
 #include "base/array.h"
-#include "router/openai/answer/openai_parts.h"
+#include "router/openai/answer/deltas.h"
 #include "router/openai/passed/passed_body.h"
 
 struct held_part {
     struct part part;
     bool is_score; /* instead, it is an entry of the log-probabilities */
-    uint32_t made; /* tokens of the answer, up to its end */
+    uint32_t made; /* tokens of the answer, up to its end: at least, */
+    uint32_t most; /* and at most */
 };
 
 struct stream_passed {
     ARRAY(struct held_part) held;
     struct buf text;  /* of those */
     size_t delivered; /* of those */
-    size_t calls;
-    int64_t call_index;  /* the server's, of the last one */
+    struct deltas deltas;
+    /* The answer's tokens and bytes at the server's last count. */
+    size_t counted_tokens, counted_bytes;
     struct bytes stop;   /* of the request's, the one that has ended it */
     const char *end;     /* why its server has finished; NULL: it has not */
     struct json *answer; /* of a class or a transcription */
+    bool ends_in_calls;  /* by the server's finish reason */
     bool has_delivered;
     size_t reached_ids; /* the most that an earlier attempt had */
 };

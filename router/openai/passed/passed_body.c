@@ -10,14 +10,18 @@
 #include "router/openai/openai_truncate.h"
 #include "router/openai/passed/passed_tasks.h"
 #include "text/chat/effort.h"
+#include "text/chat/message.h"
 
 enum { AUDIO_BYTES_PER_MINUTE = 60 * 32000, TEMPLATE_TOKENS = 1024 /* that a template may add */ };
+
+enum { PREAMBLE_TOKENS = 64 /* of a template's own words, as a rule */, SCHEMA_TEXT_BYTES_MAX = 1 << 20 };
 
 struct writing {
     const struct openai_request *asked;
     struct json_writer json;
     struct ids *ids;
-    size_t images; /* so far */
+    struct json *schema; /* of the answer */
+    size_t images;       /* so far */
 };
 
 /* ---- what is served */
@@ -44,14 +48,16 @@ bool passed_body_check(const struct openai_request *asked, enum passed_task task
     } lost[] = {
         {asked->returns_ids, "return_token_ids"},
         {asked->tool_format >= 0, "tool_call_format"},
-        {asked->reasoning_format >= 0, "reasoning_format"},
+        {asked->reasoning_format >= 0 && json_get(asked->root, "reasoning_format") != NULL, "reasoning_format"},
         /* These are arguments of the server's own function, and no variables of its template. */
         {json_get(asked->context, "chat_template") != NULL, "chat_template_kwargs.chat_template"},
         {json_get(asked->context, "tokenize") != NULL, "chat_template_kwargs.tokenize"},
     };
+    if (task == PASSED_NONE && asked->passed.only == PASSED_NONE) {
+        return openai_servers_fit_token_path(asked, error);
+    }
     if (task == PASSED_NONE) {
-        return asked->passed.only == PASSED_NONE ||
-               openai_fail(error, 400, "invalid_value", "model",
+        return openai_fail(error, 400, "invalid_value", "model",
                            "This endpoint needs a model that is served with --pass %s, and `%s` is not.",
                            passed_rows[asked->passed.only].name, model);
     }
@@ -80,6 +86,44 @@ static bool has_remote_reference(const struct json *schema)
         has = is_reference ? json_text(value)[0] != '#' : has_remote_reference(value);
     }
     return has;
+}
+
+/* A client may send the answer's schema as a string. The caller frees *schema, also after a failure. */
+static bool read_schema(const struct openai_request *asked, struct json **schema, struct openai_error *error)
+{
+    const struct openai_format *format = &asked->format;
+    struct error why = {0};
+    if (format->kind != PROTO_GRAMMAR_JSON_SCHEMA || json_kind(format->value) != JSON_STRING) {
+        *schema = json_share(format->value);
+    } else if (json_string(format->value).length > SCHEMA_TEXT_BYTES_MAX) {
+        return openai_fail(error, 400, "invalid_value", format->param,
+                           "Invalid '%s': send so long a schema as an object.", format->param);
+    } else if (json_parse(json_string(format->value), schema, &why) != STATUS_OK) {
+        return openai_fail(error, 400, "invalid_value", format->param, "Invalid '%s': %.200s.", format->param,
+                           why.text);
+    }
+    return !(has_remote_reference(*schema) || has_remote_reference(asked->tools.list)) ||
+           openai_fail(error, 400, "invalid_value", NULL, "A schema's '$ref' must begin with '#': nothing is fetched.");
+}
+
+void passed_body_name_ignored(const struct openai_request *asked, struct openai_ignored *ignored)
+{
+    const size_t before = ignored->count;
+    if (asked->passed.has_token_limits) {
+        return;
+    }
+    if (asked->thinking_budget > 0 && json_get(json_get(asked->original, "thinking"), "budget_tokens") != NULL) {
+        openai_ignore(ignored, "thinking", BYTES_LITERAL("budget_tokens"));
+    } else if (asked->thinking_budget > 0) {
+        openai_ignore(ignored, "", BYTES_LITERAL("thinking_token_budget"));
+    }
+    if (asked->rerank.query_tokens > 0) {
+        openai_ignore(ignored, "", BYTES_LITERAL("max_tokens_per_query"));
+    }
+    if (asked->rerank.document_tokens > 0) {
+        openai_ignore(ignored, "", BYTES_LITERAL("max_tokens_per_doc"));
+    }
+    ignored->tolerated += ignored->count - before; /* Anthropic's API demands a budget */
 }
 
 /* ---- stand-ins */
@@ -188,22 +232,19 @@ static void write_content(struct writing *it, const struct json *content)
 static void write_call(struct writing *it, const struct json *call)
 {
     const struct json *function = json_get(call, "function");
-    const struct json *arguments = json_get(function, "arguments");
-    struct buf text;
-    buf_init(&text, JSON_LENGTH_MAX);
-    json_write_value(&text, arguments);
+    const struct bytes arguments = json_string(json_get(function, "arguments"));
     json_begin_object(&it->json, NULL);
     add_prompt_value(it, "id", json_get(call, "id"));
     json_add_text(&it->json, "type", "function");
     json_begin_object(&it->json, "function");
     add_prompt_value(it, "name", json_get(function, "name"));
-    add_prompt_text(it, "arguments", json_kind(arguments) == JSON_STRING ? json_string(arguments) : buf_bytes(&text));
+    add_prompt_text(it, "arguments", arguments.length > 0 ? arguments : BYTES_LITERAL("{}"));
     json_end(&it->json);
     json_end(&it->json);
-    buf_free(&text);
 }
 
-static void write_message(struct writing *it, const struct json *message)
+/* `given` is the client's own form of the message, which still has the calls' arguments as they were written. */
+static void write_message(struct writing *it, const struct json *message, const struct json *given)
 {
     static const char *const texts[] = {"role", "name", "tool_call_id", "reasoning_content"};
     const struct json *calls = json_get(message, "tool_calls");
@@ -218,7 +259,7 @@ static void write_message(struct writing *it, const struct json *message)
     if (calls != NULL) {
         json_begin_array(&it->json, "tool_calls");
         for (size_t i = 0; i < json_count(calls); i++) {
-            write_call(it, json_at(calls, i));
+            write_call(it, json_at(json_get(given, "tool_calls"), i));
         }
         json_end(&it->json);
     }
@@ -227,7 +268,28 @@ static void write_message(struct writing *it, const struct json *message)
 
 /* ---- options */
 
-static void write_options(struct json_writer *json, const struct openai_request *asked)
+static bool has(const struct openai_request *asked, const char *field)
+{
+    return json_kind(json_get(asked->root, field)) != JSON_NULL;
+}
+
+/* A rerank by cosine embeds each text alone, so a text's limit becomes a truncation, which also counts its special tokens. */
+static int64_t truncation_of(const struct openai_request *asked, size_t prompt)
+{
+    enum { SPECIAL_TOKENS = 2 };
+    const struct openai_rerank *rerank = &asked->rerank;
+    const uint64_t own = prompt < rerank->documents_count ? rerank->document_tokens : rerank->query_tokens;
+    if (own == 0 || rerank->is_paired || !asked->passed.has_token_limits) {
+        return asked->truncation.tokens;
+    }
+    if (asked->truncation.tokens > 0) {
+        return MIN_OF(asked->truncation.tokens, (int64_t)own + SPECIAL_TOKENS);
+    }
+    return asked->context_tokens > 0 && own + SPECIAL_TOKENS > asked->context_tokens ? -1
+                                                                                     : (int64_t)own + SPECIAL_TOKENS;
+}
+
+static void write_options(struct json_writer *json, const struct openai_request *asked, int64_t truncation)
 {
     const struct openai_sampling *sampling = &asked->sampling;
     const bool is_chat = asked->kind == OPENAI_CHAT;
@@ -243,25 +305,30 @@ static void write_options(struct json_writer *json, const struct openai_request 
             {sampling->given & 1U << OPENAI_MIN_P, "min_p", sampling->min_p},
             {sampling->given & 1U << OPENAI_TOP_K, "top_k", sampling->top_k > 0 ? (double)sampling->top_k : -1},
             {sampling->given & 1U << OPENAI_REPETITION, "repetition_penalty", sampling->repetition_penalty},
-            {sampling->presence_penalty != 0 || json_is_number(json_get(asked->root, "presence_penalty")),
-             "presence_penalty", sampling->presence_penalty},
-            {sampling->frequency_penalty != 0, "frequency_penalty", sampling->frequency_penalty},
+            {sampling->presence_penalty != 0 || has(asked, "presence_penalty"), "presence_penalty",
+             sampling->presence_penalty},
+            {sampling->frequency_penalty != 0 || has(asked, "frequency_penalty"), "frequency_penalty",
+             sampling->frequency_penalty},
             {sampling->min_tokens > 0, "min_tokens", sampling->min_tokens},
-            {asked->scores > 1, "top_logprobs", asked->scores - 1},
-            {asked->thinking_budget > 0, "thinking_token_budget", asked->thinking_budget - 1},
-            {asked->truncation.tokens != 0, "truncate_prompt_tokens", (double)asked->truncation.tokens},
-            {asked->rerank.query_tokens > 0, "max_tokens_per_query", asked->rerank.query_tokens},
-            {asked->rerank.document_tokens > 0, "max_tokens_per_doc", asked->rerank.document_tokens},
+            {asked->scores > 0 && has(asked, "top_logprobs"), "top_logprobs", asked->scores - 1},
+            {asked->thinking_budget > 0 && asked->passed.has_token_limits, "thinking_token_budget",
+             asked->thinking_budget - 1},
+            {truncation != 0, "truncate_prompt_tokens", (double)truncation},
+            {asked->rerank.is_paired && asked->rerank.query_tokens > 0, "max_tokens_per_query",
+             asked->rerank.query_tokens},
+            {asked->rerank.is_paired && asked->rerank.document_tokens > 0, "max_tokens_per_doc",
+             asked->rerank.document_tokens},
         },
       switches[] = {
           {sampling->ignore_eos, "ignore_eos", true},
           {asked->scores > 0, "logprobs", true},
           {asked->names_by_id, "return_tokens_as_token_ids", true},
           {asked->shows_specials, "skip_special_tokens", false},
+          {is_chat && !json_bool(json_get(asked->root, "separate_reasoning"), true), "separate_reasoning", false},
           {asked->shows_stop, "include_stop_str_in_output", true},
           {asked->continue_final_message, "continue_final_message", true},
           {!asked->add_generation_prompt, "add_generation_prompt", false},
-          {asked->tools.choice != OPENAI_CHOOSE_NONE, "parallel_tool_calls", asked->tools.parallel},
+          {asked->tools.count > 0 && has(asked, "parallel_tool_calls"), "parallel_tool_calls", asked->tools.parallel},
           {json_bool(json_get(asked->root, "add_special_tokens"), !is_chat) == is_chat, "add_special_tokens", is_chat},
           {!is_chat && (asked->pipeline.is_unscaled || json_kind(activation) == JSON_FALSE), "use_activation", false},
       };
@@ -275,7 +342,7 @@ static void write_options(struct json_writer *json, const struct openai_request 
             json_add_bool(json, switches[i].name, switches[i].value != 0);
         }
     }
-    if (asked->truncation.tokens != 0) {
+    if (truncation != 0 && asked->truncation.side != OPENAI_SIDE_USUAL) {
         json_add_text(json, "truncation_side", openai_truncates_left(asked) ? "left" : "right");
     }
 }
@@ -283,21 +350,48 @@ static void write_options(struct json_writer *json, const struct openai_request 
 static void write_lists(struct json_writer *json, const struct openai_request *asked)
 {
     const struct openai_sampling *sampling = &asked->sampling;
-    json_begin_array(json, "stop");
-    for (size_t i = 0; i < asked->stop_count; i++) {
-        json_add_bytes(json, NULL, asked->stop[i]);
+    if (asked->stop_count > 0) {
+        json_begin_array(json, "stop");
+        for (size_t i = 0; i < asked->stop_count; i++) {
+            json_add_bytes(json, NULL, asked->stop[i]);
+        }
+        json_end(json);
     }
-    json_end(json);
     if (sampling->stop_ids_count > 0) {
         json_write_value(json_add_raw(json, "stop_token_ids"), json_get(asked->root, "stop_token_ids"));
+    }
+    struct bytes name;
+    const struct json *value;
+    for (void *at = NULL; json_next(asked->passed.fields, &at, &name, &value);) {
+        json_write_value(json_add_raw(json, (const char *)name.data), value);
     }
     if (sampling->biases_count > 0) {
         json_write_value(json_add_raw(json, "logit_bias"), json_get(asked->root, "logit_bias"));
     }
 }
 
+/* The context's messages stand where the client's do. */
+static void write_developers(struct json_writer *json, const struct json *messages)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < json_count(messages); i++) {
+        if (!message_is(json_at(messages, i), "developer")) {
+            continue;
+        }
+        if (count++ == 0) {
+            json_begin_array(json, PASSED_DEVELOPERS);
+        }
+        json_add_count(json, NULL, i);
+    }
+    if (count > 0) {
+        json_end(json);
+    }
+}
+
 static void write_tool_choice(struct json_writer *json, const struct openai_tools *tools)
 {
+    static const char *const words[] = {
+        [OPENAI_CHOOSE_NONE] = "none", [OPENAI_CHOOSE_AUTO] = "auto", [OPENAI_CHOOSE_REQUIRED] = "required"};
     if (tools->choice == OPENAI_CHOOSE_NAMED) {
         json_begin_object(json, "tool_choice");
         json_add_text(json, "type", "function");
@@ -305,14 +399,16 @@ static void write_tool_choice(struct json_writer *json, const struct openai_tool
         json_add_bytes(json, "name", tools->tools[tools->named].name);
         json_end(json);
         json_end(json);
-    } else if (tools->choice != OPENAI_CHOOSE_NONE) {
-        json_add_text(json, "tool_choice", tools->choice == OPENAI_CHOOSE_AUTO ? "auto" : "required");
+    } else {
+        json_add_text(json, "tool_choice", words[tools->choice]);
     }
 }
 
 /* It ends the first line, before any member that a client has named. */
-static void write_format(struct json_writer *json, const struct openai_format *format)
+static void write_format(struct json_writer *json, const struct openai_request *asked, const struct json *schema)
 {
+    const struct openai_format *format = &asked->format;
+    const struct json *given = json_get(json_get(asked->root, "response_format"), "json_schema");
     static const char *const members[PROTO_GRAMMAR_TOOLS + 1] = {
         [PROTO_GRAMMAR_REGEX] = "regex", [PROTO_GRAMMAR_CHOICE] = "choice", [PROTO_GRAMMAR_EBNF] = "grammar"};
     if (members[format->kind] != NULL) {
@@ -327,8 +423,15 @@ static void write_format(struct json_writer *json, const struct openai_format *f
         json_begin_object(json, "response_format");
         json_add_text(json, "type", "json_schema");
         json_begin_object(json, "json_schema");
-        json_add_text(json, "name", "response");
-        json_write_value(json_add_raw(json, "schema"), format->value);
+        json_add_text(json, "name",
+                      json_text(json_get(given, "name")) != NULL ? json_text(json_get(given, "name")) : "response");
+        if (json_text(json_get(given, "description")) != NULL) {
+            json_add_bytes(json, "description", json_string(json_get(given, "description")));
+        }
+        if (json_kind(json_get(given, "strict")) != JSON_NULL) {
+            json_add_bool(json, "strict", format->strict);
+        }
+        json_write_value(json_add_raw(json, "schema"), schema);
         json_end(json);
         json_end(json);
     }
@@ -341,14 +444,16 @@ static void write_variables(struct json_writer *json, const struct json *context
     if (effort_is_level(value)) {
         json_add_bytes(json, "reasoning_effort", json_string(value));
     }
-    json_begin_object(json, "chat_template_kwargs");
+    struct json *variables = json_new_object();
     for (void *at = NULL; json_next(context, &at, &key, &value);) {
         if (setting_word_position("messages|tools|documents", key) < 0) {
-            json_add_key(json, key);
-            json_write_value(json_add_raw(json, NULL), value);
+            json_put(variables, key, json_share(value));
         }
     }
-    json_end(json);
+    if (json_count(variables) > 0) {
+        json_write_value(json_add_raw(json, "chat_template_kwargs"), variables);
+    }
+    json_free(variables);
 }
 
 /* ---- bodies */
@@ -358,17 +463,20 @@ static void write_chat(struct writing *it)
     const struct openai_request *asked = it->asked;
     const struct json *messages = json_get(asked->context, "messages");
     write_lists(&it->json, asked);
-    write_tool_choice(&it->json, &asked->tools);
-    write_format(&it->json, &asked->format);
+    write_developers(&it->json, json_get(asked->root, "messages"));
+    if (asked->tools.count > 0 && has(asked, "tool_choice")) {
+        write_tool_choice(&it->json, &asked->tools);
+    }
+    write_format(&it->json, asked, it->schema);
     write_variables(&it->json, asked->context);
-    add_prompt_value(it, "tools", json_get(asked->context, "tools"));
+    add_prompt_value(it, "tools", asked->tools.count > 0 ? asked->tools.list : NULL);
     add_prompt_value(it, "documents", json_get(asked->context, "documents"));
     json_begin_array(&it->json, "messages");
     for (size_t i = 0; i < json_count(messages); i++) {
-        write_message(it, json_at(messages, i));
+        write_message(it, json_at(messages, i), json_at(json_get(asked->root, "messages"), i));
     }
     json_end(&it->json);
-    /* A server refuses a limit that exceeds its context. Without one, the proxy ends the answer. */
+    /* A server refuses a limit that exceeds its context. The proxy tries one that is left out here. */
     const uint64_t most = PASSED_TOKEN_BYTES * (it->ids->count + asked->images.guessed_tokens) + TEMPLATE_TOKENS;
     if (asked->max_tokens > 0 && (!asked->clamps_max_tokens || most + asked->max_tokens <= asked->context_tokens)) {
         json_add_count(&it->json, "max_tokens", asked->max_tokens);
@@ -401,15 +509,15 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
     struct writing it = {.asked = asked, .json = json_writer_of(&body->bytes, JSON_COMPACT), .ids = ids};
     buf_init(&body->bytes, PASSED_BODY_BYTES_MAX);
     ids_init(ids, 2 * (size_t)TEXT_MODEL_IDS_MAX);
-    if (has_remote_reference(asked->format.value) || has_remote_reference(asked->tools.list)) {
-        return openai_fail(error, 400, "invalid_value", NULL,
-                           "A schema's '$ref' must begin with '#': nothing is fetched.");
+    if (!read_schema(asked, &it.schema, error)) {
+        json_free(it.schema);
+        return false;
     }
     if (asked->passed.task == PASSED_TRANSCRIPTION) {
         passed_tasks_write_form(asked, &body->bytes);
     } else {
         json_begin_object(&it.json, NULL);
-        write_options(&it.json, asked);
+        write_options(&it.json, asked, truncation_of(asked, prompt));
         if (asked->kind == OPENAI_CHAT) {
             write_chat(&it);
         } else {
@@ -417,11 +525,14 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
         }
         json_end(&it.json);
     }
+    json_free(it.schema);
     const struct bytes all = buf_bytes(&body->bytes);
     crypto_blake2b(body->digest, (struct bytes){0}, &all, 1);
     add_ids(&it, bytes_of(body->digest, ids->count == 0));
     const uint64_t guess = ids->count + asked->images.guessed_tokens;
     body->input_tokens = asked->context_tokens > 0 ? MIN_OF(guess, asked->context_tokens) : guess;
+    const uint64_t most = PASSED_TOKEN_BYTES * guess + PREAMBLE_TOKENS;
+    body->margin_tokens = (asked->context_tokens > 0 ? MIN_OF(most, asked->context_tokens) : most) - body->input_tokens;
     body->input_tokens += asked->passed.audio.length * PASSED_MINUTE_TOKENS / AUDIO_BYTES_PER_MINUTE;
     return !body->bytes.overflow ||
            openai_fail(error, 413, "request_too_large", NULL, "The model takes requests of up to %d MiB.",

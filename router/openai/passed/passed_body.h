@@ -10,13 +10,16 @@
 struct passed_body {
     struct buf bytes;
     uint8_t digest[IMAGE_DIGEST_BYTES];
-    uint64_t input_tokens; /* a guess, */
-    bool is_counted;       /* until a server has counted them */
+    uint64_t input_tokens;  /* a guess, */
+    bool is_counted;        /* until a server has counted them */
+    uint64_t margin_tokens; /* by which that count may exceed the guess */
 };
 
 /* Whether a model with that task, or with none, serves the request's endpoint and fields. */
 bool passed_body_check(const struct openai_request *asked, enum passed_task task, const char *model,
                        struct openai_error *error);
+/* Adds the request's limits that its server does not have. */
+void passed_body_name_ignored(const struct openai_request *asked, struct openai_ignored *ignored);
 /* Initialises both, also on a failure. `ids` are the prompt's stand-ins. */
 bool passed_body_write(const struct openai_request *asked, size_t prompt, struct passed_body *body, struct ids *ids,
                        struct openai_error *error);

@@ -1,1 +1,1 @@
-shoal_room(proxy LIBS shoal_kinds shoal_mirror shoal_engine shoal_tokenizer shoal_grammar shoal_sched shoal_model shoal_base)
+shoal_room(proxy LIBS shoal_kinds shoal_mirror shoal_engine shoal_chat shoal_grammar shoal_sched shoal_model shoal_base)

@@ -1,18 +1,22 @@
 /* worker/engine/proxy/answer.c: see answer.h. */
 #include "worker/engine/proxy/answer.h"
 
-void answer_init(struct answer *answer)
+#include <string.h>
+
+#include "base/mem.h"
+
+void answer_init(struct answer *answer, size_t bytes_max)
 {
     *answer = (struct answer){0};
-    buf_init(&answer->text, ANSWER_BYTES_MAX);
-    sse_init(&answer->events, ANSWER_BYTES_MAX);
+    buf_init(&answer->text, bytes_max);
+    sse_init(&answer->events, bytes_max);
 }
 
 void answer_free(struct answer *answer)
 {
     buf_free(&answer->text);
     sse_free(&answer->events);
-    answer_init(answer);
+    *answer = (struct answer){0};
 }
 
 void answer_add(struct answer *answer, struct bytes part)
@@ -21,12 +25,44 @@ void answer_add(struct answer *answer, struct bytes part)
     answer->has_events = answer->has_events || (answer->text.length > 0 && answer->text.data[0] != '{');
 }
 
+enum { ESCAPE_BYTES = 6 };
+enum surrogate { SURROGATE_NONE, SURROGATE_HIGH, SURROGATE_LOW };
+
+static enum surrogate surrogate_at(struct bytes text, size_t at)
+{
+    if (at + ESCAPE_BYTES > text.length || memcmp(text.data + at, "\\u", 2) != 0 ||
+        bytes_hex_digit(text.data[at + 2]) != 0xd) {
+        return SURROGATE_NONE;
+    }
+    const int digit = bytes_hex_digit(text.data[at + 3]);
+    if (digit < 0x8) {
+        return SURROGATE_NONE;
+    }
+    return digit < 0xc ? SURROGATE_HIGH : SURROGATE_LOW;
+}
+
+/* Python writes a lone surrogate as an escape, which no UTF-8 text can hold. */
+static enum status parse_mended(struct bytes text, struct json **out)
+{
+    static const uint8_t replacement[] = {'f', 'f', 'f', 'd'};
+    uint8_t *mended = mem_dup(text.data, text.length);
+    for (size_t at = 0; at < text.length; at += text.data[at] == '\\' ? 2 : 1) {
+        if (surrogate_at(text, at) == SURROGATE_HIGH && surrogate_at(text, at + ESCAPE_BYTES) == SURROGATE_LOW) {
+            at += ESCAPE_BYTES;
+        } else if (surrogate_at(text, at) != SURROGATE_NONE) {
+            memcpy(mended + at + 2, replacement, sizeof(replacement));
+        }
+    }
+    const enum status status = json_parse(bytes_of(mended, text.length), out, NULL);
+    mem_free(mended);
+    return status;
+}
+
 /* The parser's own message may quote the output, which must not get into a log. */
 static enum status parse(struct bytes text, struct json **out, struct error *error)
 {
-    struct error ignored;
-    return json_parse(text, out, &ignored) == STATUS_OK ? STATUS_OK
-                                                        : error_set(error, STATUS_CORRUPT, "it sent malformed JSON");
+    const bool is_read = json_parse(text, out, NULL) == STATUS_OK || parse_mended(text, out) == STATUS_OK;
+    return is_read ? STATUS_OK : error_set(error, STATUS_CORRUPT, "it sent malformed JSON");
 }
 
 static bool next_data(struct answer *answer, struct bytes *data)
@@ -52,8 +88,9 @@ enum status answer_next(struct answer *answer, bool has_ended, struct json **out
     if (answer->has_events && !answer->text.overflow && next_data(answer, &data)) {
         return parse(data, out, error);
     }
-    if (answer->text.overflow || answer->skipped > ANSWER_BYTES_MAX) {
-        return error_set(error, STATUS_CORRUPT, "it sent more than %d KiB without an event", ANSWER_BYTES_MAX >> 10);
+    if (answer->text.overflow || answer->skipped > answer->text.max) {
+        return error_set(error, answer->has_events ? STATUS_CORRUPT : STATUS_NO_MEMORY,
+                         "it sent more than %zu KiB without an event", answer->text.max >> 10);
     }
     if (answer->text.length == 0 || !has_ended) {
         return STATUS_AGAIN;

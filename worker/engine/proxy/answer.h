@@ -1,7 +1,7 @@
 /* worker/engine/proxy/answer: the body of a server's answer as JSON values, however it is cut into parts.
  *
- * A body is one JSON object, or server-sent events with one line of data each. At most ANSWER_BYTES_MAX may come
- * before the next value. Pure. */
+ * A body is one JSON object, or server-sent events with one line of data each. Half of a surrogate pair reads as
+ * U+FFFD. Pure. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_ANSWER_H
 #define SHOAL_WORKER_ENGINE_PROXY_ANSWER_H
 
@@ -23,11 +23,11 @@ struct answer {
     bool has_events;
 };
 
-void answer_init(struct answer *answer);
-void answer_free(struct answer *answer); /* it is empty then, and may be used again */
+void answer_init(struct answer *answer, size_t bytes_max); /* that may come before the next value */
+void answer_free(struct answer *answer);                   /* of zeroed memory, too */
 void answer_add(struct answer *answer, struct bytes part);
 /* The next value, which the caller frees. has_ended: no more will be added. STATUS_AGAIN: there is none. STATUS_CORRUPT:
- * it is malformed or too long. */
+ * it is malformed, or an event does not end. STATUS_NO_MEMORY: the one object is too long. */
 MUST_CHECK enum status answer_next(struct answer *answer, bool has_ended, struct json **out, struct error *error);
 
 #endif

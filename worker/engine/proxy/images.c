@@ -60,6 +60,7 @@ bool images_claim(struct images *images, const struct proto_submit *submit)
     if (images != NULL && submit->body_digest.length > 0) {
         images->bytes = images->pieces.length;
         images->has_media = submit->images > 0;
+        images->takes_any_piece = submit->takes_any_piece;
         images->may_restart = submit->may_restart;
         return images->bytes > 0 && has_digest(buf_bytes(&images->pieces), submit->body_digest);
     }

@@ -10,9 +10,9 @@ struct images {
     uint64_t stream, attempt;
     uint32_t placeholder;
     uint32_t count;
-    size_t bytes;                /* of the files */
-    struct buf pieces;           /* of the next file; once it is claimed, a passed stream's body */
-    bool has_media, may_restart; /* as that stream's submit says */
+    size_t bytes;                                 /* of the files */
+    struct buf pieces;                            /* of the next file; once it is claimed, a passed stream's body */
+    bool has_media, may_restart, takes_any_piece; /* as that stream's submit says */
     struct kind_image list[IMAGES_MAX];
     uint8_t digests[IMAGES_MAX][IMAGE_DIGEST_BYTES];
 };

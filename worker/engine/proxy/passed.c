@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "base/format.h"
-#include "base/hash.h"
 #include "base/json/writer.h"
 #include "proto/settings.h"
 #include "worker/engine/proxy/images.h"
+#include "worker/engine/proxy/spelling.h"
 #include "worker/kinds/parts.h"
 
-enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200 };
+enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200, OLD_PIECE_BYTES_MAX = 2 << 20 };
 
 #define FORM_FIELD(name) "\r\nContent-Disposition: form-data; name=\"" name "\"\r\n\r\n"
 
@@ -28,13 +28,15 @@ enum status passed_check(const struct target *target, const struct engine_reques
         stream->max_tokens > TOKENS_MAX) {
         return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens, and can't be resumed");
     }
-    for (const char *const *option = target->kind->unpassed; request->images != NULL && *option != NULL; option++) {
-        if (bytes_contains(first_line(buf_bytes(&request->images->pieces)), *option)) {
-            return error_set(error, STATUS_UNSUPPORTED, "this use of '%.*s' can't be passed to the engine %s",
-                             (int)strcspn(*option + 1, "\""), *option + 1, target->kind->name);
-        }
+    if (request->images == NULL || target->task == PASSED_TRANSCRIPTION) {
+        return STATUS_OK;
     }
-    return STATUS_OK;
+    return spelling_check(target->kind, buf_bytes(&request->images->pieces), error);
+}
+
+static bool takes_any_piece(const struct proxy_stream *stream)
+{
+    return stream->request.images != NULL && stream->request.images->takes_any_piece;
 }
 
 /* ---- the call ---- */
@@ -55,21 +57,27 @@ static void write_silence(struct buf *body)
 static void write_own(const struct proxy_stream *stream, struct buf *body)
 {
     static const char *const members[PASSED_TASKS] = {
-        [PASSED_EMBEDDINGS] = "{\"input\":\"Fish swim.\"}",
-        [PASSED_RERANK] = "{\"query\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
-        [PASSED_SCORE] = "{\"queries\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
-        [PASSED_CLASSIFY] = "{\"input\":\"Fish swim.\"}",
+        [PASSED_EMBEDDINGS] = "{\n\"input\":\"Fish swim.\"}",
+        [PASSED_RERANK] = "{\n\"query\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
+        [PASSED_SCORE] = "{\n\"queries\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
+        [PASSED_CLASSIFY] = "{\n\"input\":\"Fish swim.\"}",
     };
     if (stream->target->task == PASSED_TRANSCRIPTION) {
         write_silence(body);
     } else if (stream->target->task == PASSED_CHAT) {
-        buf_printf(
-            body,
-            "{\"temperature\":0,\"max_tokens\":%u,\"messages\":[{\"role\":\"user\",\"content\":\"a b c d e f g\"}]}",
-            stream->request.stream.max_tokens);
+        buf_append_text(body, chat_probes_body(&stream->target->probes));
     } else {
         buf_append_text(body, members[stream->target->task]);
     }
+}
+
+/* A router leaves out a limit that the server might refuse for exceeding its context, and the body then ends with its messages.
+ * The first call has that limit all the same. If the server refuses it, the context ends the answer before the limit would. */
+static bool adds_limit(const struct proxy_stream *stream, struct bytes given)
+{
+    const bool has_limit = stream->request.stream.max_tokens + 1 < stream->target->facts.context_tokens;
+    const bool is_left_out = stream->target->task == PASSED_CHAT && bytes_ends_with(given, BYTES_LITERAL("]}"));
+    return has_limit && is_left_out && !stream->is_limit_refused;
 }
 
 /* shoal's members come first, and then those of `given`. */
@@ -83,8 +91,10 @@ static void write_object(const struct target *target, const struct kind_request 
         json_add_bool(&json, "stream", true);
         target->kind->write_passed(asked, &json);
     }
-    buf_append_u8(body, ',');
-    buf_append(body, given.data + 1, given.length - 1);
+    if (asked->max_tokens > 0) {
+        json_add_count(&json, "max_tokens", asked->max_tokens);
+    }
+    spelling_write(target->kind, chat_probes_lacks(&target->probes), given, &json);
 }
 
 static void write_form(const char *model, struct bytes given, struct buf *body)
@@ -101,12 +111,11 @@ void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf
     const struct target *target = stream->target;
     const struct engine_request *request = &stream->request;
     const char *model = target->served_name[0] != '\0' ? target->served_name : target->facts.model;
-    const struct kind_request asked = {
+    struct kind_request asked = {
         .model = request->adapter_path != NULL ? stream->adapter : model,
         .adapter = request->adapter_path != NULL ? stream->adapter : NULL,
-        .seed = hash_xx64(&request->sampling.choice, sizeof(request->sampling.choice), request->sampling.seed),
-        .has_seed = !request->is_unseeded,
-        .repetition = request->rules.repetition != 0 ? request->rules.repetition : 1,
+        .seed = request->sampling.seed + request->sampling.choice, /* as vLLM seeds its choices */
+        .has_seed = request->images != NULL && !request->is_unseeded,
         .priority = request->stream.priority,
         .cache_salt = cache_salt,
         .shares_cache = target->shares_cache,
@@ -118,17 +127,20 @@ void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf
         write_own(stream, &own);
     }
     const struct bytes given = buf_bytes(request->images != NULL ? &request->images->pieces : &own);
+    asked.max_tokens = adds_limit(stream, given) ? request->stream.max_tokens : 0;
     if (target->task == PASSED_TRANSCRIPTION) {
         write_form(asked.model, given, body);
     } else {
         write_object(target, &asked, given, body);
     }
     buf_free(&own);
-    buf_free(&stream->uncounted);
-    buf_init(&stream->uncounted, PASSED_PIECE_BYTES_MAX);
+    buf_free(&stream->piece);
+    buf_init(&stream->piece, takes_any_piece(stream) ? PASSED_PIECE_BYTES_MAX : OLD_PIECE_BYTES_MAX);
     stream->end = KIND_GOES_ON;
     stream->calls++;
-    stream->call = (struct proxy_call){.from = request->stream.ids_count, .max_tokens = request->stream.max_tokens};
+    stream->call = (struct proxy_call){.from = request->stream.ids_count,
+                                       .max_tokens = request->stream.max_tokens,
+                                       .tries_limit = asked.max_tokens > 0 && request->images != NULL};
 }
 
 const char *passed_content_type(struct bytes body, char *out, size_t out_size)
@@ -145,7 +157,7 @@ const char *passed_content_type(struct bytes body, char *out, size_t out_size)
 
 struct counts {
     uint32_t input, output; /* no input: there is no count */
-    const struct json *cached;
+    const struct json *cached, *reasoning;
 };
 
 /* llama-server has `usage` only at the end. vLLM tells the length of audio in another place for each format. */
@@ -162,11 +174,13 @@ static struct counts counts_of(enum passed_task task, const struct json *answer)
     if (json_count(usage) == 0) {
         const struct json *cached = json_get(timings, "cache_n");
         return (struct counts){parts_read_count(cached) + parts_read_count(json_get(timings, "prompt_n")),
-                               parts_read_count(json_get(timings, "predicted_n")), cached};
+                               parts_read_count(json_get(timings, "predicted_n")), cached, NULL};
     }
+    const struct json *reasoning = json_get(json_get(usage, "completion_tokens_details"), "reasoning_tokens");
     return (struct counts){parts_read_count(json_get(usage, "prompt_tokens")),
                            parts_read_count(json_get(usage, "completion_tokens")),
-                           json_get(json_get(usage, "prompt_tokens_details"), "cached_tokens")};
+                           json_get(json_get(usage, "prompt_tokens_details"), "cached_tokens"),
+                           reasoning != NULL ? reasoning : json_get(usage, "reasoning_tokens")};
 }
 
 static enum proxy_next corrupt(struct error *error, const char *what)
@@ -175,74 +189,111 @@ static enum proxy_next corrupt(struct error *error, const char *what)
     return PROXY_FAILED;
 }
 
-/* Hands on what was uncounted. vLLM's first event counts no token, although it comes with the first one. */
+/* Hands on the stream's piece. vLLM's first event counts no token, although it comes with the first one. */
 static enum proxy_next add_piece(struct proxy_stream *stream, struct counts counts, struct error *error)
 {
     struct batch_request *known = &stream->request.stream;
     const uint32_t had = proxy_stream_made(stream);
     const uint32_t made = MAX_OF(MAX_OF(counts.output, had), 1U);
-    if (counts.input == 0 || counts.input > TOKENS_MAX) {
+    if (counts.input > TOKENS_MAX || (counts.input == 0 && stream->target->task != PASSED_CHAT)) {
         return corrupt(error, "its answer has no valid count of its input");
     }
+    if (stream->piece.overflow) {
+        (void)error_set(error, PASSED_TOO_LARGE, "it sent more than %zu MiB at once", stream->piece.max >> 20);
+        return PROXY_FAILED;
+    }
     stream->call.empty_events = made > had ? 0 : stream->call.empty_events + 1;
-    if (stream->uncounted.overflow || stream->call.empty_events > EMPTY_EVENTS_MAX) {
+    if (stream->call.empty_events > EMPTY_EVENTS_MAX) {
         return corrupt(error, "it sends too much for the tokens that it counts");
     }
-    if (json_is_integer(counts.cached)) {
-        stream->was_told_cached = true;
-        stream->cached_tokens = MIN_OF(parts_read_count(counts.cached), counts.input);
+    if (counts.input > 0) {
+        stream->was_told_cached |= json_is_integer(counts.cached);
+        stream->cached_tokens = MIN_OF(
+            json_is_integer(counts.cached) ? parts_read_count(counts.cached) : stream->cached_tokens, counts.input);
+        stream->image_tokens = counts.input - MIN_OF(known->prompt_tokens, counts.input);
     }
-    stream->image_tokens = counts.input - MIN_OF(known->prompt_tokens, counts.input);
     for (; known->ids_count < known->prompt_tokens + made; known->ids_count++) {
         stream->ids[known->ids_count] = known->ids_count;
     }
+    const uint32_t input = counts.input > 0 ? counts.input : known->prompt_tokens;
+    const uint32_t reasoning_told =
+        json_is_integer(counts.reasoning) ? 1 + MIN_OF(parts_read_count(counts.reasoning), made) : 0;
     struct proxy_result *result = proxy_stream_add(stream, BATCH_TOKEN);
     result->event.position = known->ids_count;
     result->event.is_cached_guess = !stream->was_told_cached && stream->target->task == PASSED_CHAT;
-    result->computed_tokens = had > 0 ? made - had : counts.input - stream->cached_tokens + made - 1;
-    result->piece = (struct proxy_piece){stream->uncounted, made - had, counts.input};
-    buf_init(&stream->uncounted, PASSED_PIECE_BYTES_MAX);
+    result->computed_tokens = had > 0 ? made - had : input - MIN_OF(stream->cached_tokens, input) + made - 1;
+    result->piece = (struct proxy_piece){stream->piece, made - had, counts.input, reasoning_told};
+    buf_init(&stream->piece, stream->piece.max);
     return PROXY_READ;
 }
 
-static enum proxy_next finish(struct proxy_stream *stream, enum kind_end end)
+bool passed_finish_if_over(struct proxy_stream *stream)
 {
-    (void)proxy_stream_finish(stream, end == KIND_LENGTH ? BATCH_FINISH_LENGTH : BATCH_FINISH_STOP);
-    return PROXY_DONE;
+    if (stream->end == KIND_GOES_ON || stream->piece.length > 0 || stream->piece.overflow) {
+        return false;
+    }
+    (void)proxy_stream_finish(stream, stream->end == KIND_LENGTH ? BATCH_FINISH_LENGTH : BATCH_FINISH_STOP);
+    return true;
+}
+
+static enum proxy_next add_last_piece(struct proxy_stream *stream, struct counts counts, enum kind_end end,
+                                      struct error *error)
+{
+    stream->end = end;
+    return add_piece(stream, counts, error) == PROXY_READ && passed_finish_if_over(stream) ? PROXY_DONE : PROXY_FAILED;
+}
+
+static bool has_output(const struct json *delta)
+{
+    static const char *const texts[] = {"content", "reasoning", "reasoning_content"};
+    size_t length = json_count(json_get(delta, "tool_calls"));
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        length += json_string(json_get(delta, texts[i])).length;
+    }
+    return length > 0;
+}
+
+static enum status read_end(const struct json *reason, enum kind_end *end, struct error *error)
+{
+    if (json_is_string(reason, "tool_calls")) {
+        *end = KIND_STOPPED;
+        return STATUS_OK;
+    }
+    return json_kind(reason) != JSON_NULL ? parts_read_end(reason, end, error) : STATUS_OK;
 }
 
 /* After the choice that has a reason comes an event that has only the usage. */
 static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json *event, struct error *error)
 {
     const struct json *choice = json_at(json_get(event, "choices"), 0);
-    const struct json *reason = json_get(choice, "finish_reason");
-    const struct counts counts = counts_of(PASSED_CHAT, event);
-    if (json_is_string(reason, "tool_calls")) {
-        stream->end = KIND_STOPPED;
-    } else if (json_kind(reason) != JSON_NULL && parts_read_end(reason, &stream->end, error) != STATUS_OK) {
+    const bool is_output = has_output(json_get(choice, "delta"));
+    struct counts counts = counts_of(PASSED_CHAT, event);
+    if (read_end(json_get(choice, "finish_reason"), &stream->end, error) != STATUS_OK) {
         return PROXY_FAILED;
     }
-    if (counts.output >
-        stream->call.max_tokens) { /* it was given no limit, since that might not have fitted its context */
-        buf_clear(&stream->uncounted);
-        buf_append_text(&stream->uncounted, "[]");
-        return add_piece(stream, (struct counts){counts.input, 0, counts.cached}, error) == PROXY_READ
-                   ? finish(stream, KIND_LENGTH)
-                   : PROXY_FAILED;
+    stream->call.output_events += is_output;
+    if (counts.input == 0) {
+        counts.output = is_output ? MIN_OF(stream->call.output_events, stream->call.max_tokens) : 0;
     }
-    buf_append_u8(&stream->uncounted, stream->uncounted.length > 0 ? ',' : '[');
-    if (choice != NULL) {
-        json_write_value(&stream->uncounted, choice);
+    const bool is_beyond_limit = counts.output > stream->call.max_tokens; /* its context is longer than --context */
+    buf_append_u8(&stream->piece, stream->piece.length > 0 ? ',' : '[');
+    if (choice != NULL && !is_beyond_limit) {
+        json_write_value(&stream->piece, choice);
     } else {
-        buf_append_text(&stream->uncounted, "{}");
+        buf_append_text(&stream->piece, "{}");
     }
-    if (counts.input == 0 && !stream->uncounted.overflow) {
+    const bool is_due = takes_any_piece(stream) && (is_output || stream->end != KIND_GOES_ON);
+    if (counts.input == 0 && !is_due && !stream->piece.overflow) {
         return PROXY_READ;
     }
-    buf_append_u8(&stream->uncounted, ']');
-    stream->call.is_finished = choice == NULL && stream->end != KIND_GOES_ON;
-    const enum proxy_next next = add_piece(stream, counts, error);
-    return next == PROXY_READ && stream->call.is_finished ? finish(stream, stream->end) : next;
+    buf_append_u8(&stream->piece, ']');
+    if (is_beyond_limit) {
+        counts.output = choice != NULL ? 0 : stream->call.max_tokens;
+        return add_last_piece(stream, counts, KIND_LENGTH, error);
+    }
+    stream->call.is_finished = choice == NULL && counts.input > 0 && stream->end != KIND_GOES_ON;
+    return stream->call.is_finished ? add_last_piece(stream, counts, stream->end, error)
+                                    : add_piece(stream, counts, error);
 }
 
 enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *value, struct error *error)
@@ -251,9 +302,9 @@ enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *valu
         return hear_chat(stream, value, error);
     }
     stream->call.is_finished = true;
-    json_write_value(&stream->uncounted, value);
-    const struct counts counts = {.input = counts_of(stream->target->task, value).input};
-    return add_piece(stream, counts, error) == PROXY_READ ? finish(stream, KIND_STOPPED) : PROXY_FAILED;
+    json_write_value(&stream->piece, value);
+    return add_last_piece(stream, (struct counts){.input = counts_of(stream->target->task, value).input}, KIND_STOPPED,
+                          error);
 }
 
 /* ---- gists ---- */

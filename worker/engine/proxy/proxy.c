@@ -118,7 +118,6 @@ static void enqueue(struct proxy *proxy, const struct engine_request *request, s
     struct entry *entry = mem_new(struct entry);
     proxy_stream_init(&entry->stream, proxy->target, request, results);
     proxy->images_bytes += images_bytes(request);
-    answer_init(&entry->answer);
     entry->priority = request->stream.priority;
     entry->seat = (struct fair_seat){.claim = request->stream.claim,
                                      .rank = (int64_t)entry->priority << 48 | (int64_t)request->stream.handle};
@@ -206,6 +205,7 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
     } else if (next == PROXY_FAILED) {
         proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
+        answer_init(&entry->answer, proxy_stream_value_max(&entry->stream));
         entry->call = proxy_open_call(proxy, target_stream_path(proxy->target),
                                       proxy_chooses_ranks(proxy) ? entry->data_rank : PROXY_ANY_RANK);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
@@ -431,10 +431,32 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     }
 }
 
+/* Only the first probe's failure keeps the server out of service. */
+static bool is_chat_probe(const struct proxy *proxy, const struct proxy_result *result)
+{
+    const bool is_fatal = result->error != NULL && proxy->target->probes.at == 0;
+    return proxy->phase == PROXY_WARMING && proxy->target->task == PASSED_CHAT && !is_fatal;
+}
+
+static void take_chat_probe(struct proxy *proxy, const struct proxy_result *result)
+{
+    struct chat_probes *probes = &proxy->target->probes;
+    if (result->event.kind != BATCH_FINISHED) {
+        probes->input_tokens = result->piece.input_tokens;
+    } else if (chat_probes_next(probes, result->error)) {
+        proxy_send_canary(proxy, 1);
+    } else {
+        proxy->target->advice = probes->advice[0] != '\0' ? probes->advice : NULL;
+        proxy->phase = PROXY_SERVING;
+    }
+}
+
 static void take_canary(struct proxy *proxy, const struct proxy_result *result)
 {
     struct error error = {0};
-    if (result->error != NULL && (result->error->status != STATUS_FULL || proxy->phase == PROXY_WARMING)) {
+    if (is_chat_probe(proxy, result)) {
+        take_chat_probe(proxy, result);
+    } else if (result->error != NULL && (result->error->status != STATUS_FULL || proxy->phase == PROXY_WARMING)) {
         (void)error_set(&error, STATUS_IO, QUOTATION_OF_PROBE "%.400s", result->error->text);
         if (proxy->phase == PROXY_WARMING && proxy->target->facts.listed[0] != '\0' &&
             proxy->target->served_name[0] == '\0') {
@@ -462,12 +484,12 @@ static void take_canary(struct proxy *proxy, const struct proxy_result *result)
 /* After everything that happens. */
 static void settle(struct proxy *proxy)
 {
-    send_waiting(proxy);
-    proxy_load_adapter(proxy);
     LIST_FOR_EACH (node, &proxy->canary_results) {
         take_canary(proxy, LIST_ENTRY(node, struct proxy_result, node));
         proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
     }
+    send_waiting(proxy);
+    proxy_load_adapter(proxy);
 }
 
 static void watch_progress(struct proxy *proxy, uint64_t passed_us)
@@ -559,9 +581,6 @@ void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct 
     struct error error = {0};
     proxy->now_us = now_us;
     if (entry != NULL) {
-        if (entry->stream.call.scores_prompt) {
-            entry->answer.text.max = (size_t)PROXY_PROMPT_SCORES_MAX * PROXY_SCORE_BYTES;
-        }
         answer_add(&entry->answer, part);
         follow(proxy, entry, read_answer(proxy, entry, status, false, &error), &error);
     } else if (call == proxy->adapter_call) {

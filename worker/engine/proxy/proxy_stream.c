@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sched/prefix.h"
+#include "worker/engine/proxy/answer.h"
 #include "worker/engine/proxy/passed.h"
 
 enum {
@@ -28,7 +29,8 @@ void proxy_result_free(struct proxy_result *result)
 bool proxy_is_refusal(const struct error *error)
 {
     const enum status status = error->status;
-    return status == STATUS_INVALID || status == STATUS_LIMIT || status == STATUS_UNSUPPORTED || status == STATUS_FULL;
+    return status == STATUS_INVALID || status == STATUS_LIMIT || status == STATUS_UNSUPPORTED ||
+           status == STATUS_FULL || status == PASSED_TOO_LARGE;
 }
 
 static void *copy_of(const void *items, size_t count, size_t size)
@@ -62,10 +64,18 @@ void proxy_stream_free(struct proxy_stream *stream)
     mem_free((void *)stream->request.holder);
     mem_free(stream->ids);
     mem_free(stream->held_end);
-    buf_free(&stream->uncounted);
+    buf_free(&stream->piece);
     mem_free((void *)stream->request.adapter_path);
     mem_free((void *)stream->request.stream.stop_ids);
     mem_free((void *)stream->request.rules.biases);
+}
+
+size_t proxy_stream_value_max(const struct proxy_stream *stream)
+{
+    if (stream->call.scores_prompt) {
+        return (size_t)PROXY_PROMPT_SCORES_MAX * PROXY_SCORE_BYTES;
+    }
+    return MAX_OF(stream->piece.max, (size_t)ANSWER_BYTES_MAX);
 }
 
 uint32_t proxy_stream_made(const struct proxy_stream *stream)
@@ -118,6 +128,7 @@ static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish)
 {
     struct proxy_result *result = proxy_stream_add(stream, BATCH_FINISHED);
+    stream->end = KIND_GOES_ON;
     result->event.finish = finish;
     result->event.completion_tokens = proxy_stream_made(stream);
     return result;
@@ -131,7 +142,7 @@ void proxy_stream_tell_pause(struct proxy_stream *stream)
 bool proxy_stream_release_end(struct proxy_stream *stream)
 {
     if (stream->held_end == NULL) {
-        return false;
+        return passed_finish_if_over(stream);
     }
     stream->held_end->event.cached_tokens = stream->cached_tokens;
     list_push_back(stream->results, &stream->held_end->node);
@@ -388,7 +399,9 @@ enum proxy_next proxy_stream_hear(struct proxy_stream *stream, unsigned http_sta
 {
     struct kind_event event;
     if (kind_read_error(value, http_status, error) != STATUS_OK) {
-        return PROXY_FAILED;
+        stream->is_limit_refused = stream->call.tries_limit && error->status == STATUS_INVALID;
+        stream->end = KIND_GOES_ON;
+        return stream->is_limit_refused && proxy_stream_made(stream) == 0 ? PROXY_CALL : PROXY_FAILED;
     }
     if (stream->target->task != PASSED_NONE) {
         return passed_hear(stream, value, error);

@@ -30,8 +30,8 @@ enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
 /* Of a passed stream's answer: proto/passed.h. */
 struct proxy_piece {
     struct buf json;
-    uint32_t tokens; /* that it adds, which may be none */
-    uint32_t input_tokens;
+    uint32_t tokens;                       /* that it adds, which may be none */
+    uint32_t input_tokens, reasoning_told; /* as in stream_tokens */
 };
 
 /* What happened to a stream. */
@@ -49,7 +49,7 @@ struct proxy_result {
     struct error *error; /* FINISHED; NULL: event.finish says how */
 };
 void proxy_result_free(struct proxy_result *result); /* takes it out of its list */
-/* The request is at fault, or the server has no room for it (STATUS_FULL). False: the server could not go on. */
+/* The request is at fault, or there is no room for it (STATUS_FULL) or for its answer. False: the server could not go on. */
 bool proxy_is_refusal(const struct error *error);
 
 enum proxy_next {
@@ -67,6 +67,8 @@ struct proxy_call {
     uint32_t from; /* ids in its prompt */
     uint32_t max_tokens;
     uint32_t empty_events;
+    uint32_t output_events; /* of a passed chat: those with text, thoughts or calls */
+    bool tries_limit;       /* the server may refuse its max_tokens, and is then asked without */
     bool suppresses_ends, unstreamed, is_part, scores_prompt;
     bool is_finished; /* the server computes nothing more for it */
 };
@@ -92,8 +94,9 @@ struct proxy_stream {
     uint32_t dropped; /* ids that the next call is to get without streaming */
     struct proxy_call call;
     /* A passed chat: */
-    struct buf uncounted; /* the choices since the last count */
-    enum kind_end end;
+    struct buf piece; /* the choices that were not handed on yet */
+    bool is_limit_refused;
+    enum kind_end end; /* that the server has named, until the FINISHED result is there */
 };
 
 /* Refuses what our own engine would, and what the server can't do or might not survive. */
@@ -116,9 +119,10 @@ struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_ev
 /* Adds the FINISHED result. */
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
 void proxy_stream_tell_pause(struct proxy_stream *stream); /* adds a PAUSED result */
-/* Adds held_end to the results. False: there is none. */
+/* Adds the FINISHED result of an answer that lacks only its usage. False: the answer lacks more. */
 bool proxy_stream_release_end(struct proxy_stream *stream);
-uint32_t proxy_stream_made(const struct proxy_stream *stream); /* ids after the original prompt */
+size_t proxy_stream_value_max(const struct proxy_stream *stream); /* bytes of one JSON value of the call's answer */
+uint32_t proxy_stream_made(const struct proxy_stream *stream);    /* ids after the original prompt */
 uint32_t proxy_stream_uncached(const struct proxy_stream *stream, uint32_t ids_count); /* of so many leading ids */
 
 #endif

@@ -8,6 +8,7 @@
 #include "model/desc.h"
 #include "proto/passed.h"
 #include "text/tokenizer/tokenizer.h"
+#include "worker/engine/proxy/chat_probes.h"
 #include "worker/engine/proxy/pieces.h"
 #include "worker/kinds/kind.h"
 
@@ -29,10 +30,11 @@ struct target {
     struct ids probe;      /* of a fixed text, by our tokenizer */
     struct pieces pieces;
     struct kind_facts facts;
-    uint32_t vector_length; /* of its first embedding; 0: there was none */
-    const char *advice;     /* see proxy_advice */
-    char served_name[256];  /* of the model, at an attached server; "": the first that it lists */
-    char listed_name[256];  /* under which that server has listed the model, also to earlier engines; "": not known */
+    struct chat_probes probes; /* of a server to which chats are passed */
+    uint32_t vector_length;    /* of its first embedding; 0: there was none */
+    const char *advice;        /* see proxy_advice */
+    char served_name[256];     /* of the model, at an attached server; "": the first that it lists */
+    char listed_name[256]; /* under which that server has listed the model, also to earlier engines; "": not known */
 };
 
 /* Builds the model's tokenizer, which takes up to a second. `desc` must outlive the target. shares_cache: tenants may

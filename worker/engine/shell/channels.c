@@ -569,15 +569,18 @@ static struct proto_stream_tokens *add_token(struct shell_router *router, const 
     return tokens;
 }
 
-static void flush_tokens(struct shell *shell, struct shell_router *router)
+/* False: the router did not get them, and has lost its streams. */
+static bool flush_tokens(struct shell *shell, struct shell_router *router)
 {
     const struct proto_tokens tokens = {
         .epoch = (uint64_t)shell->options.epoch, .streams = router->tokens, .streams_count = router->tokens_count};
-    if (router->tokens_count > 0 && !shell_tell(shell, router, PROTO_TOKENS, &tokens)) {
+    const bool is_sent = router->tokens_count == 0 || shell_tell(shell, router, PROTO_TOKENS, &tokens);
+    if (!is_sent) {
         keeps_orphan(shell, router); /* it may be gone, though its channel has not closed yet */
         drop_streams(shell, router);
     }
     router->tokens_count = 0;
+    return is_sent;
 }
 
 /* What the report has for the stream; empty: the model writes text. */
@@ -662,8 +665,14 @@ static void add_piece(struct shell *shell, struct shell_router *router, const st
     tokens->ids_count = 0;
     tokens->piece = buf_bytes(&piece->json);
     tokens->input_tokens = piece->input_tokens;
-    if (piece->json.length > SHORT_PIECE_BYTES)
+    tokens->reasoning_told = piece->reasoning_told;
+    if (piece->json.length <= SHORT_PIECE_BYTES)
+        return;
+    const struct proto_stream_tokens alone = router->tokens[--router->tokens_count]; /* it may need a whole frame */
+    if (flush_tokens(shell, router)) {
+        router->tokens[router->tokens_count++] = alone;
         flush_tokens(shell, router);
+    }
 }
 
 void shell_take_step(struct shell *shell, const struct report *report)
