@@ -349,11 +349,11 @@ int command_debug(int argc, char **argv)
                                   .timeout_ms = (uint64_t)(options.manage.timeout_s * 1000),
                                   .rules.keeps_output = options.keeps_output};
     if (options.keeps_output) {
-        redact_learn(&config.rules, (const char *const *)environ);
+        secrets_learn_environment(&config.rules.secrets, environ);
     }
     enum status status = debug_check_path(config.path, &error);
     status = status == STATUS_OK ? debug_write(&config, &error) : status;
-    redact_free(&config.rules);
+    secrets_free(&config.rules.secrets);
     mem_free(dir);
     return status == STATUS_OK ? EXIT_OK : command_fail("debug", status, &error);
 }

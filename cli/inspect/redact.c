@@ -3,57 +3,14 @@
 
 #include <fnmatch.h>
 
-#include "base/check.h"
 #include "base/input/value.h"
 #include "proto/quotation.h"
 
-#define REDACTED "(redacted)"
-
-enum { SECRET_BYTES_MIN = 6, NUMBER_BYTES_MAX = 15 };
-
-static bool names_secret(struct bytes name)
+/* Whether a quote opens the value of a secret, as in a server's print of its settings: 's3_secret': ' or hf_token=". */
+static bool opens_secret(struct bytes before)
 {
-    return value_ends_with_any(name, "TOKEN|KEY|SECRET|PASSWORD|-token|-key|-secret|-password|_token|_key");
-}
-
-static struct bytes name_of(struct bytes word)
-{
-    size_t length = 0;
-    while (length < word.length && word.data[length] != '=' && word.data[length] != ' ') {
-        length++;
-    }
-    return bytes_of(word.data, length);
-}
-
-void redact_learn(struct redact_rules *rules, const char *const *words)
-{
-    for (; *words != NULL; words++) {
-        const struct bytes name = name_of(bytes_of_text(*words));
-        const char *value = words[0][name.length] != '\0' ? words[0] + name.length + 1 : words[1];
-        if (value != NULL && strcmp(value, "--engine-arg") == 0 && value == words[1]) {
-            value = words[2];
-        }
-        if (names_secret(name) && value != NULL && strlen(value) >= SECRET_BYTES_MIN) {
-            *ARRAY_PUSH(&rules->secrets) = bytes_of_text(value);
-        }
-    }
-}
-
-void redact_free(struct redact_rules *rules)
-{
-    ARRAY_FREE(&rules->secrets);
-}
-
-/* Of the known secret with which the text begins; 0: there is none. */
-static size_t secret_length(struct bytes text, const struct redact_rules *rules)
-{
-    size_t length = 0;
-    for (size_t i = 0; i < rules->secrets.count; i++) {
-        if (bytes_starts_with(text, rules->secrets.items[i])) {
-            length = MAX_OF(length, rules->secrets.items[i].length);
-        }
-    }
-    return length;
+    const struct bytes label = bytes_trim_end(bytes_of(before.data, before.length - 1), " [\\");
+    return value_ends_with_any(label, ":|=") && secrets_is_name(bytes_trim_end(label, ":='\"\\"));
 }
 
 /* The bytes at which a secret ends that follows `before`; NULL: none follows. */
@@ -62,6 +19,10 @@ static const char *secret_ends(struct bytes before, enum redact_form form, bool 
     const char *rest = form == REDACT_JSON ? "\"" : "";
     if ((!keeps_output && quotation_follows(before)) || bytes_ends_with(before, BYTES_LITERAL("\"user\": \""))) {
         return rest;
+    }
+    if (keeps_output && form != REDACT_JSON && strchr("'\"", before.data[before.length - 1]) != NULL &&
+        opens_secret(before)) {
+        return "'\"\\";
     }
     switch (before.data[before.length - 1]) {
     case '=': /* an end user; a server's command line; a webhook, and the error that names its host */
@@ -85,12 +46,6 @@ static const char *secret_ends(struct bytes before, enum redact_form form, bool 
 static void redact_line(struct bytes line, enum redact_form form, const struct redact_rules *rules, struct buf *out)
 {
     for (size_t at = 0; at < line.length;) {
-        const size_t known = secret_length(bytes_of(line.data + at, line.length - at), rules);
-        if (known > 0) {
-            buf_append_text(out, REDACTED);
-            at += known;
-            continue;
-        }
         buf_append_u8(out, line.data[at++]);
         const char *ends = secret_ends(bytes_of(line.data, at), form, rules->keeps_output);
         if (ends != NULL) {
@@ -116,39 +71,37 @@ static bool is_own(struct bytes line)
 void redact_text(struct bytes text, enum redact_form form, const struct redact_rules *rules, struct buf *out)
 {
     bool was_kept = true;
+    struct buf rest;
+    buf_init(&rest, out->max);
     for (size_t at = 0; at < text.length;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.length - at);
         const struct bytes line =
             bytes_of(text.data + at, (end != NULL ? (size_t)(end - text.data) : text.length) - at);
         const bool is_kept = form != REDACT_LOG || rules->keeps_output || is_own(line);
         if (is_kept) {
-            redact_line(line, form, rules, out);
+            redact_line(line, form, rules, &rest);
         } else if (was_kept) {
-            buf_append_text(out, "(another program's output is left out)\n");
+            buf_append_text(&rest, "(another program's output is left out)\n");
         }
         was_kept = is_kept;
         at += line.length + 1;
     }
-}
-
-static bool is_number(struct bytes value)
-{
-    const struct bytes digits = bytes_trim_end(value, "kKmMgG");
-    return value.length <= NUMBER_BYTES_MAX && digits.length > 0 && bytes_trim(digits, "= -.0123456789").length == 0;
+    secrets_hide(&rules->secrets, buf_bytes(&rest), form == REDACT_JSON, out);
+    buf_free(&rest);
 }
 
 void redact_model(struct proto_view_model *model)
 {
     for (size_t i = 0; i < model->engine_env_count; i++) {
-        model->engine_env[i].name = name_of(model->engine_env[i].name);
+        model->engine_env[i].name = secrets_name_of(model->engine_env[i].name);
     }
     struct bytes flag = BYTES_LITERAL("");
     for (size_t i = 0; i < model->engine_args_count; i++) {
         struct bytes *word = &model->engine_args[i].name;
         const bool is_flag = bytes_starts_with(*word, BYTES_LITERAL("--"));
-        flag = is_flag ? name_of(*word) : flag;
+        flag = is_flag ? secrets_name_of(*word) : flag;
         const struct bytes value = is_flag ? bytes_of(word->data + flag.length, word->length - flag.length) : *word;
-        if (!is_number(value) || names_secret(flag)) {
+        if (!secrets_is_number(value) || secrets_is_name(flag)) {
             *word = is_flag ? flag : BYTES_LITERAL(REDACTED);
         }
     }

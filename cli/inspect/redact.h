@@ -2,24 +2,20 @@
  *
  * That is API keys, URLs other than the bus's, and all that another inference server said or was started with, since it may print
  * prompts and its environment. The rules go by the texts with which shoal introduces such things, and need no list of secrets.
- * Only where a server's output is kept, secrets are also found by their values. */
+ * Only where a server's output is kept, secrets are also found by their values (secrets.h). */
 #ifndef SHOAL_CLI_INSPECT_REDACT_H
 #define SHOAL_CLI_INSPECT_REDACT_H
 
-#include "base/array.h"
 #include "base/buf.h"
+#include "cli/inspect/secrets.h"
 #include "proto/proto.h"
 
 enum redact_form { REDACT_TEXT, REDACT_JSON /* stays valid */, REDACT_LOG /* keeps only shoal's own lines */ };
 
 struct redact_rules {
     bool keeps_output; /* of other servers, and their command lines */
-    ARRAY(struct bytes) secrets;
+    struct secrets secrets;
 };
-
-/* Adds the values whose names end like HF_TOKEN or --api-key, from an environment or a command line, which must outlive the rules. */
-void redact_learn(struct redact_rules *rules, const char *const *words);
-void redact_free(struct redact_rules *rules);
 
 void redact_text(struct bytes text, enum redact_form form, const struct redact_rules *rules, struct buf *out);
 /* Leaves the names of engine variables, and of arguments their flags and numbers; drops the chat template. Changes its lists in place. */

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/utsname.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -30,6 +31,7 @@
 #include "worker/kinds/policy.h"
 
 enum { PATH_BYTES = 4096, LINE_BYTES = 512, DEBUG_MS = 5000, END_S = 60, PAUSE_US = 100000, OWN_ENTRIES = 3 };
+enum { CONFIG_BYTES_MAX = 1 << 20 };
 
 struct selftest_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -106,6 +108,54 @@ static const char **words_of_up(const struct selftest_options *options, const ch
     return words.items;
 }
 
+/* A pipe is left for `shoal up`, since it can be read only once. */
+static void learn_file(struct secrets *secrets, const struct kind *kind, const char *path)
+{
+    struct stat about;
+    struct buf text;
+    buf_init(&text, CONFIG_BYTES_MAX);
+    if (stat(path, &about) == 0 && S_ISREG(about.st_mode) &&
+        input_read(path, CONFIG_BYTES_MAX, &text, &(struct error){0}) == STATUS_OK) {
+        secrets_learn_file(secrets, kind, buf_bytes(&text));
+    }
+    buf_free(&text);
+}
+
+static struct secrets secrets_of(const struct selftest_options *options, const char *server_key)
+{
+    struct secrets secrets = {0};
+    struct flags_flag flag;
+    ARRAY(struct proto_argument) words = {0};
+    const struct kind *kind = kind_find(bytes_of_text(options->engine));
+    kind = kind != NULL ? kind : kind_at(0); /* our own engine refuses arguments, but the command is logged first */
+    secrets_learn_key(&secrets, bytes_of_text(server_key != NULL ? server_key : ""));
+    secrets_learn_environment(&secrets, environ);
+    for (size_t i = 0; i < options->variables.count; i++) {
+        secrets_learn_variable(&secrets, options->variables.items[i]);
+    }
+    for (size_t i = 0, own = options->arguments.count; i < own + rest.count; i++) {
+        ARRAY_PUSH(&words)->name = bytes_of_text(i < own ? options->arguments.items[i] : rest.words[i - own]);
+    }
+    for (size_t at = 0; flags_next(kind, words.items, words.count, &at, &flag);) {
+        secrets_learn_flag(&secrets, kind, &flag);
+        if (flag.row != NULL && flag.row->fate == FLAGS_FILE) {
+            learn_file(&secrets, kind, (const char *)flag.value.data);
+        }
+    }
+    ARRAY_FREE(&words);
+    return secrets;
+}
+
+/* People paste what the terminal shows, too. */
+static void hide(const struct secrets *secrets, char *text, size_t size)
+{
+    struct buf clean;
+    buf_init(&clean, size * sizeof(REDACTED));
+    secrets_hide(secrets, bytes_of_text(text), false, &clean);
+    (void)bytes_to_text(text, size, buf_bytes(&clean));
+    buf_free(&clean);
+}
+
 static _Noreturn void run_checks(struct trial *trial, int log, struct results *results)
 {
     CHECK(setsid() > 0 && dup2(log, STDOUT_FILENO) >= 0 && dup2(log, STDERR_FILENO) >= 0);
@@ -119,17 +169,23 @@ static _Noreturn void run_checks(struct trial *trial, int log, struct results *r
     _exit(EXIT_OK);
 }
 
-static const char *last_line(int log, char out[LINE_BYTES])
+static const char *last_line(int log, const struct secrets *secrets, char out[LINE_BYTES])
 {
     const ssize_t length = pread(log, out, LINE_BYTES, MAX_OF(lseek(log, 0, SEEK_END) - LINE_BYTES, (off_t)0));
     out[length > 0 ? length - 1 : 0] = '\0';
-    char *line = strrchr(out, '\n') != NULL ? strrchr(out, '\n') + 1 : out;
+    hide(secrets, out, LINE_BYTES);
+    char *line = strrchr(out, '\n');
+    if (line == NULL) { /* it could begin in the middle of a secret */
+        return "";
+    }
+    line++;
     terminal_clean_line(line);
     return line[0] != '$' ? line : "";
 }
 
 /* Afterwards every check has a result. */
-static void watch_checks(struct trial *trial, int log, double limit_s, struct results *results)
+static void watch_checks(struct trial *trial, int log, double limit_s, const struct secrets *secrets,
+                         struct results *results)
 {
     struct progress_line line = {0};
     siginfo_t ended = {0};
@@ -149,7 +205,7 @@ static void watch_checks(struct trial *trial, int log, double limit_s, struct re
         }
         if (at < CHECKS && progress_line_take_turn(&line, clock_mono_us())) {
             progress_line_show(&line, "%.0f s, check %zu of %d: %s  %s", passed_s, at + 1, CHECKS, checks[at].name,
-                               at == 0 ? last_line(log, (char[LINE_BYTES]){0}) : "");
+                               at == 0 ? last_line(log, secrets, (char[LINE_BYTES]){0}) : "");
         }
         (void)usleep(PAUSE_US);
     }
@@ -163,6 +219,9 @@ static void watch_checks(struct trial *trial, int log, double limit_s, struct re
         const bool was_running = i == results->done && (ended.si_code != CLD_EXITED || ended.si_status != EXIT_OK);
         (void)error_set(&results->found[i], was_running ? STATUS_TIMEOUT : STATUS_UNSUPPORTED, "%s",
                         was_running ? why : "it was not reached");
+    }
+    for (size_t i = 0; i < CHECKS; i++) {
+        hide(secrets, results->found[i].text, sizeof(results->found[i].text));
     }
 }
 
@@ -210,7 +269,8 @@ static enum status test_in(const char *folder, const struct selftest_options *op
                           .served_name = options->served_name,
                           .server_key = server_key,
                           .has_gpu = strcmp(options->device, "cpu") != 0};
-    watch_checks(&trial, fileno(log), options->manage.timeout_s, results);
+    struct secrets secrets = secrets_of(options, server_key);
+    watch_checks(&trial, fileno(log), options->manage.timeout_s, &secrets, results);
     const size_t failed = report(results, stdout);
     (void)report(results, log);
     (void)fclose(log);
@@ -218,14 +278,11 @@ static enum status test_in(const char *folder, const struct selftest_options *op
     struct debug_config debug = {.dir = dir,
                                  .path = options->out,
                                  .timeout_ms = DEBUG_MS,
-                                 .rules.keeps_output = true,
+                                 .rules = {.keeps_output = true, .secrets = secrets},
                                  .folder = folder,
                                  .pattern = "{selftest,cluster/*/*,cluster/*/jobs/*/engine}.log"};
-    redact_learn(&debug.rules, (const char *[]){"--key", server_key, NULL});
-    redact_learn(&debug.rules, trial.up);
-    redact_learn(&debug.rules, (const char *const *)environ);
     enum status status = debug_write(&debug, error);
-    redact_free(&debug.rules);
+    secrets_free(&secrets);
     mem_free((void *)trial.up);
     struct error ending;
     if (ending_run(dir, END_S, &(struct ending_found){0}, &ending) != STATUS_OK ||

@@ -38,6 +38,21 @@ def test_a_server_that_does_not_start_is_quoted_but_for_secrets(selftest, tmp_pa
     assert "Traceback with (redacted)" in selftest.archived and "--max-num-seqs=37" in selftest.archived and SECRET not in selftest.archived
 
 
+@pytest.mark.parametrize("is_allowed", [True, False])
+def test_no_value_that_may_be_secret_is_published(selftest, tmp_path, is_allowed):
+    secrets = ["KEY1", "73914682", "in/the+json", "in-a-header", "in-the-file", "of-a-new-flag", "in-a-default", SECRET]
+    scripted_server.script(tmp_path, crash="ValueError: rejected " + " ".join(secrets))
+    (tmp_path / "flags.yaml").write_text("dtype: bfloat16\nadditional-config:\n  login: in-the-file\n")
+    allowed = ["--model-loader-extra-config", "--additional-config", "--novel", "OTEL_*"] if is_allowed else []
+    selftest.run(*(f"--engine-allow=vllm={name}" for name in allowed), "--engine-arg=--novel", "--engine-arg=of-a-new-flag",
+                 "--engine-env", "OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer in-a-header", "--", "--api-key", "KEY1", "73914682",
+                 "--model-loader-extra-config", '{"s3_secret_access_key": "in/the+json"}', "--config", tmp_path / "flags.yaml",
+                 "--default-chat-template-kwargs", '{"password": "in-a-default"}', "--kv-cache-dtype", "fp8_e4m3")
+    assert ("rejected" if is_allowed else "does not allow") in selftest.details["start"]
+    assert [secret for secret in secrets if secret in selftest.archived + selftest.details["start"]] == []
+    assert "--kv-cache-dtype fp8_e4m3" in selftest.archived
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_a_sound_server_passes(selftest, gpus, tmp_path, nodes):

@@ -35,8 +35,37 @@ static void test_only_secrets_go(void **state)
     }
 }
 
+static void test_values_are_found_in_any_form(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        {"sent abcdefghij", "sent (redacted)\n"},
+        {"cut at abcdefg", "cut at (redacted)\n"},
+        {"tiny, but not destiny or 4096", "(redacted), but not destiny or 4096\n"},
+        {"first\nsecond", "(redacted)\n(redacted)\n"},
+        {"https://host/unknown", "(redacted)(redacted)\n"},
+        {"'s3_secret': 'unknown', 'dtype': 'half'", "'s3_secret': '(redacted)', 'dtype': 'half'\n"},
+        {"[12345, \"\\\"12345\\\"\"]", "[12345, \"\\\"(redacted)\\\"\"]\n"},
+    };
+    static const char *const variables[] = {"A=x=Bearer abcdefghij,y=tiny", "B=4096",
+                                            "C={\"dtype\":\"first\\nsecond\"}", "D=https://host", "MY_KEY=12345"};
+    struct redact_rules rules = {.keeps_output = true};
+    for (size_t i = 0; i < COUNT_OF(variables); i++) {
+        secrets_learn_variable(&rules.secrets, variables[i]);
+    }
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct buf out;
+        buf_init(&out, 1024);
+        redact_text(bytes_of_text(cases[i][0]), cases[i][0][0] == '[' ? REDACT_JSON : REDACT_LOG, &rules, &out);
+        assert_string_equal(buf_text(&out), cases[i][1]);
+        buf_free(&out);
+    }
+    secrets_free(&rules.secrets);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_only_secrets_go)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_only_secrets_go),
+                                       cmocka_unit_test(test_values_are_found_in_any_form)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
