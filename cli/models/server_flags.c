@@ -379,12 +379,24 @@ static enum status add_value(struct translation *it, const struct yaml *value)
     return status;
 }
 
+/* Whether `false` in a file becomes this --no-… flag. Nodes of 0.7.0 refuse the negations of these common switches. They are off
+ * by default, so leaving them out changes nothing, and keeps the file working on such nodes. */
+static bool needs_negation(const struct translation *it, struct proto_argument *negated)
+{
+    static const char off[] =
+        "--no-disable-chunked-mm-input|--no-disable-custom-all-reduce|--no-enable-dbo|"
+        "--no-enable-ep-weight-filter|--no-enable-eplb|--no-enable-expert-parallel|--no-enable-lora|"
+        "--no-enable-mamba-cache-stochastic-rounding|--no-enforce-eager|--no-skip-mm-profiling|"
+        "--no-enable-log-outputs|--no-enable-log-requests|--no-trust-remote-code";
+    return !value_ends_with_any(negated->name, off) && !needs_permission(it, negated, 1);
+}
+
 /* As in vLLM, the command line wins: its words are the first `own`. */
 static enum status add_entry(struct translation *it, const struct yaml *entry, size_t own)
 {
     struct flags_flag flag, other;
     bool is_on = true;
-    (void)flags_spell(it->kind, keep(it, "--", "", entry->key->text), flag.name);
+    (void)flags_complete(it->kind, keep(it, "--", "", entry->key->text), flag.name);
     struct proto_argument word = {keep(it, "", "", bytes_of_text(flag.name))};
     struct proto_argument negated = {keep(it, "--no", "", bytes_of_text(flag.name + (flag.name[0] == '-')))};
     for (size_t at = 0; flags_next(it->kind, it->words.items, own, &at, &other);) {
@@ -394,7 +406,7 @@ static enum status add_entry(struct translation *it, const struct yaml *entry, s
     }
     const bool is_switch = entry->kind == YAML_TEXT && entry->is_plain && entry->text.length > 1 &&
                            value_switch((const char *)entry->text.data, &is_on);
-    if (entry->kind == YAML_NULL || (!is_on && needs_permission(it, &negated, 1))) {
+    if (entry->kind == YAML_NULL || (!is_on && !needs_negation(it, &negated))) {
         return say(it, &flag, "dropped from the file: ", "it is false or empty, so the server's default applies");
     }
     *ARRAY_PUSH(&it->words) = is_on ? word : negated;

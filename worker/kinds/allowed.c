@@ -13,7 +13,7 @@
 #include "worker/kinds/flags.h"
 
 /* A refusal has to fit a replica's reason, with the node's name before it. */
-enum { NAME_SHOWN_BYTES = 72, NAMES_BYTES = 240, NAME_BYTES = 1100, HASH_BYTES = 17, ARENA_BYTES = 64 << 20 };
+enum { NAME_SHOWN_BYTES = 72, NAMES_BYTES = 240, NAME_BYTES = 1100, ARENA_BYTES = 64 << 20 };
 
 struct verdict {
     const struct kind *kind;
@@ -43,10 +43,23 @@ static bool continues_with(struct bytes whole, struct bytes start, char next)
     return whole.length > start.length && whole.data[start.length] == (uint8_t)next && bytes_starts_with(whole, start);
 }
 
+/* A quick test, since a kind has up to a thousand rules and the leader judges every model in each placement. */
+static bool may_match(const char *rule, struct bytes name)
+{
+    size_t same = 0;
+    while (same < name.length && rule[same] != '\0' && (uint8_t)rule[same] == name.data[same]) {
+        same++;
+    }
+    return same == name.length || rule[same] == '\0' || rule[same] == '*';
+}
+
 static enum match match_rules(const char *const *rules, struct bytes name, struct bytes value)
 {
     enum match best = MATCH_NONE;
     for (; *rules != NULL; rules++) {
+        if (!may_match(*rules, name)) {
+            continue;
+        }
         const struct bytes rule = bytes_of_text(*rules);
         const bool is_prefix = **rules != '-' && bytes_ends_with(rule, BYTES_LITERAL("*"));
         if (bytes_equal(rule, name) || continues_with(name, rule, '.') ||
@@ -185,7 +198,8 @@ enum status allowed_check(const struct opts_list *allows, const struct proto_vie
     judge_arguments(&verdict, model->engine_args, model->engine_args_count);
     for (size_t i = 0; i < model->engine_env_count; i++) {
         const struct bytes name = before(model->engine_env[i].name, '=');
-        if (settings_variable_length(name) != name.length || match(&verdict, name, BYTES_LITERAL("")) != MATCH_ALL) {
+        const struct bytes value = after(model->engine_env[i].name, name.length + 1);
+        if (settings_variable_length(name) != name.length || match(&verdict, name, value) != MATCH_ALL) {
             refuse(&verdict, name);
         }
     }
@@ -194,7 +208,10 @@ enum status allowed_check(const struct opts_list *allows, const struct proto_vie
 
 /* ---- policies ---- */
 
-static void hash_rows(char out[HASH_BYTES])
+/* Its rules are a subset of ours, so its agents refuse whatever we refuse. */
+#define HASH_OF_0_7_0 "faed18a14fa9af80"
+
+static void hash_rows(char out[ALLOWED_HASH_BYTES])
 {
     uint64_t hash = 0;
     for (size_t i = 0; kind_at(i) != NULL; i++) {
@@ -202,7 +219,7 @@ static void hash_rows(char out[HASH_BYTES])
             hash = hash_xx64(*rule, strlen(*rule), hash + i);
         }
     }
-    (void)format_into(out, HASH_BYTES, "%016" PRIx64, hash);
+    (void)format_into(out, ALLOWED_HASH_BYTES, "%016" PRIx64, hash);
 }
 
 void allowed_write_policy(const struct opts_list *allows, char out[ALLOWED_POLICY_BYTES])
@@ -219,9 +236,10 @@ void allowed_write_policy(const struct opts_list *allows, char out[ALLOWED_POLIC
     }
 }
 
-enum status allowed_check_policy(const char *policy, const struct proto_view_model *model, struct error *error)
+static enum status check_policy(const char *policy, const char *own_hash, const struct proto_view_model *model,
+                                struct error *error)
 {
-    char hash[HASH_BYTES], words[ALLOWED_POLICY_BYTES], *rest = words;
+    char words[ALLOWED_POLICY_BYTES], *rest = words;
     if (policy[0] == '\0' && settings_need_new_agent(model)) {
         return error_set(error, STATUS_DENIED,
                          "is too old for the model's settings; upgrade it to shoal 0.4.0 or newer");
@@ -229,9 +247,9 @@ enum status allowed_check_policy(const char *policy, const struct proto_view_mod
     if (model->engine_args_count + model->engine_env_count == 0) {
         return STATUS_OK;
     }
-    hash_rows(hash);
     bytes_to_text(words, sizeof(words), bytes_of_text(policy));
-    if (strcmp(strsep(&rest, " "), hash) != 0) {
+    const char *hash = strsep(&rest, " ");
+    if (strcmp(hash, own_hash) != 0 && strcmp(hash, HASH_OF_0_7_0) != 0) {
         return STATUS_OK;
     }
     struct opts_list allows = {0};
@@ -241,11 +259,19 @@ enum status allowed_check_policy(const char *policy, const struct proto_view_mod
     return allowed_check(&allows, model, error);
 }
 
+enum status allowed_check_policy(const char *policy, const struct proto_view_model *model, struct error *error)
+{
+    char hash[ALLOWED_HASH_BYTES];
+    hash_rows(hash);
+    return check_policy(policy, hash, model, error);
+}
+
 uint32_t allowed_fleet_add(struct allowed_fleet *fleet, const char *policy)
 {
     uint32_t i = 0;
     if (fleet->policies.count == 0) {
         arena_init(&fleet->arena, ARENA_BYTES);
+        hash_rows(fleet->own_hash);
     }
     while (i < fleet->policies.count && strcmp(fleet->policies.items[i], policy) != 0) {
         i++;
@@ -262,7 +288,7 @@ const char *const *allowed_fleet_refusals(struct allowed_fleet *fleet, const str
     const char **texts = NULL;
     for (size_t i = 0; i < fleet->policies.count; i++) {
         struct error error;
-        if (allowed_check_policy(fleet->policies.items[i], model, &error) == STATUS_OK) {
+        if (check_policy(fleet->policies.items[i], fleet->own_hash, model, &error) == STATUS_OK) {
             continue;
         }
         texts = texts != NULL ? texts : arena_alloc_array(&fleet->arena, fleet->policies.count + 1, sizeof(*texts));

@@ -5,12 +5,12 @@
  *
  *   --dtype                       a flag with any value; no abbreviation passes
  *   --speculative-config.method   one key of a flag's JSON value, in an object or as a dotted flag
- *   --load-format=safetensors     a flag with that value; only in rows
+ *   --load-format=safetensors     a flag or variable with that value; only in rows
  *   NCCL_DEBUG, VLLM_ROCM_*       a variable, or all that begin so
  *   none                          not the row's rules
  *
  * Heartbeats carry a node's *policy*: a hash of the rows' rules, then its own, with spaces between them. So the leader and
- * `shoal plan` judge as the agent will. Where the hash is another release's, they leave flags to the agent. Pure. */
+ * `shoal plan` judge as the agent will. Where the hash is an unknown release's, they leave flags to the agent. Pure. */
 #ifndef SHOAL_WORKER_KINDS_ALLOWED_H
 #define SHOAL_WORKER_KINDS_ALLOWED_H
 
@@ -19,7 +19,7 @@
 #include "base/options/opts.h"
 #include "proto/proto.h"
 
-enum { ALLOWED_POLICY_BYTES = 2049 };
+enum { ALLOWED_POLICY_BYTES = 2049, ALLOWED_HASH_BYTES = 17 };
 
 /* STATUS_DENIED: the error goes on from "node NAME ", and names all that is refused and what to do. It quotes no value. */
 MUST_CHECK enum status allowed_check(const struct opts_list *allows, const struct proto_view_model *model,
@@ -35,6 +35,7 @@ MUST_CHECK enum status allowed_check_policy(const char *policy, const struct pro
 struct allowed_fleet {
     ARRAY(const char *) policies;
     struct arena arena;
+    char own_hash[ALLOWED_HASH_BYTES];
 };
 
 /* Returns the policy's number, from 1. The text is borrowed. Add all before asking for refusals. */

@@ -75,6 +75,49 @@ const char *flags_spell(const struct kind *kind, struct bytes name, char out[FLA
     return out;
 }
 
+/* The search for the only known flag that begins with `prefix`. */
+struct completion {
+    struct bytes prefix, found;
+    bool is_ambiguous;
+};
+
+static void consider(struct completion *completion, const char *text)
+{
+    if (strncmp(text, (const char *)completion->prefix.data, completion->prefix.length) != 0) {
+        return;
+    }
+    const struct bytes name = bytes_of(text, strcspn(text, " =."));
+    completion->is_ambiguous |= bytes_ends_with(name, BYTES_LITERAL("*"));
+    completion->is_ambiguous |= completion->found.length > 0 && !bytes_equal(completion->found, name);
+    completion->found = name;
+}
+
+const char *flags_complete(const struct kind *kind, struct bytes name, char out[FLAGS_NAME_BYTES])
+{
+    struct completion completion = {.prefix = bytes_of(out, strcspn(flags_spell(kind, name, out), "."))};
+    if (kind->spellings == NULL || strncmp(out, "--", 2) != 0) {
+        return out;
+    }
+    for (const char *const *rule = kind->allowed_arguments; *rule != NULL; rule++) {
+        consider(&completion, *rule);
+    }
+    for (const char *const *pair = kind->spellings; *pair != NULL; pair += 2) {
+        consider(&completion, pair[0]);
+    }
+    for (const struct flags_row *row = kind->flags; row != NULL && row->names != NULL; row++) {
+        for (const char *at = row->names; (at = strstr(at, "--")) != NULL; at += 2) {
+            consider(&completion, at);
+        }
+    }
+    if (completion.is_ambiguous || completion.found.length <= completion.prefix.length) {
+        return out;
+    }
+    char whole[FLAGS_NAME_BYTES];
+    (void)format_into(whole, sizeof(whole), "%.*s%s", (int)completion.found.length, (const char *)completion.found.data,
+                      out + completion.prefix.length);
+    return flags_spell(kind, bytes_of_text(whole), out);
+}
+
 bool flags_next(const struct kind *kind, const struct proto_argument *words, size_t count, size_t *at,
                 struct flags_flag *out)
 {
@@ -94,7 +137,7 @@ bool flags_next(const struct kind *kind, const struct proto_argument *words, siz
     } else if (out->words_count > 1) {
         out->value = out->words[1].name;
     }
-    name = bytes_of(out->name, strcspn(flags_spell(kind, name, out->name), "."));
+    name = bytes_of(out->name, strcspn(flags_complete(kind, name, out->name), "."));
     for (const struct flags_row *row = kind->flags; row != NULL && row->names != NULL && out->row == NULL; row++) {
         out->row = is_among(row->names, name) ? row : NULL;
     }

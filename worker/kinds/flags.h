@@ -66,6 +66,9 @@ struct flags_flag {
 bool flags_is_flag(struct bytes word);
 /* The name as the server reads it: -tp and --tensor_parallel_size are --tensor-parallel-size. Returns `out`. */
 const char *flags_spell(const struct kind *kind, struct bytes name, char out[FLAGS_NAME_BYTES]);
+/* As flags_spell, but --gpu-memory-util also becomes the only flag in the kind's tables that begins so. Nodes must not judge by
+ * this, since their server may have a flag of exactly that name. */
+const char *flags_complete(const struct kind *kind, struct bytes name, char out[FLAGS_NAME_BYTES]);
 /* Reads the flag at *at, and moves that past its values. False: there are no more words. */
 bool flags_next(const struct kind *kind, const struct proto_argument *words, size_t count, size_t *at,
                 struct flags_flag *out);

@@ -145,6 +145,8 @@ static void test_keys_values_and_variables_are_judged(void **state)
                                          "-cc={\"pass_config\":{\"eliminate_noops\":true}}",
                                          "--attention_config.backend X",
                                          "--load-format fastsafetensors --moe-backend=triton",
+                                         "+PYTORCH_ALLOC_CONF=a +VLLM_LOGGING_LEVEL=INFO --no-enforce-eager",
+                                         "+VLLM_MAX_AUDIO_DECODE_DURATION_S=1 +VLLM_MAX_AUDIO_DECODE_BYTES=1",
                                          "+VLLM_ROCM_USE_AITER=1 +NCCL_DEBUG="};
     static const char *const refused[] = {"--speculative-config={\"mod\\u0065l\":\"/x\"}",
                                           "--speculative-config {\"model\":\"/x\",\"method\":NaN}",
@@ -161,6 +163,7 @@ static void test_keys_values_and_variables_are_judged(void **state)
                                           "+LD_PRELOAD=/x",
                                           "+NCCL_DEBUG_FILE=/x",
                                           "+VLLM_PLUGINS=x",
+                                          "+VLLM_LOGGING_LEVEL=DEBUG",
                                           "+--dtype=x"};
     for (size_t i = 0; i < COUNT_OF(passed) + COUNT_OF(refused); i++) {
         const char *line = i < COUNT_OF(passed) ? passed[i] : refused[i - COUNT_OF(passed)];
@@ -195,6 +198,9 @@ static void test_other_releases_judge_their_own_flags(void **state)
 {
     (void)state;
     assert_int_equal(allowed_check_policy("0123456789abcdef", model_of("--new +NEW=1"), &error), STATUS_OK);
+    const char *of_0_7_0 = "faed18a14fa9af80 vllm=--new";
+    assert_int_equal(allowed_check_policy(of_0_7_0, model_of("--new --dtype=half"), &error), STATUS_OK);
+    assert_int_equal(allowed_check_policy(of_0_7_0, model_of("--trust-remote-code"), &error), STATUS_DENIED);
     assert_int_equal(allowed_check_policy("", model_of("--trust-remote-code"), &error), STATUS_OK);
     assert_int_equal(allowed_check_policy("", model_of("+NCCL_DEBUG=INFO"), &error), STATUS_DENIED);
 }

@@ -73,6 +73,12 @@ static void each_flag_has_its_fate(void **state)
         {"-- --tool-call-parser novel", "shoal has no parser of that name"},
         {"-- --trust_remote_code", "if a node's --engine-allow permits it"},
         {"--engine-arg=--config=/on/node.yaml", "[--config=/on/node.yaml]"},
+        /* Unique prefixes. */
+        {"-- --gpu-memory-util=0.9 --tensor_parallel 2", "tp=2,pp=1 [--gpu-memory-utilization=0.9]"},
+        {"--engine-arg=--speculative-conf.method=mtp", "[--speculative-config.method=mtp]"},
+        {"--engine sglang -- --tensor-par 2 --mem-fraction 0.8", "tp=2,pp=1 [--mem-fraction-static=0.8]"},
+        {"-- --max-num 1 --trust --tokenizer a", "[--max-num=1 --trust --tokenizer=a]"},
+        {"--engine sglang -- --speculative-draft-model a", "[--speculative-draft-model=a]"},
         /* Explicit settings win. */
         {"--layout tp=4 --context 99 --tool-calls none -- -dp 2 --max-model-len 5 --tool-call-parser hermes",
          "tp=4,pp=1 [] none"},
@@ -101,6 +107,16 @@ static void each_flag_has_its_fate(void **state)
         }
     }
     assert_null(strstr(give("-- --api-key secret --hf-token=secret", NULL, 0), "secret"));
+}
+
+static void the_usual_tuning_of_sglang_needs_no_permission(void **state)
+{
+    (void)state;
+    (void)give("--engine sglang -- --enable-metrics --disable-shared-experts-fusion --schedule-policy lpm "
+               "--enable-p2p-check --fp8-gemm-backend triton --enable-hierarchical-cache --hicache-ratio 2",
+               NULL, 0);
+    assert_int_equal(model.engine_args_count, 7);
+    assert_int_equal(allowed_check(&(struct opts_list){0}, &model, &(struct error){0}), STATUS_OK);
 }
 
 static void no_spelling_lets_code_run(void **state)
@@ -155,6 +171,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_flag_has_its_fate),
+        cmocka_unit_test(the_usual_tuning_of_sglang_needs_no_permission),
         cmocka_unit_test(no_spelling_lets_code_run),
         cmocka_unit_test(stored_arguments_stay_and_the_idle_ones_are_named),
         cmocka_unit_test(a_device_holds_its_share_of_the_weights_unless_they_shrink),
