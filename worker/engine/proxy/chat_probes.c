@@ -30,6 +30,7 @@ static const struct probe {
     {0, NULL, CHAT("", "", "")},
     {0, "/v1/chat/completions", CHAT("", "", SYSTEM)},
     {CHAT_VARIABLES, NULL, CHAT("", SWITCH, "")},
+    {CHAT_UNUSED_EFFORT, NULL, CHAT("", "\"reasoning_effort\":\"low\"," SWITCH, "")},
     {CHAT_DEVELOPER, NULL, CHAT("", "", SYSTEM TURN SYSTEM SAYS("developer", LONG_TEXT))},
     {CHAT_LATE_SYSTEM, NULL, CHAT("", "", SYSTEM SYSTEM TURN SAYS("system", LONG_TEXT))},
     {CHAT_USER_ANYWHERE, NULL, CHAT("", "", SYSTEM SAYS("user", "a") RESULT SAYS("user", LONG_TEXT))},

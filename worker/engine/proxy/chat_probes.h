@@ -12,10 +12,11 @@
 #include "base/status.h"
 
 enum chat_form {
-    CHAT_VARIABLES = 1,    /* chat_template_kwargs */
-    CHAT_DEVELOPER = 2,    /* the role `developer`, anywhere, and beside later system messages */
-    CHAT_LATE_SYSTEM = 4,  /* a system message after another message */
-    CHAT_USER_ANYWHERE = 8 /* a user's message after a tool's result, or after another of the user's */
+    CHAT_VARIABLES = 1,     /* chat_template_kwargs */
+    CHAT_DEVELOPER = 2,     /* the role `developer`, anywhere, and beside later system messages */
+    CHAT_LATE_SYSTEM = 4,   /* a system message after another message */
+    CHAT_USER_ANYWHERE = 8, /* a user's message after a tool's result, or after another of the user's */
+    CHAT_UNUSED_EFFORT = 16 /* a reasoning effort while thinking is off */
 };
 
 /* Zeroed at first. */

@@ -19,7 +19,7 @@ const char *passed_content_type(struct bytes body, char *out, size_t out_size);
 
 /* What an answer says, however it was cut into pieces. */
 struct passed_gist {
-    char text[32];
+    char text[256];
     double numbers[16];
     size_t numbers_count;
 };

@@ -10,6 +10,7 @@
 #include "worker/kinds/parts.h"
 
 #define VARIABLES "chat_template_kwargs"
+#define EFFORT    "reasoning_effort"
 
 /* ---- options */
 
@@ -121,6 +122,19 @@ static bool has_only_switches(const struct json *variables)
     return true;
 }
 
+/* Takes the chat. */
+static struct json *without_unused_effort(struct json *chat)
+{
+    const struct json *variables = json_get(chat, VARIABLES);
+    if (json_bool(json_get(variables, "enable_thinking"), true) || json_is_string(json_get(chat, EFFORT), "none")) {
+        return chat;
+    }
+    struct json *made = message_copy(chat, EFFORT);
+    message_put(made, VARIABLES, message_copy(variables, EFFORT));
+    json_free(chat);
+    return made;
+}
+
 static void write_rest(const struct json *chat, const struct json *options, bool drops_switches,
                        struct json_writer *json)
 {
@@ -144,7 +158,8 @@ void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, 
     const struct json *developers = (lacks & CHAT_DEVELOPER) ? NULL : json_get(options, PASSED_DEVELOPERS);
     const bool moves_system = (lacks & CHAT_LATE_SYSTEM) && bytes_contains(rest, "},{\"role\":\"system\"");
     const bool drops_switches = (lacks & CHAT_VARIABLES) && bytes_contains(rest, "\"" VARIABLES "\":");
-    const bool changes = developers != NULL || moves_system || drops_switches;
+    const bool drops_effort = (lacks & CHAT_UNUSED_EFFORT) && bytes_contains(rest, "\"enable_thinking\":false");
+    const bool changes = developers != NULL || moves_system || drops_switches || drops_effort;
     (void)write_options(kind, options, json, NULL);
     if (changes && json_parse(body, &chat, NULL) == STATUS_OK) {
         const struct json *messages = json_get(chat, "messages");
@@ -153,6 +168,7 @@ void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, 
         } else if (moves_system) {
             message_put(chat, "messages", with_one_system(messages, lacks & CHAT_USER_ANYWHERE));
         }
+        chat = drops_effort ? without_unused_effort(chat) : chat;
         write_rest(chat, options, drops_switches, json);
     } else {
         buf_append_u8(json->out, ',');

@@ -7,6 +7,7 @@
  *   later system messages   refuses or drops them            they become the user's, which keeps the prompt's beginning cached
  *                           also wants strict turns          they join the first system message, as those at the start always do
  *   switches for thinking   takes no template variables      they are left out
+ *   an effort, no thinking  calls that a conflict            the effort is left out
  *
  * Pure. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_SPELLING_H
