@@ -7,9 +7,12 @@
 #include "base/input/multipart.h"
 #include "base/utf8.h"
 #include "proto/settings.h"
+#include "router/openai/passed/audio_file.h"
 #include "text/chat/message.h"
 
 enum { FIELDS_MAX = 64, FIELD_BYTES_MAX = 16384, FEED_BYTES = 1 << 16 };
+
+enum { GUESSED_SECOND_BYTES = 32000 }; /* as in a WAV file with 16,000 samples of 16 bits */
 
 #define FORM_PASSED                                                                                                    \
     "language|to_language|prompt|hotwords|temperature|top_p|top_k|min_p|seed|frequency_penalty|presence_penalty|"      \
@@ -73,6 +76,18 @@ struct reading {
     size_t parts;
 };
 
+/* A field whose name ends with "[]" is a list, with a part for each item. Of any other field, the last part counts. */
+static void keep_field(struct json *fields, const char *name, struct bytes value)
+{
+    if (!bytes_ends_with(bytes_of_text(name), BYTES_LITERAL("[]"))) {
+        message_put_text(fields, name, value);
+        return;
+    }
+    struct json *list = json_get(fields, name) != NULL ? json_share(json_get(fields, name)) : json_new_array();
+    json_push(list, json_new_text(value));
+    message_put(fields, name, list);
+}
+
 static bool end_part(struct reading *it, struct openai_error *error)
 {
     const struct bytes name = bytes_of_text(it->name);
@@ -82,7 +97,7 @@ static bool end_part(struct reading *it, struct openai_error *error)
                            FIELD_BYTES_MAX >> 10);
     }
     if (is_among(FORM_PASSED "|" FORM_OWN, name)) {
-        message_put_text(it->request->original, it->name, bytes_of_text(buf_text(&it->value)));
+        keep_field(it->request->original, it->name, bytes_of_text(buf_text(&it->value)));
     } else if (name.length > 0 && !bytes_is(name, "file")) {
         openai_ignore(&it->request->ignored, "", name);
     }
@@ -186,7 +201,10 @@ void passed_tasks_write_form(const struct openai_request *request, struct buf *o
     crypto_hex(boundary, hash, sizeof(hash));
     buf_clear(out);
     for (void *at = NULL; json_next(request->original, &at, &key, &value);) {
-        if (is_among(FORM_PASSED, key)) {
+        for (size_t i = 0; i < json_count(value); i++) {
+            write_field(out, boundary, (const char *)key.data, json_string(json_at(value, i)));
+        }
+        if (is_among(FORM_PASSED, key) && json_kind(value) == JSON_STRING) {
             write_field(out, boundary, (const char *)key.data, json_string(value));
         }
     }
@@ -194,4 +212,12 @@ void passed_tasks_write_form(const struct openai_request *request, struct buf *o
     write_field(out, boundary, "response_format", bytes_of_text(is_timed ? "verbose_json" : "json"));
     write_field(out, boundary, "file", buf_bytes(&request->passed.audio));
     buf_printf(out, "--%s--\r\n", boundary);
+}
+
+uint64_t passed_tasks_audio_tokens(const struct openai_request *request)
+{
+    const struct bytes file = buf_bytes(&request->passed.audio);
+    const double told_s = audio_file_seconds(file);
+    const double seconds = told_s > 0 ? told_s : (double)file.length / GUESSED_SECOND_BYTES;
+    return (uint64_t)(seconds * PASSED_MINUTE_TOKENS / 60);
 }

@@ -12,5 +12,8 @@ bool passed_tasks_read_form(struct openai_request *request, const char *content_
                             struct openai_error *error);
 /* The form for the server, which is asked for JSON whatever the client wants: only that tells the audio's length. */
 void passed_tasks_write_form(const struct openai_request *request, struct buf *out);
+/* The input tokens that a transcription's recording is likely to count as, by its headers or else by its size. Other requests have 0.
+ * It may read the whole file. */
+uint64_t passed_tasks_audio_tokens(const struct openai_request *request);
 
 #endif
