@@ -16,6 +16,21 @@ _Static_assert((int)IMAGES_MAX <= (int)CHAT_IMAGES_MAX, "each image has a marker
 static const char INLINE_URL[] = "\"data:image/png;base64,...\" as the URL in 'image_url'";
 static const char INLINE_SOURCE[] = "a 'source' of type \"base64\"";
 
+static const char SCHEME[] = "data:"; /* lint: allow own-events: the scheme of a URL */
+static const char ENCODING[] = ";base64,";
+
+/* Empty: it is not a data URL in base64. Parameters may have commas, as in a browser's "video/webm;codecs=vp8,opus". */
+static struct bytes data_of(struct bytes url)
+{
+    const uint8_t *found =
+        bytes_starts_with(url, BYTES_LITERAL(SCHEME)) ? memmem(url.data, url.length, ENCODING, strlen(ENCODING)) : NULL;
+    if (found == NULL) {
+        return (struct bytes){0};
+    }
+    const size_t head = (size_t)(found - url.data) + strlen(ENCODING);
+    return bytes_of(url.data + head, url.length - head);
+}
+
 /* Empty: it is not inline. The declared media type is ignored, since clients often get it wrong. */
 static struct bytes base64_of(const struct json *part)
 {
@@ -24,13 +39,7 @@ static struct bytes base64_of(const struct json *part)
         return json_string(json_get(source, "data"));
     }
     given = given != NULL ? given : source;
-    const struct bytes url = json_string(json_kind(given) == JSON_OBJECT ? json_get(given, "url") : given);
-    /* lint: allow own-events: the scheme of a URL */
-    const uint8_t *comma = bytes_starts_with(url, BYTES_LITERAL("data:")) ? memchr(url.data, ',', url.length) : NULL;
-    const size_t head = comma != NULL ? (size_t)(comma - url.data) + 1 : 0;
-    return head > 0 && bytes_ends_with(bytes_of(url.data, head), BYTES_LITERAL(";base64,"))
-               ? bytes_of(comma + 1, url.length - head)
-               : (struct bytes){0};
+    return data_of(json_string(json_kind(given) == JSON_OBJECT ? json_get(given, "url") : given));
 }
 
 static bool decode(struct openai_image *image, struct bytes text, struct openai_error *error)
@@ -159,21 +168,29 @@ static bool is_made_of(const char *text, size_t length, const char *set)
     return length > 0 && strspn(text, set) == length;
 }
 
-/* Strictly, so that no server's parser can find a host or a path in it. */
-static bool is_inline(struct bytes url)
+/* The URL without its parameters, or NULL if it has no inline data. The check is strict, so that no server's parser can find a host
+ * or a path in the result. vLLM takes a video's frames with commas between them. */
+static struct json *inline_url(const struct json *url)
 {
-    static const char scheme[] = "data:"; /* lint: allow own-events: the scheme of a URL */
-    static const char encoding[] = ";base64,";
-    if (!bytes_starts_with(url, bytes_of_text(scheme))) {
-        return false;
+    const struct bytes data = data_of(json_string(url));
+    if (!is_made_of((const char *)data.data, data.length, LETTERS "+/=,")) {
+        return NULL;
     }
-    const char *type = (const char *)url.data + strlen(scheme);
-    const char *rest = type + strspn(type, LETTERS "/.+-");
-    if (strspn(type, LETTERS) == 0 || strncmp(rest, encoding, strlen(encoding)) != 0) {
-        return false;
+    const char *type = json_text(url) + strlen(SCHEME);
+    const size_t type_length = strspn(type, LETTERS "/.+-");
+    if (strspn(type, LETTERS) == 0 || type[type_length] != ';') {
+        return NULL;
     }
-    rest += strlen(encoding); /* vLLM takes a video's frames with commas between them */
-    return is_made_of(rest, url.length - (size_t)(rest - (const char *)url.data), LETTERS "+/=,");
+    if (type + type_length + strlen(ENCODING) == (const char *)data.data) {
+        return json_share(url);
+    }
+    struct buf text;
+    buf_init(&text, json_string(url).length);
+    buf_printf(&text, "%s%.*s%s", SCHEME, (int)type_length, type, ENCODING);
+    buf_append_bytes(&text, data);
+    struct json *made = json_new_text(buf_bytes(&text));
+    buf_free(&text);
+    return made;
 }
 
 bool openai_images_read_medium(const struct json *part, const char *at, struct json **out, struct openai_error *error)
@@ -186,7 +203,8 @@ bool openai_images_read_medium(const struct json *part, const char *at, struct j
     const struct json *given = json_get(part, json_text(type));
     const struct json *data = json_get(given, has_url ? "url" : "data");
     const struct json *format = json_get(given, "format");
-    if (has_url && !is_inline(json_string(data))) {
+    struct json *url = has_url ? inline_url(data) : NULL;
+    if (has_url && url == NULL) {
         return openai_fail(
             error, 400, "invalid_value", at,
             "'%s' has no inline data. URLs and paths are not supported: send \"data:TYPE;base64,...\" as its 'url'.",
@@ -199,7 +217,7 @@ bool openai_images_read_medium(const struct json *part, const char *at, struct j
                            at);
     }
     struct json *inner = json_new_object();
-    message_put(inner, has_url ? "url" : "data", json_share(data));
+    message_put(inner, has_url ? "url" : "data", has_url ? url : json_share(data));
     if (!has_url) {
         message_put(inner, "format", json_share(format));
     }

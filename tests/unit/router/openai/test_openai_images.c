@@ -90,11 +90,58 @@ static void a_tools_image_keeps_its_place(void **state)
         CALL "," USER "," TOOL, "a:{};t:1;u:0\n<pad>;");
 }
 
+static bool read_url(struct openai_request *request, const char *type, const char *url)
+{
+    struct openai_error error;
+    char body[512];
+    (void)snprintf(
+        body, sizeof(body),
+        "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":\"%s\",\"%s\":{\"url\":\"%s\"}}]}]}",
+        type, type, url);
+    return openai_request_read(request, OPENAI_CHAT, bytes_of_text(body), &error);
+}
+
+/* Browsers name the codecs, and don't escape the comma between two. */
+static void a_data_url_may_have_parameters(void **state)
+{
+    (void)state;
+    static const char *const cases[][3] = {
+        {"audio_url", "data:audio/webm;codecs=opus;base64,AAAA", "data:audio/webm;base64,AAAA"},
+        {"video_url", "data:video/webm;codecs=vp8,opus;base64,AAAA", "data:video/webm;base64,AAAA"},
+        {"video_url", "data:video/mp4; codecs=\\\"avc1.42, mp4a\\\";base64,AAAA", "data:video/mp4;base64,AAAA"},
+        {"video_url", "data:video/jpeg;base64,AAAA,BBBB", "data:video/jpeg;base64,AAAA,BBBB"},
+        {"audio_url", "data:audio/webm;codecs=opus,AAAA"},
+        {"audio_url", "data:audio/webm;codecs=opus;base64,"},
+        {"audio_url", "data:audio/webm;base64,AA;base64,AA"},
+        {"audio_url", "data://;a=b;base64,AAAA"},
+        {"audio_url", "data:a:b;a=b;base64,AAAA"},
+    };
+    struct openai_request request;
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        assert_int_equal(read_url(&request, cases[i][0], cases[i][1]), cases[i][2] != NULL);
+        if (cases[i][2] != NULL) {
+            const struct json *content = json_get(json_at(json_get(request.context, "messages"), 0), "content");
+            assert_string_equal(json_text(json_get(json_get(json_at(content, 0), cases[i][0]), "url")), cases[i][2]);
+            openai_request_free(&request);
+        }
+    }
+}
+
+static void an_images_url_may_have_parameters(void **state)
+{
+    (void)state;
+    struct openai_request request;
+    assert_true(read_url(&request, "image_url", "data:image/gif;name=a,b.gif;base64," LAB_GIF("")));
+    openai_request_free(&request);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_users_image_is_written_by_the_template),
         cmocka_unit_test(a_tools_image_keeps_its_place),
+        cmocka_unit_test(a_data_url_may_have_parameters),
+        cmocka_unit_test(an_images_url_may_have_parameters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
