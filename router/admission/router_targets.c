@@ -69,12 +69,28 @@ static struct backlog held_backlog(const struct router *router, const struct rou
     return backlog;
 }
 
+/* No count of tokens predicts the work on a medium or a grammar, and a transcription has its first token only at its end. So once
+ * a replica has begun such a stream and has no queue, the stream's silence says nothing about the wait of another. */
+static bool seems_to_wait(const struct replica *replica, const struct stream *stream)
+{
+    const struct route_report *report = &replica->load.report;
+    const struct openai_request *asked = &stream->request->asked;
+    if (stream_new_tokens(stream) > 0) {
+        return false;
+    }
+    if (stream->submit >= report->submits_unbegun || report->streams > report->decode_streams) {
+        return true;
+    }
+    const bool has_grammar = asked->format.kind != PROTO_GRAMMAR_NONE || asked->tools.choice >= OPENAI_CHOOSE_REQUIRED;
+    return !stream->hold.has_unrated_work && !has_grammar;
+}
+
 static void add_backlog(const struct router *router, const struct replica *replica, const struct request *request,
                         struct backlog *backlog)
 {
     LIST_FOR_EACH (node, &replica->streams) {
         const struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        if (stream_new_tokens(stream) > 0) {
+        if (!seems_to_wait(replica, stream)) {
             continue;
         }
         count_stream(request, stream->request, 1, backlog);
@@ -85,12 +101,14 @@ static void add_backlog(const struct router *router, const struct replica *repli
     }
 }
 
-/* The body's length if its images were text. */
+/* The body's length if each image, sound or video in a chat were a text of an image's usual tokens. A transcription's recording
+ * is left out, since replicas are not rated by such work. */
 static size_t prompt_bytes(const struct request *request)
 {
     const struct openai_images *images = &request->asked.images;
-    return request->body_bytes - MIN_OF(images->text_bytes, request->body_bytes) +
-           images->count * SETTING_IMAGE_TOKENS * BYTES_PER_TOKEN;
+    const struct openai_passed *passed = &request->asked.passed;
+    return request->body_bytes - MIN_OF(images->text_bytes + passed->audio.length, request->body_bytes) +
+           (images->count + passed->media_count) * SETTING_IMAGE_TOKENS * BYTES_PER_TOKEN;
 }
 
 static struct outlook look_ahead(struct router *router, const struct router_model *model, struct request *request)

@@ -28,7 +28,7 @@ struct openai_image {
 struct openai_images {
     struct openai_image *items; /* in the order of the messages */
     size_t count, capacity;
-    size_t file_bytes, text_bytes; /* of all: decoded, and in the body */
+    size_t file_bytes, text_bytes; /* of all: decoded, and in the body, where audio and video count too */
     uint64_t pixels;
     bool are_required;                  /* one is the user's, so notes won't do */
     ARRAY(struct openai_image) dropped; /* results that stay notes for every model, without their files */

@@ -54,7 +54,10 @@ static bool add_part(const struct json *part, const char *at, const struct json 
         return false;
     }
     if (medium != NULL) {
+        const struct json *inner = json_get(medium, json_text(type));
         json_push(list, medium);
+        request->images.text_bytes +=
+            json_string(json_get(inner, "url")).length + json_string(json_get(inner, "data")).length;
         request->passed.media_count++;
         (void)format_into(request->passed.media_at, sizeof(request->passed.media_at), "%s.type", at);
         return true;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "proto/capacity.h"
+#include "tests/unit/router/lab_images.h"
 #include "tests/unit/router/lab_pair.h"
 
 static struct proto_name best = {.name = {(const uint8_t *)"best", 4}};
@@ -252,6 +253,59 @@ static void a_fallback_has_only_its_own_defaults(void **state)
     lab_free(pair.lab);
 }
 
+/* Nobody can predict the work on a medium or a grammar, so its duration says nothing about the next request. */
+static void slow_unrated_work_sheds_nobody_unless_it_may_be_waiting(void **state)
+{
+    (void)state;
+    static const char *const slow[] = {
+        LAB_SHOW(LAB_IMAGE("")), "'response_format':{'type':'json_object'}," LAB_SHOW("{'type':'text','text':'json'}")};
+    static const struct {
+        uint64_t waiting, submits_unbegun;
+        unsigned status;
+    } cases[] = {{0, 2, 0}, {0, 1, 503}, {1, 2, 503}};
+    for (size_t i = 0; i < COUNT_OF(cases) * COUNT_OF(slow); i++) {
+        struct pair pair;
+        pair_open(&pair);
+        struct lab_engine *engine = &pair.lab->engines[0];
+        pair.tenants[0].ttft_ms = 2000;
+        pair.lab->context = 2000;
+        pair_view(&pair);
+        lab_see(pair.lab, 1);
+        engine->running = 1;
+        assert_int_equal(lab_where(pair.lab, lab_chat(pair.lab, slow[i / COUNT_OF(cases)])), 0);
+        lab_pass(pair.lab, 6000000);
+        const struct proto_load load = {.epoch = engine->epoch,
+                                        .incarnation = engine->incarnation,
+                                        .running = 1,
+                                        .waiting = cases[i % COUNT_OF(cases)].waiting,
+                                        .submits_unbegun = cases[i % COUNT_OF(cases)].submits_unbegun};
+        lab_frame(pair.lab, 0, PROTO_LOAD, &load);
+        assert_int_equal(lab_of(pair.lab, ask(&pair, "sk-1", ""))->status, cases[i % COUNT_OF(cases)].status);
+        lab_free(pair.lab);
+    }
+}
+
+/* As text, its bytes would take 7.5 s, after a wait of 4 s. */
+static void a_recording_is_not_taken_for_text(void **state)
+{
+    (void)state;
+    static char members[40000];
+    struct pair pair;
+    pair_open(&pair);
+    pair.tenants[0].ttft_ms = 10000;
+    pair.lab->engines[0].running = 1;
+    pair_view(&pair);
+    pair.lab->engines[0].step = 1000; /* routers believe the speed only of an engine that has worked */
+    lab_pass(pair.lab, 100000);
+    keep_waiting(&pair, 4000000);
+    (void)snprintf(members, sizeof(members),
+                   LAB_SHOW("{'type':'text','text':'a'},"
+                            "{'type':'input_audio','input_audio':{'format':'wav','data':'%030000d'}}"),
+                   0);
+    assert_string_equal(buf_text(&lab_of(pair.lab, lab_chat(pair.lab, members))->text), ""); /* it has no refusal */
+    lab_free(pair.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -265,6 +319,8 @@ int main(void)
         cmocka_unit_test(a_model_without_a_replica_falls_back),
         cmocka_unit_test(a_tenants_target_sheds_and_is_counted),
         cmocka_unit_test(a_tenants_target_steers_the_choice_of_a_replica),
+        cmocka_unit_test(slow_unrated_work_sheds_nobody_unless_it_may_be_waiting),
+        cmocka_unit_test(a_recording_is_not_taken_for_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
