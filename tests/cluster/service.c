@@ -95,19 +95,51 @@ const char *oracles_fallback(const struct client_request *request)
     return engines_offer(request, fallback) == ENGINES_FREE ? mem_strdup(fallback) : NULL;
 }
 
-/* Requests for its model wait long, or at all if its tenant has a TTFT target, which is judged by a prediction. While an engine has
- * room, only a request counts that has already waited for longer than that target, as on a network that loses frames. */
-static bool has_backlog(const struct client_request *request, bool is_full)
+static bool shares_model(const struct client_request *other, const struct client_request *request)
 {
-    const uint64_t target_us = fsm_tenant(cluster_state(), request->tenant->name)->spec->ttft_ms * 1000;
+    return other->client != NULL &&
+           (placement_runs_on(other->client->model, fsm_host(cluster_state(), request->client->model)) ||
+            fsm_model(cluster_state(), request->client->model) == NULL);
+}
+
+/* Requests for its model wait long. */
+static bool has_backlog(const struct client_request *request)
+{
     CLUSTER_EACH (client_request, open, clients.open) {
-        const bool is_ahead = target_us != 0 && open != request && open->call.last_us <= open->receipt.begin_us;
-        const bool waits_long = MAX_OF(open->receipt.begin_us, open->call.last_us) + BACKLOG_S * OS_SECOND < os.now_us;
-        const bool counts =
-            is_full ? is_ahead || waits_long : is_ahead && open->receipt.begin_us + target_us < os.now_us;
-        if (open->client != NULL && counts &&
-            (placement_runs_on(open->client->model, fsm_host(cluster_state(), request->client->model)) ||
-             fsm_model(cluster_state(), request->client->model) == NULL)) {
+        if (shares_model(open, request) &&
+            MAX_OF(open->receipt.begin_us, open->call.last_us) + BACKLOG_S * OS_SECOND < os.now_us) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Since the request began, the network has lost frames, or a node with a replica of its model has had a fault. */
+static bool was_impaired(const struct client_request *request)
+{
+    uint64_t impaired_us = faults.lossy_us;
+    CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
+        if (replica->stages_count > 0 && placement_runs_on(request->client->model, replica->model)) {
+            const struct machine *node = cluster_machine(fsm_replica_node(replica));
+            impaired_us = MAX_OF(impaired_us, faults_is_fit(node) ? node->struck_us : os.now_us);
+        }
+    }
+    return os.lossy_percent != 0 || impaired_us >= request->receipt.begin_us;
+}
+
+/* A router refuses a request that it predicts to miss its tenant's TTFT target. That is right only while another request of the
+ * tenant waits at the same router, for a replica that is full or impaired. */
+static bool was_rightly_shed(const struct client_request *request, bool is_full)
+{
+    const bool has_target = fsm_tenant(cluster_state(), request->tenant->name)->spec->ttft_ms != 0;
+    const bool is_refusal = request->call.status == 503 && request->receipt.least[MEASURE_OUTPUT] == 0;
+    if (!has_target || !is_refusal || strstr(clients_error(request), "\"overloaded\"") == NULL) {
+        return false;
+    }
+    CLUSTER_EACH (client_request, open, clients.open) {
+        const bool is_own = open->tenant == request->tenant && open->receipt.router == request->receipt.router;
+        const bool waits = open != request && open->call.last_us <= open->receipt.begin_us;
+        if (is_own && waits && shares_model(open, request) && (is_full || was_impaired(open))) {
             return true;
         }
     }
@@ -128,7 +160,8 @@ static bool is_steady(const struct client_request *request)
            placement_exists(client->tenant->name, client->model, PLACEMENT_FREE);
 }
 
-/* It does not look at the outcome, so an answer counts as strictly judged only if a failure would have broken the promise. */
+/* Only was_rightly_shed looks at the outcome. So an answer counts as strictly judged only if any other failure would have broken
+ * the promise. */
 static enum verdict_excuse excuse_of(const struct client_request *request, enum limits_room room)
 {
     const struct client *client = request->client;
@@ -147,7 +180,8 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
     if (offer == ENGINES_NONE && !is_steady(request)) {
         return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
     }
-    if (has_backlog(request, offer != ENGINES_FREE || clients_may_be_blocked(client->tenant))) {
+    const bool is_full = offer != ENGINES_FREE || clients_may_be_blocked(client->tenant);
+    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full)) {
         return VERDICT_OVERLOAD;
     }
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;
