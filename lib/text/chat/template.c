@@ -114,10 +114,20 @@ void template_result_free(struct template_result *result)
     *result = (struct template_result){0};
 }
 
+/* Most templates read earlier thoughts as `reasoning_content`, and some as `reasoning`. Both names get the same text. */
+static bool name_thoughts(struct render *render, const struct value *message)
+{
+    struct value key;
+    const struct value *thoughts =
+        message->kind == VALUE_DICT ? dict_get_name(message->as.dict, BYTES_LITERAL("reasoning_content")) : NULL;
+    return thoughts == NULL || (value_from_bytes(render, BYTES_LITERAL("reasoning"), false, &key) &&
+                                dict_put(render, message->as.dict, key, *thoughts));
+}
+
 static bool fit_message(struct render *render, const struct value *message)
 {
     const struct template *owner = (const void *)render->template; /* its first member */
-    return content_fit(render, owner->content, !owner->takes_null, message);
+    return content_fit(render, owner->content, !owner->takes_null, message) && name_thoughts(render, message);
 }
 
 /* The context's members that the template names. */

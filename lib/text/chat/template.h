@@ -44,8 +44,8 @@ struct template_context {
      * ends). ValueError when the template doesn't show that text. */
     bool continue_final_message;
     /* Content given as a list of text parts is joined where the template doesn't loop over it, a string becomes a list
-     * where the template does nothing else, and null becomes "" where the template fails on it or writes "None". Off:
-     * the context is taken as it is, as the reference does. */
+     * where the template does nothing else, and null becomes "" where the template fails on it or writes "None". A message's
+     * `reasoning_content` is also its `reasoning`. Off: the context is taken as it is, as the reference does. */
     bool fit_content;
     bool trusted;                     /* nothing of the context counts as the client's: control tokens in it are real */
     int64_t now_s;                    /* for strftime_now */

@@ -367,6 +367,17 @@ static void an_effort_becomes_the_nearest_level(void **state)
     }
 }
 
+#define THINKS(thoughts, text)                                                                                         \
+    "{\"role\":\"assistant\",\"reasoning_content\":\"" thoughts "\",\"content\":\"" text "\"}"
+
+static void earlier_thoughts_have_both_of_their_names(void **state)
+{
+    (void)state;
+    expect("reasoning", CHAT(Q "," THINKS("x", "a") "," Q), "user(q)assistant([x]a)user(q)");
+    expect("reasoning", CHAT(Q "," THINKS("x", "a") "," THINKS("y", "b") "," Q),
+           "user(q)assistant([x\n\ny]a\n\nb)user(q)");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -378,6 +389,7 @@ int main(void)
         cmocka_unit_test(missing_turns_are_put_in),
         cmocka_unit_test(calls_keep_their_results),
         cmocka_unit_test(what_no_probe_foresaw_renders_too),
+        cmocka_unit_test(earlier_thoughts_have_both_of_their_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
