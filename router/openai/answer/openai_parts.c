@@ -154,12 +154,27 @@ void parts_free(struct parts *parts)
     *parts = (struct parts){0};
 }
 
-/* Within one token, reasoning does not follow content, so this order is theirs. */
-static void pass_on(struct parts *parts)
+/* The newest call may get more arguments. */
+static bool is_in_call(const struct parts *parts)
+{
+    const enum toolcall_state state = parts->toolcall.state;
+    return state == TOOLCALL_ARGUMENTS || state == TOOLCALL_MEMBER || state == TOOLCALL_VALUE ||
+           state == TOOLCALL_LITERAL;
+}
+
+static void pass_thoughts(struct parts *parts)
 {
     take_thoughts(parts);
     if (!parts_reasoning(parts))
         release_thoughts(parts, 0);
+}
+
+/* Within one token, reasoning does not follow content, so this order is theirs. Some formats let a model think in the middle of a
+ * call. Those thoughts wait for the call's end, since dialects can't write anything between a call's name and its arguments. */
+static void pass_on(struct parts *parts)
+{
+    if (!is_in_call(parts))
+        pass_thoughts(parts);
     if (parts->content.length > 0)
         toolcall_push(&parts->toolcall, buf_bytes(&parts->content));
     buf_clear(&parts->content);
@@ -180,15 +195,17 @@ void parts_put(struct parts *parts, enum part_kind kind, size_t call, struct byt
 void parts_finish(struct parts *parts, bool is_cut)
 {
     struct parts_unclosed *unclosed = &parts->unclosed;
-    const bool is_unclosed = parts_reasoning(parts) && !is_cut;
+    const bool is_unclosed = parts_reasoning(parts) && !is_cut && !is_in_call(parts);
     reasoning_finish(&parts->reasoning, &parts->thoughts, &parts->content);
-    take_thoughts(parts);
+    if (is_unclosed)
+        take_thoughts(parts);
     if (is_unclosed && unclosed->parser.behind_call && !unclosed->has_unknown) {
         toolcall_push(&parts->toolcall, buf_bytes(&unclosed->text));
         buf_clear(&unclosed->text);
     }
     pass_on(parts);
     toolcall_finish(&parts->toolcall, is_cut);
+    pass_thoughts(parts);
 }
 
 void parts_clear(struct parts *parts)

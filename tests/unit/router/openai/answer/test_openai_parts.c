@@ -112,12 +112,28 @@ static void calls_that_end_unclosed_thoughts_are_calls(void **state)
     assert_heard("<think>a <tool_call> b <tool", false, "[a <tool_call> b <tool]");
 }
 
+static void thoughts_inside_a_call_come_after_it(void **state)
+{
+    (void)state;
+    static const char text[] = "<|tool_call>call:f{a:1,<|channel>thought\nhm<channel|>b:2}<tool_call|>";
+    static const char *const wanted[] = {"f", "{\"a\":1,\"b\":2}", "hm"};
+    struct parts parts;
+    parts_init(&parts, &(struct parts_options){.reasoning = REASONING_GEMMA4, .toolcall = {.format = TOOLCALL_GEMMA4}});
+    for (size_t at = 0; at < strlen(text); at++)
+        parts_push(&parts, bytes_of(text + at, 1));
+    assert_int_equal(parts.count, COUNT_OF(wanted));
+    for (size_t i = 0; i < COUNT_OF(wanted); i++)
+        assert_true(bytes_is(parts_bytes(&parts, &parts.list[i]), wanted[i]));
+    parts_free(&parts);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(forced_calls_end_where_they_repeat_themselves),
         cmocka_unit_test(free_calls_may_repeat_themselves),
         cmocka_unit_test(calls_that_end_unclosed_thoughts_are_calls),
+        cmocka_unit_test(thoughts_inside_a_call_come_after_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
