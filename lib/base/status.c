@@ -1,7 +1,7 @@
 /* status: names of the statuses, and filling `struct error`.
  *
- * Texts longer than ERROR_TEXT_MAX are cut, never overrun. Nothing here allocates, so an error can be told even when
- * memory has run out. */
+ * Texts longer than ERROR_TEXT_MAX are cut, never overrun, and every text is valid UTF-8. Nothing here allocates, so an
+ * error can be told even when memory has run out. */
 #include "base/status.h"
 
 #include <stdarg.h>
@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/utf8.h"
 
 static const char *const status_names[STATUS_COUNT] = {
     [STATUS_OK] = "ok",
@@ -39,6 +40,19 @@ const char *status_name(enum status status)
     return status_names[status];
 }
 
+/* A text may quote another program, or be cut inside a character, and no message between our processes can carry ill-formed
+ * UTF-8. So half a character at the end is dropped, and any other ill-formed byte becomes a question mark. */
+static void repair_utf8(char *text)
+{
+    while (*text != '\0') {
+        const int length = utf8_measure(bytes_of(text, strnlen(text, 4)));
+        if (length > 0)
+            text += length;
+        else
+            *text = length == 0 ? '\0' : '?';
+    }
+}
+
 enum status error_set(struct error *error, enum status status, const char *format, ...)
 {
     if (error == NULL)
@@ -48,6 +62,7 @@ enum status error_set(struct error *error, enum status status, const char *forma
     va_start(args, format);
     vsnprintf(error->text, sizeof error->text, format, args);
     va_end(args);
+    repair_utf8(error->text);
     return status;
 }
 
@@ -64,6 +79,7 @@ enum status error_set_errno(struct error *error, enum status status, int errno_v
     const char *reason = strerror_r(errno_value, reason_space, sizeof reason_space);
     size_t used = strlen(error->text);
     snprintf(error->text + used, sizeof error->text - used, ": %s", reason);
+    repair_utf8(error->text);
     return status;
 }
 
@@ -88,4 +104,5 @@ void error_prefix(struct error *error, const char *format, ...)
     memmove(error->text + prefix_length, error->text, length);
     memcpy(error->text, text, prefix_length);
     error->text[prefix_length + length] = '\0';
+    repair_utf8(error->text);
 }

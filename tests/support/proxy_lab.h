@@ -31,6 +31,7 @@ struct lab {
     int data_rank;
     struct json *body; /* of the newest call; NULL: it has none */
     bool is_open[LAB_CALLS_MAX];
+    const char *paths[LAB_CALLS_MAX];
 };
 
 static inline struct model_desc *lab_desc(void)
@@ -61,7 +62,7 @@ static inline void lab_opened(void *context, uint64_t call, const char *path, st
     lab->body = NULL;
     CHECK(body.length == 0 || json_parse(body, &lab->body, NULL) == STATUS_OK);
     lab->call = call;
-    lab->path = path;
+    lab->path = lab->paths[call] = path;
     lab->data_rank = data_rank;
     lab->is_open[call] = true;
 }

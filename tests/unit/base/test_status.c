@@ -80,6 +80,20 @@ static void prefixes_stack(void **state)
     assert_int_equal(error.status, STATUS_INVALID);
 }
 
+/* A message with ill-formed text can't be encoded, so its receiver would never hear of the error. */
+static void a_text_is_always_utf8(void **state)
+{
+    (void)state;
+    struct error error = {0};
+    error_set(&error, STATUS_IO, "%.3s, %s, %.3s", "éé", "\xff", "éé");
+    assert_string_equal(error.text, "é?, ?, é");
+    error_set_errno(&error, STATUS_IO, EIO, "%.3s", "éé");
+    assert_memory_equal(error.text, "é?: ", 5);
+    error_set(&error, STATUS_IO, "%*s", ERROR_TEXT_MAX - 3, "é");
+    error_prefix(&error, "a");
+    assert_int_equal(strlen(error.text), ERROR_TEXT_MAX - 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -88,6 +102,7 @@ int main(void)
         cmocka_unit_test(errno_text_is_appended),
         cmocka_unit_test(long_texts_are_cut),
         cmocka_unit_test(prefixes_stack),
+        cmocka_unit_test(a_text_is_always_utf8),
     };
     return cmocka_run_group_tests_name("base.status", tests, NULL, NULL);
 }
