@@ -231,7 +231,12 @@ static enum status try_start(struct trial *trial, struct error *found)
         return STATUS_IO;
     }
     const char *version = logged(trial, " event=server_ready ", " version=", (char[LINE_BYTES]){0});
-    return error_set(found, STATUS_OK, "%s is served by %s %s", trial->client.model, trial->engine, version);
+    if (version[0] == '\0' &&
+        strcmp(trial->engine, "shoal") != 0) { /* a server that is used as `completions` tells none */
+        version = "of an unknown version";
+    }
+    return error_set(found, STATUS_OK, "%s is served by %s%s%s", trial->client.model, trial->engine,
+                     version[0] != '\0' ? " " : "", version);
 }
 
 #define CHAT(question)                                                                                                 \

@@ -102,4 +102,5 @@ def test_a_running_server_is_left_running(selftest, tmp_path):
         finally:
             os.killpg(server.pid, signal.SIGKILL)  # with its worker
     assert selftest.having("FAILED") == [] and selftest.having("skipped") == ["tools", "schema", "kill", "sleep"]  # it lacks --enable-scale-out
+    assert "--pass chat" in selftest.details["schema"] and "of an unknown version" in selftest.details["start"]
     assert "from the bare server" in selftest.details["speed"] and "the-servers-key" not in selftest.archived

@@ -93,6 +93,7 @@ static void an_attached_server_without_our_flags_is_used_as_completions(void **s
             lab_start(&lab, 3);
             assert_string_equal(lab.path, "/v1/completions");
             assert_has(proxy_advice(lab.proxy), cases[i].advice);
+            assert_int_equal(strstr(proxy_advice(lab.proxy), "--pass chat") != NULL, cases[i].good == 3);
         }
         assert_int_equal(proxy_phase(lab.proxy), cases[i].advice != NULL ? PROXY_SERVING : PROXY_BROKEN);
         lab_close(&lab);

@@ -80,8 +80,11 @@ static enum status check_ranges(const struct kind *kind, const struct engine_req
     return STATUS_OK;
 }
 
-static enum status check_features(const struct kind *kind, const struct engine_request *request, struct error *error)
+static enum status check_features(const struct target *target, const struct engine_request *request,
+                                  struct error *error)
 {
+    const struct kind *kind = target->kind;
+    const bool has_cure = target->could_pass_chats && !request->scores_prompt && request->adapter_path == NULL;
     const bool has_biases = !(kind->features & KIND_TEXT_PROMPTS);
     const struct {
         const char *what;
@@ -97,8 +100,8 @@ static enum status check_features(const struct kind *kind, const struct engine_r
     };
     for (size_t i = 0; i < COUNT_OF(needs); i++) {
         if (needs[i].is_asked && !needs[i].is_offered) {
-            return error_set(error, STATUS_UNSUPPORTED, "%s is not supported by the engine %s", needs[i].what,
-                             kind->name);
+            return error_set(error, STATUS_UNSUPPORTED, "%s is not supported by the engine %s%s", needs[i].what,
+                             kind->name, has_cure ? "; for chats, serve the model with --pass chat" : "");
         }
     }
     return STATUS_OK;
@@ -131,7 +134,7 @@ enum status proxy_stream_check(const struct target *target, const struct engine_
         status = check_ranges(target->kind, request, error);
     }
     if (status == STATUS_OK) {
-        status = check_features(target->kind, request, error);
+        status = check_features(target, request, error);
     }
     if (status == STATUS_OK) {
         status = check_lengths(target, request, error);

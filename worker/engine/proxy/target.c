@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/utf8.h"
+#include "proto/settings.h"
 
 #define PROBE_TEXT "Each replica reads 1234 words at a na\xc3\xafve caf\xc3\xa9."
 
@@ -79,13 +81,27 @@ bool target_sees(const struct target *target)
            ((features & KIND_IMAGE_MARKERS) ? target->facts.image_marker[0] != '\0' : target->has_vision);
 }
 
+/* A passed model has no fallback, so its server must have told a version that its kind accepts. */
+static bool could_pass_chats(const struct target *target)
+{
+    const struct kind *kind = target->kind;
+    return !target_embeds(target) &&
+           setting_word_position(passed_rows[PASSED_CHAT].engines, bytes_of_text(kind->name)) >= 0 &&
+           kind_check_version(kind, target->facts.version, NULL) == STATUS_OK;
+}
+
 bool target_fall_back(struct target *target)
 {
     const struct kind *next = target->kind->fallback;
     if (next == NULL || target->task != PASSED_NONE || (target_embeds(target) && !(next->features & KIND_EMBEDS))) {
         return false;
     }
-    target->advice = target->kind->fallback_advice;
+    target->could_pass_chats = could_pass_chats(target);
+    (void)format_into(target->advice_text, sizeof(target->advice_text), "%s%s", target->kind->fallback_advice,
+                      target->could_pass_chats
+                          ? "; for chats, so would `shoal model set --pass chat`, with the server as it is"
+                          : "");
+    target->advice = target->advice_text;
     target->kind = next;
     target->caches = target->shares_cache || (next->features & KIND_CACHE_SALT);
     target->facts = (struct kind_facts){0};

@@ -35,6 +35,8 @@ struct target {
     const char *advice;        /* see proxy_advice */
     char served_name[256];     /* of the model, at an attached server; "": the first that it lists */
     char listed_name[256]; /* under which that server has listed the model, also to earlier engines; "": not known */
+    bool could_pass_chats; /* it has fallen back, and with --pass chat it would not have */
+    char advice_text[ERROR_TEXT_MAX];
 };
 
 /* Builds the model's tokenizer, which takes up to a second. `desc` must outlive the target. shares_cache: tenants may
