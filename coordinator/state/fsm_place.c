@@ -491,6 +491,7 @@ void fsm_apply_replica_state(struct fsm *fsm, const struct proto_cmd_replica_sta
     if (differs) {
         fsm_touch(fsm);
     }
+    fsm_version_note_capacity(fsm, replica);
     const bool turned = (was == PROTO_REPLICA_READY) != (replica->state == PROTO_REPLICA_READY);
     if (take_stages(fsm, replica, command) || (turned && replica->stages[0].link[0] != '\0')) {
         fsm_reassign(fsm, fsm->index, replica->model); /* peers and siblings are told by their assignments */

@@ -176,6 +176,7 @@ void fsm_apply_replica_leave(struct fsm *fsm, const struct proto_cmd_replica_lea
         fsm_refuse(outcome, STATUS_NOT_FOUND, "no such replica");
     } else if (fsm_epoch_holds(fsm, name, command->expected_epoch, outcome) && fsm_take_flag(&replica->leaving, true)) {
         fsm_reassign(fsm, fsm->index, replica->model); /* its nodes are told to run it no more */
+        fsm_version_note_capacity(fsm, replica);       /* it may have become ready at an earlier format level */
         fsm_deal_roles(fsm, replica->model, false);
         fsm_touch(fsm);
     }

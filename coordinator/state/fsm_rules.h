@@ -122,6 +122,8 @@ void fsm_lose_replicas(struct fsm *fsm, const char *node, const char *why);
 /* Gives vacant prefill and decode roles to replicas without one, lowest number first. `anew`: clears all roles
  * first. */
 void fsm_deal_roles(struct fsm *fsm, const char *name, bool anew);
+/* If the replica is ready, its version remembers how long a request it can hold, for the time when there is no replica. */
+void fsm_version_note_capacity(struct fsm *fsm, const struct fsm_replica *replica);
 /* Removes the replica. Its substitute inherits its `instead_of`. */
 void fsm_forget_replica(struct fsm *fsm, const char *name);
 

@@ -49,6 +49,18 @@ bool fsm_replica_is_outdated(const struct fsm *fsm, const struct fsm_replica *re
     return current != NULL && current->spec->version != replica->version;
 }
 
+void fsm_version_note_capacity(struct fsm *fsm, const struct fsm_replica *replica)
+{
+    const struct fsm_model *version = fsm_replica_model(fsm, replica);
+    if (fsm->level < PROTO_FIELD_LEVEL(view_model, capacity_tokens) || version == NULL ||
+        replica->state != PROTO_REPLICA_READY) {
+        return;
+    }
+    if (fsm_take(&version->spec->capacity_tokens, MIN_OF(replica->context_tokens, replica->pool_tokens))) {
+        fsm_touch(fsm);
+    }
+}
+
 /* ---- former versions --------------------------------------------------------------------------------------------- */
 
 static void put_former(struct fsm *fsm, const struct proto_view_model *spec, const struct labels *on)
@@ -62,7 +74,8 @@ static void keep_former(struct fsm *fsm, const struct proto_view_model *spec, co
     struct proto_view_model copy = *spec;
     settings_copy_state(&copy, &(struct proto_view_model){.version = spec->version,
                                                           .weights = spec->weights,
-                                                          .cache_generation = spec->cache_generation});
+                                                          .cache_generation = spec->cache_generation,
+                                                          .capacity_tokens = spec->capacity_tokens});
     put_former(fsm, &copy, on);
 }
 
@@ -180,6 +193,7 @@ void fsm_version_begin(struct fsm *fsm, struct fsm_model *model, struct proto_vi
 {
     const struct proto_view_model *before = model->spec;
     after->version = fsm->index;
+    after->capacity_tokens = 0;
     settings_clear_demotion(after); /* that was the last version's */
     after->on_trial = fsm_version_rolls(fsm, model);
     /* No stream may move between versions that a rollout compares. */

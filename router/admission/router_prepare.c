@@ -329,7 +329,7 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
     request->words = text_model_hold(text_model_as(model->texts.words, request->asked.pipeline.is_legacy));
     request->asked.passed.task = request->words->task;
     request->shared.words_number = model->texts.number;
-    request->asked.context_tokens = fleet_capacity(&router->fleet, request->host);
+    request->asked.context_tokens = versions_capacity(router, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);
     request->files_mark =
         model->texts.files[0] != '\0' ? hash_xx64(model->texts.files, strlen(model->texts.files), 0) : 0;

@@ -196,8 +196,7 @@ void requests_encoded(struct router *router, const struct router_event *event)
         return;
     }
     if (request->asked.wish != OPENAI_WISH_ANSWER) {
-        const uint64_t capacity =
-            openai_pipeline_context(request->words, fleet_capacity(&router->fleet, request->host));
+        const uint64_t capacity = openai_pipeline_context(request->words, versions_capacity(router, request->host));
         openai_tokens_end(&request->asked, capacity != 0 ? capacity : request->words->desc->context_tokens,
                           &encoded->tokens);
         request->whole = whole_new(0);

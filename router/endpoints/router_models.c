@@ -13,14 +13,14 @@
 #include "router/selection/router_aliases.h"
 #include "router/selection/router_versions.h"
 
-/* The longest prompt and answer together that a replica takes; 0: none has said it yet. */
+/* The longest prompt and answer together that a replica takes; 0: not known. */
 static uint64_t context_of(const struct router *router, const struct proto_view_model *model)
 {
     char name[97];
     const struct bytes host = model->base.length > 0 ? model->base : model->name;
     (void)snprintf(name, sizeof(name), "%.*s", (int)host.length, (const char *)host.data);
     const struct router_model *found = router_model(router, name);
-    const uint64_t capacity = fleet_capacity(&router->fleet, name);
+    const uint64_t capacity = versions_capacity(router, name);
     return found != NULL && found->texts.state == WORDS_READY && !settings_are_legacy(model, model)
                ? openai_pipeline_context(found->texts.words, capacity)
                : capacity;
@@ -59,7 +59,7 @@ static bool has_format(struct bytes setting, bool is_in_template)
     return setting.length > 0 && !bytes_is(setting, "auto") ? !bytes_is(setting, "none") : is_in_template;
 }
 
-static struct dialect_model offer_of(const struct router *router, struct bytes name,
+static struct dialect_model describe(const struct router *router, struct bytes name,
                                      const struct proto_view_model *model)
 {
     const struct proto_view_model *host = view_host(&router->view, model);
@@ -80,6 +80,27 @@ static struct dialect_model offer_of(const struct router *router, struct bytes n
         .takes_images = images_why_not(router, versions_serving(router, model)) == NULL};
 }
 
+/* A request for an alias may go to any of its models, so the alias promises only what all of them can do. */
+static struct dialect_model offer_of(const struct router *router, const struct proto_view_key *key, struct bytes name,
+                                     const struct proto_view_model *model)
+{
+    struct dialect_model offer = describe(router, name, model);
+    for (const struct view_called *one = view_called(&router->view, name); one != NULL; one = one->next) {
+        if (one->model == model || !view_answers_to(key, one->model, name)) {
+            continue;
+        }
+        const struct dialect_model other = describe(router, name, one->model);
+        if (offer.context_tokens == 0 || (other.context_tokens != 0 && other.context_tokens < offer.context_tokens)) {
+            offer.context_tokens = other.context_tokens;
+        }
+        if (other.task != NULL) { /* the router has read its files */
+            offer.calls_tools &= other.calls_tools;
+            offer.takes_images &= other.takes_images;
+        }
+    }
+    return offer;
+}
+
 static struct offers offers_for(const struct router *router, const struct proto_view_key *key)
 {
     const struct proto_view *view = &router->view.now;
@@ -93,7 +114,7 @@ static struct offers offers_for(const struct router *router, const struct proto_
         for (size_t j = 0; j <= model->aliases_count; j++) {
             const struct bytes name = j == 0 ? model->name : model->aliases[j - 1].name;
             if (view_model_for(&router->view, key, name) == model) {
-                offers.list[offers.count++] = offer_of(router, name, model);
+                offers.list[offers.count++] = offer_of(router, key, name, model);
             }
         }
     }
@@ -154,7 +175,7 @@ void models_tell(struct router *router, const struct router_event *event, const 
         replies_refuse(router, event, call, &error);
         return;
     }
-    struct dialect_model offer = offer_of(router, bytes_of_text(name), model);
+    struct dialect_model offer = offer_of(router, call->caller.key, bytes_of_text(name), model);
     if (words != NULL && words->desc->pooling != MODEL_POOLING_NONE) {
         const size_t dimensions = sentence_of(words->desc)->dimensions;
         offer.vector_length = dimensions > 0 ? dimensions : model_vector_length(words->desc);

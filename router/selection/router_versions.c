@@ -99,6 +99,16 @@ const struct proto_view_model *versions_serving(const struct router *router, con
     return host;
 }
 
+uint64_t versions_capacity(const struct router *router, const char *host)
+{
+    const uint64_t capacity = fleet_capacity(&router->fleet, host);
+    const struct proto_view_model *model = capacity == 0 ? view_model(&router->view, bytes_of_text(host)) : NULL;
+    if (model == NULL) {
+        return capacity;
+    }
+    return model->capacity_tokens != 0 ? model->capacity_tokens : model->context_tokens;
+}
+
 const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version)
 {
     const struct proto_view_model *host = view_host(&router->view, version);

@@ -27,6 +27,9 @@ const struct proto_view_model *versions_find(const struct router *router, struct
 bool versions_have_weights(const struct router *router, const struct request *request);
 /* That current version, unless only a former one takes requests now. */
 const struct proto_view_model *versions_serving(const struct router *router, const struct proto_view_model *host);
+/* The longest prompt and answer together that a replica of the model takes. While it has none, that is what its last replica took,
+ * or else its --context. 0: not known. */
+uint64_t versions_capacity(const struct router *router, const char *host);
 /* The canary step in effect, as a request that was given that version counts in it. */
 struct signals_canary versions_canary(const struct router *router, const char *model, uint64_t version);
 

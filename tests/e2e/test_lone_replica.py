@@ -34,3 +34,29 @@ def test_a_server_that_makes_only_first_tokens_is_replaced(cluster):
     wait_for("the end of the engine", is_replaced, timeout=40, every=1)
     assert {"".join(event.choices[0].text for event in stream) for stream in streams} == {TEXT}
     assert "has decoded nothing" in cluster.shoal("events").stdout
+
+
+def contexts(cluster):
+    return {model.id: getattr(model, "max_model_len", None) for model in cluster.client.models.list()}
+
+
+def test_a_model_without_a_replica_tells_its_context(cluster):
+    cluster.script(context=300)
+    cluster.add("a")
+    cluster.rest("a")
+    cluster.shoal("model set", "a", "--alias", "resting")
+    wait_for("a view without the replica", lambda: "resting" in contexts(cluster))
+    assert contexts(cluster)["a"] == 300
+    told = cluster.client.post(cluster.url.removesuffix("/v1") + "/tokenize", body={"model": "a", "prompt": "a"}, cast_to=object)
+    assert told["max_model_len"] == 300
+    cluster.script(load_s=600)
+    cluster.shoal("model set", "a", "--context", 200, "--detach")
+    wait_for("the context of a version that has never started", lambda: contexts(cluster)["a"] == 200)
+
+
+def test_an_alias_tells_the_shortest_context_of_its_models(cluster):
+    for name, context in ("a", 300), ("b", 200):
+        cluster.add(name, "--context", context, "--alias", "chat", "--weight", 1)
+    wait_for("both models", lambda: contexts(cluster).get("b"))
+    assert contexts(cluster) == {"a": 300, "b": 200, "chat": 200}
+    assert cluster.client.models.retrieve("chat").max_model_len == 200
