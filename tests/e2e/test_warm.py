@@ -14,6 +14,7 @@ from tests.e2e.cluster import is_alive, wait_for
 from tests.e2e.scripted_cluster import processes_of
 from tests.e2e.shared_gpu import WARM, SharedGpu
 from tests.support.scripted_server import TEXT
+from tests.support.tiny_adapter import TinyAdapter
 from tests.support.tiny_model import TinyModel, model_files
 
 
@@ -88,7 +89,8 @@ def test_only_its_proxy_reaches_a_server_that_can_sleep(cluster):
     assert {cluster.get(path)[0] for path in ("/sleep", "/wake_up", "/collective_rpc")} == {404}
 
 
-@pytest.mark.parametrize(("waking", "reason"), [("damaged", "answers a probe otherwise"),
+@pytest.mark.parametrize(("waking", "reason"), [("drifting", "answers a probe otherwise"),
+                                                pytest.param("damaged", "answers a probe otherwise", marks=pytest.mark.long),
                                                 pytest.param("refused", "status 500", marks=pytest.mark.long),
                                                 pytest.param("hung", "does not answer", marks=pytest.mark.long)])
 def test_a_bad_wake_is_followed_by_a_cold_start(cluster, waking, reason):
@@ -96,6 +98,22 @@ def test_a_bad_wake_is_followed_by_a_cold_start(cluster, waking, reason):
     cluster.script(waking=waking)
     assert answerer(cluster, "a") != pid
     wait_for("the reason", lambda: reason in " ".join(cluster.shoal("status", "a").stdout.split()))
+
+
+@pytest.mark.long
+def test_adapters_apply_after_a_wake(cluster, tmp_path):
+    def alphas():
+        return [-cluster.ask(f"a{alpha}", logprobs=1).choices[0].logprobs.token_logprobs[0] for alpha in (3, 4)]
+
+    cluster.add("a", *WARM, "--engine-arg=--enable-lora")
+    for alpha in 3, 4:
+        cluster.shoal("model add", TinyAdapter(TinyModel(), alpha=alpha).write(tmp_path / f"a{alpha}"), "--base", "a")
+    before, pids = alphas(), cluster.engines()
+    cluster.rest("a")
+    after = alphas()
+    for alpha in 3, 4:
+        cluster.shoal("model remove", f"a{alpha}", "--yes")
+    assert before == after == [3, 4] and cluster.engines() == pids
 
 
 def test_routers_expect_no_cached_prefix_after_a_wake(cluster):

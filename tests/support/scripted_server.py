@@ -38,7 +38,8 @@ endless_prompts is set, only probes get a first token. With the key hybrid, a ca
 
 With --enable-sleep-mode and VLLM_SERVER_DEV_MODE, vLLM sleeps and wakes, in sleep_s and wake_s. Asleep it is healthy, but requests
 hang; it tells that its cache is gone only with the next request, or with never_clears not at all.
-The key waking is "damaged", "refused" or "hung". With the key
+The key waking is "damaged", "drifting" (wrong from the tenth token on), "refused" or "hung". Adapters that were loaded before a sleep
+have no effect after it. With the key
 remainder_gib, which it keeps in its sleep, it books its share of the stand-in GPUs, and dies if that is not free. It adds a line to the
 file `offences` for that, for a request in its sleep, and for a sleep that would end streams.
 
@@ -413,7 +414,7 @@ class WithWorker(Server):
             config = json.loads((Path(body["lora_path"]) / "adapter_config.json").read_text())
             if config["r"] > 16 or len(self.adapters) == 64:
                 return 400, fault(f"rank {config['r']} is too large, or there are too many")
-            self.adapters[body["lora_name"]] = config["lora_alpha"]
+            self.adapters.setdefault(body["lora_name"], config["lora_alpha"])
             return 200, "Success"
 
         return {f"{prefix}/load_lora_adapter": load,
@@ -478,7 +479,7 @@ class Vllm(WithWorker):
         self.queue = Slots(sys.maxsize)  # the ranks have the slots
         self.ranks = [Rank(script.get("slots", sys.maxsize), script.get("pool_tokens", 65536), "pool_tokens" in script, self.evict)
                       for _ in range(int(self.flags.get("--data-parallel-size", 1)))]
-        self.is_asleep = self.has_slept = self.is_damaged = False
+        self.is_asleep = self.has_slept = self.is_damaged = self.drifts = False
         self.book()
 
     def offend(self, how):
@@ -507,8 +508,12 @@ class Vllm(WithWorker):
         self.book()
         await asyncio.sleep(3600 if self.script.get("waking") == "hung" else self.script.get("wake_s", 0))
         self.is_asleep, self.is_damaged = False, self.script.get("waking") == "damaged"
+        self.drifts = self.script.get("waking") == "drifting"
+        self.adapters = dict.fromkeys(self.adapters, 0.5)
 
     def recite(self, *request):
+        if self.drifts:
+            return itertools.chain(itertools.islice(super().recite(*request), 9), itertools.repeat(self.ids[ord("!")]))
         return itertools.repeat(self.ids[ord("!")]) if self.is_damaged else super().recite(*request)
 
     def embed(self, body):

@@ -168,7 +168,8 @@ static void report_error(struct proxy *proxy, struct entry *entry, const struct 
 void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
 {
     (void)error_set(&entry->fault, error->status, QUOTATION_OF_ENGINE "%.400s", proxy->target->kind->name, error->text);
-    if (entry->stream.request.adapter_path != NULL) { /* a server that was restarted has lost it */
+    /* An attached server may have been restarted, and have lost the adapter. */
+    if (entry->stream.request.adapter_path != NULL && proxy->config.is_attached) {
         proxy_adapters_forget(&proxy->adapters, entry->stream.request.adapter);
     }
     if (proxy_is_refusal(error)) {

@@ -57,6 +57,8 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
 /* While SERVING. Copies the request and takes its binding and images. A refusal is a result. The handle is not 0. */
 void proxy_submit(struct proxy *proxy, const struct engine_request *request, uint64_t now_us);
 void proxy_cancel(struct proxy *proxy, uint64_t handle, uint64_t now_us); /* unknown: ignored */
+/* While it has no streams. STATUS_AGAIN: call it again when a call has ended. STATUS_IO: the server may have kept an adapter. */
+MUST_CHECK enum status proxy_unload_adapters(struct proxy *proxy);
 
 /* ---- what comes of it ---- */
 

@@ -8,6 +8,8 @@
 #include "worker/engine/mirror/kv_batch.h"
 #include "worker/engine/proxy/proxy_state.h"
 
+enum { HTTP_OK = 200 };
+
 void proxy_adapters_name(const uint8_t digest[32], char out[PROXY_ADAPTER_NAME_BYTES])
 {
     memcpy(out, KV_BATCH_ADAPTER_PREFIX, sizeof(KV_BATCH_ADAPTER_PREFIX));
@@ -100,11 +102,23 @@ void proxy_load_adapter(struct proxy *proxy)
     }
 }
 
+enum status proxy_unload_adapters(struct proxy *proxy)
+{
+    if (proxy->has_failed_unload) {
+        return STATUS_IO;
+    }
+    if (proxy->adapter_call == 0 && proxy->adapters.count > 0) {
+        call_for_adapter(proxy, proxy->adapters.digests[0], NULL);
+    }
+    return proxy->adapter_call != 0 ? STATUS_AGAIN : STATUS_OK;
+}
+
 void proxy_end_adapter_call(struct proxy *proxy, unsigned status, const struct error *broken)
 {
     struct error error = broken != NULL ? *broken : (struct error){0};
     proxy->config.close(proxy->config.context, proxy->adapter_call, false);
     proxy->adapter_call = 0;
+    proxy->has_failed_unload |= !proxy->is_loading && status != HTTP_OK;
     if (proxy->is_loading && broken == NULL &&
         kind_read_adapter(status, buf_bytes(&proxy->adapter_reply), &error) == STATUS_OK) {
         proxy_adapters_use(&proxy->adapters, proxy->adapter);

@@ -73,6 +73,7 @@ struct proxy {
     uint64_t adapter_call; /* 0: none is open */
     uint8_t adapter[32];   /* that the call is about */
     bool is_loading;
+    bool has_failed_unload;
     struct buf adapter_reply;
     /* Progress. */
     uint64_t step, stalled_us;

@@ -1,6 +1,8 @@
 /* worker/engine/proxy/sleeper.c: see sleeper.h. */
 #include "worker/engine/proxy/sleeper.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -24,19 +26,22 @@ static void fail(struct sleeper *sleeper, const char *why)
     sleeper->phase = SLEEPER_BROKEN;
 }
 
-/* Half of the sentence, since a whole one may be answered by the end token alone. */
+/* Half of the sentence, since a whole one may be answered by the end token alone. Each probe has a cache key of its own,
+ * because a cached prefix would change the rounding. */
 static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t now_us)
 {
     const struct ids *ids = &sleeper->target->probe;
-    const uint32_t count = MIN_OF((uint32_t)ids->count + 1, proxy_info(sleeper->proxy)->context_tokens) / 2;
-    const struct engine_request request = {
-        .stream = {.handle = PROBE,
-                   .ids = ids->data,
-                   .ids_count = count,
-                   .prompt_tokens = count,
-                   .max_tokens = target_embeds(sleeper->target) ? 1 : CHECKUP_TOKENS},
-        .sampling = {.top_p = 1}};
-    sleeper->answer = (struct checkup_answer){0};
+    const uint32_t context = proxy_info(sleeper->proxy)->context_tokens;
+    const uint32_t count = MIN_OF((uint32_t)ids->count + 1, context) / 2;
+    const uint32_t tokens = MIN_OF(context - count, (uint32_t)SLEEPER_PROBE_TOKENS);
+    struct engine_request request = {.stream = {.handle = PROBE,
+                                                .ids = ids->data,
+                                                .ids_count = count,
+                                                .prompt_tokens = count,
+                                                .max_tokens = target_embeds(sleeper->target) ? 1 : tokens},
+                                     .sampling = {.top_p = 1}};
+    store_u64le(request.stream.cache_key, now_us);
+    memset(sleeper->answer, 0, sizeof(sleeper->answer));
     sleeper->answer_tokens = 0;
     sleeper->gist = (struct passed_gist){0};
     enter(sleeper, phase, now_us);
@@ -53,7 +58,7 @@ static bool is_unchanged(const struct sleeper *sleeper, const struct proxy_resul
         cosine += (double)result->vector[i] * (double)sleeper->vector[i];
     }
     return target_embeds(sleeper->target) ? cosine >= COSINE_MIN
-                                          : checkup_answers_agree(&sleeper->before, &sleeper->answer);
+                                          : memcmp(sleeper->before, sleeper->answer, sizeof(sleeper->answer)) == 0;
 }
 
 static void take_result(struct sleeper *sleeper, struct proxy_result *result, uint64_t now_us)
@@ -63,10 +68,10 @@ static void take_result(struct sleeper *sleeper, struct proxy_result *result, ui
     } else if (result->piece.json.length > 0) {
         passed_gist_add(&sleeper->gist, buf_bytes(&result->piece.json));
     } else if (result->event.kind == BATCH_TOKEN) {
-        sleeper->answer.ids[sleeper->answer_tokens++ % CHECKUP_TOKENS] = result->event.id + 1;
+        sleeper->answer[sleeper->answer_tokens++ % SLEEPER_PROBE_TOKENS] = result->event.id + 1;
     } else if (sleeper->phase == SLEEPER_NOTING) {
         sleeper_free(sleeper);
-        sleeper->before = sleeper->answer;
+        memcpy(sleeper->before, sleeper->answer, sizeof(sleeper->before));
         sleeper->gist_before = sleeper->gist;
         sleeper->vector = result->vector;
         sleeper->vector_length = result->vector_length;
@@ -79,10 +84,20 @@ static void take_result(struct sleeper *sleeper, struct proxy_result *result, ui
     }
 }
 
+static void unload(struct sleeper *sleeper, uint64_t now_us)
+{
+    const enum status status = proxy_unload_adapters(sleeper->proxy);
+    if (status == STATUS_OK) {
+        probe(sleeper, SLEEPER_NOTING, now_us);
+    } else if (status != STATUS_AGAIN) {
+        fail(sleeper, "it failed to unload a LoRA adapter");
+    }
+}
+
 void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us)
 {
     CHECK(sleeper->phase == SLEEPER_AWAKE);
-    probe(sleeper, SLEEPER_NOTING, now_us);
+    enter(sleeper, SLEEPER_UNLOADING, now_us);
 }
 
 void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
@@ -95,6 +110,9 @@ void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
 const char *sleeper_step(struct sleeper *sleeper, uint64_t now_us)
 {
     const struct kind *kind = sleeper->target->kind;
+    if (sleeper->phase == SLEEPER_UNLOADING) {
+        unload(sleeper, now_us);
+    }
     for (struct proxy_result *result; (result = proxy_result(sleeper->proxy)) != NULL; proxy_result_free(result)) {
         if (sleeper->phase != SLEEPER_BROKEN) {
             take_result(sleeper, result, now_us);

@@ -1,19 +1,24 @@
 /* worker/engine/proxy/sleeper: puts a server without streams to sleep, and wakes it.
  *
- *   AWAKE ──▶ NOTING ──probe──▶ FALLING ──200──▶ ASLEEP ──▶ RISING ──200──▶ CHECKING ──the same answer──▶ AWAKE
+ *   AWAKE ──▶ UNLOADING ──▶ NOTING ──probe──▶ FALLING ──200──▶ ASLEEP ──▶ RISING ──200──▶ CHECKING ──the same answer──▶ AWAKE
  *
  * Woken servers have written nonsense, and routers can't judge a lone replica. So the server answers one probe before its sleep and
- * again after it. A sleeping server passes its health check but never answers, so it is asked nothing. Any failure, and a phase that
+ * again after it, and every token must be equal: the process is idle, and a false alarm costs only a cold start. LoRA adapters are
+ * unloaded before the sleep, so that the server reads them from their files again.
+ *
+ * A sleeping server passes its health check but never answers, so it is asked nothing. Any failure, and a phase that
  * outlasts the limit, ends in BROKEN. Pure: the caller makes the two HTTP calls. */
 #ifndef SHOAL_WORKER_ENGINE_PROXY_SLEEPER_H
 #define SHOAL_WORKER_ENGINE_PROXY_SLEEPER_H
 
-#include "sched/routing/checkup.h"
 #include "worker/engine/proxy/passed.h"
 #include "worker/engine/proxy/proxy.h"
 
+enum { SLEEPER_PROBE_TOKENS = 16 };
+
 enum sleeper_phase {
     SLEEPER_AWAKE,
+    SLEEPER_UNLOADING,
     SLEEPER_NOTING,
     SLEEPER_FALLING,
     SLEEPER_ASLEEP,
@@ -31,8 +36,8 @@ struct sleeper {
     enum sleeper_phase phase;
     uint64_t phase_us;
     struct error failure;
-    struct checkup_answer before, answer;
-    struct passed_gist gist_before, gist; /* instead, of a passed model */
+    uint32_t before[SLEEPER_PROBE_TOKENS], answer[SLEEPER_PROBE_TOKENS]; /* each id + 1, and then zeros */
+    struct passed_gist gist_before, gist;                                /* instead, of a passed model */
     size_t answer_tokens;
     float *vector; /* an embedding model's answer before the sleep */
     uint32_t vector_length;
