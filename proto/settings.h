@@ -35,6 +35,7 @@
 /* Those that can be kept warm, and the share of a whole GPU that such a server takes. The rest is for those that sleep. */
 #define SETTING_SLEEPING_ENGINES "vllm"
 #define SETTING_WARM_GPU_SHARE   0.85
+#define SETTING_USABLE_GPU_SHARE 0.98 /* by all processes together */
 /* Those that take images. */
 #define SETTING_SEEING_ENGINES "vllm|llama.cpp|sglang"
 /* Those that apply LoRA adapters, and the argument without which the other servers among them don't. */

@@ -385,6 +385,20 @@ static void add_refusals(struct question *question, const struct control *contro
     }
 }
 
+/* A server that wakes takes its whole share again, which other programs may have taken during its sleep. Placement itself checks
+ * a share that is given by --gpu-memory. */
+static bool has_room_to_wake(const struct fsm_node *node, const struct place_model *model, uint64_t devices)
+{
+    for (size_t i = 0; model->gpu_bytes == 0 && i < node->devices_count; i++) {
+        const struct fsm_device *device = &node->devices[i];
+        const double spare_bytes = (SETTING_USABLE_GPU_SHARE - SETTING_WARM_GPU_SHARE) * (double)device->memory_bytes;
+        if ((devices >> i & 1) != 0 && (double)device->foreign_bytes > spare_bytes) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void add_warm_servers(struct question *question, const struct control *control, const struct fsm *fsm)
 {
     for (size_t i = 0; i < fsm->nodes.count; i++) {
@@ -396,7 +410,8 @@ static void add_warm_servers(struct question *question, const struct control *co
                 struct place_model *model = &question->models[fsm_table_bound(&fsm->models, name)];
                 uint64_t *warm =
                     model->warm != NULL ? (uint64_t *)model->warm : mem_new_array(uint64_t, fsm->nodes.count);
-                warm[i] = control_warm_devices(heard, name);
+                const uint64_t devices = MAX_OF(heard->warm_servers[j].told.devices, (uint64_t)1);
+                warm[i] |= has_room_to_wake(FSM_AT(fsm->nodes, fsm_node, i), model, devices) ? devices : 0;
                 model->warm = warm;
             }
         }

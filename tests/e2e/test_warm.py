@@ -176,6 +176,22 @@ def test_what_a_sleeper_keeps_is_not_taken_for_another_programs(cluster):
 
 
 @pytest.mark.long
+def test_a_model_returns_to_its_warm_gpu_only_while_it_fits_there(tmp_path, tiny_model):
+    def take(gib):
+        wait_for("the measure", lambda: cluster.warm()["a"]["gpu_bytes"])
+        cluster.gpus.set(0, used_gib=gib)
+        wait_for("the other program", lambda: json.loads(cluster.shoal("node ls", "-o", "json").stdout)[0]["devices"][0]["foreign_bytes"] == gib << 30)
+
+    with SharedGpu(tmp_path, tiny_model, count=2) as cluster:
+        pid = add_sleeper(cluster, "a")
+        take(6)
+        assert answerer(cluster, "a") == pid
+        cluster.rest("a")
+        take(40)
+        assert answerer(cluster, "a") != pid
+
+
+@pytest.mark.long
 def test_sleepers_make_room_in_the_hosts_memory(cluster):
     mib = json.loads(cluster.shoal("node ls", "-o", "json").stdout)[0]["memory_bytes"] >> 20
     pid = add_sleeper(cluster, "a", "--memory-mib", mib // 10)

@@ -12,8 +12,7 @@
 #include "sched/placement/place.h"
 #include "worker/agent/agent.h"
 
-#define GPU_USABLE_SHARE 0.98
-#define HOST_FREE_SHARE  0.05
+#define HOST_FREE_SHARE 0.05
 
 static bool sleeps(const struct agent_engine *engine)
 {
@@ -87,7 +86,8 @@ static bool keeps_too_much(const struct agent *agent, const struct agent_engine 
 {
     bool does = false;
     for (size_t i = 0; engine->warm.is_measured && i < devices_count(agent); i++) {
-        const double most = (GPU_USABLE_SHARE - SETTING_WARM_GPU_SHARE) * (double)agent->gpus->rows[i].memory_bytes;
+        const double most =
+            (SETTING_USABLE_GPU_SHARE - SETTING_WARM_GPU_SHARE) * (double)agent->gpus->rows[i].memory_bytes;
         does = does || (is_on(agent, &engine->running, i) && (double)engine->warm.gpu_bytes > most);
     }
     return does;
@@ -195,7 +195,7 @@ static bool is_gpu_short(const struct agent *agent, size_t device)
         const struct agent_engine *engine = agent->engines[i];
         bytes += engine->wanted ? share_bytes(agent, &engine->job, device) : kept_bytes(agent, engine, device);
     }
-    return (double)bytes > GPU_USABLE_SHARE * (double)row->memory_bytes;
+    return (double)bytes > SETTING_USABLE_GPU_SHARE * (double)row->memory_bytes;
 }
 
 /* Of the warm servers that are being killed. */
