@@ -30,6 +30,8 @@ void status_rest_describe(const struct proto_resting *resting, struct buf *out)
         buf_append_text(out, " has no clients, and waits for free or unused room");
     } else if (resting->lacks_room) {
         buf_append_text(out, " can't wake: no node has room, and no model can be preempted");
+    } else if (resting->waits_for_others) {
+        buf_append_text(out, " is waking; another model must first finish its requests and make room");
     } else if (resting->rest == PROTO_REST_WAKING) {
         buf_append_text(out, " is waking");
         write_time(out, "; it should serve in", resting->left_ms);
@@ -92,6 +94,7 @@ void status_rest_write_json(const struct proto_status *status, struct json_write
         json_add_fixed(json, "start_s", (double)resting->start_ms / 1000, 3);
         json_add_fixed(json, "left_s", (double)resting->left_ms / 1000, 3);
         json_add_bool(json, "lacks_room", resting->lacks_room);
+        json_add_bool(json, "waits_for_others", resting->waits_for_others);
         json_add_bool(json, "is_background", resting->is_background);
         json_end(json);
     }

@@ -292,6 +292,7 @@ static bool foresee(const struct control_rest *rest, uint64_t now_us, struct pro
     const uint64_t left_ms = rest_left_us(&rest->clocks, &rest->facts, &rest->outlook, now_us) / 1000;
     wake->left_ms = MIN_OF(left_ms, (uint64_t)UINT32_MAX);
     wake->lacks_room = rest->outlook.lacks_room && rest->facts.leaving == 0;
+    wake->waits_for_others = rest->outlook.waits_for_others && rest->facts.loading == 0;
     return true;
 }
 
@@ -331,13 +332,15 @@ void control_tell_restings(const struct control *control, const struct fsm *fsm,
                                       ? MIN_OF(rest->facts.switch_us / 1000, (uint64_t)UINT32_MAX)
                                       : model->start_ms;
         if (model->rest != PROTO_REST_AWAKE || model->gave_way_to.length > 0) {
-            status->restings[status->restings_count++] = (struct proto_resting){.model = model->name,
-                                                                                .rest = model->rest,
-                                                                                .gave_way_to = model->gave_way_to,
-                                                                                .start_ms = start_ms,
-                                                                                .left_ms = wake.left_ms,
-                                                                                .lacks_room = wake.lacks_room,
-                                                                                .is_background = is_background};
+            status->restings[status->restings_count++] =
+                (struct proto_resting){.model = model->name,
+                                       .rest = model->rest,
+                                       .gave_way_to = model->gave_way_to,
+                                       .start_ms = start_ms,
+                                       .left_ms = wake.left_ms,
+                                       .lacks_room = wake.lacks_room,
+                                       .waits_for_others = wake.waits_for_others,
+                                       .is_background = is_background};
         }
     }
 }

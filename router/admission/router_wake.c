@@ -14,17 +14,22 @@ enum {
     NO_ROOM_RETRY_S = 30
 };
 
-static enum gate_verdict refuse(struct request *request, uint64_t left_us, bool lacks_room, struct openai_error *error)
+static enum gate_verdict refuse(struct request *request, uint64_t left_us, const struct model_wake *wake,
+                                struct openai_error *error)
 {
     const unsigned left_s = (unsigned)((left_us + 999999) / 1000000);
     request->signals.has_version = false; /* it says nothing of the model's quality */
-    if (lacks_room) {
+    if (wake->lacks_room) {
         openai_unavailable(error, NO_ROOM_RETRY_S,
                            "The model `%s` has no replica, and the cluster has no room to start one now.",
                            request->model);
         return GATE_REFUSE;
     }
-    if (left_s > 0) {
+    if (wake->waits_for_others) {
+        openai_unavailable(error, left_s > 0 ? left_s : UNKNOWN_RETRY_S,
+                           "The model `%s` will start when another model has finished its requests and made room.",
+                           request->model);
+    } else if (left_s > 0) {
         openai_unavailable(error, left_s, "The model `%s` is starting, and should be ready in %u s.", request->model,
                            left_s);
     } else {
@@ -55,11 +60,11 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
     }
     const struct model_wake *wake = &router_model(router, request->host)->wake;
     const bool is_told = wake->told_us >= request->held_us && !(wake->is_background && request_has_client(request));
-    const uint64_t ready_us = is_told ? MAX_OF(wake->ready_us, now_us) : now_us;
+    const struct model_wake told = is_told ? *wake : (struct model_wake){0};
+    const uint64_t ready_us = MAX_OF(told.ready_us, now_us);
     const uint64_t end_us = request->held_us + router->config.wake_us;
-    const bool lacks_room = is_told && wake->lacks_room;
-    if (lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us)) {
-        return refuse(request, ready_us - now_us, lacks_room, error);
+    if (told.lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us)) {
+        return refuse(request, ready_us - now_us, &told, error);
     }
     return GATE_WAIT;
 }
@@ -97,6 +102,7 @@ void wake_answered(struct router *router, const struct proto_wake_answer *answer
             model->wake = (struct model_wake){.told_us = router->now_us,
                                               .ready_us = wake->left_ms > 0 ? router->now_us + wake->left_ms * 1000 : 0,
                                               .lacks_room = wake->lacks_room,
+                                              .waits_for_others = wake->waits_for_others,
                                               .is_background = wake->is_background};
         }
     }

@@ -16,6 +16,7 @@ struct model_wake {
     uint64_t told_us;
     uint64_t ready_us; /* 0: not known */
     bool lacks_room;
+    bool waits_for_others;     /* to finish their requests, so it may be ready much later */
     bool is_background;        /* that was about lines of batches, and does not hold for clients */
     struct proto_wake *listed; /* while a question is written */
 };

@@ -255,9 +255,10 @@ enum place_wait {
 
 /* What becomes of the first replica of a model that has none on a node. Zero: it is placed, or not wanted. */
 struct place_outlook {
-    uint64_t wait_us; /* until a node has booted, or others have given way */
-    bool lacks_room;  /* neither would help */
-    bool is_warm;     /* where it will go */
+    uint64_t wait_us;      /* until a node has booted, or others have given way */
+    bool lacks_room;       /* neither would help */
+    bool is_warm;          /* where it will go */
+    bool waits_for_others; /* to finish their requests, for which wait_us has only a guess */
 };
 
 struct place_input {

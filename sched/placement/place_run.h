@@ -349,6 +349,7 @@ enum place_claim place_claim_of(const struct place_pool *pool, uint32_t others);
 /* Releases the room of replicas that give way to the search, so that one node fits a stage. False: none would. */
 bool place_yield_clear(struct place_run *run, const struct place_model *model);
 uint64_t place_yield_delay_us(const struct place_run *run); /* until all of those have had their turn */
+bool place_yield_has_victims(const struct place_run *run);
 /* If none would: replaces the reason where a rolling change or clients are in the way, and not the size of the nodes. */
 void place_yield_explain(struct place_run *run, const struct place_model *model, char *reason);
 /* After that, one of these: no place was found, and all keep their room; */

@@ -15,6 +15,7 @@ struct offer {
     struct bytes url;
     struct place_spot spots[PLACE_STAGES_MAX];
     uint64_t wait_us; /* until they are free */
+    bool has_victims;
     char reason[PLACE_REASON_MAX + 1];
 };
 
@@ -252,6 +253,7 @@ static void take_offer(struct place_run *run, struct place_need *need, struct of
 {
     struct place_pool *pool = need->pool;
     uint64_t inside = pool->unmet;
+    offer->has_victims = place_yield_has_victims(run);
     offer->wait_us = place_yield_commit(run, offer->model, offer->spots, offer->reason);
     place_mark_spots(run, offer->spots, offer->model, true);
     for (uint32_t i = 0; i < place_stages(offer->model); i++) {
@@ -333,8 +335,11 @@ static void meet_counted(struct place_run *run, struct place_need *need)
     }
     need->lacks_room = !need->has_room;
     if (input->outlooks != NULL && is_first && (pool == pool->current || pool->model->is_waking)) {
-        input->outlooks[pool->current - run->pools] = (struct place_outlook){
-            offer.wait_us, need->lacks_room, need->has_room && place_is_warm(offer.model, offer.spots[0])};
+        input->outlooks[pool->current - run->pools] =
+            (struct place_outlook){.wait_us = offer.wait_us,
+                                   .lacks_room = need->lacks_room,
+                                   .is_warm = need->has_room && place_is_warm(offer.model, offer.spots[0]),
+                                   .waits_for_others = offer.has_victims && offer.wait_us > 0};
     }
     if (need->lacks_room || offer.wait_us > 0) {
         pend(run, need, &offer);

@@ -376,6 +376,11 @@ void place_yield_explain(struct place_run *run, const struct place_model *model,
     run->search.claim = claim;
 }
 
+bool place_yield_has_victims(const struct place_run *run)
+{
+    return run->yield != NULL && run->yield->victims_count > 0;
+}
+
 uint64_t place_yield_delay_us(const struct place_run *run)
 {
     uint64_t delay_us = 0;

@@ -8,6 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import openai
 import pytest
 
 from tests.e2e.cluster import is_alive, wait_for
@@ -246,6 +247,19 @@ def test_replicas_return_to_their_warm_gpus_under_any_name(tmp_path, tiny_model)
         cluster.shoal("model set", "a", "--replicas", 1)
         pid = wait_for("a sleeper", cluster.warm)["a"]["pid"]
     await_end(pid)
+
+
+@pytest.mark.long
+def test_no_time_is_promised_while_another_model_finishes_an_answer(cluster):
+    cluster.script(load_s=3)
+    cluster.add("a", "--priority", 1)
+    cluster.rest("a")
+    cluster.script(quick=2, step_s=2)
+    cluster.add("b")
+    with cluster.ask("b", stream=True):
+        with pytest.raises(openai.InternalServerError, match="when another model has finished its requests"):
+            cluster.ask("a", extra_headers={"x-request-timeout-ms": "5000"})
+        assert "another model must first finish" in " ".join(cluster.shoal("status", "a").stdout.split())
 
 
 @pytest.mark.long

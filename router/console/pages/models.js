@@ -65,8 +65,9 @@ function scalingItem({ model, replicas = 0, replicas_min = 0, replicas_max, scal
   command(`shoal model set ${word(model)} --replicas MIN..MAX`));
 }
 
-function restingItem({ model, rest, gave_way_to, lacks_room, left_ms }) {
+function restingItem({ model, rest, gave_way_to, lacks_room, waits_for_others, left_ms }) {
   const text = lacks_room ? "It can't wake: no node has room, and no model can be preempted."
+    : waits_for_others ? "Another model must first finish its requests and make room."
     : rest === 1 ? "The next request wakes it." : left_ms ? `It should serve in about ${millis(left_ms)}.` : "";
   return item([modelLink(model), pill(["preempted", "scaled to zero", "waking"][rest ?? 0]), h("small", gave_way_to && `It was preempted by ${gave_way_to}. `, text)],
     command(rest === 1 ? `shoal model wake ${word(model)}` : `shoal model set ${word(model)} --priority N`));
