@@ -601,6 +601,22 @@ static void the_cause_is_quoted_rather_than_the_last_line(void **state)
     assert_string_equal(last_line_text(&last, 2 + LAST_LINE_AGE_US), "error: invalid argument: --?");
 }
 
+static void the_cause_that_nccl_announces_is_quoted(void **state)
+{
+    static const char *const causes[] = {"(Worker pid=7) No room for /dev/shm/nccl-a (size 9)", "", "(Worker pid=7) ",
+                                         "ERROR [core.py:7] ", "[rank0]: "};
+    static const char general[] = "ncclSystemError: a call failed";
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(causes); i++) {
+        const char *const lines[] = {general, "(Worker pid=7) Last error:", causes[i], general, "cleaning up"};
+        struct last_line last = {0};
+        for (size_t j = 0; j < COUNT_OF(lines); j++) {
+            last_line_hear(&last, bytes_of_text(lines[j]), 1);
+        }
+        assert_string_equal(last_line_text(&last, 2), i == 0 ? causes[0] : general);
+    }
+}
+
 /* llama-server goes on after a stop id, until its connection is closed. */
 static void only_a_finished_call_may_keep_its_connection(void **state)
 {
@@ -682,6 +698,7 @@ int main(void)
         cmocka_unit_test(only_ids_and_counters_are_progress),
         cmocka_unit_test(a_stall_is_decided_after_its_streams_have_left),
         cmocka_unit_test(the_cause_is_quoted_rather_than_the_last_line),
+        cmocka_unit_test(the_cause_that_nccl_announces_is_quoted),
     };
     buf_init(&text, TEXT_MAX);
     const int failed = cmocka_run_group_tests_name("worker.proxy", tests, NULL, NULL);

@@ -17,6 +17,9 @@ static const struct {
     {"error", 1},
 };
 
+/* NCCL follows its general error with the line "Last error:", and gives the cause on the next one. */
+enum { ANNOUNCED_WEIGHT = 5 };
+
 static unsigned weight_of(const char *line)
 {
     for (size_t i = 0; i < COUNT_OF(signs); i++) {
@@ -25,6 +28,17 @@ static unsigned weight_of(const char *line)
         }
     }
     return 0;
+}
+
+/* If NCCL knows no cause, the line is empty but for a logger's prefix, such as "[core.py:7]", "(Worker pid=7)" or "[rank0]:". */
+static bool has_words(struct bytes text)
+{
+    if (text.length == 0) {
+        return false;
+    }
+    const uint8_t *end = &text.data[text.length - 1];
+    const bool is_bracketed = text.data[0] == '(' && memchr(text.data, ')', text.length) == end;
+    return !is_bracketed && *end != ']' && *end != ':';
 }
 
 void last_line_hear(struct last_line *last, struct bytes line, uint64_t now_us)
@@ -39,7 +53,12 @@ void last_line_hear(struct last_line *last, struct bytes line, uint64_t now_us)
             heard.text[length++] = line.data[i] >= ' ' && line.data[i] <= '~' ? (char)line.data[i] : '?';
         }
     }
-    heard.weight = weight_of(heard.text);
+    const struct bytes text = bytes_trim_end(bytes_of(heard.text, length), " ?");
+    heard.weight = last->cause_follows && has_words(text) ? ANNOUNCED_WEIGHT : weight_of(heard.text);
+    last->cause_follows = bytes_ends_with(text, BYTES_LITERAL("Last error:"));
+    if (last->cause_follows) {
+        return;
+    }
     if (heard.weight > 0 && (heard.weight >= last->weight || now_us - last->heard_us > LAST_LINE_AGE_US)) {
         *last = heard;
     }

@@ -15,6 +15,7 @@ struct last_line {
     char text[LAST_LINE_BYTES];
     unsigned weight;
     uint64_t heard_us;
+    bool cause_follows; /* the line before has announced it */
 };
 
 void last_line_hear(struct last_line *last, struct bytes line, uint64_t now_us);
