@@ -15,11 +15,11 @@ WARM = ("--keep-warm", "1h")
 
 
 class SharedGpu(Cluster):
-    def __init__(self, folder, model, count=1):
+    def __init__(self, folder, model, count=1, flags=()):
         self.gpus = FakeGpus(folder, BIN)
         self.gpus.set(DRIVER, count=count)
         super().__init__(folder / "state", model, "--nodes", 1, "--coordinators", 1, "--device", "cuda", "--replicas", 1,
-                         "--engine", "vllm", "--engine-path", f"vllm={scripted_server.install(folder, 'vllm')}")
+                         "--engine", "vllm", "--engine-path", f"vllm={scripted_server.install(folder, 'vllm')}", *flags)
         self.within = ["env", *(f"{name}={value}" for name, value in self.gpus.environment.items())]
 
     def __enter__(self):

@@ -9,7 +9,7 @@ from tests.support.scripted_server import TEXT
 
 @pytest.fixture(scope="module")
 def started(tmp_path_factory, tiny_model):
-    with SharedGpu(tmp_path_factory.mktemp("lone"), tiny_model, count=2) as cluster:
+    with SharedGpu(tmp_path_factory.mktemp("lone"), tiny_model, count=2, flags=["--engine-allow=vllm=--own-login"]) as cluster:
         yield cluster
 
 
@@ -60,3 +60,11 @@ def test_an_alias_tells_the_shortest_context_of_its_models(cluster):
     wait_for("both models", lambda: contexts(cluster).get("b"))
     assert contexts(cluster) == {"a": 300, "b": 200, "chat": 200}
     assert cluster.client.models.retrieve("chat").max_model_len == 200
+
+
+def test_the_log_has_the_models_flags_but_no_unknown_value(cluster):
+    words = ["--kv-cache-dtype", "fp8", "--own-login", "first-secret", "--max-num-seqs=7", "--own-login=second-secret"]
+    cluster.add("a", *(f"--engine-arg={word}" for word in words))
+    log = cluster.shoal("logs", "a/1").stdout
+    assert "--kv-cache-dtype fp8" in log and "--max-num-seqs=7" in log and "--own-login (redacted)" in log
+    assert "-secret" not in log

@@ -2,6 +2,7 @@
  * in one turn of the loop goes to a router in one message. */
 #include "worker/engine/shell/foreign.h"
 
+#include <ctype.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -28,6 +29,7 @@
 #include "worker/engine/proxy/sleeper.h"
 #include "worker/engine/shell/foreign_launch.h"
 #include "worker/engine/shell/foreign_remote.h"
+#include "worker/kinds/allowed.h"
 
 enum {
     TICK_MS = 50,
@@ -429,6 +431,40 @@ static void on_tick(struct loop_timer *timer)
     }
 }
 
+/* The words are one flag and its values. A flag that nodes don't allow by default may hold a secret, so only its name is logged. */
+static void log_flag(const struct kind *kind, const char *const *words, size_t count)
+{
+    const struct proto_view_model model = {.engine = bytes_of_text(kind->name),
+                                           .engine_args = mem_new_array(struct proto_argument, count),
+                                           .engine_args_count = count};
+    struct buf text;
+    buf_init(&text, COMMAND_BYTES_MAX);
+    for (size_t i = 0; i < count; i++) {
+        model.engine_args[i].name = bytes_of_text(words[i]);
+        buf_printf(&text, "%s%s", i > 0 ? " " : "", words[i]);
+    }
+    const size_t name_length = words[0][0] == '-' ? strcspn(words[0], "= ") : 0;
+    if (text.length > name_length && allowed_check(&(struct opts_list){0}, &model, &(struct error){0}) != STATUS_OK) {
+        buf_clear(&text);
+        buf_printf(&text, "%.*s (redacted)", (int)name_length, words[0]);
+    }
+    LOG_I("engine", "server_flag", "command=%s",
+          log_quoted(buf_text(&text))); /* bug reports hide a field of that name */
+    buf_free(&text);
+    mem_free(model.engine_args);
+}
+
+/* The log cuts a long command line, and the model's own flags come last. So each of them also gets a line. */
+static void log_flags(const struct kind *kind, const struct opts_list *words)
+{
+    for (size_t first = 0, next = 1; next <= words->count; next++) {
+        if (next == words->count || (words->items[next][0] == '-' && !isdigit((unsigned char)words->items[next][1]))) {
+            log_flag(kind, words->items + first, next - first);
+            first = next;
+        }
+    }
+}
+
 static void log_start(const struct foreign *foreign)
 {
     struct buf command;
@@ -457,6 +493,7 @@ static enum status start_child(struct foreign *foreign, struct error *error)
     }
     if (status == STATUS_OK) {
         log_start(foreign);
+        log_flags(foreign->target.kind, &options->engine_args);
     }
     return status;
 }
