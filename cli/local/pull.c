@@ -212,11 +212,33 @@ enum status pull_present_model(const char *model, char **path, struct error *err
     return status;
 }
 
+/* ModelScope stores Qwen2.5 in the folder Qwen2___5, beside a link with the real name. If `path` names that link, `whole`
+ * is changed from the folder to the link. */
+static void keep_modelscope_link(const char *path, char *whole)
+{
+    char *link = mem_strdup(whole);
+    char *name = strrchr(link, '/') + 1;
+    for (char *at = name; (at = strstr(at, "___")) != NULL;) {
+        *at = '.';
+        memmove(at + 1, at + 3, strlen(at + 3) + 1);
+    }
+    char *target = realpath(link, NULL);
+    if (target != NULL && strcmp(target, whole) == 0 &&
+        bytes_ends_with(bytes_trim_end(bytes_of_text(path), "/"), bytes_of_text(name))) {
+        memcpy(whole, link, strlen(link) + 1);
+    }
+    free(target);
+    mem_free(link);
+}
+
 /* Absolute, through links, but for one from a name to a nameless blob: the name says what the file is. A graph
  * stays where the rest of its model is. */
 static char *absolute(const char *path)
 {
     char *whole = realpath(path, NULL);
+    if (whole != NULL) {
+        keep_modelscope_link(path, whole);
+    }
     const char *end = strrchr(path, '.'), *name = strrchr(path, '/');
     const bool is_blob =
         whole != NULL && end != NULL && strcasecmp(end, ".gguf") == 0 && strstr(whole, "/blobs/") != NULL;

@@ -5,6 +5,7 @@ import pytest
 from tests.e2e.cluster import is_alive, wait_for
 from tests.e2e.shared_gpu import SharedGpu
 from tests.support.scripted_server import TEXT
+from tests.support.tiny_model import TinyModel
 
 
 @pytest.fixture(scope="module")
@@ -68,3 +69,11 @@ def test_the_log_has_the_models_flags_but_no_unknown_value(cluster):
     log = cluster.shoal("logs", "a/1").stdout
     assert "--kv-cache-dtype fp8" in log and "--max-num-seqs=7" in log and "--own-login (redacted)" in log
     assert "-secret" not in log
+
+
+def test_a_model_is_named_after_modelscopes_link(cluster, tmp_path):
+    TinyModel().write_hf(tmp_path / "Fish2___5-0___5B")
+    for link, name in ("Fish2.5-0.5B", "fish2.5-0.5b"), ("current", "fish2___5-0___5b"):
+        (tmp_path / link).symlink_to("Fish2___5-0___5B")
+        assert cluster.shoal("model add", f"{tmp_path}/{link}/", "--engine=vllm", "--replicas=0..1").stdout.strip() == name
+        assert cluster.ask(name).choices[0].text == TEXT
