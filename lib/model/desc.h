@@ -309,6 +309,7 @@ struct model_desc {
     bool add_bos;         /* a raw prompt gets it in front */
     uint32_t eos_ids[16]; /* the set that ends generation; the first is the templates' eos_token */
     size_t eos_count;
+    bool lists_ends; /* its folder's eos_token_id has several ids */
     struct model_sampling sampling;
     struct vocab *vocab;              /* NULL when the folder has no tokenizer */
     struct vocab_tokenizer tokenizer; /* how to tokenise; kind NONE when there is none */

@@ -32,11 +32,13 @@ static const char *const names[] = {
 };
 enum { NAMES = COUNT_OF(names) };
 
-/* What ends no turn beside others: gpt-oss closes each message of an answer with <|end|>. */
+/* What ends no turn beside others: gpt-oss and Solar Open close each message of an answer with <|end|>. Since these names
+ * mean different things to different families, a folder that lists several ends decides about them itself. */
 static const struct {
     const char *name, *beside[2];
 } exceptions[] = {
     {"<|end|>", {"<|return|>", "<|call|>"}},
+    {"<|end|>", {"<|flush|>", "<|calls|>"}},
     {"</s>", {"<|tool_response>", "<|tool_response>"}},
 };
 
@@ -59,11 +61,21 @@ bool ends_is_named(struct bytes piece)
     return find_name(piece) < NAMES;
 }
 
-static bool ends_a_turn(const bool found[NAMES + 1], size_t name)
+static bool is_left_out(const struct model_desc *desc, size_t id)
+{
+    for (size_t i = 0; i < desc->eos_count; i++) {
+        if (desc->eos_ids[i] == id)
+            return false;
+    }
+    return desc->lists_ends;
+}
+
+static bool ends_a_turn(const bool found[NAMES + 1], size_t name, bool is_unlisted)
 {
     for (size_t i = 0; i < COUNT_OF(exceptions); i++) {
-        if (strcmp(names[name], exceptions[i].name) == 0 && found[find_name(bytes_of_text(exceptions[i].beside[0]))] &&
-            found[find_name(bytes_of_text(exceptions[i].beside[1]))])
+        const bool has_others = found[find_name(bytes_of_text(exceptions[i].beside[0]))] &&
+                                found[find_name(bytes_of_text(exceptions[i].beside[1]))];
+        if (strcmp(names[name], exceptions[i].name) == 0 && (has_others || is_unlisted))
             return false;
     }
     return found[name];
@@ -91,7 +103,7 @@ enum status ends_add_named(struct model_desc *desc, struct error *error)
     }
     enum status status = STATUS_OK;
     for (size_t i = 0; i < NAMES && status == STATUS_OK; i++) {
-        if (ends_a_turn(found, i))
+        if (ends_a_turn(found, i, is_left_out(desc, id_of[i])))
             status = add(desc, id_of[i], error);
     }
     return status;

@@ -425,6 +425,7 @@ static enum status read_eos(const struct json *value, struct model_desc *desc, s
     bool list = json_kind(value) == JSON_ARRAY;
     size_t count = list ? json_count(value) : 1;
     desc->eos_count = 0;
+    desc->lists_ends = count > 1;
     for (size_t i = 0; i < count; i++) {
         int64_t id = json_integer(list ? json_at(value, i) : value, -1);
         enum status status = id < 0

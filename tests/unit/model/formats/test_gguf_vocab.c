@@ -89,6 +89,7 @@ static void names_that_end_a_turn(void **state)
     expect_ends("<|eot_id|>", "<|eom_id|>", "<turn|>", "<|end_of_text|>", "0 1 9 10 11");
     expect_ends("<|end|>", NULL, "<|return|>", NULL, "0 1 10");
     expect_ends("<|end|>", NULL, "<|return|>", "<|call|>", "0 10 11"); /* the end of a message, not of a turn */
+    expect_ends("<|end|>", NULL, "<|calls|>", "<|flush|>", "0 10 11");
     expect_ends(NULL, "</s>", NULL, NULL, "0 9");
     expect_ends(NULL, "</s>", "<|tool_response>", NULL, "0 10");
     expect_ends("</s>", NULL, NULL, NULL, "0"); /* a tag of HTML */

@@ -278,6 +278,29 @@ static void ends_of_generation(void **state)
     folder_remove(&folder, "generation_config.json");
 }
 
+static void a_list_of_ends_decides_about_an_ambiguous_name(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *name, *listed;
+        size_t count;
+    } cases[] = {{"<|end|>", "[7, 3]", 2}, {"<|end|>", "7", 2}, {"<|im_end|>", "[7, 3]", 3}};
+    const char *tool = strstr(made_tokenizer, "<tool>");
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        char text[1024];
+        snprintf(text, sizeof text, "%.*s%s%s", (int)(tool - made_tokenizer), made_tokenizer, cases[i].name,
+                 tool + strlen("<tool>"));
+        folder_write(&folder, "tokenizer.json", bytes_of_text(text));
+        snprintf(text, sizeof text, "{\"eos_token_id\": %s}", cases[i].listed);
+        folder_write(&folder, "generation_config.json", bytes_of_text(text));
+        struct model_desc *desc = open_folder();
+        assert_int_equal(desc->eos_count, cases[i].count);
+        model_close(desc);
+    }
+    folder_write(&folder, "tokenizer.json", bytes_of_text(made_tokenizer));
+    folder_remove(&folder, "generation_config.json");
+}
+
 /* What makes no sense is passed over. */
 static void advice_for_sampling(void **state)
 {
@@ -528,6 +551,7 @@ int main(void)
         cmocka_unit_test(bad_configurations),
         cmocka_unit_test(configurations_that_are_fine),
         cmocka_unit_test(ends_of_generation),
+        cmocka_unit_test(a_list_of_ends_decides_about_an_ambiguous_name),
         cmocka_unit_test(the_tokenizers_end_token),
         cmocka_unit_test(advice_for_sampling),
         cmocka_unit_test(tokens_without_a_row_are_text),
