@@ -99,7 +99,7 @@ static void first_tokens_do_not_hide_a_hang(void **state)
     assert_true(hangs((struct server){0}));
     assert_true(hangs((struct server){.prompt_ticks = 5}));
     assert_true(hangs((struct server){.patience_ticks = 10}));
-    assert_true(hangs((struct server){.patience_ticks = 100, .slots = 3}));
+    assert_true(hangs((struct server){.patience_ticks = 80, .slots = 4}));
 }
 
 static void a_server_with_a_reason_may_pause_its_streams(void **state)
