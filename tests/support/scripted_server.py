@@ -14,6 +14,7 @@ As the real ones do:
 - llama-server sends no event for an id that ends inside a character, ignores stop ids and min_tokens, lets everybody use
   its cache, takes no --flag=value, and fails on output that isn't UTF-8 unless it is given a chat parser.
 - SGLang wants its key, repeats all ids in each event unless told not to, and keeps six tokens of its context back.
+  Only its admin key may load and unload adapters.
 As their documentation and source say:
 - trtllm-serve refuses fields that it doesn't know, and leaves the end id out.
 - "completions" takes only text and OpenAI's basic fields, as Triton's front end does, and sends only text.
@@ -144,6 +145,11 @@ def flags_of(arguments):
     """{flag: value} of --flag=value and --flag value. One without a value has the next word."""
     return dict(word.split("=", 1) if "=" in word else (word, following)
                 for word, following in itertools.pairwise([*arguments, ""]) if word.startswith("--"))
+
+
+def check_key(key, lines):
+    """The answer to a request whose header lines lack the key, or None."""
+    return (401, {"error": "Unauthorized"}) if key and f"authorization: bearer {key.lower()}" not in lines else None
 
 
 class EngineDead(Exception):
@@ -334,14 +340,15 @@ class Server:
                 send(b"data: %s\n\n" % (event if isinstance(event, bytes) else json.dumps(event).encode()))
             await writer.drain()
 
+    def denial(self, _path, lines):
+        return check_key(self.key, lines)
+
     async def answer(self, reader, writer, number=1):
         try:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
             length = sum(int(line.split()[1]) for line in lines if line.startswith("content-length:"))
             path, body = first.split()[1], scripted_passing.parse(lines, await reader.readexactly(length))
-            status, answer = self.routes().get(path, lambda _: (404, {"detail": "Not Found"}))(body)
-            if self.key and f"authorization: bearer {self.key.lower()}" not in lines:
-                status, answer = 401, {"error": "Unauthorized"}
+            status, answer = self.denial(path, lines) or self.routes().get(path, lambda _: (404, {"detail": "Not Found"}))(body)
             if hasattr(answer, "asend"):
                 if streams := self.script.get("keeps_alive", 0):
                     with (self.folder / "streams").open("a") as log:
@@ -715,8 +722,14 @@ class Sglang(WithWorker):
         flags = flags_of(arguments)
         super().__init__(folder, flags["--model-path"], flags)
         self.is_incremental = "--incremental-streaming-output" in flags
-        if "--config" in flags:
-            self.key = json.loads(Path(flags["--config"]).read_text().removeprefix("api-key:"))
+        lines = Path(flags["--config"]).read_text().splitlines() if "--config" in flags else ()
+        flags |= {f"--{name}": json.loads(value) for name, value in (line.split(":", 1) for line in lines)}
+        self.key = flags.get("--api-key")
+
+    def denial(self, path, lines):
+        if not path.endswith("load_lora_adapter"):
+            return super().denial(path, lines)
+        return check_key(self.flags["--admin-api-key"], lines) if "--admin-api-key" in self.flags else (403, {"error": "Forbidden"})
 
     def leader(self):
         host, port = self.flags["--dist-init-addr"].rsplit(":", 1)
