@@ -438,6 +438,31 @@ static void test_lists_of_files_belong_to_models(void **state)
     fsm_free(&fsm);
 }
 
+static void test_a_model_remembers_its_capacity_from_level_7_on(void **state)
+{
+    (void)state;
+    struct fsm fsm;
+    fsm_init(&fsm);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 6}), STATUS_OK);
+    assert_int_equal(put_node(&fsm, "n1", PROTO_NODE_UP), STATUS_OK);
+    assert_int_equal(put_model(&fsm, "m", "/p", 1), STATUS_OK);
+    assert_int_equal(place(&fsm, "m/1", "m", "n1", 0), STATUS_OK);
+    const struct proto_cmd_replica_state ready = {.replica = BYTES_LITERAL("m/1"),
+                                                  .epoch = fsm_replica(&fsm, "m/1")->epoch,
+                                                  .state = PROTO_REPLICA_READY,
+                                                  .context_tokens = 900,
+                                                  .pool_tokens = 800};
+    const struct proto_cmd_replica_leave leave = {.replica = ready.replica, .expected_epoch = ready.epoch};
+    assert_int_equal(apply(&fsm, PROTO_CMD_REPLICA_STATE, &ready), STATUS_OK);
+    assert_int_equal(fsm_model(&fsm, "m")->spec->capacity_tokens, 0);
+    assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 7}), STATUS_OK);
+    assert_int_equal(apply(&fsm, PROTO_CMD_REPLICA_LEAVE, &leave), STATUS_OK);
+    assert_int_equal(fsm_model(&fsm, "m")->spec->capacity_tokens, 800);
+    assert_int_equal(put_model(&fsm, "m", "/q", 1), STATUS_OK);
+    assert_int_equal(fsm_model(&fsm, "m")->spec->capacity_tokens, 0);
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -452,6 +477,7 @@ int main(void)
         cmocka_unit_test(test_what_is_no_command_is_refused),
         cmocka_unit_test(test_the_largest_state_can_be_saved),
         cmocka_unit_test(test_lists_of_files_belong_to_models),
+        cmocka_unit_test(test_a_model_remembers_its_capacity_from_level_7_on),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
