@@ -42,16 +42,17 @@ static void step_call(const struct server *server, uint64_t number, unsigned tic
 {
     const struct bytes token = BYTES_LITERAL("data: " LAB_ONE_TOKEN "\n\n");
     const unsigned begun = count_calls(BEGUN);
-    const bool is_full = server->slots > 0 && begun >= server->slots;
+    const unsigned slots = server->slots > 0 ? server->slots : LAB_CALLS_MAX;
+    const bool is_full = begun >= slots;
     const unsigned preempted = server->preempts ? begun : 0;
     struct call *call = &calls[number];
     char load[256];
     if (call->state == LOAD) {
         (void)snprintf(load, sizeof(load),
                        "{\"loads\":[{\"total_prefill_steps\":%u,\"total_prefill_busy_us\":%u,\"num_running_reqs\":%u,"
-                       "\"num_waiting_reqs\":%u}]}",
+                       "\"num_waiting_reqs\":%u,\"max_running_requests\":%u}]}",
                        *steps, server->is_busy ? tick * TICK_US : 0, begun - preempted,
-                       is_full ? count_calls(PROMPT) : preempted);
+                       is_full ? count_calls(PROMPT) : preempted, slots);
         lab_end(&lab, number, 200, bytes_of_text(load));
     } else if (call->state == PROMPT && !is_full && call->ticks++ >= server->prompt_ticks) {
         call->state = BEGUN;

@@ -24,7 +24,8 @@ void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry)
 {
     struct proxy_decoding *decoding = &proxy->decoding;
     const bool has_decoded = entry->stream.request.stream.ids_count > entry->stream.call.from + 1;
-    decoding->first_tokens = has_decoded ? 0 : decoding->first_tokens + 1;
+    const bool is_request = entry->stream.request.stream.handle != CANARY;
+    decoding->first_tokens = has_decoded ? 0 : decoding->first_tokens + is_request;
     if (has_decoded || is_our_canary(entry)) {
         decoding->stalled_us = 0;
     }
@@ -43,24 +44,30 @@ void proxy_decoding_note_load(struct proxy *proxy)
     decoding->busy_s = busy_s;
 }
 
-static bool has_begun_stream(const struct proxy *proxy)
+static uint32_t count_begun_streams(const struct proxy *proxy)
 {
+    uint32_t count = 0;
     LIST_FOR_EACH (node, &proxy->sent) {
-        if (entry_of(node)->intake.state == INTAKE_DECODING && entry_of(node)->stream.held_end == NULL) {
-            return true;
-        }
+        count += entry_of(node)->intake.state == INTAKE_DECODING && entry_of(node)->stream.held_end == NULL;
     }
-    return false;
+    return count;
+}
+
+/* An open prompt only waits if the server says so, or if the streams that have begun hold all of its slots. */
+static bool computes_prompt(const struct proxy *proxy, uint32_t begun)
+{
+    if (list_empty(&proxy->intake.prompts) || proxy->intake.is_full) {
+        return false;
+    }
+    return !proxy_knows_intake(proxy) || begun < proxy_known_slots(proxy);
 }
 
 static bool should_decode(const struct proxy *proxy)
 {
     const struct intake *intake = &proxy->intake;
-    if (!has_begun_stream(proxy)) {
+    const uint32_t begun = count_begun_streams(proxy);
+    if (begun == 0 || computes_prompt(proxy, begun)) {
         return false;
-    }
-    if (!list_empty(&intake->prompts) && !intake->is_full) {
-        return false; /* it computes a prompt */
     }
     if (intake->paused > 0 || (intake->others > 0 && intake->speed.last.of[SERVER_WAITING] > 0)) {
         return false; /* it has preempted our streams, or may have */
