@@ -215,7 +215,7 @@ struct kind {
     /* For KIND_PULLS: whether a line of its log says that it has lost or refused the server at host:port, and why. */
     bool (*read_lost_peer)(struct bytes line, struct bytes *address, struct bytes *why);
 
-    /* GET; it answers 200 once the model is loaded. */
+    /* GET; it answers 200 once the model is loaded. STATUS_UNSUPPORTED: its flags rule out the token path. */
     const char *about_path;
     enum status (*read_about)(const struct json *answer, struct kind_facts *facts, struct error *error);
     /* POST, without special tokens; NULL: it has none. The answer has the ids in "tokens". */

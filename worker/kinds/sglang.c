@@ -88,6 +88,11 @@ static void write_settings(const struct kind_launch *launch, struct buf *file)
     buf_printf(file, "admin-api-key: \"%s\"\n", launch->key); /* lint: allow own-json: likewise */
 }
 
+static bool is_text_only(const char *argument)
+{
+    return strcmp(argument, "--language-model-only") == 0 || strcmp(argument, "--disable-multimodal") == 0;
+}
+
 /* It keeps a few tokens of the context back. After a failover all but the last token of a stream may be prompt. */
 static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
 {
@@ -95,14 +100,15 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
     if (prompt_tokens == 0 || prompt_tokens == UINT32_MAX) {
         return error_set(error, STATUS_CORRUPT, "it has no max_req_input_len");
     }
+    facts->context_tokens = prompt_tokens + 1;
+    facts->pool_tokens = parts_read_count(json_get(answer, "max_total_num_tokens"));
+    facts->block_tokens = parts_read_count(json_get(answer, "page_size"));
+    const enum status status = parts_read_about(answer, facts, error);
     if (json_kind(json_get(answer, "incremental_streaming_output")) != JSON_TRUE &&
         json_kind(json_get(answer, "is_embedding")) != JSON_TRUE) { /* each event would repeat all ids */
         return error_set(error, STATUS_UNSUPPORTED, "sglang was started without --incremental-streaming-output");
     }
-    facts->context_tokens = prompt_tokens + 1;
-    facts->pool_tokens = parts_read_count(json_get(answer, "max_total_num_tokens"));
-    facts->block_tokens = parts_read_count(json_get(answer, "page_size"));
-    return parts_read_about(answer, facts, error);
+    return status;
 }
 
 static double figure_of(const struct json *value)
@@ -259,6 +265,7 @@ const struct kind kind_sglang = {
     .fallback_advice = "used as 'completions'; SGLang 1.0.1 or later with --incremental-streaming-output would add "
                        "schemas, forced tool calls and logprobs",
     .command = command,
+    .is_text_only = is_text_only,
     .write_settings = write_settings,
     .about_path = "/server_info",
     .read_about = read_about,

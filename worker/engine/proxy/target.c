@@ -163,7 +163,8 @@ static enum status hear_json(struct target *target, enum target_question questio
     const struct kind *kind = target->kind;
     if (question == TARGET_ABOUT) {
         const enum status status = kind->read_about(answer, &target->facts, error);
-        return status == STATUS_OK ? kind_check_version(kind, target->facts.version, error) : status;
+        const bool is_usable = status == STATUS_OK || (status == STATUS_UNSUPPORTED && target->task != PASSED_NONE);
+        return is_usable ? kind_check_version(kind, target->facts.version, error) : status;
     }
     if (kind->read_tokenize != NULL) {
         kind->read_tokenize(answer, &target->facts);
