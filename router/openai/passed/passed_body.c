@@ -12,7 +12,7 @@
 #include "text/chat/effort.h"
 #include "text/chat/message.h"
 
-enum { AUDIO_BYTES_PER_MINUTE = 60 * 32000, TEMPLATE_TOKENS = 1024 /* that a template may add */ };
+enum { TEMPLATE_TOKENS = 1024 /* that a template may add */ };
 
 enum { PREAMBLE_TOKENS = 64 /* of a template's own words, as a rule */, SCHEMA_TEXT_BYTES_MAX = 1 << 20 };
 
@@ -533,7 +533,7 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
     body->input_tokens = asked->context_tokens > 0 ? MIN_OF(guess, asked->context_tokens) : guess;
     const uint64_t most = PASSED_TOKEN_BYTES * guess + PREAMBLE_TOKENS;
     body->margin_tokens = (asked->context_tokens > 0 ? MIN_OF(most, asked->context_tokens) : most) - body->input_tokens;
-    body->input_tokens += asked->passed.audio.length * PASSED_MINUTE_TOKENS / AUDIO_BYTES_PER_MINUTE;
+    body->input_tokens += passed_tasks_audio_tokens(asked);
     return !body->bytes.overflow ||
            openai_fail(error, 413, "request_too_large", NULL, "The model takes requests of up to %d MiB.",
                        PASSED_BODY_BYTES_MAX >> 20);
