@@ -1,4 +1,4 @@
-/* sim/routes_proxy: a simulated replica as another project's server behind worker/engine/proxy. Its sched/engine/intake gets only what
+/* sim/routes_proxy: a simulated replica as another project's server behind worker/proxy. Its sched/engine/intake gets only what
  * a proxy sees: the prompts that it sends, the ids that come back, and the published length of the server's queue. */
 #include "sim/routes_state.h"
 

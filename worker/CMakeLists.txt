@@ -1,6 +1,5 @@
-# A node's two programs: the agent and the engine, neither of which includes the other. Both know the kinds of servers.
-foreach(part kinds agent engine)
-    if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
-        add_subdirectory(${part})
-    endif()
+# A node's two programs: the agent and shoal-engine (shell), neither of which includes the other. Both know the kinds of servers.
+# shoal-engine has two runners, our engine and the proxy, which share only the folder runner.
+foreach(part kinds agent runner engine proxy shell)
+    add_subdirectory(${part})
 endforeach()

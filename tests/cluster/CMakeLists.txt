@@ -27,7 +27,7 @@ simulate(shoal shoal KEEPS command_*)
 simulate(coordinator shoal-coordinator ROOMS coordinator_shell coordinator KEEPS fsm_*)
 simulate(router shoal-router WITHOUT "http|conn_http.|exchange" ROOMS router)
 simulate(worker shoal-worker WITHOUT "jobs|pools|weights|give|programs|ports" ROOMS agent)
-simulate(engine shoal-engine WITHOUT "runner|runner_adapters|binds|foreign.*")
+simulate(engine shoal-engine WITHOUT "own|own_adapters|binds")
 
 file(GLOB machine machine/*.c)
 set_source_files_properties(${machine} PROPERTIES COMPILE_OPTIONS "-Wno-unused-parameter;-Wno-format-nonliteral")

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "worker/engine/mirror/mirror.h"
+#include "worker/proxy/mirror/mirror.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "worker/engine/proxy/answer.h"
-#include "worker/engine/proxy/proxy_stream.h"
+#include "worker/proxy/answer.h"
+#include "worker/proxy/proxy_stream.h"
 
 enum { MAX_TOKENS = 16 };
 

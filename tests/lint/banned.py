@@ -57,7 +57,7 @@ COPIES = [
 # In sched/ and in the programs' cores: no clock, no socket, no thread. That holds for every folder below these rooms,
 # except the shells and the Raft log, which owns its files.
 CORE_ROOMS = ("sched/", "sim/", "coordinator/", "router/", "worker/agent/", "grammar/", "eval/", "text/", "model/", "proto/",
-              "worker/kinds/", "worker/engine/proxy/", "bench/")
+              "worker/kinds/", "worker/proxy/", "bench/")
 NOT_CORE = ("bench/shell/", "coordinator/shell/", "coordinator/consensus/", "router/shell/", "worker/agent/shell/")
 CORE_RULES = [
     ("core-clock", call("time", "clock", "clock_gettime", "gettimeofday", "timespec_get", "clock_mono_us",

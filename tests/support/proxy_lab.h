@@ -1,4 +1,4 @@
-/* proxy_lab: worker/engine/proxy on virtual time, with the test as its server. For the unit test and the fuzz target.
+/* proxy_lab: worker/proxy on virtual time, with the test as its server. For the unit test and the fuzz target.
  *
  * The vocabulary is as large as that of the recorded exchanges, and has their tokens for a crab emoji. The ASCII
  * character c is the id LAB_ASCII + c. */
@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "worker/engine/proxy/proxy.h"
+#include "worker/proxy/proxy.h"
 
 enum {
     LAB_IDS = 49152,

@@ -3,7 +3,7 @@
  *   rank 0   offer: all have come, of one kind ──▶ opens its decoder ──▶ ready: all have answered alike ──▶ runs
  *   others   take: setup, the mapping's file   ──▶ open theirs       ──▶ done                           ──▶ follow
  *
- * What carries the words fills the table (worker/engine/shell's crew_link, over a unix socket); plans, slices and
+ * What carries the words fills the table (worker/shell's crew_link, over a unix socket); plans, slices and
  * progress are in the mapping (group_shm.h). From ready and done until leave, a rank that is gone or stopped aborts the
  * mapping for all, and `failure` says who it was. One lost rank is the end of the group. Calls come from one thread. */
 #ifndef SHOAL_WORKER_ENGINE_CREW_H

@@ -21,8 +21,8 @@
 #include "sched/engine/pull.h"
 #include "sched/rating.h"
 #include "worker/engine/adjust.h"
-#include "worker/engine/binding.h"
 #include "worker/engine/compute/decoder/decoder.h"
+#include "worker/runner/binding.h"
 
 struct engine;
 struct kvpool;

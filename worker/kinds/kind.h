@@ -1,7 +1,7 @@
 /* worker/kinds/kind: the inference servers that shoal can run as engines, one row and one file for each kind.
  *
  * A row says how to start its server, how to write a request for it, and how to read what it answers. It decides nothing
- * about streams: worker/engine/proxy does that for all kinds alike. shoal's own engine has no row.
+ * about streams: worker/proxy does that for all kinds alike. shoal's own engine has no row.
  *
  * Pure. Readers take whatever a server may send, and return STATUS_CORRUPT with a reason if it makes no sense. */
 #ifndef SHOAL_WORKER_KINDS_KIND_H

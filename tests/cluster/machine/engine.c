@@ -1,4 +1,4 @@
-/* engine: see programs.h. In place of worker/engine/shell/runner: the same commands and reports around sched/engine/batch. Loading
+/* engine: see programs.h. In place of worker/shell/own: the same commands and reports around sched/engine/batch. Loading
  * and steps take virtual time. There are no grammars, drafts or KV pulls.
  *
  * Each data-parallel rank has its own batch, KV memory and steps. When that memory is full, the batch preempts the youngest stream of
@@ -12,10 +12,10 @@
 #include "proto/image.h"
 #include "sched/rating.h"
 #include "tests/cluster/machine/programs.h"
-#include "worker/engine/proxy/images.h"
-#include "worker/engine/proxy/proxy_stream.h"
-#include "worker/engine/shell/foreign.h"
-#include "worker/engine/shell/shell.h"
+#include "worker/proxy/images.h"
+#include "worker/proxy/proxy_stream.h"
+#include "worker/proxy/shell/foreign.h"
+#include "worker/shell/shell.h"
 
 enum { SLOTS = 4, STEP_TOKENS = 256, LOAD_US_MIN = 500000, LOAD_US_SPREAD = 2000000, TEXT_BYTES_MAX = 1 << 16 };
 

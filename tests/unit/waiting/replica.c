@@ -6,8 +6,8 @@
 #include "sched/rating.h"
 #include "tests/support/proxy_lab.h"
 #include "tests/unit/waiting/world.h"
-#include "worker/engine/shell/shell.h"
 #include "worker/kinds/policy.h"
+#include "worker/shell/shell.h"
 
 enum { LOAD_US = 100000, ANSWER_ID = '~' };
 

@@ -19,7 +19,7 @@ add_test(NAME fixture.encoders COMMAND .venv/bin/python tests/support/encoders.p
     ${tiny_folder} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
 set_tests_properties(fixture.encoders PROPERTIES FIXTURES_SETUP tiny_models TIMEOUT 60)
 
-file(GLOB worker_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
+file(GLOB_RECURSE worker_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 foreach(path ${worker_tests})
     get_filename_component(name ${path} NAME_WE)
     string(REPLACE "test_" "" name ${name})

@@ -8,8 +8,8 @@
 #include <stdint.h>
 
 #include "model/desc.h"
-#include "worker/engine/compute/device_warning.h"
 #include "worker/engine/compute/kv_format.h"
+#include "worker/runner/device_warning.h"
 
 /* From the slowest to the fastest. On each, a row's bits don't depend on its batch; the upper two have the same bits. */
 enum device_rung {

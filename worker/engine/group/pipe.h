@@ -9,7 +9,7 @@
  *
  * Up to `stages` + PIPE_PLANS_AHEAD steps are under way at once, and no queue holds more. A stage works through its plans
  * strictly in order; a gap, a step that was not asked for, or a lost stage ends the pipe for good, with a reason that
- * names the stage: the replica is the failure domain. What moves the bytes fills the table (worker/engine/shell's
+ * names the stage: the replica is the failure domain. What moves the bytes fills the table (worker/shell's
  * pipe_link over net/link). Only rank 0 of a stage has the pipe; pipe_group lends it to the decoder. Calls come from
  * one thread. */
 #ifndef SHOAL_WORKER_ENGINE_GROUP_PIPE_H
@@ -45,7 +45,7 @@ enum pipe_order_kind {
     PIPE_ORDER_SEAL,    /* these are complete: pipe_seal each */
     PIPE_ORDER_FETCHED, /* likewise, and came from elsewhere */
     PIPE_ORDER_EVICTED, /* they were, and will be overwritten: pipe_seal each, without parents */
-    PIPE_ORDER_TRAVEL   /* for who moves blocks (worker/engine/shell's pulls) */
+    PIPE_ORDER_TRAVEL   /* for who moves blocks (worker/shell's pulls) */
 };
 
 struct pipe_order {

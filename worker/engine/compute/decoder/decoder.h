@@ -13,10 +13,10 @@
 
 #include "base/status.h"
 #include "model/desc.h"
-#include "worker/engine/compute/device_warning.h"
 #include "worker/engine/compute/kv_format.h"
 #include "worker/engine/compute/kvlayout.h"
 #include "worker/engine/group/plan.h"
+#include "worker/runner/device_warning.h"
 
 struct adapter;
 struct decoder;

@@ -1,1 +1,0 @@
-shoal_room(proxy LIBS shoal_kinds shoal_mirror shoal_engine shoal_chat shoal_grammar shoal_sched shoal_model shoal_base)

@@ -1,0 +1,39 @@
+/* worker/proxy/chat_probes: what a server's chat template takes, found by a few requests for one token at its start.
+ *
+ * The first probe is a plain chat, which the server must answer. Some others each try a form of conversation that some templates refuse
+ * or drop, and spelling.h then avoids those forms. The rest are the bodies that routers write for a usual request of each dialect. If
+ * one of those fails, `status` names the dialect, and the model stays in service. Pure. */
+#ifndef SHOAL_WORKER_PROXY_CHAT_PROBES_H
+#define SHOAL_WORKER_PROXY_CHAT_PROBES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/status.h"
+
+enum chat_form {
+    CHAT_VARIABLES = 1,     /* chat_template_kwargs */
+    CHAT_DEVELOPER = 2,     /* the role `developer`, anywhere, and beside later system messages */
+    CHAT_LATE_SYSTEM = 4,   /* a system message after another message */
+    CHAT_USER_ANYWHERE = 8, /* a user's message after a tool's result, or after another of the user's */
+    CHAT_UNUSED_EFFORT = 16 /* a reasoning effort while thinking is off */
+};
+
+/* Zeroed at first. */
+struct chat_probes {
+    unsigned at;                 /* the probe under way; 0 also after the last one */
+    unsigned lacks;              /* enum chat_form */
+    uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
+    uint32_t plain_tokens;       /* and for a short chat */
+    char failed[64];             /* the endpoints whose probes have failed */
+    char advice[ERROR_TEXT_MAX]; /* for the operator; "": none has */
+};
+
+/* In the form in which routers write bodies. */
+const char *chat_probes_body(const struct chat_probes *probes);
+/* The forms to avoid in the next body. */
+unsigned chat_probes_lacks(const struct chat_probes *probes);
+/* The probe has ended, with `error` unless that is NULL. False: it was the last one. */
+bool chat_probes_next(struct chat_probes *probes, const struct error *error);
+
+#endif

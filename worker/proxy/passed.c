@@ -1,0 +1,351 @@
+/* worker/proxy/passed.c: see passed.h. */
+#include "worker/proxy/passed.h"
+
+#include <math.h>
+#include <string.h>
+
+#include "base/format.h"
+#include "base/json/writer.h"
+#include "proto/settings.h"
+#include "worker/kinds/parts.h"
+#include "worker/proxy/images.h"
+#include "worker/proxy/spelling.h"
+
+enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200, OLD_PIECE_BYTES_MAX = 2 << 20 };
+
+#define FORM_FIELD(name) "\r\nContent-Disposition: form-data; name=\"" name "\"\r\n\r\n"
+
+static struct bytes first_line(struct bytes body)
+{
+    const uint8_t *end = memchr(body.data, '\n', body.length);
+    return bytes_trim_end(bytes_of(body.data, end != NULL ? (size_t)(end - body.data) : body.length), "\r");
+}
+
+enum status passed_check(const struct target *target, const struct engine_request *request, struct error *error)
+{
+    const struct batch_request *stream = &request->stream;
+    if (stream->prompt_tokens == 0 || stream->ids_count != stream->prompt_tokens || stream->max_tokens == 0 ||
+        stream->max_tokens > TOKENS_MAX) {
+        return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens, and can't be resumed");
+    }
+    if (request->images == NULL || target->task == PASSED_TRANSCRIPTION) {
+        return STATUS_OK;
+    }
+    return spelling_check(target->kind, buf_bytes(&request->images->pieces), error);
+}
+
+static bool takes_any_piece(const struct proxy_stream *stream)
+{
+    return stream->request.images != NULL && stream->request.images->takes_any_piece;
+}
+
+/* ---- the call ---- */
+
+/* A tenth of a second, as a WAV file of 16 kHz. */
+static void write_silence(struct buf *body)
+{
+    static const uint8_t samples[SILENCE_BYTES];
+    buf_append_text(body, "--shoal" FORM_FIELD("language") "en\r\n--shoal" FORM_FIELD("max_completion_tokens") "4\r\n");
+    buf_append_text(body, "--shoal" FORM_FIELD("file\"; filename=\"silence.wav"));
+    buf_append_bytes(
+        body,
+        BYTES_LITERAL("RIFF\xa4\x0c\0\0WAVEfmt \x10\0\0\0\1\0\1\0\x80\x3e\0\0\0\x7d\0\0\2\0\x10\0data\x80\x0c\0\0"));
+    buf_append(body, samples, sizeof(samples));
+    buf_append_text(body, "\r\n--shoal--\r\n");
+}
+
+static void write_own(const struct proxy_stream *stream, struct buf *body)
+{
+    static const char *const members[PASSED_TASKS] = {
+        [PASSED_EMBEDDINGS] = "{\n\"input\":\"Fish swim.\"}",
+        [PASSED_RERANK] = "{\n\"query\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
+        [PASSED_SCORE] = "{\n\"queries\":\"Who swims?\",\"documents\":[\"Fish swim.\"]}",
+        [PASSED_CLASSIFY] = "{\n\"input\":\"Fish swim.\"}",
+    };
+    if (stream->target->task == PASSED_TRANSCRIPTION) {
+        write_silence(body);
+    } else if (stream->target->task == PASSED_CHAT) {
+        buf_append_text(body, chat_probes_body(&stream->target->probes));
+    } else {
+        buf_append_text(body, members[stream->target->task]);
+    }
+}
+
+/* A router leaves out a limit that the server might refuse for exceeding its context, and the body then ends with its messages.
+ * The first call has that limit all the same. If the server refuses it, the context ends the answer before the limit would. */
+static bool adds_limit(const struct proxy_stream *stream, struct bytes given)
+{
+    const bool has_limit = stream->request.stream.max_tokens + 1 < stream->target->facts.context_tokens;
+    const bool is_left_out = stream->target->task == PASSED_CHAT && bytes_ends_with(given, BYTES_LITERAL("]}"));
+    return has_limit && is_left_out && !stream->is_limit_refused;
+}
+
+/* shoal's members come first, and then those of `given`. */
+static void write_object(const struct target *target, const struct kind_request *asked, struct bytes given,
+                         struct buf *body)
+{
+    struct json_writer json = parts_begin(body);
+    parts_write_text(&json, "model", bytes_of_text(asked->model));
+    json_add_text(&json, "cache_salt", asked->cache_salt);
+    if (target->task == PASSED_CHAT) {
+        json_add_bool(&json, "stream", true);
+        target->kind->write_passed(asked, &json);
+    }
+    if (asked->max_tokens > 0) {
+        json_add_count(&json, "max_tokens", asked->max_tokens);
+    }
+    spelling_write(target->kind, chat_probes_lacks(&target->probes), given, &json);
+}
+
+static void write_form(const char *model, struct bytes given, struct buf *body)
+{
+    if (model[0] != '\0') {
+        buf_append_bytes(body, first_line(given));
+        buf_printf(body, FORM_FIELD("model") "%s\r\n", model);
+    }
+    buf_append_bytes(body, given);
+}
+
+void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body)
+{
+    const struct target *target = stream->target;
+    const struct engine_request *request = &stream->request;
+    const char *model = target->served_name[0] != '\0' ? target->served_name : target->facts.model;
+    struct kind_request asked = {
+        .model = request->adapter_path != NULL ? stream->adapter : model,
+        .adapter = request->adapter_path != NULL ? stream->adapter : NULL,
+        .seed = request->sampling.seed + request->sampling.choice, /* as vLLM seeds its choices */
+        .has_seed = request->images != NULL && !request->is_unseeded,
+        .priority = request->stream.priority,
+        .cache_salt = cache_salt,
+        .shares_cache = target->shares_cache,
+    };
+    struct buf own;
+    CHECK(proxy_stream_made(stream) == 0);
+    buf_init(&own, PASSED_BODY_BYTES_MAX);
+    if (request->images == NULL) {
+        write_own(stream, &own);
+    }
+    const struct bytes given = buf_bytes(request->images != NULL ? &request->images->pieces : &own);
+    asked.max_tokens = adds_limit(stream, given) ? request->stream.max_tokens : 0;
+    if (target->task == PASSED_TRANSCRIPTION) {
+        write_form(asked.model, given, body);
+    } else {
+        write_object(target, &asked, given, body);
+    }
+    buf_free(&own);
+    buf_free(&stream->piece);
+    buf_init(&stream->piece, takes_any_piece(stream) ? PASSED_PIECE_BYTES_MAX : OLD_PIECE_BYTES_MAX);
+    stream->end = KIND_GOES_ON;
+    stream->calls++;
+    stream->call = (struct proxy_call){.from = request->stream.ids_count,
+                                       .max_tokens = request->stream.max_tokens,
+                                       .tries_limit = asked.max_tokens > 0 && request->images != NULL};
+}
+
+const char *passed_content_type(struct bytes body, char *out, size_t out_size)
+{
+    if (!bytes_starts_with(body, BYTES_LITERAL("--"))) {
+        return NULL;
+    }
+    (void)format_into(out, out_size, "multipart/form-data; boundary=%.*s", (int)first_line(body).length - 2,
+                      (const char *)body.data + 2);
+    return out;
+}
+
+/* ---- the answer ---- */
+
+struct counts {
+    uint32_t input, output; /* no input: there is no count */
+    const struct json *cached, *reasoning;
+};
+
+/* llama-server has `usage` only at the end. vLLM tells the length of audio in another place for each format. */
+static struct counts counts_of(enum passed_task task, const struct json *answer)
+{
+    const struct json *usage = json_get(answer, "usage");
+    const struct json *timings = json_get(answer, "timings");
+    if (task == PASSED_TRANSCRIPTION) {
+        const double seconds =
+            ceil(json_number(json_get(usage, "seconds"), json_number(json_get(answer, "duration"), -1)));
+        return (struct counts){
+            .input = seconds >= 0 ? (uint32_t)fmin(ceil(fmax(seconds, 1) * PASSED_MINUTE_TOKENS / 60), TOKENS_MAX) : 0};
+    }
+    if (json_count(usage) == 0) {
+        const struct json *cached = json_get(timings, "cache_n");
+        return (struct counts){parts_read_count(cached) + parts_read_count(json_get(timings, "prompt_n")),
+                               parts_read_count(json_get(timings, "predicted_n")), cached, NULL};
+    }
+    const struct json *reasoning = json_get(json_get(usage, "completion_tokens_details"), "reasoning_tokens");
+    return (struct counts){parts_read_count(json_get(usage, "prompt_tokens")),
+                           parts_read_count(json_get(usage, "completion_tokens")),
+                           json_get(json_get(usage, "prompt_tokens_details"), "cached_tokens"),
+                           reasoning != NULL ? reasoning : json_get(usage, "reasoning_tokens")};
+}
+
+static enum proxy_next corrupt(struct error *error, const char *what)
+{
+    (void)error_set(error, STATUS_CORRUPT, "%s", what);
+    return PROXY_FAILED;
+}
+
+/* Hands on the stream's piece. vLLM's first event counts no token, although it comes with the first one. */
+static enum proxy_next add_piece(struct proxy_stream *stream, struct counts counts, struct error *error)
+{
+    struct batch_request *known = &stream->request.stream;
+    const uint32_t had = proxy_stream_made(stream);
+    const uint32_t made = MAX_OF(MAX_OF(counts.output, had), 1U);
+    if (counts.input > TOKENS_MAX || (counts.input == 0 && stream->target->task != PASSED_CHAT)) {
+        return corrupt(error, "its answer has no valid count of its input");
+    }
+    if (stream->piece.overflow) {
+        (void)error_set(error, PASSED_TOO_LARGE, "it sent more than %zu MiB at once", stream->piece.max >> 20);
+        return PROXY_FAILED;
+    }
+    stream->call.empty_events = made > had ? 0 : stream->call.empty_events + 1;
+    if (stream->call.empty_events > EMPTY_EVENTS_MAX) {
+        return corrupt(error, "it sends too much for the tokens that it counts");
+    }
+    if (counts.input > 0) {
+        stream->was_told_cached |= json_is_integer(counts.cached);
+        stream->cached_tokens = MIN_OF(
+            json_is_integer(counts.cached) ? parts_read_count(counts.cached) : stream->cached_tokens, counts.input);
+        stream->image_tokens = counts.input - MIN_OF(known->prompt_tokens, counts.input);
+    }
+    for (; known->ids_count < known->prompt_tokens + made; known->ids_count++) {
+        stream->ids[known->ids_count] = known->ids_count;
+    }
+    const uint32_t input = counts.input > 0 ? counts.input : known->prompt_tokens;
+    const uint32_t reasoning_told =
+        json_is_integer(counts.reasoning) ? 1 + MIN_OF(parts_read_count(counts.reasoning), made) : 0;
+    struct proxy_result *result = proxy_stream_add(stream, BATCH_TOKEN);
+    result->event.position = known->ids_count;
+    result->event.is_cached_guess = !stream->was_told_cached && stream->target->task == PASSED_CHAT;
+    result->computed_tokens = had > 0 ? made - had : input - MIN_OF(stream->cached_tokens, input) + made - 1;
+    result->piece = (struct proxy_piece){stream->piece, made - had, counts.input, reasoning_told};
+    buf_init(&stream->piece, stream->piece.max);
+    return PROXY_READ;
+}
+
+bool passed_finish_if_over(struct proxy_stream *stream)
+{
+    if (stream->end == KIND_GOES_ON || stream->piece.length > 0 || stream->piece.overflow) {
+        return false;
+    }
+    (void)proxy_stream_finish(stream, stream->end == KIND_LENGTH ? BATCH_FINISH_LENGTH : BATCH_FINISH_STOP);
+    return true;
+}
+
+static enum proxy_next add_last_piece(struct proxy_stream *stream, struct counts counts, enum kind_end end,
+                                      struct error *error)
+{
+    stream->end = end;
+    return add_piece(stream, counts, error) == PROXY_READ && passed_finish_if_over(stream) ? PROXY_DONE : PROXY_FAILED;
+}
+
+static bool has_output(const struct json *delta)
+{
+    static const char *const texts[] = {"content", "reasoning", "reasoning_content"};
+    size_t length = json_count(json_get(delta, "tool_calls"));
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        length += json_string(json_get(delta, texts[i])).length;
+    }
+    return length > 0;
+}
+
+static enum status read_end(const struct json *reason, enum kind_end *end, struct error *error)
+{
+    if (json_is_string(reason, "tool_calls")) {
+        *end = KIND_STOPPED;
+        return STATUS_OK;
+    }
+    return json_kind(reason) != JSON_NULL ? parts_read_end(reason, end, error) : STATUS_OK;
+}
+
+/* After the choice that has a reason comes an event that has only the usage. */
+static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json *event, struct error *error)
+{
+    const struct json *choice = json_at(json_get(event, "choices"), 0);
+    const bool is_output = has_output(json_get(choice, "delta"));
+    struct counts counts = counts_of(PASSED_CHAT, event);
+    if (read_end(json_get(choice, "finish_reason"), &stream->end, error) != STATUS_OK) {
+        return PROXY_FAILED;
+    }
+    stream->call.output_events += is_output;
+    if (counts.input == 0) {
+        counts.output = is_output ? MIN_OF(stream->call.output_events, stream->call.max_tokens) : 0;
+    }
+    const bool is_beyond_limit = counts.output > stream->call.max_tokens; /* its context is longer than --context */
+    buf_append_u8(&stream->piece, stream->piece.length > 0 ? ',' : '[');
+    if (choice != NULL && !is_beyond_limit) {
+        json_write_value(&stream->piece, choice);
+    } else {
+        buf_append_text(&stream->piece, "{}");
+    }
+    const bool is_due = takes_any_piece(stream) && (is_output || stream->end != KIND_GOES_ON);
+    if (counts.input == 0 && !is_due && !stream->piece.overflow) {
+        return PROXY_READ;
+    }
+    buf_append_u8(&stream->piece, ']');
+    if (is_beyond_limit) {
+        counts.output = choice != NULL ? 0 : stream->call.max_tokens;
+        return add_last_piece(stream, counts, KIND_LENGTH, error);
+    }
+    stream->call.is_finished = choice == NULL && counts.input > 0 && stream->end != KIND_GOES_ON;
+    return stream->call.is_finished ? add_last_piece(stream, counts, stream->end, error)
+                                    : add_piece(stream, counts, error);
+}
+
+enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *value, struct error *error)
+{
+    if (stream->target->task == PASSED_CHAT) {
+        return hear_chat(stream, value, error);
+    }
+    stream->call.is_finished = true;
+    json_write_value(&stream->piece, value);
+    return add_last_piece(stream, (struct counts){.input = counts_of(stream->target->task, value).input}, KIND_STOPPED,
+                          error);
+}
+
+/* ---- gists ---- */
+
+static void add_to_gist(struct passed_gist *gist, const struct json *value, bool counts)
+{
+    static const char telling[] = "content|reasoning|text|embedding|relevance_score|score|probs";
+    const size_t used = strlen(gist->text);
+    struct bytes key;
+    const struct json *member;
+    if (counts && json_is_number(value) && gist->numbers_count < COUNT_OF(gist->numbers)) {
+        gist->numbers[gist->numbers_count++] = json_number(value, 0);
+    }
+    if (counts && json_text(value) != NULL) {
+        (void)format_into(gist->text + used, sizeof(gist->text) - used, "%s", json_text(value));
+    }
+    for (size_t i = 0; json_kind(value) == JSON_ARRAY && i < json_count(value); i++) {
+        add_to_gist(gist, json_at(value, i), counts);
+    }
+    for (void *at = NULL; json_next(value, &at, &key, &member);) {
+        add_to_gist(gist, member, setting_word_position(telling, key) >= 0);
+    }
+}
+
+void passed_gist_add(struct passed_gist *gist, struct bytes piece)
+{
+    struct json *value;
+    if (json_parse(piece, &value, &(struct error){0}) == STATUS_OK) {
+        add_to_gist(gist, value, false);
+        json_free(value);
+    }
+}
+
+bool passed_gists_agree(const struct passed_gist *one, const struct passed_gist *other)
+{
+    double distance = 0;
+    double length = 0;
+    for (size_t i = 0; i < COUNT_OF(one->numbers); i++) {
+        const double difference = one->numbers[i] - other->numbers[i];
+        distance += difference * difference;
+        length += one->numbers[i] * one->numbers[i];
+    }
+    return strcmp(one->text, other->text) == 0 && sqrt(distance) <= sqrt(length) / 10;
+}

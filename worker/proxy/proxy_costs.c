@@ -1,0 +1,319 @@
+/* worker/proxy/proxy_costs.c: what the server has cached, what its work takes, and its load. See proxy_state.h. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "worker/kinds/policy.h"
+#include "worker/proxy/proxy_state.h"
+
+enum { HOME_TOKENS = 256, HOME_SURPLUS = 2, EVICTION_LOOKS_MAX = 8, GROUP_TOKENS = 16, UNTOLD_SLOTS_TIMES = 4 };
+
+static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
+{
+    unsigned count = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        count += entry_of(node) != entry && entry_of(node)->data_rank == rank;
+    }
+    return count;
+}
+
+/* Prompts that begin alike have the same home rank in every replica, and their blocks are asked for there. A stream runs at
+ * home unless that has clearly more streams than the idlest rank. No events confirm any of this, so nothing counts as cached. */
+static void choose_rank(struct proxy *proxy, struct entry *entry)
+{
+    struct proxy_stream *stream = &entry->stream;
+    const struct batch_request *known = &stream->request.stream;
+    const size_t bytes = MIN_OF(known->prompt_tokens, (uint32_t)HOME_TOKENS) * sizeof(*known->ids);
+    const int home = (int)(hash_xx64(known->ids, bytes, load_u64le(known->cache_key)) % proxy->config.data_ranks);
+    const unsigned at_home = others_on_rank(proxy, entry, home);
+    unsigned fewest = at_home;
+    entry->data_rank = home;
+    for (int rank = 0; rank < (int)proxy->config.data_ranks; rank++) {
+        const unsigned there = others_on_rank(proxy, entry, rank);
+        if (there < fewest && at_home >= there + there / 4 + HOME_SURPLUS) {
+            entry->data_rank = rank;
+            fewest = there;
+        }
+    }
+    if (stream->request.holder != NULL && stream->request.held_tokens >= HOME_TOKENS) {
+        stream->source = peers_choose(proxy->config.peers, stream->request.holder, stream->request.held_tokens, false);
+        stream->source.port = (uint16_t)(stream->source.port != 0 ? stream->source.port + home : 0);
+    }
+}
+
+void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
+{
+    const struct batch_request *known = &entry->stream.request.stream;
+    const size_t cached = mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
+    entry->found_tokens = (uint32_t)cached;
+    entry->found_us = proxy->now_us;
+    intake_find(&entry->intake, known->ids_count, entry->found_tokens + entry->pulled_tokens);
+}
+
+void proxy_note_load(struct proxy *proxy, bool has_stepped)
+{
+    intake_tick(&proxy->intake, proxy->now_us);
+    intake_published(&proxy->intake, &proxy->target->facts.load, has_stepped, proxy->asked_us);
+    proxy_note_room(proxy);
+    unsigned looks = 0;
+    LIST_FOR_EACH (node, &proxy->intake.prompts) {
+        if (looks++ < EVICTION_LOOKS_MAX) {
+            proxy_guess_prefix(proxy, LIST_ENTRY(node, struct entry, intake.node));
+        }
+    }
+}
+
+/* Until the server tells its own count, what the holder is known to have counts as cached. */
+void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
+{
+    struct proxy_stream *stream = &entry->stream;
+    const struct batch_request *known = &stream->request.stream;
+    if (entry->found_us != proxy->now_us) {
+        proxy_guess_prefix(proxy, entry);
+    }
+    if (entry->first_end > 0) { /* it goes on after a pause, and its bill stays as it is */
+        entry->intake.is_untimed = true;
+        return;
+    }
+    if (proxy_chooses_ranks(proxy) && known->handle != CANARY) {
+        choose_rank(proxy, entry);
+    }
+    if (!proxy_has_kv_events(proxy)) {
+        return;
+    }
+    stream->cached_tokens = entry->found_tokens;
+    const uint32_t held =
+        (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->request.held_tokens, known->ids_count - 1));
+    const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
+    const bool has_images = stream->request.images != NULL; /* which the holder's count leaves out */
+    if (proxy->config.peers != NULL && stream->request.holder != NULL && (more > 0 || has_images)) {
+        stream->source = peers_choose(proxy->config.peers, stream->request.holder, has_images ? UINT32_MAX : more,
+                                      proxy_stream_made(stream) > 0);
+        entry->pulled_tokens = stream->source.port != 0 ? more : 0;
+        stream->cached_tokens += entry->pulled_tokens;
+        intake_find(&entry->intake, known->ids_count, stream->cached_tokens);
+    }
+}
+
+/* Where events don't tell, the server is thought to keep what it has computed. */
+static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream, uint32_t new_tokens)
+{
+    const struct batch_request *known = &stream->request.stream;
+    if (proxy_has_kv_events(proxy)) {
+        mirror_age_guesses(proxy->mirror, new_tokens, proxy->info.pool_tokens);
+    }
+    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->request.images != NULL) &&
+        !target_embeds(proxy->target) && known->handle != CANARY) {
+        mirror_guess_images(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens);
+    }
+}
+
+static void add_to_batch(struct proxy_batch *batch, const struct entry *entry)
+{
+    const uint64_t tokens = entry->stream.request.stream.ids_count + entry->stream.image_tokens;
+    batch->beside += MIN_OF(tokens, batch->all - batch->beside);
+    batch->all += tokens;
+}
+
+struct proxy_batch proxy_batch(const struct proxy *proxy, const struct entry *more)
+{
+    struct proxy_batch batch = {0};
+    LIST_FOR_EACH (node, &proxy->sent) {
+        add_to_batch(&batch, entry_of(node));
+    }
+    if (more != NULL) {
+        add_to_batch(&batch, more);
+    }
+    return batch;
+}
+
+/* Only a server with counters can be rated without single ids. A grammar that begins later must replace the call at once. */
+static uint32_t group_tokens(const struct proxy *proxy, const struct engine_request *request)
+{
+    const bool awaits_trigger = request->binding != NULL && binding_state(request->binding) == NULL;
+    const bool is_offered = (proxy->target->kind->features & KIND_GROUPS) && speed_has_counters(&proxy->intake.speed);
+    if (!request->takes_groups || !is_offered || awaits_trigger || request->stream.max_tokens == 1) {
+        return 1;
+    }
+    return (uint32_t)fmin(PROXY_GROUP_S / proxy->intake.speed.rating.prices_s[RATING_STEPS], GROUP_TOKENS);
+}
+
+/* Whether one of the last open prompts goes on alike where the cached part ends. The server then computes less than was guessed. */
+static bool shares_open_prompt(const struct proxy *proxy, const struct entry *entry)
+{
+    const struct batch_request *own = &entry->stream.request.stream;
+    const uint32_t from = entry->intake.cached_tokens;
+    struct list *node = proxy->intake.prompts.prev;
+    for (unsigned looks = 0; looks < EVICTION_LOOKS_MAX && node != &proxy->intake.prompts; looks++, node = node->prev) {
+        const struct batch_request *other = &LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream;
+        if (from + HOME_TOKENS <= MIN_OF(own->ids_count, other->ids_count) &&
+            memcmp(own->cache_key, other->cache_key, sizeof(own->cache_key)) == 0 &&
+            memcmp(own->ids + from, other->ids + from, HOME_TOKENS * sizeof(*own->ids)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void proxy_note_sent(struct proxy *proxy, struct entry *entry)
+{
+    entry->shares_prompt = proxy->target->caches && shares_open_prompt(proxy, entry);
+    intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
+    entry->stream.group_tokens = group_tokens(proxy, &entry->stream.request);
+    if (entry->stream.group_tokens > 1) {
+        intake_groups(&proxy->intake, &entry->intake);
+    }
+    const struct proxy_batch batch = proxy_batch(proxy, NULL);
+    entry->batch_tokens = batch.all;
+    if (batch.all > proxy->survived_tokens && batch.beside > 0) {
+        proxy->fatal_tokens = batch.beside;
+        proxy->fatal_handle = entry->stream.request.stream.handle;
+    }
+}
+
+/* What the first id took beyond one step that computed the prompt counts as its pull, once any prompt has been timed. */
+void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
+{
+    const struct proxy_stream *stream = &entry->stream;
+    const struct cost_model cost = intake_cost(&proxy->intake);
+    const uint32_t tokens = proxy_stream_uncached(stream, stream->call.from);
+    const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
+    const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->request.images == NULL;
+    entry->first_end = stream->request.stream.ids_count;
+    proxy->survived_tokens = MAX_OF(proxy->survived_tokens, MIN_OF(entry->batch_tokens, proxy_batch(proxy, NULL).all));
+    proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
+    if (stream->was_told_cached || stream->request.images != NULL) {
+        entry->intake.cached_tokens = stream->cached_tokens;
+        entry->intake.tokens = tokens;
+    }
+    entry->intake.is_untimed = proxy->phase != PROXY_SERVING || stream->source.port != 0;
+    if (entry->shares_prompt && !stream->was_told_cached) {
+        intake_tick(&proxy->intake, proxy->now_us); /* which ends an earlier sample */
+        speed_doubt_ids(&proxy->intake.speed);
+    }
+    const struct images *images = stream->request.images;
+    entry->intake.has_unrated_work =
+        stream->request.binding != NULL || (images != NULL && (images->count > 0 || images->has_media));
+    if (is_timed && entry->pulled_tokens > 0 && proxy->intake.speed.prompt_samples > 0) {
+        const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
+        const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);
+        peers_measure(proxy->config.peers, entry->pulled_tokens,
+                      pull_s / cost_prefill_s(&cost, from, entry->pulled_tokens));
+    }
+    if (stream->source.port != 0 && stream->request.stream.handle != CANARY) {
+        proxy->config.peers->pulls_uncounted++;
+    }
+    guess_cached(proxy, stream, tokens + entry->pulled_tokens);
+}
+
+void proxy_note_last_id(struct proxy *proxy, const struct entry *entry)
+{
+    const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
+    proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
+    proxy->ends_per_s += entry->first_end > 0;
+    if (steps > 0) {
+        guess_cached(proxy, &entry->stream, steps);
+    }
+}
+
+uint32_t proxy_slots(const struct proxy *proxy)
+{
+    const struct kind_facts *facts = &proxy->target->facts;
+    const uint32_t told = MAX_OF(facts->slots, facts->batch_streams);
+    const uint64_t ranks = proxy->config.is_attached ? proxy->intake.speed.last.ranks : 1;
+    return (uint32_t)MIN_OF(told > 0 ? told : ranks * proxy->config.streams, (uint64_t)POLICY_STREAMS_MAX);
+}
+
+/* vLLM chooses its slots by its GPU, and does not tell them. So it has more than is assumed until its queue shows otherwise. */
+static uint32_t most_slots(const struct proxy *proxy)
+{
+    const struct server_load *load = &proxy->intake.speed.last;
+    const uint32_t slots = proxy_slots(proxy);
+    const bool is_assumed = proxy->target->facts.batch_streams == 0 && slots == load->ranks * POLICY_STREAMS_DEFAULT;
+    return is_assumed && load->of[SERVER_RUNNING] >= 0 ? UNTOLD_SLOTS_TIMES * slots : slots;
+}
+
+uint32_t proxy_known_slots(const struct proxy *proxy)
+{
+    const struct intake *intake = &proxy->intake;
+    return intake->is_most_all ? intake->most_running : MAX_OF(most_slots(proxy), intake->most_running);
+}
+
+static uint32_t slots_now(const struct proxy *proxy)
+{
+    const uint32_t shown = intake_slots(&proxy->intake);
+    const uint32_t most = proxy->account.is_full ? proxy_known_slots(proxy) : most_slots(proxy);
+    return shown > 0 ? MIN_OF(shown, most) : most;
+}
+
+/* Whoever has no prompt here when the server wants one loses the turn. Equals lose alike, but a larger share needs one in reserve. */
+static uint64_t reserve_tokens(const struct proxy *proxy)
+{
+    const struct fair_claim *first = NULL;
+    bool are_equal = true;
+    uint64_t tokens = 0;
+    if (proxy->account.keys < 2) {
+        return 0;
+    }
+    LIST_FOR_EACH (node, &proxy->account.seats) {
+        const struct entry *entry = LIST_ENTRY(node, struct entry, seat.node);
+        first = first != NULL ? first : &entry->seat.claim;
+        are_equal &= entry->seat.claim.tier == first->tier && entry->seat.claim.weight == first->weight;
+        tokens += entry->intake.tokens;
+    }
+    return are_equal ? 0 : intake_tokens(&proxy->intake) + tokens / proxy->account.all.seats;
+}
+
+/* Streams and prompts are counted by what was sent and what came back, which is newer than what the server has published. */
+void proxy_load(const struct proxy *proxy, struct engine_load *out)
+{
+    struct batch_load *load = &out->batch;
+    const struct speed *speed = &proxy->intake.speed;
+    uint64_t blocks = 0;
+    *out = (struct engine_load){
+        .step = proxy->step,
+        .cost = intake_cost(&proxy->intake),
+        .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
+        .slowdown = speed_slowdown(speed),
+        .batch_streams = slots_now(proxy),
+        .has_all_streams = intake_has_all_streams(&proxy->intake),
+        .has_few_samples = speed_has_few_samples(speed),
+        .fatal_tokens = proxy->fatal_tokens,
+        .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) + reserve_tokens(proxy) : 0,
+        .begun_handle = proxy->begun_handle};
+    for (size_t i = 0; i < proxy->adapters.count; i++) {
+        out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
+    }
+    /* A server with a queue of its own is taken to compute one prompt on each rank, and the other streams without ids to wait. */
+    const bool has_queue = proxy->target->facts.slots == 0 && !target_embeds(proxy->target);
+    const uint32_t at_once = proxy->intake.is_full ? 0 : speed->last.ranks;
+    uint32_t prompts = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        const struct entry *entry = entry_of(node);
+        const uint32_t tokens = entry->stream.request.stream.ids_count + entry->stream.image_tokens;
+        const bool decodes = entry->intake.state == INTAKE_DECODING;
+        prompts += !decodes;
+        load->running += decodes || prompts <= at_once || !has_queue;
+        blocks += tokens / KV_BLOCK_TOKENS + 1;
+        if (decodes) {
+            load->decode_kv_tokens += tokens;
+        } else {
+            intake_count(&proxy->intake, &entry->intake, load);
+        }
+    }
+    LIST_FOR_EACH (node, &proxy->waiting) {
+        intake_count(&proxy->intake, &entry_of(node)->intake, load);
+    }
+    load->running -= MIN_OF(proxy->intake.paused, load->running);
+    load->running = proxy->account.is_full && out->batch_streams > 0 ? MIN_OF(load->running, proxy_known_slots(proxy))
+                                                                     : load->running;
+    load->waiting = (uint32_t)proxy->by_handle.count - load->running;
+    load->blocks_total = (uint32_t)MIN_OF(proxy->info.pool_tokens / KV_BLOCK_TOKENS + 1, (uint64_t)UINT32_MAX);
+    if (speed->last.of[SERVER_KV_USAGE] >= 0 &&
+        speed->last.of[SERVER_WAITING] >= 0) { /* which has a shared prefix once */
+        blocks = (uint64_t)ceil(fmin(speed->last.of[SERVER_KV_USAGE], 1) * load->blocks_total);
+    }
+    load->blocks_used = (uint32_t)MIN_OF(blocks, (uint64_t)load->blocks_total);
+    const size_t known = proxy->mirror != NULL ? MIN_OF(mirror_blocks(proxy->mirror), (size_t)load->blocks_total) : 0;
+    load->blocks_cached = (uint32_t)(known - MIN_OF(known, (size_t)load->blocks_used));
+}

@@ -1,0 +1,93 @@
+/* worker/proxy/proxy_decoding.c: finds a server that still computes prompts, but no longer decodes. See proxy_state.h.
+ *
+ * Each new request gets a first token from such a server, which counts as progress. So a second clock runs while requests get their
+ * first tokens and none gets another. That alone proves nothing, because a healthy server may hold tokens back: its parser may buffer a
+ * long tool call, for example. So after a quarter of the stall limit the proxy sends a canary for two tokens. The server hangs if the
+ * canary gets the first one, and then no stream advances for the whole limit.
+ *
+ * The clock stops while the server has a reason not to decode. SGLang, for example, computes all waiting prompts first. */
+#include "worker/proxy/proxy_state.h"
+
+enum {
+    FIRST_TOKENS_MIN = 2, /* that start the clock */
+    CANARY_TOKENS = 2,
+    BUSY_TIMES = 2 /* the published time of the steps leaves out the work between them */
+};
+
+static bool is_our_canary(const struct entry *entry)
+{
+    const struct batch_request *request = &entry->stream.request.stream;
+    return request->handle == CANARY && request->max_tokens == CANARY_TOKENS;
+}
+
+void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry)
+{
+    struct proxy_decoding *decoding = &proxy->decoding;
+    const bool has_decoded = entry->stream.request.stream.ids_count > entry->stream.call.from + 1;
+    const bool is_request = entry->stream.request.stream.handle != CANARY;
+    decoding->first_tokens = has_decoded ? 0 : decoding->first_tokens + is_request;
+    if (has_decoded || is_our_canary(entry)) {
+        decoding->stalled_us = 0;
+    }
+}
+
+/* The time that the server says it has spent in steps is taken off the clock. That also covers other clients' prompts. */
+void proxy_decoding_note_load(struct proxy *proxy)
+{
+    struct proxy_decoding *decoding = &proxy->decoding;
+    double busy_s = 0;
+    for (size_t rank = 0; rank < SERVER_RANKS_MAX; rank++) {
+        busy_s += fmax(proxy->target->facts.load.busy_s[rank], 0);
+    }
+    const double excused_us = fmax(BUSY_TIMES * (busy_s - decoding->busy_s) * 1e6, 0);
+    decoding->stalled_us -= (uint64_t)fmin(excused_us, (double)decoding->stalled_us);
+    decoding->busy_s = busy_s;
+}
+
+static uint32_t count_begun_streams(const struct proxy *proxy)
+{
+    uint32_t count = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        count += entry_of(node)->intake.state == INTAKE_DECODING && entry_of(node)->stream.held_end == NULL;
+    }
+    return count;
+}
+
+/* An open prompt only waits if the server says so, or if the streams that have begun hold all of its slots. */
+static bool computes_prompt(const struct proxy *proxy, uint32_t begun)
+{
+    if (list_empty(&proxy->intake.prompts) || proxy->intake.is_full) {
+        return false;
+    }
+    return !proxy_knows_intake(proxy) || begun < proxy_known_slots(proxy);
+}
+
+static bool should_decode(const struct proxy *proxy)
+{
+    const struct intake *intake = &proxy->intake;
+    const uint32_t begun = count_begun_streams(proxy);
+    if (begun == 0 || computes_prompt(proxy, begun)) {
+        return false;
+    }
+    if (intake->paused > 0 || (intake->others > 0 && intake->speed.last.of[SERVER_WAITING] > 0)) {
+        return false; /* it has preempted our streams, or may have */
+    }
+    return !proxy->config.is_attached || proxy_knows_intake(proxy); /* other clients' work would be invisible */
+}
+
+bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us)
+{
+    struct proxy_decoding *decoding = &proxy->decoding;
+    if (decoding->first_tokens < FIRST_TOKENS_MIN || !should_decode(proxy)) {
+        return true;
+    }
+    decoding->stalled_us += passed_us;
+    const struct entry *canary = map_get_u64(&proxy->by_handle, CANARY);
+    if (canary != NULL && is_our_canary(canary) && canary->intake.state == INTAKE_DECODING) {
+        return decoding->stalled_us < proxy->config.stall_us;
+    }
+    if (decoding->stalled_us >= proxy->config.stall_us / 4) {
+        proxy_send_canary(proxy, CANARY_TOKENS);
+    }
+    return true;
+}

@@ -1,0 +1,128 @@
+/* worker/proxy/proxy_stream: one stream on a foreign server: what to ask for next, and what the events mean.
+ *
+ * A stream is served by one HTTP request, a call, or by several in turn. Each call sends all ids so far as its prompt, as
+ * after a failover, so the same code makes up for whatever a server lacks:
+ *
+ *   the call                        is replaced when                       by one that
+ *   suppresses the end ids          min_tokens are made                    doesn't
+ *   has no grammar, or a loose one  an id doesn't fit the binding          has the grammar of what is left
+ *   stopped at an end id            the stream ignores end ids             goes on after it
+ *   has dropped ids                 their text doesn't tell which          gets them without streaming
+ *   scores the prompt, unstreamed   it has made its one id                 streams the rest
+ *
+ * An id is handed on only after it was checked against the vocabulary, max_tokens and the binding. The stream ends by the
+ * same rules as in our own engine, whether or not the server would go on.
+ *
+ * Only the first call tells what was cached. If that may come after the last id, the FINISHED result waits for one more event. Pure. */
+#ifndef SHOAL_WORKER_PROXY_PROXY_STREAM_H
+#define SHOAL_WORKER_PROXY_PROXY_STREAM_H
+
+#include "base/list.h"
+#include "worker/engine/engine.h"
+#include "worker/proxy/images.h"
+#include "worker/proxy/proxy_adapters.h"
+#include "worker/proxy/target.h"
+
+enum { PROXY_BANS_MAX = 8 };
+/* A prompt's scores come in one answer: at most so many, each in so many bytes. */
+enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
+
+/* Of a passed stream's answer: proto/passed.h. */
+struct proxy_piece {
+    struct buf json;
+    uint32_t tokens;                       /* that it adds, which may be none */
+    uint32_t input_tokens, reasoning_told; /* as in stream_tokens */
+};
+
+/* What happened to a stream. */
+struct proxy_result {
+    struct list node;
+    struct batch_event event;
+    uint64_t begun_us;         /* TOKEN: when the stream was first sent */
+    uint32_t computed_tokens;  /* TOKEN: for it, the prompt included */
+    uint32_t image_tokens;     /* TOKEN: as in the stream */
+    struct plan_scores scores; /* TOKEN */
+    bool is_of_prompt;         /* TOKEN: it only brings the scores of one of the prompt's ids */
+    struct proxy_piece piece;  /* TOKEN */
+    float *vector;             /* FINISHED: an embedding of length 1; NULL: none */
+    uint32_t vector_length;
+    struct error *error; /* FINISHED; NULL: event.finish says how */
+};
+void proxy_result_free(struct proxy_result *result); /* takes it out of its list */
+/* The request is at fault, or there is no room for it (STATUS_FULL) or for its answer. False: the server could not go on. */
+bool proxy_is_refusal(const struct error *error);
+
+enum proxy_next {
+    PROXY_READ,   /* the call's next event */
+    PROXY_CALL,   /* close the call, and begin another */
+    PROXY_DONE,   /* the FINISHED result is there */
+    PROXY_FAILED, /* the error says why; there is no result for that yet */
+};
+
+/* A server that takes only text may compute on after we have closed the connection, so it is asked for a part at a time. The next
+ * call begins a little before a part's end: that may cut a character in two, and Triton reports it as the end of the answer. */
+enum { PROXY_PART_TOKENS = 512, PROXY_PART_TAKEN = 464 };
+
+struct proxy_call {
+    uint32_t from; /* ids in its prompt */
+    uint32_t max_tokens;
+    uint32_t empty_events;
+    uint32_t output_events; /* of a passed chat: those with text, thoughts or calls */
+    bool tries_limit;       /* the server may refuse its max_tokens, and is then asked without */
+    bool suppresses_ends, unstreamed, is_part, scores_prompt;
+    bool is_finished; /* the server computes nothing more for it */
+};
+
+struct proxy_stream {
+    const struct target *target;
+    struct list *results;          /* where it puts them */
+    struct engine_request request; /* owns its binding, images and arrays; `ids` grows */
+    uint32_t *ids;
+    char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
+    uint32_t cached_tokens;
+    bool was_told_cached;      /* by the server */
+    uint32_t image_tokens;     /* by which the prompt is longer in the server; cached_tokens counts them, too */
+    struct kind_source source; /* of its first call */
+    uint64_t begun_us;
+    uint32_t group_tokens;         /* that it asks for in each event; 0 means 1 */
+    bool has_groups;               /* an event has had several ids */
+    struct proxy_result *held_end; /* the FINISHED result, while it waits */
+    uint32_t calls;
+    uint32_t misfits;              /* ids that the binding didn't allow */
+    uint32_t bans[PROXY_BANS_MAX]; /* those that a call began with */
+    uint32_t bans_count;
+    uint32_t dropped; /* ids that the next call is to get without streaming */
+    struct proxy_call call;
+    /* A passed chat: */
+    struct buf piece; /* the choices that were not handed on yet */
+    bool is_limit_refused;
+    enum kind_end end; /* that the server has named, until the FINISHED result is there */
+};
+
+/* Refuses what our own engine would, and what the server can't do or might not survive. */
+MUST_CHECK enum status proxy_stream_check(const struct target *target, const struct engine_request *request,
+                                          struct error *error);
+/* Copies a request that was checked, and takes its binding. */
+void proxy_stream_init(struct proxy_stream *stream, const struct target *target, const struct engine_request *request,
+                       struct list *results);
+void proxy_stream_free(struct proxy_stream *stream);
+
+/* Begins a call. With PROXY_READ, `body` has the request. */
+enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
+                                  struct error *error);
+/* Takes one JSON value of the call's answer. */
+enum proxy_next proxy_stream_hear(struct proxy_stream *stream, unsigned http_status, const struct json *value,
+                                  struct error *error);
+/* Adds the FINISHED result if its last id ends it. */
+bool proxy_stream_finish_if_over(struct proxy_stream *stream);
+struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_event_kind kind);
+/* Adds the FINISHED result. */
+struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
+void proxy_stream_tell_pause(struct proxy_stream *stream); /* adds a PAUSED result */
+/* Adds the FINISHED result of an answer that lacks only its usage. False: the answer lacks more. */
+bool proxy_stream_release_end(struct proxy_stream *stream);
+size_t proxy_stream_value_max(const struct proxy_stream *stream); /* bytes of one JSON value of the call's answer */
+uint32_t proxy_stream_made(const struct proxy_stream *stream);    /* ids after the original prompt */
+uint32_t proxy_stream_uncached(const struct proxy_stream *stream, uint32_t ids_count); /* of so many leading ids */
+
+#endif

@@ -1,0 +1,246 @@
+/* worker/proxy/proxy_turns.c: which stream goes to the server next, and which leaves it again. See proxy_state.h.
+ *
+ * A server's queue can't be reordered. So while several keys share the server, it gets only the streams that it has room for, and a few
+ * *spare* ones, which keep its batch full. The others wait here, in the order of the account. A server that has other clients would give
+ * that room to them, so it is not limited. */
+#include "base/check.h"
+#include "sched/engine/pause.h"
+#include "worker/proxy/proxy_state.h"
+
+static struct entry *entry_at(const struct fair_seat *seat)
+{
+    return seat != NULL ? CONTAINER_OF(seat, struct entry, seat) : NULL;
+}
+
+/* ---- room */
+
+static bool is_limited(const struct proxy *proxy)
+{
+    const struct speed *speed = &proxy->intake.speed;
+    return proxy->account.keys > 1 &&
+           (proxy->target->facts.slots > 0 || (speed->last.of[SERVER_WAITING] >= 0 && !speed->is_shared));
+}
+
+void proxy_note_room(struct proxy *proxy)
+{
+    const struct server_load *load = &proxy->intake.speed.last;
+    double running = load->of[SERVER_RUNNING];
+    proxy->room_tokens =
+        proxy->phase == PROXY_ASKING ? (double)NAN : (1 - load->of[SERVER_KV_USAGE]) * (double)proxy->info.pool_tokens;
+    for (struct list *node = proxy->sent.next; node != &proxy->sent && running-- > 0; node = node->next) {
+        proxy->room_tokens += entry_of(node)->seat.tokens;
+    }
+}
+
+/* Unknown memory is NAN, and so is never exceeded. */
+static bool exceeds_room(const struct proxy *proxy, uint64_t streams, uint64_t tokens)
+{
+    const uint32_t slots = proxy_known_slots(proxy);
+    return (slots > 0 && streams > slots) || (streams > 1 && (double)tokens > proxy->room_tokens);
+}
+
+/* The first stream in the server that it has no room for; NULL: there is none. */
+static struct entry *first_spare(const struct proxy *proxy)
+{
+    uint64_t streams = 0;
+    uint64_t tokens = 0;
+    LIST_FOR_EACH (node, &proxy->sent) {
+        struct entry *entry = entry_of(node);
+        tokens += entry->seat.tokens;
+        if (exceeds_room(proxy, ++streams, tokens) || intake_stands(&proxy->intake, &entry->intake)) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+static bool has_all_spares(const struct proxy *proxy)
+{
+    const struct fair_holder *all = &proxy->account.all;
+    if (proxy->target->facts.slots > 0) {
+        return proxy->by_call.count >= proxy->target->facts.slots;
+    }
+    const uint32_t others =
+        MIN_OF(proxy->intake.speed.last.ranks - 1 + (uint32_t)(proxy->ends_per_s * RATING_INTAKE_S / 2), all->streams);
+    return is_limited(proxy) &&
+           exceeds_room(proxy, all->streams - others, all->tokens - all->tokens * others / MAX_OF(all->streams, 1U));
+}
+
+/* ---- to the server */
+
+static bool can_go(const struct fair_seat *seat, const void *context)
+{
+    const struct proxy *proxy = context;
+    const bool is_held = proxy->holds_flex && seat->claim.tier >= FAIR_FLEX && !proxy_may_restart(entry_at(seat));
+    return seat->state == FAIR_WAITS && !is_held && !proxy_lacks_adapter(proxy, entry_at(seat));
+}
+
+/* The server goes by priority alone, so a stream that has its turn before a higher tier gets that one's priority. One whose
+ * side holds less than an equal gets a better one, or it would be the first that the server preempts. */
+static uint8_t priority_of(const struct proxy *proxy, const struct entry *entry)
+{
+    uint8_t priority = entry->stream.request.stream.priority;
+    if (proxy->account.keys < 2 || entry->seat.claim.tier == FAIR_BATCH) {
+        return priority;
+    }
+    LIST_FOR_EACH (node, &proxy->account.seats) {
+        const struct entry *other = LIST_ENTRY(node, struct entry, seat.node);
+        const bool waits =
+            other->seat.state == FAIR_WAITS || (other->seat.state == FAIR_STARTS && proxy->account.is_full);
+        if (entry->seat.is_paused && other->seat.is_paused && other->seat.state == FAIR_STARTS &&
+            other->seat.claim.tier < FAIR_FLEX) {
+            return MAX_OF(entry->priority, other->intake.priority); /* it may have been paused for that one */
+        }
+        if (waits && other->seat.claim.tier < entry->seat.claim.tier) {
+            priority = MIN_OF(priority, other->stream.request.stream.priority);
+        } else if (proxy->account.is_full && other->priority == entry->priority && entry->priority > 0 &&
+                   pause_outweighs(&other->seat, &entry->seat, 1)) {
+            priority = MIN_OF(priority, (uint8_t)(entry->priority - 1));
+        }
+    }
+    return priority;
+}
+
+static bool starts(const struct fair_seat *seat, const void *context)
+{
+    (void)context;
+    return seat->state == FAIR_STARTS;
+}
+
+/* A side that holds less has sent all that it had here, and its router is about to send more. The spares keep the server full meanwhile. */
+static bool is_turn_of_another(const struct proxy *proxy, const struct entry *entry)
+{
+    const struct fair_seat *other =
+        proxy->account.is_full && proxy->target->facts.slots == 0 ? fair_next(&proxy->account, starts, NULL) : NULL;
+    return other != NULL && fair_goes_before(other, &entry->seat);
+}
+
+/* The server puts a higher tier before the streams that it has preempted, and often has room for a short prompt. So one may always try. */
+static bool passes_spares(const struct proxy *proxy, const struct entry *entry)
+{
+    const struct entry *spare = first_spare(proxy);
+    return spare != NULL && spare->intake.priority > entry->priority &&
+           spare->seat.claim.tier > entry->seat.claim.tier && fair_next(&proxy->account, starts, NULL) == NULL;
+}
+
+struct entry *proxy_take_turn(struct proxy *proxy)
+{
+    if (proxy->target->task == PASSED_CHAT && !list_empty(&proxy->waiting)) {
+        proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
+    }
+    const bool is_full = has_all_spares(proxy);
+    if (list_empty(&proxy->waiting) || (is_full && proxy->target->facts.slots > 0)) {
+        return NULL;
+    }
+    struct entry *entry = entry_at(fair_next(&proxy->account, can_go, proxy));
+    if (entry == NULL || (is_full && !passes_spares(proxy, entry)) || is_turn_of_another(proxy, entry)) {
+        return NULL;
+    }
+    struct engine_request *request = &entry->stream.request;
+    if (request->beside_tokens > 0 && proxy_batch(proxy, entry).beside > request->beside_tokens) {
+        return NULL;
+    }
+    if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
+        return NULL;
+    }
+    entry->intake.priority = request->stream.priority = priority_of(proxy, entry);
+    entry->overtaken_tokens = 0;
+    /* Its cached prefix may be in use already. */
+    fair_set(&entry->seat, FAIR_STARTS, entry->first_end > 0 ? entry->seat.tokens : entry->intake.tokens);
+    fair_charge(&entry->seat, entry->seat.cost_s);
+    return entry;
+}
+
+/* ---- back from it */
+
+static void take_back(struct proxy *proxy, struct entry *entry)
+{
+    if (entry->first_end == 0) {
+        entry->stream.calls = 0;
+        entry->stream.source = (struct kind_source){.port = 0};
+        fair_charge(&entry->seat, -entry->seat.cost_s);
+    }
+    entry->pulled_tokens = 0;
+    entry->stream.request.stream.priority = entry->priority;
+    proxy_withdraw(proxy, entry);
+    proxy_wait(proxy, entry);
+}
+
+void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)
+{
+    for (struct list *node = proxy->sent.next; proxy->account.keys > 1 && node != &ahead->node;) {
+        struct entry *entry = entry_of(node);
+        node = node->next;
+        const bool is_behind = entry->intake.priority > ahead->intake.priority &&
+                               entry->seat.served_s <= ahead->seat.held_s &&
+                               entry->seat.claim.tier > ahead->seat.claim.tier &&
+                               entry->seat.claim.tier != FAIR_BATCH && entry->stream.held_end == NULL;
+        const bool may_run =
+            proxy->target->facts.slots > 0 || (entry->intake.state == INTAKE_DECODING && proxy->intake.paused == 0);
+        entry->overtaken_tokens =
+            is_behind && !may_run && !proxy_is_tied(entry) ? entry->overtaken_tokens + ahead->stream.call.from : 0;
+        if (entry->overtaken_tokens >= (uint64_t)FAIR_HIGHER * entry->stream.request.stream.ids_count) {
+            take_back(proxy, entry);
+            entry->stream.request.stream.priority = ahead->intake.priority;
+        }
+    }
+}
+
+/* A spare stream loses nothing by it, nor does one that the server has preempted. */
+static bool take_back_spares(struct proxy *proxy, struct entry *first, struct entry *next)
+{
+    bool has_taken = false;
+    for (struct list *node = &first->node; node != &proxy->sent && node != &next->node;) {
+        struct entry *entry = entry_of(node);
+        node = node->next;
+        const bool is_preempted = proxy->intake.paused > 0 && !proxy_is_tied(entry) && entry->stream.held_end == NULL &&
+                                  proxy->account.now_s >= entry->seat.served_s + PROXY_GROUP_S;
+        if ((entry->seat.state == FAIR_STARTS || is_preempted) && pause_outweighs(&entry->seat, &next->seat, 1)) {
+            take_back(proxy, entry);
+            has_taken = true;
+        }
+    }
+    if (has_taken && next->seat.state == FAIR_WAITS) {
+        proxy->account.urgent = &next->seat;
+    }
+    return has_taken;
+}
+
+static bool lacks_room(const struct fair_seat *seat, const void *context)
+{
+    const struct proxy *proxy = context;
+    return can_go(seat, proxy) || (seat->state == FAIR_STARTS && entry_at(seat)->call >= proxy->spare_call);
+}
+
+bool proxy_make_room(struct proxy *proxy)
+{
+    struct fair *account = &proxy->account;
+    const bool has_queue = proxy->target->facts.slots == 0;
+    struct entry *spare = is_limited(proxy) && has_queue ? first_spare(proxy) : NULL;
+    const bool is_full = has_queue ? spare != NULL : has_all_spares(proxy);
+    /* It stays full while routers fill the room that a large stream has left. */
+    proxy->full_until_s = is_full ? account->now_s + 2 * RATING_INTAKE_S : proxy->full_until_s;
+    account->is_full = account->now_s < proxy->full_until_s;
+    account->slot_share = 1.0 / MAX_OF(proxy_known_slots(proxy), 1U);
+    account->token_share = proxy->room_tokens > 0 ? 1 / proxy->room_tokens : 0;
+    if (!is_full || (has_queue && proxy->intake.speed.last.of[SERVER_WAITING] == 0)) {
+        return false;
+    }
+    proxy->spare_call = spare != NULL ? spare->call : UINT64_MAX;
+    struct entry *next = entry_at(fair_next(account, lacks_room, proxy));
+    if (spare != NULL && next != NULL && take_back_spares(proxy, spare, next)) {
+        return true;
+    }
+    const struct cost_model cost = intake_cost(&proxy->intake);
+    struct entry *paused = next != NULL ? entry_at(pause_for(&next->seat, &cost)) : NULL;
+    paused = paused == NULL && spare != NULL ? entry_at(pause_for(&spare->seat, &cost)) : paused;
+    if (paused == NULL) {
+        return false;
+    }
+    if (paused->seat.is_paused && !proxy_is_tied(paused)) {
+        proxy_stream_tell_pause(&paused->stream);
+    }
+    (proxy_is_tied(paused) ? proxy_give_back : take_back)(proxy, paused);
+    proxy->intake.is_full = false; /* until the next look says so again */
+    return true;
+}

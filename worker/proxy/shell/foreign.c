@@ -1,0 +1,878 @@
+/* worker/proxy/shell/foreign.c: see foreign.h. Reports are made when the shell asks for one, so everything that came
+ * in one turn of the loop goes to a router in one message. */
+#include "worker/proxy/shell/foreign.h"
+
+#include <ctype.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/array.h"
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/os/log_queue.h"
+#include "grammar/maker.h"
+#include "model/passed.h"
+#include "model/sample.h"
+#include "net/bus/bus_feed.h"
+#include "net/child.h"
+#include "net/http/http1_pool.h"
+#include "net/proc.h"
+#include "proto/quotation.h"
+#include "proto/settings.h"
+#include "worker/kinds/allowed.h"
+#include "worker/proxy/last_line.h"
+#include "worker/proxy/passed.h"
+#include "worker/proxy/proxy.h"
+#include "worker/proxy/shell/foreign_launch.h"
+#include "worker/proxy/shell/foreign_remote.h"
+#include "worker/proxy/sleeper.h"
+
+enum {
+    TICK_MS = 50,
+    GATHER_MS = 4,
+    GATHER_CALLS = 16,
+    STOP_GRACE_US = 2000000, /* between SIGTERM and SIGKILL */
+    PROBE_EVERY_US = 2000000,
+    PROBE_BYTES_MAX = 4 << 20,
+    HTTP_BAD_GATEWAY = 502,
+    HTTP_GATEWAY_TIMEOUT = 504,
+    CALLS_MAX = 1 << 18,
+    GRAMMARS_MAX = 32,
+    STEP_EVENTS_MAX = 2048, /* a message to a router takes twice as many */
+    COMMAND_BYTES_MAX = 4096
+};
+
+enum foreign_phase { OPENING, RUNNING, STOPPING, OVER };
+
+struct foreign {
+    struct shell *shell;
+    enum foreign_phase phase;
+    /* Made on one of libuv's threads. */
+    uv_work_t opening;
+    bool is_opening;
+    struct error open_failure;
+    struct model_desc *desc;
+    struct target target;
+    struct foreign_remote remote; /* with --url */
+    /* The server. */
+    struct chain_stage leader; /* port 0: there are no other stages, or some are still to come */
+    struct foreign_launch launch;
+    struct child *child;        /* NULL with --url */
+    struct http1_pooled *probe; /* whether a remote server is still there, with the same model */
+    struct buf probe_reply;
+    bool is_identified; /* a probe has been answered */
+    uint64_t probed_us;
+    struct peers peers;
+    struct last_line last_line;
+    struct map calls; /* by the proxy's number */
+    struct http1_pool pool;
+    struct http1_pool
+        load_pool; /* a busy front end takes seconds to accept a connection, so no stream may take this one */
+    struct bus_feed *feed;
+    bool feed_refused;
+    uint64_t kill_at_us;
+    struct loop_timer timer, gathering;
+    bool is_gathering;
+    struct proxy *proxy;            /* NULL in a stage that follows */
+    struct grammar_maker *grammars; /* NULL until READY was reported */
+    struct sleeper sleeper;
+    struct http1_pooled *sleeper_call;
+    /* What the shell is still to hear. */
+    bool has_news;
+    uint64_t handle_last, stepped_us;
+    bool was_busy;
+    struct list snapshots; /* commands */
+    struct report *last_report;
+};
+
+struct call {
+    struct foreign *foreign;
+    uint64_t number;
+    struct http1_pooled *http;
+    bool has_begun; /* a part of the answer has come */
+    char headers[64], content_type[128];
+};
+
+static uint64_t now_us(const struct foreign *foreign)
+{
+    return loop_now_us(&foreign->shell->loop);
+}
+
+static bool is_attached(const struct foreign *foreign)
+{
+    return foreign->shell->options.url != NULL;
+}
+
+static void wake_shell(struct foreign *foreign)
+{
+    foreign->has_news = true;
+    loop_wake_send(&foreign->shell->wake);
+}
+
+static void on_gathered(struct loop_timer *timer)
+{
+    struct foreign *foreign = timer->context;
+    foreign->is_gathering = false;
+    wake_shell(foreign);
+}
+
+/* A report costs the proxy and the router far more than a token in it. So with many streams, each token but the first waits up to
+ * GATHER_MS for those of the others. */
+static void wake_shell_for(struct call *call)
+{
+    struct foreign *foreign = call->foreign;
+    if (foreign->calls.count < GATHER_CALLS || !call->has_begun) {
+        wake_shell(foreign);
+    } else if (!foreign->is_gathering) {
+        foreign->is_gathering = true;
+        loop_timer_start(&foreign->gathering, GATHER_MS, 0);
+    }
+    call->has_begun = true;
+}
+
+/* A reason in `shoal status` names the server or the stage that it is about. */
+static void name_source(const struct foreign *foreign, struct error *error)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    if (is_attached(foreign)) {
+        error_prefix(error, "%s", options->url);
+    } else if (options->stages > 1) {
+        error_prefix(error, "stage %d at %s", (int)options->stage, options->link_host);
+    }
+}
+
+/* `error` is NULL where it ends as it was told to. */
+static void end(struct foreign *foreign, const struct error *error)
+{
+    if (foreign->phase == OVER) {
+        return;
+    }
+    foreign->phase = OVER;
+    foreign->last_report = report_new(error != NULL ? REPORT_FAILED : REPORT_ENDED);
+    if (error != NULL) {
+        foreign->last_report->error = *error;
+        name_source(foreign, &foreign->last_report->error);
+    }
+    loop_timer_stop(&foreign->timer);
+    if (foreign->child != NULL) {
+        child_signal(foreign->child, SIGKILL);
+    }
+    wake_shell(foreign);
+}
+
+static void fail_quoting(struct foreign *foreign, const struct error *error)
+{
+    const char *line = last_line_text(&foreign->last_line, now_us(foreign));
+    struct error quoting;
+    (void)error_set(&quoting, error->status, "%s%s%s", error->text, line[0] != '\0' ? "; " QUOTATION_OF_LOG : "", line);
+    end(foreign, &quoting);
+}
+
+/* ---- the proxy's calls ---- */
+
+/* The proxy waits for a server that doesn't listen yet, as a child takes its time. A remote one is reported instead. */
+static void judge_remote(struct foreign *foreign, unsigned status, const struct error *broken)
+{
+    struct error error = {0};
+    if (foreign_remote_check_key(&foreign->remote, status, &error) != STATUS_OK) {
+        end(foreign, &error);
+    } else if (broken != NULL && broken->status == STATUS_UNREACHABLE) {
+        end(foreign, broken);
+    }
+}
+
+static void on_received(void *context, unsigned status, struct bytes part)
+{
+    struct call *call = context;
+    if (is_attached(call->foreign)) {
+        judge_remote(call->foreign, status, NULL);
+    }
+    wake_shell_for(call);
+    proxy_received(call->foreign->proxy, call->number, status, part, now_us(call->foreign));
+}
+
+static void on_ended(void *context, unsigned status, const struct error *error)
+{
+    const struct call *call = context;
+    if (is_attached(call->foreign)) {
+        judge_remote(call->foreign, status, error);
+    }
+    wake_shell(call->foreign);
+    proxy_ended(call->foreign->proxy, call->number, status, error, now_us(call->foreign));
+}
+
+static void open_call(void *context, uint64_t number, const char *path, struct bytes body, int data_rank)
+{
+    struct foreign *foreign = context;
+    struct call *call = mem_new(struct call);
+    *call = (struct call){.foreign = foreign, .number = number};
+    if (data_rank != PROXY_ANY_RANK) {
+        snprintf(call->headers, sizeof(call->headers), "%s: %d\r\n", foreign->target.kind->rank_header, data_rank);
+    }
+    /* What identifies the server, or changes it, gets a connection of its own. */
+    const bool is_stream = strcmp(path, target_stream_path(&foreign->target)) == 0;
+    const char *load_path = target_path(&foreign->target, TARGET_LOAD);
+    const bool is_load = load_path != NULL && strcmp(path, load_path) == 0;
+    struct http1_pool *pool = is_load ? &foreign->load_pool : &foreign->pool;
+    const struct http1_call_config config = {
+        .address = foreign->launch.port != 0 ? "127.0.0.1" : foreign->launch.socket_path,
+        .port = foreign->launch.port,
+        .bearer = foreign->launch.key,
+        .headers = call->headers,
+        .path = path,
+        .body = body,
+        .content_type = passed_content_type(body, call->content_type, sizeof(call->content_type)),
+        .keeps_alive = is_stream || is_load,
+        .context = call,
+        .received = on_received,
+        .ended = on_ended};
+    call->http =
+        is_attached(foreign) ? foreign_remote_call(&foreign->remote, pool, &config) : http1_pool_open(pool, &config);
+    CHECK(map_put_u64(&foreign->calls, number, call) == STATUS_OK); /* it holds more than there are streams */
+}
+
+static void close_call(void *context, uint64_t number, bool is_finished)
+{
+    struct foreign *foreign = context;
+    struct call *call = map_remove_u64(&foreign->calls, number);
+    (is_finished ? http1_pool_release : http1_pool_close)(call->http);
+    mem_free(call);
+}
+
+/* ---- probing a remote server ---- */
+
+static void on_probe_received(void *context, unsigned status, struct bytes part)
+{
+    struct foreign *foreign = context;
+    (void)status;
+    buf_append_bytes(&foreign->probe_reply, part);
+}
+
+/* Once the server has been identified, any answer will do, except another model's or that of a gateway with nothing behind it. */
+static void on_probe_ended(void *context, unsigned status, const struct error *broken)
+{
+    struct foreign *foreign = context;
+    struct error error = {0};
+    const bool is_idle = !proxy_is_busy(foreign->proxy);
+    if (is_idle) {
+        judge_remote(foreign, status, broken);
+    }
+    if (is_idle && status >= HTTP_BAD_GATEWAY && status <= HTTP_GATEWAY_TIMEOUT) {
+        (void)error_set(&error, STATUS_UNREACHABLE, "it answers with status %u", status);
+        end(foreign, &error);
+    }
+    const enum status heard = target_hear_models(&foreign->target, buf_bytes(&foreign->probe_reply), &error);
+    if (heard == STATUS_CONFLICT || (heard != STATUS_OK && !foreign->is_identified)) {
+        end(foreign, &error);
+    }
+    foreign->is_identified = true;
+    memcpy(foreign->shell->listed_name, foreign->target.listed_name, sizeof(foreign->shell->listed_name));
+    wake_shell(foreign);
+    buf_free(&foreign->probe_reply);
+    http1_pool_close(foreign->probe);
+    foreign->probe = NULL;
+}
+
+/* So that no client has to find out that it is gone. While it has streams, the proxy judges by them whether it is alive. */
+static void probe_remote(struct foreign *foreign)
+{
+    const uint64_t passed_us = now_us(foreign) - foreign->probed_us;
+    const int64_t stall_s = foreign->shell->options.stall_s;
+    if ((proxy_is_busy(foreign->proxy) && foreign->probe != NULL) || proxy_phase(foreign->proxy) != PROXY_SERVING) {
+        foreign->probed_us = now_us(foreign);
+    } else if (foreign->probe == NULL && (passed_us >= PROBE_EVERY_US || !foreign->is_identified)) {
+        buf_init(&foreign->probe_reply, PROBE_BYTES_MAX);
+        const struct http1_call_config config = {
+            .path = "/v1/models", .context = foreign, .received = on_probe_received, .ended = on_probe_ended};
+        foreign->probe = foreign_remote_call(&foreign->remote, &foreign->pool, &config);
+        foreign->probed_us = now_us(foreign);
+    } else if (foreign->probe != NULL && passed_us >= (uint64_t)stall_s * 1000000) {
+        struct error error = {0};
+        (void)error_set(&error, STATUS_TIMEOUT, "no answer for %d s", (int)stall_s);
+        end(foreign, &error);
+    }
+}
+
+/* ---- sleep ---- */
+
+static void on_sleeper_received(void *context, unsigned status, struct bytes part)
+{
+    (void)context;
+    (void)status;
+    (void)part;
+}
+
+static void on_sleeper_answered(void *context, unsigned status, const struct error *broken)
+{
+    struct foreign *foreign = context;
+    sleeper_answered(&foreign->sleeper, status, broken, now_us(foreign));
+    http1_pool_close(foreign->sleeper_call);
+    foreign->sleeper_call = NULL;
+    wake_shell(foreign);
+}
+
+static void step_sleeper(struct foreign *foreign)
+{
+    const struct http1_call_config config = {.address = foreign->launch.socket_path,
+                                             .path = sleeper_step(&foreign->sleeper, now_us(foreign)),
+                                             .body = BYTES_LITERAL("{}"),
+                                             .context = foreign,
+                                             .received = on_sleeper_received,
+                                             .ended = on_sleeper_answered};
+    if (foreign->sleeper.phase == SLEEPER_BROKEN) {
+        fail_quoting(foreign, &foreign->sleeper.failure);
+    } else if (config.path != NULL && foreign->sleeper_call == NULL) {
+        foreign->sleeper_call = http1_pool_open(&foreign->pool, &config);
+    }
+}
+
+/* ---- KV events ---- */
+
+static void on_kv_events(void *context, struct bytes batch)
+{
+    struct foreign *foreign = context;
+    struct error error = {0};
+    struct mirror *mirror = proxy_mirror(foreign->proxy); /* before there is one, nothing of ours is cached */
+    if (mirror != NULL && proxy_has_kv_events(foreign->proxy) && mirror_apply(mirror, batch, &error) != STATUS_OK &&
+        !foreign->feed_refused) {
+        LOG_W("engine", "kv_events_refused", "detail=%s", log_quoted(error.text));
+        foreign->feed_refused = true;
+    }
+    wake_shell(foreign);
+}
+
+static void on_kv_events_lost(void *context)
+{
+    struct foreign *foreign = context;
+    LOG_W("engine", "kv_events_lost", "replica=%s", foreign->shell->options.replica);
+    if (proxy_mirror(foreign->proxy) != NULL) {
+        mirror_clear(proxy_mirror(foreign->proxy));
+    }
+    wake_shell(foreign);
+}
+
+/* Without them it serves all the same, and routers know of no prefix here. */
+static void follow_kv_events(struct foreign *foreign)
+{
+    const struct bus_feed_config config = {.endpoint = foreign->launch.events_endpoint,
+                                           .replay_endpoint = foreign->launch.replay_endpoint,
+                                           .context = foreign,
+                                           .received = on_kv_events,
+                                           .lost = on_kv_events_lost};
+    struct error error = {0};
+    if (proxy_has_kv_events(foreign->proxy) && !target_embeds(&foreign->target) &&
+        bus_feed_open(foreign->shell->bus, &config, &foreign->feed, &error) != STATUS_OK) {
+        LOG_W("engine", "no_kv_events", "detail=%s", log_quoted(error.text));
+    }
+}
+
+/* ---- the server's process ---- */
+
+static void on_line(void *context, struct bytes line)
+{
+    struct foreign *foreign = context;
+    last_line_hear(&foreign->last_line, line, now_us(foreign));
+    struct bytes address;
+    struct bytes why;
+    if (foreign->shell->peers != NULL && foreign->target.kind->read_lost_peer(line, &address, &why)) {
+        peers_lose(&foreign->peers, address, why, now_us(foreign));
+    }
+    struct buf quoted;
+    buf_init(&quoted, LOG_QUEUE_BYTES);
+    buf_printf(&quoted, QUOTATION_OF_ENGINE "%.*s\n", foreign->target.kind->name, (int)line.length,
+               (const char *)line.data);
+    log_queue_write(buf_text(&quoted), quoted.length);
+    buf_free(&quoted);
+}
+
+static void on_exited(void *context, int exit_status, int signal_number)
+{
+    struct foreign *foreign = context;
+    const char *name = foreign->target.kind->name;
+    struct error error = {0};
+    const struct shell *shell = foreign->shell;
+    if (foreign->phase == STOPPING || (foreign->proxy == NULL && shell->phase == PROTO_ENGINE_DRAINING)) {
+        end(foreign, NULL);
+        return;
+    }
+    if (signal_number != 0) {
+        (void)error_set(&error, STATUS_CLOSED, "%s was killed by signal %d (%s)", name, signal_number,
+                        strsignal(signal_number));
+    } else {
+        (void)error_set(&error, STATUS_CLOSED, "%s exited with status %d", name, exit_status);
+    }
+    if (shell->options.device == NULL && shell->phase == PROTO_ENGINE_LOADING && access("/dev/nvidiactl", F_OK) == 0) {
+        error_prefix(&error, "this node's GPUs are hidden, as its agent has no --device cuda");
+    }
+    fail_quoting(foreign, &error);
+}
+
+static void on_tick(struct loop_timer *timer)
+{
+    struct foreign *foreign = timer->context;
+    struct error error = {0};
+    http1_pool_tick(&foreign->pool, foreign->phase == STOPPING ? UINT64_MAX : now_us(foreign));
+    http1_pool_tick(&foreign->load_pool, foreign->phase == STOPPING ? UINT64_MAX : now_us(foreign));
+    if (foreign->phase == STOPPING) {
+        child_signal(foreign->child, now_us(foreign) >= foreign->kill_at_us ? SIGKILL : SIGCONT);
+    } else if (foreign->child != NULL && proc_state(child_pid(foreign->child)) == 'T') {
+        (void)error_set(&error, STATUS_TIMEOUT, "%s was stopped by a signal", foreign->target.kind->name);
+        end(foreign, &error);
+    } else if (foreign->proxy != NULL && foreign->sleeper.phase != SLEEPER_ASLEEP) {
+        proxy_tick(foreign->proxy, now_us(foreign));
+        if (is_attached(foreign)) {
+            probe_remote(foreign);
+        }
+        wake_shell(foreign);
+    }
+}
+
+/* The words are one flag and its values. A flag that nodes don't allow by default may hold a secret, so only its name is logged. */
+static void log_flag(const struct kind *kind, const char *const *words, size_t count)
+{
+    const struct proto_view_model model = {.engine = bytes_of_text(kind->name),
+                                           .engine_args = mem_new_array(struct proto_argument, count),
+                                           .engine_args_count = count};
+    struct buf text;
+    buf_init(&text, COMMAND_BYTES_MAX);
+    for (size_t i = 0; i < count; i++) {
+        model.engine_args[i].name = bytes_of_text(words[i]);
+        buf_printf(&text, "%s%s", i > 0 ? " " : "", words[i]);
+    }
+    const size_t name_length = words[0][0] == '-' ? strcspn(words[0], "= ") : 0;
+    if (text.length > name_length && allowed_check(&(struct opts_list){0}, &model, &(struct error){0}) != STATUS_OK) {
+        buf_clear(&text);
+        buf_printf(&text, "%.*s (redacted)", (int)name_length, words[0]);
+    }
+    LOG_I("engine", "server_flag", "command=%s",
+          log_quoted(buf_text(&text))); /* bug reports hide a field of that name */
+    buf_free(&text);
+    mem_free(model.engine_args);
+}
+
+/* The log cuts a long command line, and the model's own flags come last. So each of them also gets a line. */
+static void log_flags(const struct kind *kind, const struct opts_list *words)
+{
+    for (size_t first = 0, next = 1; next <= words->count; next++) {
+        if (next == words->count || (words->items[next][0] == '-' && !isdigit((unsigned char)words->items[next][1]))) {
+            log_flag(kind, words->items + first, next - first);
+            first = next;
+        }
+    }
+}
+
+static void log_start(const struct foreign *foreign)
+{
+    struct buf command;
+    buf_init(&command, COMMAND_BYTES_MAX);
+    for (size_t i = 0; i < foreign->launch.arguments.count; i++) {
+        buf_printf(&command, "%s%s", i > 0 ? " " : "", foreign->launch.arguments.list[i]);
+    }
+    LOG_I("engine", "server_started", "engine=%s server_pid=%d command=%s", foreign->target.kind->name,
+          child_pid(foreign->child), log_quoted(buf_text(&command)));
+    buf_free(&command);
+}
+
+static enum status start_child(struct foreign *foreign, struct error *error)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    enum status status = foreign_launch_make(&foreign->launch, options, &foreign->target, &foreign->leader, error);
+    const struct child_config child = {.argv = foreign->launch.arguments.list,
+                                       .env = foreign->launch.environment.list,
+                                       .nice = (int)options->nice,
+                                       .folder = foreign->launch.folder,
+                                       .context = foreign,
+                                       .line = on_line,
+                                       .exited = on_exited};
+    if (status == STATUS_OK) {
+        status = child_start(&foreign->shell->loop, &child, &foreign->child, error);
+    }
+    if (status == STATUS_OK) {
+        log_start(foreign);
+        log_flags(foreign->target.kind, &options->engine_args);
+    }
+    return status;
+}
+
+static void start_proxy(struct foreign *foreign)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    if (options->served_name != NULL) {
+        snprintf(foreign->target.served_name, sizeof(foreign->target.served_name), "%s", options->served_name);
+    }
+    if (options->listed_name != NULL) {
+        snprintf(foreign->target.listed_name, sizeof(foreign->target.listed_name), "%s", options->listed_name);
+    }
+    foreign->proxy =
+        proxy_new(&(struct proxy_config){.target = &foreign->target,
+                                         .peers = foreign->shell->peers,
+                                         .settings_hash = foreign->launch.settings_hash,
+                                         .context_tokens = (uint32_t)options->context,
+                                         .stall_us = (uint64_t)options->stall_s * 1000000,
+                                         .is_attached = is_attached(foreign),
+                                         .lacks_events = !kind_words_have(&foreign->launch.arguments, KIND_EVENTS_FLAG),
+                                         .data_ranks = (uint32_t)options->data_ranks,
+                                         .streams = (uint32_t)options->streams,
+                                         .context = foreign,
+                                         .open = open_call,
+                                         .close = close_call});
+    follow_kv_events(foreign);
+    foreign->sleeper = (struct sleeper){
+        .proxy = foreign->proxy, .target = &foreign->target, .limit_us = (uint64_t)options->stall_s * 1000000};
+}
+
+/* Once the model is open and all stages are there. */
+static void start_if_due(struct foreign *foreign)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    struct error error = {0};
+    if (foreign->phase != OPENING || foreign->is_opening || (options->stages > 1 && foreign->leader.port == 0)) {
+        return;
+    }
+    if (!is_attached(foreign) && start_child(foreign, &error) != STATUS_OK) {
+        end(foreign, &error);
+        return;
+    }
+    if (options->stage == 0) {
+        start_proxy(foreign);
+    }
+    foreign->phase = RUNNING;
+    loop_timer_start(&foreign->timer, TICK_MS, TICK_MS);
+    wake_shell(foreign);
+}
+
+/* Of a passed model, only the length of its context is of use here, if its files can be read. */
+static enum status open_target(struct foreign *foreign, struct error *error)
+{
+    const struct shell_options *options = &foreign->shell->options;
+    const struct kind *kind = foreign->shell->kind;
+    const struct model_options how = {.vocab_only = true, .samples_files = !is_attached(foreign)};
+    const struct proto_view_model model = {.engine = bytes_of_text(kind->name),
+                                           .pass = bytes_of_text(options->pass != NULL ? options->pass : "")};
+    const enum passed_task task = passed_task_named(model_passed_task(options->model, passed_setting(&model)));
+    const enum status status = model_open(options->model, &how, &foreign->desc, error);
+    if (task == PASSED_NONE && options->pass == NULL) {
+        return status == STATUS_OK ? target_open(&foreign->target, kind, foreign->desc, options->shared_cache, error)
+                                   : status;
+    }
+    if (setting_word_position(passed_rows[task].engines, model.engine) < 0) {
+        return error_set(error, STATUS_UNSUPPORTED, "the engine %s does not take --pass %s", kind->name,
+                         (const char *)model.pass.data);
+    }
+    if (status != STATUS_OK) {
+        foreign->desc = model_passed_blank(options->model);
+        model_sample_files(options->model, foreign->desc->hash);
+    }
+    target_open_passed(&foreign->target, kind, foreign->desc, options->shared_cache, task);
+    return STATUS_OK;
+}
+
+static void open_model(uv_work_t *work)
+{
+    struct foreign *foreign = work->data;
+    const struct shell *shell = foreign->shell;
+    struct error error = {0};
+    if ((is_attached(foreign) && /* first, so that a try at a server that is down costs nothing */
+         foreign_remote_open(&foreign->remote, shell->options.url, shell->options.key_file, &error) != STATUS_OK) ||
+        open_target(foreign, &error) != STATUS_OK) {
+        foreign->open_failure = error;
+    }
+    foreign->target.has_vision = foreign_launch_has_vision(&shell->options, shell->kind);
+}
+
+static void on_model_opened(uv_work_t *work, int uv_status)
+{
+    struct foreign *foreign = work->data;
+    CHECK(uv_status == 0); /* nobody cancels work */
+    foreign->is_opening = false;
+    if (foreign->open_failure.status != STATUS_OK) {
+        end(foreign, &foreign->open_failure);
+    }
+    start_if_due(foreign);
+}
+
+static void stop(struct foreign *foreign)
+{
+    if (foreign->child == NULL) {
+        end(foreign, NULL);
+    } else if (foreign->phase == RUNNING) {
+        foreign->phase = STOPPING;
+        foreign->kill_at_us = now_us(foreign) + STOP_GRACE_US;
+        child_signal(foreign->child, SIGTERM);
+    }
+}
+
+/* ---- commands ---- */
+
+static enum status send_command(struct runner *runner, struct command *command)
+{
+    struct foreign *foreign = runner->foreign;
+    wake_shell(foreign);
+    switch (command->kind) {
+    case COMMAND_SUBMIT:
+        foreign->handle_last = MAX_OF(foreign->handle_last, command->handle);
+        proxy_submit(foreign->proxy, &command->request, now_us(foreign));
+        command->request.binding = NULL;
+        command->request.images = NULL;
+        break;
+    case COMMAND_CANCEL:
+        proxy_cancel(foreign->proxy, command->handle, now_us(foreign));
+        break;
+    case COMMAND_FETCH: /* a server pulls only for a request, since it needs the ids */
+        break;
+    case COMMAND_SNAPSHOT:
+        list_push_back(&foreign->snapshots, &command->node);
+        return STATUS_OK;
+    case COMMAND_SLEEP:
+        sleeper_sleep(&foreign->sleeper, now_us(foreign));
+        break;
+    case COMMAND_WAKE:
+        sleeper_wake(&foreign->sleeper, now_us(foreign));
+        break;
+    case COMMAND_STOP:
+        stop(foreign);
+        break;
+    }
+    command_free(command);
+    return STATUS_OK;
+}
+
+/* ---- reports ---- */
+
+static struct report *report_ready(struct foreign *foreign)
+{
+    struct report *report = report_new(REPORT_READY);
+    LOG_I("engine", "server_ready", "engine=%s version=%s prefix_cache=%s", foreign->target.kind->name,
+          foreign->target.facts.version, foreign->target.caches ? "on" : "off");
+    if (proxy_advice(foreign->proxy) != NULL) {
+        LOG_W("engine", "server_limited", "detail=%s", log_quoted(proxy_advice(foreign->proxy)));
+        snprintf(foreign->shell->reason, sizeof(foreign->shell->reason), "%s", proxy_advice(foreign->proxy));
+    }
+    foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */
+    foreign->grammars = foreign->grammars != NULL ? foreign->grammars : grammar_maker_new(foreign->desc, GRAMMARS_MAX);
+    report->info = *proxy_info(foreign->proxy);
+    report->slots = proxy_slots(foreign->proxy);
+    report->link_port = foreign->launch.transfer.wanted.port;
+    foreign->shell->sees = target_sees(&foreign->target);
+    foreign->shell->passes = foreign->target.task != PASSED_NONE;
+    report->desc = foreign->desc;
+    report->grammars = foreign->grammars;
+    proxy_load(foreign->proxy, &report->load);
+    return report;
+}
+
+static void add_vector(struct report *report, const struct proxy_result *result)
+{
+    const size_t bytes = 4 * (size_t)result->vector_length;
+    const size_t at = report->embedded_count++;
+    ARRAY_RESERVE(report->embedded, report->embedded_capacity, at + 1);
+    ARRAY_RESERVE(report->vectors, report->vectors_capacity, (at + 1) * bytes);
+    report->embedded[at] = result->event.handle;
+    for (size_t i = 0; i < result->vector_length; i++) {
+        uint32_t bits;
+        memcpy(&bits, &result->vector[i], sizeof(bits));
+        store_u32le(report->vectors + at * bytes + 4 * i, bits);
+    }
+}
+
+static void add_result(struct report *report, struct proxy_result *result)
+{
+    if (report->pieces != NULL) {
+        report->pieces[report->events_count] = result->piece;
+        result->piece = (struct proxy_piece){0};
+    }
+    report->begun_us[report->events_count] = result->begun_us;
+    report->image_tokens[report->events_count] = result->image_tokens;
+    report->events[report->events_count] = result->event;
+    report->events_count += !result->is_of_prompt;
+    report->computed_tokens += result->computed_tokens;
+    if (result->scores.count > 0) {
+        ARRAY_RESERVE(report->scores, report->scores_capacity, report->scores_count + 1);
+        report->scores[report->scores_count++] = (struct engine_score){.handle = result->event.handle,
+                                                                       .position = result->event.position,
+                                                                       .in_prompt = result->is_of_prompt,
+                                                                       .scores = result->scores};
+    }
+    if (result->vector != NULL) {
+        add_vector(report, result);
+    }
+}
+
+/* The results up to the next failure of a stream, with the load and the changes of the cache. */
+static struct report *report_step(struct foreign *foreign)
+{
+    struct report *report = report_new(REPORT_STEP);
+    const size_t count = proxy_results_before_error(foreign->proxy, STEP_EVENTS_MAX);
+    report->events = mem_new_array(struct batch_event, count);
+    report->begun_us = mem_new_array(uint64_t, count);
+    report->image_tokens = mem_new_array(uint32_t, count);
+    report->pieces = foreign->shell->passes ? mem_new_array(struct proxy_piece, count) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        add_result(report, proxy_result(foreign->proxy));
+        proxy_result_free(proxy_result(foreign->proxy));
+    }
+    report->kv_events = mirror_take_changes(proxy_mirror(foreign->proxy), &report->kv_events_count);
+    report->handle_last = foreign->handle_last;
+    proxy_load(foreign->proxy, &report->load);
+    report->pull_token_s = peers_share(&foreign->peers) * report->load.cost.token_s;
+    report->busy_us = foreign->was_busy ? now_us(foreign) - foreign->stepped_us : 0;
+    foreign->stepped_us = now_us(foreign);
+    foreign->was_busy = report->load.batch.running > 0;
+    foreign->has_news = false;
+    return report;
+}
+
+static struct report *report_error(struct proxy_result *result)
+{
+    struct report *report = report_new(proxy_is_refusal(result->error) ? REPORT_REFUSED : REPORT_FAULT);
+    report->handle = result->event.handle;
+    report->error = *result->error;
+    proxy_result_free(result);
+    return report;
+}
+
+static struct report *report_snapshot(struct foreign *foreign, struct command *command)
+{
+    struct report *report = report_new(REPORT_SNAPSHOT);
+    report->handle = command->handle;
+    report->hashes = mirror_snapshot(proxy_mirror(foreign->proxy), &report->hashes_count);
+    list_remove(&command->node);
+    command_free(command);
+    return report;
+}
+
+/* While it serves. A snapshot comes after the changes that it has in it. */
+static struct report *next_report(struct foreign *foreign)
+{
+    struct proxy_result *result = proxy_result(foreign->proxy);
+    struct list *snapshot = list_first(&foreign->snapshots);
+    if (result != NULL && result->error != NULL) {
+        return report_error(result);
+    }
+    if (result != NULL || foreign->has_news) {
+        return report_step(foreign);
+    }
+    return snapshot != NULL ? report_snapshot(foreign, LIST_ENTRY(snapshot, struct command, node)) : NULL;
+}
+
+/* A stage that follows is ready when its server runs: the first stage is not until that one has loaded, too. */
+static struct report *report_following(const struct foreign *foreign)
+{
+    struct report *report = NULL;
+    if (foreign->shell->phase == PROTO_ENGINE_LOADING) {
+        report = report_new(REPORT_READY);
+        report->info.weights = "foreign";
+        snprintf(report->info.cpu_path, sizeof(report->info.cpu_path), "%s", foreign->target.kind->name);
+    }
+    return report;
+}
+
+static struct report *receive_report(struct runner *runner)
+{
+    struct foreign *foreign = runner->foreign;
+    if (foreign->phase == RUNNING && foreign->proxy == NULL) {
+        return report_following(foreign);
+    }
+    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_BROKEN) {
+        fail_quoting(foreign, proxy_failure(foreign->proxy));
+    }
+    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_SERVING && foreign->grammars == NULL) {
+        return !is_attached(foreign) || foreign->is_identified ? report_ready(foreign) : NULL;
+    }
+    if (foreign->phase == RUNNING && foreign->sleeper.phase != SLEEPER_AWAKE) {
+        step_sleeper(foreign);
+        if (foreign->sleeper.phase == SLEEPER_AWAKE) {
+            return report_ready(foreign);
+        }
+        if (foreign->sleeper.phase == SLEEPER_ASLEEP && foreign->shell->sleep == SHELL_TO_SLEEP) {
+            return report_new(REPORT_ASLEEP);
+        }
+    }
+    const bool serves = foreign->grammars != NULL && foreign->sleeper.phase == SLEEPER_AWAKE;
+    struct report *report = serves ? next_report(foreign) : NULL;
+    if (report == NULL) {
+        report = foreign->last_report;
+        foreign->last_report = NULL;
+    }
+    return report;
+}
+
+static void join(struct runner *runner)
+{
+    struct foreign *foreign = runner->foreign;
+    end(foreign, NULL);
+    while (foreign->is_opening) {
+        (void)uv_run(&foreign->shell->loop.uv, UV_RUN_ONCE);
+    }
+    LIST_FOR_EACH (node, &foreign->snapshots) {
+        command_free(LIST_ENTRY(node, struct command, node));
+    }
+    if (foreign->last_report != NULL) {
+        report_free(foreign->last_report);
+    }
+    if (foreign->probe != NULL) {
+        http1_pool_close(foreign->probe);
+    }
+    buf_free(&foreign->probe_reply);
+    if (foreign->sleeper_call != NULL) {
+        http1_pool_close(foreign->sleeper_call);
+    }
+    sleeper_free(&foreign->sleeper);
+    bus_feed_close(foreign->feed);
+    proxy_free(foreign->proxy);
+    http1_pool_tick(&foreign->pool, UINT64_MAX);
+    http1_pool_tick(&foreign->load_pool, UINT64_MAX);
+    foreign_remote_close(&foreign->remote);
+    child_close(foreign->child);
+    foreign_launch_free(&foreign->launch);
+    grammar_maker_free(foreign->grammars);
+    target_close(&foreign->target);
+    model_close(foreign->desc);
+    map_free(&foreign->calls);
+    chain_close(&runner->chain);
+    loop_timer_close(&foreign->timer);
+    loop_timer_close(&foreign->gathering);
+    loop_release(&foreign->shell->loop, foreign, mem_free);
+}
+
+void foreign_start(struct shell *shell)
+{
+    static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
+    struct foreign *foreign = mem_new(struct foreign);
+    *foreign = (struct foreign){.shell = shell, .opening = {.data = foreign}, .is_opening = true};
+    shell->peers = shell->options.kv_host_mib > 0 ? &foreign->peers : NULL;
+    crypto_random(&foreign->peers.pull, sizeof(foreign->peers.pull));
+    map_init(&foreign->calls, CALLS_MAX);
+    http1_pool_init(&foreign->pool, &shell->loop);
+    http1_pool_init(&foreign->load_pool, &shell->loop);
+    list_init(&foreign->snapshots);
+    loop_timer_init(&shell->loop, &foreign->timer, foreign, on_tick);
+    loop_timer_init(&shell->loop, &foreign->gathering, foreign, on_gathered);
+    shell->runner = (struct runner){.ops = &ops, .foreign = foreign};
+    chain_init(&shell->runner.chain, &(struct chain_config){0}); /* of one stage, which has nobody to tell anything */
+    CHECK(uv_queue_work(&shell->loop.uv, &foreign->opening, open_model, on_model_opened) == 0);
+    if (shell->options.stages > 1) {
+        struct error error = {0};
+        shell->link_port = (uint16_t)shell->options.link_port;
+        if (shell->link_port == 0 &&
+            foreign_launch_find_port(shell->options.link_host, &shell->link_port, &error) != STATUS_OK) {
+            end(foreign, &error);
+        }
+    }
+}
+
+void foreign_meet(struct shell *shell, const struct chain_stage *stages, size_t count)
+{
+    size_t known = 0;
+    while (known < count && stages[known].port != 0) {
+        known++;
+    }
+    if (known == (size_t)shell->options.stages) {
+        shell->runner.foreign->leader = stages[0];
+        start_if_due(shell->runner.foreign);
+    }
+}

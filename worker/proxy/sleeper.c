@@ -1,0 +1,146 @@
+/* worker/proxy/sleeper.c: see sleeper.h. */
+#include "worker/proxy/sleeper.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+#define COSINE_MIN 0.99
+
+enum { HTTP_OK = 200 };
+
+/* It may be a stream's that has ended. A higher one would tell routers that later streams have begun. */
+static const uint64_t PROBE = 1;
+
+static void enter(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t now_us)
+{
+    sleeper->phase = phase;
+    sleeper->phase_us = now_us;
+}
+
+static void fail(struct sleeper *sleeper, const char *why)
+{
+    (void)error_set(&sleeper->failure, STATUS_IO, "%s did not %s: %.400s", sleeper->target->kind->name,
+                    sleeper->phase < SLEEPER_ASLEEP ? "go to sleep" : "wake", why);
+    sleeper->phase = SLEEPER_BROKEN;
+}
+
+/* Half of the sentence, since a whole one may be answered by the end token alone. Each probe has a cache key of its own,
+ * because a cached prefix would change the rounding. */
+static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t now_us)
+{
+    const struct ids *ids = &sleeper->target->probe;
+    const uint32_t context = proxy_info(sleeper->proxy)->context_tokens;
+    const uint32_t count = MIN_OF((uint32_t)ids->count + 1, context) / 2;
+    const uint32_t tokens = MIN_OF(context - count, (uint32_t)SLEEPER_PROBE_TOKENS);
+    struct engine_request request = {.stream = {.handle = PROBE,
+                                                .ids = ids->data,
+                                                .ids_count = count,
+                                                .prompt_tokens = count,
+                                                .max_tokens = target_embeds(sleeper->target) ? 1 : tokens},
+                                     .sampling = {.top_p = 1}};
+    store_u64le(request.stream.cache_key, now_us);
+    memset(sleeper->answer, 0, sizeof(sleeper->answer));
+    sleeper->answer_tokens = 0;
+    sleeper->gist = (struct passed_gist){0};
+    enter(sleeper, phase, now_us);
+    proxy_submit(sleeper->proxy, &request, now_us);
+}
+
+static bool is_unchanged(const struct sleeper *sleeper, const struct proxy_result *result)
+{
+    if (sleeper->target->task != PASSED_NONE) {
+        return passed_gists_agree(&sleeper->gist_before, &sleeper->gist);
+    }
+    double cosine = 0; /* both have the length 1 */
+    for (uint32_t i = 0; result->vector_length == sleeper->vector_length && i < result->vector_length; i++) {
+        cosine += (double)result->vector[i] * (double)sleeper->vector[i];
+    }
+    return target_embeds(sleeper->target) ? cosine >= COSINE_MIN
+                                          : memcmp(sleeper->before, sleeper->answer, sizeof(sleeper->answer)) == 0;
+}
+
+static void take_result(struct sleeper *sleeper, struct proxy_result *result, uint64_t now_us)
+{
+    if (result->error != NULL) {
+        fail(sleeper, result->error->text);
+    } else if (result->piece.json.length > 0) {
+        passed_gist_add(&sleeper->gist, buf_bytes(&result->piece.json));
+    } else if (result->event.kind == BATCH_TOKEN) {
+        sleeper->answer[sleeper->answer_tokens++ % SLEEPER_PROBE_TOKENS] = result->event.id + 1;
+    } else if (sleeper->phase == SLEEPER_NOTING) {
+        sleeper_free(sleeper);
+        memcpy(sleeper->before, sleeper->answer, sizeof(sleeper->before));
+        sleeper->gist_before = sleeper->gist;
+        sleeper->vector = result->vector;
+        sleeper->vector_length = result->vector_length;
+        result->vector = NULL;
+        enter(sleeper, SLEEPER_FALLING, now_us);
+    } else if (is_unchanged(sleeper, result)) {
+        enter(sleeper, SLEEPER_AWAKE, now_us);
+    } else {
+        fail(sleeper, "it answers a probe otherwise than before its sleep");
+    }
+}
+
+static void unload(struct sleeper *sleeper, uint64_t now_us)
+{
+    const enum status status = proxy_unload_adapters(sleeper->proxy);
+    if (status == STATUS_OK) {
+        probe(sleeper, SLEEPER_NOTING, now_us);
+    } else if (status != STATUS_AGAIN) {
+        fail(sleeper, "it failed to unload a LoRA adapter");
+    }
+}
+
+void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us)
+{
+    CHECK(sleeper->phase == SLEEPER_AWAKE);
+    enter(sleeper, SLEEPER_UNLOADING, now_us);
+}
+
+void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
+{
+    CHECK(sleeper->phase == SLEEPER_ASLEEP);
+    mirror_clear(proxy_mirror(sleeper->proxy)); /* the server has dropped its blocks, but says so only later */
+    enter(sleeper, SLEEPER_RISING, now_us);
+}
+
+const char *sleeper_step(struct sleeper *sleeper, uint64_t now_us)
+{
+    const struct kind *kind = sleeper->target->kind;
+    if (sleeper->phase == SLEEPER_UNLOADING) {
+        unload(sleeper, now_us);
+    }
+    for (struct proxy_result *result; (result = proxy_result(sleeper->proxy)) != NULL; proxy_result_free(result)) {
+        if (sleeper->phase != SLEEPER_BROKEN) {
+            take_result(sleeper, result, now_us);
+        }
+    }
+    if (sleeper->phase != SLEEPER_ASLEEP && sleeper->phase != SLEEPER_BROKEN &&
+        now_us >= sleeper->phase_us + sleeper->limit_us) {
+        fail(sleeper, "it does not answer; if it needs longer, raise --stall-s");
+    }
+    return sleeper->phase == SLEEPER_FALLING  ? kind->sleep_path
+           : sleeper->phase == SLEEPER_RISING ? kind->wake_path
+                                              : NULL;
+}
+
+void sleeper_answered(struct sleeper *sleeper, unsigned status, const struct error *broken, uint64_t now_us)
+{
+    struct error refusal;
+    if (broken != NULL || status != HTTP_OK) {
+        (void)error_set(&refusal, STATUS_IO, "it answered with status %u", status);
+        fail(sleeper, (broken != NULL ? broken : &refusal)->text);
+    } else if (sleeper->phase == SLEEPER_FALLING) {
+        enter(sleeper, SLEEPER_ASLEEP, now_us);
+    } else if (sleeper->phase == SLEEPER_RISING) {
+        probe(sleeper, SLEEPER_CHECKING, now_us);
+    }
+}
+
+void sleeper_free(struct sleeper *sleeper)
+{
+    mem_free(sleeper->vector);
+}

@@ -1,0 +1,24 @@
+/* worker/proxy/spelling: a passed JSON body (proto/passed.h), as this server takes it.
+ *
+ * The server's kind spells the options. The rest is copied without being parsed, unless a row applies:
+ *
+ *   The body has            and the server (chat_probes.h)   Then
+ *   developers' messages    takes that role                  they get it back
+ *   later system messages   refuses or drops them            they become the user's, which keeps the prompt's beginning cached
+ *                           also wants strict turns          they join the first system message, as those at the start always do
+ *   switches for thinking   takes no template variables      they are left out
+ *   an effort, no thinking  calls that a conflict            the effort is left out
+ *
+ * Pure. */
+#ifndef SHOAL_WORKER_PROXY_SPELLING_H
+#define SHOAL_WORKER_PROXY_SPELLING_H
+
+#include "base/json/writer.h"
+#include "worker/kinds/kind.h"
+
+/* STATUS_UNSUPPORTED: it has an option that the server would ignore in silence. */
+MUST_CHECK enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error);
+/* Adds the members of a body that has passed the check, and closes the object. `lacks`: enum chat_form. */
+void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, struct json_writer *json);
+
+#endif

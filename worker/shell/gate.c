@@ -1,0 +1,87 @@
+/* worker/shell/gate.c: submits on their way to the engine's thread: in order, and aside while a suspect runs
+ * alone.
+ *
+ * A suspect was present when engines died. Until it has made ALONE_TOKENS here, or is over, nothing else begins,
+ * whichever router sent it: an engine that dies in that time takes nobody new with it. What was promised a place before
+ * waits here.
+ *
+ * A death under a suspect quarantines it, so it must be the only possible cause. It starts when every stream before it has made a
+ * token, and a moment after its router was told so: a crash would lose a message that is still queued. For the same reason,
+ * the others start a moment after the token that clears it. */
+#include "base/mem.h"
+#include "worker/shell/shell.h"
+
+enum { ALONE_TOKENS = 16, ANNOUNCE_MS = 20 };
+
+enum status gate_pass(struct shell *shell, struct shell_stream *stream, struct command *command)
+{
+    if (shell->alone != 0) {
+        list_push_back(&shell->held, &command->node);
+        return STATUS_OK;
+    }
+    if (stream->alone && !stream->is_announced) {
+        shell->alone = stream->handle;
+        list_push_front(&shell->held, &command->node);
+        loop_timer_start(&shell->gate_timer, 1, ANNOUNCE_MS);
+        return STATUS_OK;
+    }
+    const enum status status = runner_send(&shell->runner, command);
+    stream->has_passed = status == STATUS_OK;
+    if (status == STATUS_OK && stream->alone)
+        shell->alone = stream->handle;
+    return status;
+}
+
+static void release(struct shell *shell)
+{
+    loop_timer_stop(&shell->gate_timer);
+    shell->alone = 0;
+    for (struct list *node; shell->alone == 0 && (node = list_first(&shell->held)) != NULL;) {
+        struct error error = {0};
+        list_remove(node);
+        shell_take_bound(shell, LIST_ENTRY(node, struct command, node), STATUS_OK, &error); /* it may be the next one */
+    }
+}
+
+static bool all_have_begun(const struct shell *shell)
+{
+    void *value;
+    for (size_t at = 0; map_next(&shell->streams, &at, NULL, &value);) {
+        const struct shell_stream *stream = value;
+        if (stream->has_passed && stream->made == 0)
+            return false;
+    }
+    return true;
+}
+
+void gate_on_timer(struct loop_timer *timer)
+{
+    struct shell *shell = timer->context;
+    struct shell_stream *stream = map_get_u64(&shell->streams, shell->alone);
+    if (stream == NULL || stream->is_announced || stream->cancelled || shell->phase != PROTO_ENGINE_READY) {
+        release(shell);
+    } else if (all_have_begun(shell)) {
+        stream->is_announced = true;
+        shell_send_loads(shell);
+    }
+}
+
+uint64_t gate_isolated(const struct shell *shell, const struct shell_router *router)
+{
+    const struct shell_stream *stream = shell->alone != 0 ? map_get_u64(&shell->streams, shell->alone) : NULL;
+    return stream != NULL && stream->is_announced && stream->router == router ? 2 + stream->stream : 1;
+}
+
+void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_over)
+{
+    if (shell->alone == stream->handle && (is_over || stream->made == ALONE_TOKENS))
+        loop_timer_start(&shell->gate_timer, ANNOUNCE_MS, 0);
+}
+
+void gate_forget(struct shell *shell)
+{
+    LIST_FOR_EACH (node, &shell->held) {
+        list_remove(node);
+        command_free(LIST_ENTRY(node, struct command, node));
+    }
+}
