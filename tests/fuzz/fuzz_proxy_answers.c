@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct lab lab;
     lab_open_as(&lab, kinds[data[0] >> 5 & 3], data[0] >> 7);
     lab_start(&lab, data[0] >> 2 & 7);
-    const bool serves = proxy_phase(lab.proxy) == PROXY_SERVING;
+    const bool serves = lab.proxy->phase == PROXY_SERVING;
     if (serves) {
         struct engine_request request = lab_request(1, MAX_TOKENS);
         request.scores = lab.target.kind->features & KIND_SCORES ? 3 : 0;
@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (data[0] & 2) {
             lab_bind(&request, "[a-c]{2,4}d", "");
         }
-        proxy_submit(lab.proxy, &request, lab.now_us);
+        lab_submit(&lab, request, (struct request_extras){0});
     }
     for (size_t at = 1, answers = 0; at < size && answers < ANSWERS_MAX; answers++) {
         const size_t length = strnlen((const char *)data + at, size - at);
@@ -61,12 +61,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         lab_send(&lab, call, 200, bytes_of(data + at, length / 2));
         lab_end(&lab, call, 200, bytes_of(data + at + length / 2, length - length / 2));
         at += length + 1;
-        if (proxy_phase(lab.proxy) == PROXY_ASKING) { /* a fallback asks at the next tick */
+        if (lab.proxy->phase == PROXY_ASKING) { /* a fallback asks at the next tick */
             lab_pass(&lab, 300000);
         }
     }
     if (serves) {
-        proxy_cancel(lab.proxy, 1, lab.now_us);
+        lab_cancel(&lab, 1);
         check_results(&lab);
     }
     lab_close(&lab);

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "worker/proxy/answer.h"
-#include "worker/proxy/proxy_stream.h"
+#include "worker/proxy/passed.h"
 
 enum { MAX_TOKENS = 16 };
 
@@ -30,10 +30,10 @@ static void hear(struct proxy_stream *stream, struct bytes text)
     answer_init(&answer, proxy_stream_value_max(stream));
     answer_add(&answer, text);
     while (next == PROXY_READ && answer_next(&answer, true, &value, &error) == STATUS_OK) {
-        next = proxy_stream_hear(stream, 200, value, &error);
+        next = passed_path.hear(stream, 200, value, &error);
         json_free(value);
     }
-    (void)proxy_stream_release_end(stream);
+    (void)passed_path.release_end(stream);
     answer_free(&answer);
 }
 
@@ -63,19 +63,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                   .task = data[0] & 4 ? PASSED_EMBEDDINGS : PASSED_CHAT,
                                   .probes = {.lacks = data[0] >> 4}};
     const struct engine_request request = {
-        .stream = {.ids = (const uint32_t[]){7}, .ids_count = 1, .prompt_tokens = 1, .max_tokens = MAX_TOKENS},
-        .images = mem_new(struct images)};
+        .stream = {.ids = (const uint32_t[]){7}, .ids_count = 1, .prompt_tokens = 1, .max_tokens = MAX_TOKENS}};
+    const struct request_extras extras = {.body = mem_new(struct request_body)};
     struct proxy_stream stream;
     struct list results;
     struct buf body;
-    request.images->takes_any_piece = !(data[0] & 8);
-    buf_init(&request.images->pieces, PASSED_BODY_BYTES_MAX);
-    buf_append(&request.images->pieces, data + 1, (size_t)(end - data) - 1);
+    extras.body->takes_any_piece = !(data[0] & 8);
+    buf_init(&extras.body->bytes, PASSED_BODY_BYTES_MAX);
+    buf_append(&extras.body->bytes, data + 1, (size_t)(end - data) - 1);
     buf_init(&body, PASSED_BODY_BYTES_MAX);
     list_init(&results);
-    proxy_stream_init(&stream, &target, &request, &results);
-    if (proxy_stream_check(&target, &request, NULL) == STATUS_OK) {
-        CHECK(proxy_stream_call(&stream, "salt", &body, NULL) == PROXY_READ);
+    proxy_stream_init(&stream, &target, &request, &extras, &results);
+    if (passed_path.check(&target, &request, &extras, NULL) == STATUS_OK) {
+        CHECK(passed_path.call(&stream, "salt", &body, NULL) == PROXY_READ);
         hear(&stream, bytes_of(end + 1, size - (size_t)(end + 1 - data)));
         check_results(&results);
     }

@@ -51,14 +51,14 @@ COPIES = [
     ("own-progress", r"\\r.*\\(033|x1b)\[2?K", "base/os/progress", ()),
     ("own-duration", r"'h'.{1,12}\b3600\b|\{\"h\", 3600", "base/input/value", ()),
     ("own-thread", r"\bpthread_cond_\w*wait\(", "net/background", ("worker/engine/", "coordinator/consensus/", "hub/swarm/take", "cli/common/waiting",
-                                                                     "router/shell/words")),
+                                                                     "router/shell/words", "worker/shell/own")),
 ]
 
 # In sched/ and in the programs' cores: no clock, no socket, no thread. That holds for every folder below these rooms,
 # except the shells and the Raft log, which owns its files.
 CORE_ROOMS = ("sched/", "sim/", "coordinator/", "router/", "worker/agent/", "grammar/", "eval/", "text/", "model/", "proto/",
-              "worker/kinds/", "worker/proxy/", "bench/")
-NOT_CORE = ("bench/shell/", "coordinator/shell/", "coordinator/consensus/", "router/shell/", "worker/agent/shell/")
+              "worker/kinds/", "worker/runner/", "worker/proxy/", "bench/")
+NOT_CORE = ("bench/shell/", "coordinator/shell/", "coordinator/consensus/", "router/shell/", "worker/agent/shell/", "worker/proxy/shell/")
 CORE_RULES = [
     ("core-clock", call("time", "clock", "clock_gettime", "gettimeofday", "timespec_get", "clock_mono_us",
                         "clock_mono_ns", "clock_wall_us", "sleep", "usleep", "nanosleep"),

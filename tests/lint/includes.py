@@ -13,7 +13,7 @@ import sys
 import tree
 
 TEXT = {"text/unicode", "text/tokenizer", "text/jinja", "text/chat"}
-ENGINE = {"worker/engine", "worker/engine/threads", "worker/engine/group", "worker/engine/compute"}
+ENGINE = {"worker/runner", "worker/engine", "worker/engine/threads", "worker/engine/group", "worker/engine/compute"}
 
 # Room -> rooms it may include, besides itself. The longest matching folder counts.
 ROOMS = {
@@ -45,16 +45,18 @@ ROOMS = {
     "worker/kinds": {"base", "proto", "sched"},
     "worker/agent": {"base", "proto", "sched"},
     "worker/agent/shell": {"base", "proto", "net", "fabric", "hub", "hub/swarm", "model", "worker/agent", "worker/kinds"},
+    "worker/runner": {"base", "model", "proto", "net", "sched", "grammar", "worker/kinds"},
     "worker/engine/threads": {"base"},
-    "worker/engine/group": {"base", "worker/engine/threads"},
-    "worker/engine/compute": {"base", "model", "worker/engine/threads", "worker/engine/group"},
+    "worker/engine/group": {"base", "worker/engine/threads", "worker/runner"},
+    "worker/engine/compute": {"base", "model", "worker/engine/threads", "worker/engine/group", "worker/runner"},
     "worker/engine": {"base", "model", "sched", "grammar"} | ENGINE,
-    "worker/proxy/mirror": {"base", "proto", "sched"},
     "worker/engine/links": {"base", "net", "fabric", "sched"} | ENGINE,
+    "worker/proxy/mirror": {"base", "proto", "sched"},
     "worker/proxy": {"base", "model", "proto", "sched", "grammar", "text/unicode", "text/tokenizer", "text/chat", "worker/kinds",
-                            "worker/proxy/mirror"} | ENGINE,
+                     "worker/runner", "worker/proxy/mirror"},
+    "worker/proxy/shell": {"base", "model", "proto", "net", "fabric", "grammar", "worker/kinds", "worker/runner", "worker/proxy"},
     "worker/shell": {"base", "model", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
-                            "worker/proxy"} | ENGINE,
+                     "worker/proxy", "worker/proxy/shell"} | ENGINE,
     "optimise": {"base", "model"} | TEXT | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
     "bench": {"base", "sim"},
@@ -84,7 +86,7 @@ LAYERS = {
         core selection admission streams calls endpoints""".split()],
     "router/openai": ". passed answer".split(),
 }
-# Folder -> its modules (router_x.h and router_x.c), lowest first. A module may include only those before it.
+# Folder -> its modules (x.h and x.c, or router_x.h and router_x.c), lowest first. A module may include only those before it.
 MODULES = {
     "router/core": "whole footprint events internal counts recent replies".split(),
     "router/selection": "defaults versions regions aliases signals traffic".split(),
@@ -92,6 +94,9 @@ MODULES = {
     "router/streams": "submits sources suspects copies turns holds hedges ends passed followers queue pacing moves answers probes".split(),
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
+    "worker/proxy": """answer last_line pieces peers chat_probes spelling target proxy_stream proxy_request tokens passed
+        proxy_state proxy_adapters proxy_costs proxy_decoding proxy_turns proxy sleeper""".split(),
+    "worker/proxy/shell": "foreign_remote foreign_transfer foreign_launch foreign".split(),
 }
 FOLDER_FILES_MAX = 48
 ANYTHING = ("tests/", "chaos/")

@@ -54,9 +54,8 @@ static inline struct model_desc *lab_desc(void)
     return &desc;
 }
 
-static inline void lab_opened(void *context, uint64_t call, const char *path, struct bytes body, int data_rank)
+static inline void lab_opened(struct lab *lab, uint64_t call, const char *path, struct bytes body, int data_rank)
 {
-    struct lab *lab = context;
     CHECK(call < LAB_CALLS_MAX);
     json_free(lab->body);
     lab->body = NULL;
@@ -67,12 +66,35 @@ static inline void lab_opened(void *context, uint64_t call, const char *path, st
     lab->is_open[call] = true;
 }
 
-static inline void lab_closed(void *context, uint64_t call, bool is_finished)
+static inline void lab_closed(struct lab *lab, uint64_t call, bool is_finished)
 {
-    struct lab *lab = context;
     CHECK(lab->is_open[call]);
     lab->is_open[call] = false;
     lab->was_finished = is_finished;
+}
+
+/* After each of the proxy's events. */
+static inline void lab_perform(struct lab *lab)
+{
+    for (struct proxy_action action; proxy_next_action(lab->proxy, &action); buf_free(&action.body)) {
+        if (action.kind == PROXY_OPEN) {
+            lab_opened(lab, action.call, action.path, buf_bytes(&action.body), action.data_rank);
+        } else {
+            lab_closed(lab, action.call, action.is_finished);
+        }
+    }
+}
+
+static inline void lab_submit(struct lab *lab, struct engine_request request, struct request_extras extras)
+{
+    proxy_submit(lab->proxy, &request, &extras, lab->now_us);
+    lab_perform(lab);
+}
+
+static inline void lab_cancel(struct lab *lab, uint64_t handle)
+{
+    proxy_cancel(lab->proxy, handle, lab->now_us);
+    lab_perform(lab);
 }
 
 static inline void lab_pass(struct lab *lab, uint64_t time_us)
@@ -80,6 +102,7 @@ static inline void lab_pass(struct lab *lab, uint64_t time_us)
     for (const uint64_t end_us = lab->now_us + time_us; lab->now_us < end_us;) {
         lab->now_us += 100000;
         proxy_tick(lab->proxy, lab->now_us);
+        lab_perform(lab);
     }
 }
 
@@ -87,6 +110,7 @@ static inline void lab_send(struct lab *lab, uint64_t call, unsigned status, str
 {
     if (lab->is_open[call] && part.length > 0) {
         proxy_received(lab->proxy, call, status, part, lab->now_us);
+        lab_perform(lab);
     }
 }
 
@@ -96,6 +120,7 @@ static inline void lab_end(struct lab *lab, uint64_t call, unsigned status, stru
     lab_send(lab, call, status, part);
     if (lab->is_open[call]) {
         proxy_ended(lab->proxy, call, status, NULL, lab->now_us);
+        lab_perform(lab);
     }
 }
 
@@ -116,6 +141,7 @@ static inline void lab_open_with(struct lab *lab, const char *kind, bool is_atta
     *lab = (struct lab){.target = {.kind = kind_find(bytes_of_text(kind)),
                                    .desc = lab_desc(),
                                    .caches = kind_find(bytes_of_text(kind))->features & KIND_CACHE_SALT,
+                                   .embeds = lab_desc()->pooling != MODEL_POOLING_NONE,
                                    .ids_end = LAB_IDS,
                                    .probe = {.data = probe, .count = 1},
                                    .pieces = pieces}};
@@ -124,10 +150,7 @@ static inline void lab_open_with(struct lab *lab, const char *kind, bool is_atta
                                                   .data_ranks = peers != NULL ? (uint32_t)peers->last_rank + 1 : 0,
                                                   .lacks_events = peers != NULL && peers->last_rank > 0,
                                                   .stall_us = LAB_STALL_US,
-                                                  .is_attached = is_attached,
-                                                  .context = lab,
-                                                  .open = lab_opened,
-                                                  .close = lab_closed});
+                                                  .is_attached = is_attached});
     lab_pass(lab, 300000);
 }
 
@@ -148,7 +171,7 @@ static inline void lab_open(struct lab *lab, const char *kind)
 /* Gives good answers to at most that many questions, of which the warm-up is the last. Each has the fields of all kinds. */
 static inline void lab_start(struct lab *lab, unsigned questions)
 {
-    for (unsigned i = 0; i < questions && proxy_phase(lab->proxy) != PROXY_SERVING; i++) {
+    for (unsigned i = 0; i < questions && lab->proxy->phase != PROXY_SERVING; i++) {
         const char *answer = LAB_ONE_TOKEN;
         if (strstr(lab->path, "/tokenize") != NULL) {
             answer = "{\"tokens\":[1097],\"max_model_len\":4096}";
@@ -176,6 +199,8 @@ static inline void lab_survive(struct lab *lab)
 
 static inline void lab_close(struct lab *lab)
 {
+    proxy_stop(lab->proxy);
+    lab_perform(lab);
     proxy_free(lab->proxy);
     json_free(lab->body);
     CHECK(memchr(lab->is_open, true, sizeof(lab->is_open)) == NULL);

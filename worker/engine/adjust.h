@@ -12,22 +12,9 @@
 #include <stdint.h>
 
 #include "worker/engine/group/plan.h"
+#include "worker/runner/request.h"
 
-enum { ADJUST_BIASES_MAX = 1024, ADJUST_AHEAD_MAX = 15 };
-
-struct adjust_bias {
-    uint32_t id;
-    float bias; /* added to its logit */
-};
-
-struct adjust_rules {
-    float presence;   /* subtracted once from what is in the output */
-    float frequency;  /* … for each time that it is */
-    float repetition; /* prompt and output: positive logits are divided by it, negative ones multiplied; 0 or 1: off */
-    uint32_t min_tokens; /* before so many new ones no end id comes, unless a grammar leaves nothing else */
-    const struct adjust_bias *biases;
-    uint32_t biases_count; /* an id that is there twice has the sum */
-};
+enum { ADJUST_AHEAD_MAX = 15 };
 
 struct adjust_stream {
     const uint32_t *ids; /* the prompt's, then what is known of the output */

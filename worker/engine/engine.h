@@ -17,12 +17,10 @@
 #include <stdint.h>
 
 #include "base/status.h"
-#include "sched/engine/batch.h"
 #include "sched/engine/pull.h"
-#include "sched/rating.h"
 #include "worker/engine/adjust.h"
 #include "worker/engine/compute/decoder/decoder.h"
-#include "worker/runner/binding.h"
+#include "worker/runner/request.h"
 
 struct engine;
 struct kvpool;
@@ -69,63 +67,6 @@ struct engine_defaults {
 };
 struct engine_defaults engine_defaults(const char *device);
 
-struct engine_info {
-    bool has_unknown_cache; /* it may keep far more prefixes than pool_tokens */
-    uint64_t class_id;
-    uint32_t context_tokens;
-    uint64_t pool_tokens;
-    uint32_t block_tokens;
-    struct prefix_kinds kinds;
-    uint32_t slots; /* streams that run at once */
-    uint8_t cache_salt[32];
-    uint32_t vocab_size;
-    char cpu_path[16];
-    uint32_t blocks_kept;   /* that were found in pool_file */
-    const char *weights;    /* as in struct decoder_info */
-    uint32_t vector_length; /* an embedding model's: streams get vectors instead of tokens; 0: it writes text */
-    bool context_cut;       /* the model's own context is longer than the memory holds */
-    struct device_warning warning;
-};
-
-struct engine_request {
-    struct batch_request stream;
-    struct plan_sampling sampling;
-    struct plan_pooling pooling;
-    struct adjust_rules rules;
-    bool is_unseeded;           /* the seed is the router's, not the client's */
-    uint32_t scores;            /* as in struct plan_row */
-    bool scores_prompt;         /* of the prompt's tokens, too, but the first; none of them comes from the cache */
-    struct binding *binding;    /* what its output is bound to; the engine's when engine_submit is OK; NULL: nothing */
-    const uint32_t *prediction; /* text that the answer is expected to repeat: a source of drafts */
-    uint32_t prediction_count;
-    /* The LoRA adapter to apply, by its digest (model/formats/adapter.h). Unless the engine holds it, engine_submit reads it from
-     * the path. */
-    const char *adapter_path; /* NULL: none */
-    uint8_t adapter[32];
-    /* For the proxy only: */
-    struct images *images; /* taken like the binding; NULL: none */
-    const char *holder;    /* a sibling that has held_tokens of the ids; NULL: none */
-    uint32_t held_tokens;
-    uint64_t beside_tokens; /* as in the submit */
-    bool takes_groups;      /* likewise */
-};
-
-struct engine_load {
-    uint64_t step; /* the last one's number */
-    struct batch_load batch;
-    struct cost_model cost;   /* of a step */
-    struct cost_model rested; /* rating_rested */
-    double slowdown;          /* rating_slowdown */
-    uint64_t fatal_tokens;    /* as in the message, should its server die now */
-    uint64_t intake_tokens;   /* that keep it busy; 0: not known */
-    uint64_t begun_handle;    /* the highest of the streams that it has begun to compute */
-    uint32_t batch_streams;   /* as in the message, like the next two */
-    bool has_all_streams, has_few_samples;
-    uint32_t prompt_room;                 /* prompt tokens that a step takes */
-    uint32_t adapters[PLAN_ADAPTERS_MAX]; /* that it holds: the first 4 bytes of each digest */
-    uint32_t adapters_count;
-};
-
 MUST_CHECK enum status engine_open(const struct engine_config *config, struct engine **out, struct error *error);
 
 /* What a stage of a replica takes of its machine's memory, with all its config->ranks: a whole replica where
@@ -152,8 +93,6 @@ void engine_cache_salt(const struct decoder_info *decoder, uint8_t out[32]);
 /* Where bindings for this engine's streams are made, by any thread; lives as long as the engine. */
 struct grammar_maker *engine_grammars(const struct engine *engine);
 
-/* What engine_submit checks about sampling, whatever the model. */
-MUST_CHECK enum status engine_check_request(const struct engine_request *request, struct error *error);
 /* INVALID or LIMIT: final (prompt + max_tokens above context or pool, ids out of the vocabulary…). FULL: another
  * engine could. The request is copied. */
 MUST_CHECK enum status engine_submit(struct engine *engine, const struct engine_request *request, struct error *error);
@@ -186,14 +125,6 @@ uint32_t engine_lend(struct engine *engine, const uint8_t (*hashes)[16], uint32_
 void engine_unlend(struct engine *engine, const uint32_t *blocks, uint32_t count);
 /* A block was found damaged: no cached one is used again, and running streams are recomputed. */
 void engine_revoke_blocks(struct engine *engine);
-
-/* Log-probabilities of a token that the stream `handle` got at that position. */
-struct engine_score {
-    uint64_t handle;
-    uint32_t position;
-    bool in_prompt; /* no event tells of the token */
-    struct plan_scores scores;
-};
 
 /* Those of an event's token; NULL: it has none. They come in the events' order: `next`, 0 at first, is where to look. */
 const struct plan_scores *engine_scores_of(const struct engine_score *scores, size_t count,

@@ -8,7 +8,6 @@
 #include "base/json/writer.h"
 #include "proto/settings.h"
 #include "worker/kinds/parts.h"
-#include "worker/proxy/images.h"
 #include "worker/proxy/spelling.h"
 
 enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200, OLD_PIECE_BYTES_MAX = 2 << 20 };
@@ -21,22 +20,28 @@ static struct bytes first_line(struct bytes body)
     return bytes_trim_end(bytes_of(body.data, end != NULL ? (size_t)(end - body.data) : body.length), "\r");
 }
 
-enum status passed_check(const struct target *target, const struct engine_request *request, struct error *error)
+static enum status passed_check(const struct target *target, const struct engine_request *request,
+                                const struct request_extras *extras, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
     if (stream->prompt_tokens == 0 || stream->ids_count != stream->prompt_tokens || stream->max_tokens == 0 ||
         stream->max_tokens > TOKENS_MAX) {
         return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens, and can't be resumed");
     }
-    if (request->images == NULL || target->task == PASSED_TRANSCRIPTION) {
+    if (extras->body == NULL || target->task == PASSED_TRANSCRIPTION) {
         return STATUS_OK;
     }
-    return spelling_check(target->kind, buf_bytes(&request->images->pieces), error);
+    return spelling_check(target->kind, buf_bytes(&extras->body->bytes), error);
+}
+
+static unsigned passed_abilities(const struct proxy_stream *stream)
+{
+    return stream->extras.body != NULL && stream->extras.body->may_restart ? PROXY_CAN_RESTART : 0;
 }
 
 static bool takes_any_piece(const struct proxy_stream *stream)
 {
-    return stream->request.images != NULL && stream->request.images->takes_any_piece;
+    return stream->extras.body != NULL && stream->extras.body->takes_any_piece;
 }
 
 /* ---- the call ---- */
@@ -106,16 +111,19 @@ static void write_form(const char *model, struct bytes given, struct buf *body)
     buf_append_bytes(body, given);
 }
 
-void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body)
+static enum proxy_next passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
+                                   struct error *error)
 {
+    (void)error;
     const struct target *target = stream->target;
     const struct engine_request *request = &stream->request;
+    const struct request_extras *extras = &stream->extras;
     const char *model = target->served_name[0] != '\0' ? target->served_name : target->facts.model;
     struct kind_request asked = {
         .model = request->adapter_path != NULL ? stream->adapter : model,
         .adapter = request->adapter_path != NULL ? stream->adapter : NULL,
         .seed = request->sampling.seed + request->sampling.choice, /* as vLLM seeds its choices */
-        .has_seed = request->images != NULL && !request->is_unseeded,
+        .has_seed = extras->body != NULL && !request->is_unseeded,
         .priority = request->stream.priority,
         .cache_salt = cache_salt,
         .shares_cache = target->shares_cache,
@@ -123,10 +131,10 @@ void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf
     struct buf own;
     CHECK(proxy_stream_made(stream) == 0);
     buf_init(&own, PASSED_BODY_BYTES_MAX);
-    if (request->images == NULL) {
+    if (extras->body == NULL) {
         write_own(stream, &own);
     }
-    const struct bytes given = buf_bytes(request->images != NULL ? &request->images->pieces : &own);
+    const struct bytes given = buf_bytes(extras->body != NULL ? &extras->body->bytes : &own);
     asked.max_tokens = adds_limit(stream, given) ? request->stream.max_tokens : 0;
     if (target->task == PASSED_TRANSCRIPTION) {
         write_form(asked.model, given, body);
@@ -138,9 +146,11 @@ void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf
     buf_init(&stream->piece, takes_any_piece(stream) ? PASSED_PIECE_BYTES_MAX : OLD_PIECE_BYTES_MAX);
     stream->end = KIND_GOES_ON;
     stream->calls++;
-    stream->call = (struct proxy_call){.from = request->stream.ids_count,
+    stream->call = (struct proxy_call){.path = passed_rows[target->task].path,
+                                       .from = request->stream.ids_count,
                                        .max_tokens = request->stream.max_tokens,
-                                       .tries_limit = asked.max_tokens > 0 && request->images != NULL};
+                                       .tries_limit = asked.max_tokens > 0 && extras->body != NULL};
+    return PROXY_READ;
 }
 
 const char *passed_content_type(struct bytes body, char *out, size_t out_size)
@@ -183,12 +193,6 @@ static struct counts counts_of(enum passed_task task, const struct json *answer)
                            reasoning != NULL ? reasoning : json_get(usage, "reasoning_tokens")};
 }
 
-static enum proxy_next corrupt(struct error *error, const char *what)
-{
-    (void)error_set(error, STATUS_CORRUPT, "%s", what);
-    return PROXY_FAILED;
-}
-
 /* Hands on the stream's piece. vLLM's first event counts no token, although it comes with the first one. */
 static enum proxy_next add_piece(struct proxy_stream *stream, struct counts counts, struct error *error)
 {
@@ -196,7 +200,7 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
     const uint32_t had = proxy_stream_made(stream);
     const uint32_t made = MAX_OF(MAX_OF(counts.output, had), 1U);
     if (counts.input > TOKENS_MAX || (counts.input == 0 && stream->target->task != PASSED_CHAT)) {
-        return corrupt(error, "its answer has no valid count of its input");
+        return proxy_corrupt(error, "its answer has no valid count of its input");
     }
     if (stream->piece.overflow) {
         (void)error_set(error, PASSED_TOO_LARGE, "it sent more than %zu MiB at once", stream->piece.max >> 20);
@@ -204,7 +208,7 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
     }
     stream->call.empty_events = made > had ? 0 : stream->call.empty_events + 1;
     if (stream->call.empty_events > EMPTY_EVENTS_MAX) {
-        return corrupt(error, "it sends too much for the tokens that it counts");
+        return proxy_corrupt(error, "it sends too much for the tokens that it counts");
     }
     if (counts.input > 0) {
         stream->was_told_cached |= json_is_integer(counts.cached);
@@ -222,12 +226,13 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
     result->event.position = known->ids_count;
     result->event.is_cached_guess = !stream->was_told_cached && stream->target->task == PASSED_CHAT;
     result->computed_tokens = had > 0 ? made - had : input - MIN_OF(stream->cached_tokens, input) + made - 1;
-    result->piece = (struct proxy_piece){stream->piece, made - had, counts.input, reasoning_told};
+    result->piece = (struct report_piece){stream->piece, made - had, counts.input, reasoning_told};
     buf_init(&stream->piece, stream->piece.max);
     return PROXY_READ;
 }
 
-bool passed_finish_if_over(struct proxy_stream *stream)
+/* Adds the FINISHED result if the server has named the end, and all has been handed on. */
+static bool passed_finish_if_over(struct proxy_stream *stream)
 {
     if (stream->end == KIND_GOES_ON || stream->piece.length > 0 || stream->piece.overflow) {
         return false;
@@ -296,8 +301,14 @@ static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json 
                                     : add_piece(stream, counts, error);
 }
 
-enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *value, struct error *error)
+static enum proxy_next passed_hear(struct proxy_stream *stream, unsigned http_status, const struct json *value,
+                                   struct error *error)
 {
+    if (kind_read_error(value, http_status, error) != STATUS_OK) {
+        stream->is_limit_refused = stream->call.tries_limit && error->status == STATUS_INVALID;
+        stream->end = KIND_GOES_ON;
+        return stream->is_limit_refused && proxy_stream_made(stream) == 0 ? PROXY_CALL : PROXY_FAILED;
+    }
     if (stream->target->task == PASSED_CHAT) {
         return hear_chat(stream, value, error);
     }
@@ -306,6 +317,8 @@ enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *valu
     return add_last_piece(stream, (struct counts){.input = counts_of(stream->target->task, value).input}, KIND_STOPPED,
                           error);
 }
+
+const struct proxy_path passed_path = {passed_check, passed_abilities, passed_call, passed_hear, passed_finish_if_over};
 
 /* ---- gists ---- */
 

@@ -1,4 +1,4 @@
-/* worker/proxy/passed: proxy_stream's part for a server that renders and parses requests itself (proto/passed.h).
+/* worker/proxy/passed: the path of a stream whose server renders and parses requests itself (proto/passed.h).
  *
  * Each event is handed on as it comes. Until the server counts, an event with output stands for one token; routers of 0.7.0 get nothing
  * before the count. A request without a body is shoal's own, and stands for a fixed one of the task. Pure. */
@@ -7,14 +7,9 @@
 
 #include "worker/proxy/proxy_stream.h"
 
-MUST_CHECK enum status passed_check(const struct target *target, const struct engine_request *request,
-                                    struct error *error);
-void passed_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body);
-enum proxy_next passed_hear(struct proxy_stream *stream, const struct json *value, struct error *error);
-/* Adds the FINISHED result if the server has named the end, and all has been handed on. */
-bool passed_finish_if_over(struct proxy_stream *stream);
+extern const struct proxy_path passed_path;
 
-/* Of a body that passed_call wrote; NULL: it is JSON. Otherwise returns `out`. */
+/* Of a body that the path wrote; NULL: it is JSON. Otherwise returns `out`. */
 const char *passed_content_type(struct bytes body, char *out, size_t out_size);
 
 /* What an answer says, however it was cut into pieces. */

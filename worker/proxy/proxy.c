@@ -10,12 +10,15 @@
 #include "base/mem.h"
 #include "proto/quotation.h"
 #include "sched/engine/pause.h"
-#include "worker/proxy/proxy_state.h"
+#include "worker/proxy/passed.h"
+#include "worker/proxy/proxy_decoding.h"
+#include "worker/proxy/proxy_turns.h"
+#include "worker/proxy/tokens.h"
 
 enum {
     STREAMS_MAX = 1 << 17,
     BODY_BYTES_MAX = 128 << 20,
-    ALL_IMAGES_BYTES_MAX = 1 << 30,
+    UPLOADS_BYTES_MAX = 1 << 30,
     COUNT_EVERY_US = 2000000, /* while it pulls, or may have other clients */
     ASK_EVERY_US = 250000,    /* while it loads, and while no id comes */
     USAGE_WAIT_US = 1000000,  /* after the last id */
@@ -26,7 +29,6 @@ enum {
     /* For a server that doesn't tell its sizes. */
     CONTEXT_ASSUMED_TOKENS = 8192,
     POOL_ASSUMED_CONTEXTS = 16,
-    HTTP_OK = 200,
     HTTP_UNAUTHORIZED = 401,
     HTTP_UNAVAILABLE = 503
 };
@@ -35,6 +37,7 @@ struct proxy *proxy_new(const struct proxy_config *config)
 {
     struct proxy *proxy = mem_new(struct proxy);
     *proxy = (struct proxy){.config = *config, .target = config->target, .room_tokens = (double)NAN};
+    proxy->path = config->target->task != PASSED_NONE ? &passed_path : &tokens_path;
     fair_init(&proxy->account);
     map_init(&proxy->by_handle, STREAMS_MAX);
     map_init(&proxy->by_call, STREAMS_MAX);
@@ -56,93 +59,7 @@ static void note_progress(struct proxy *proxy)
     proxy->stalled_us = 0;
 }
 
-uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank)
-{
-    CHECK(!proxy->body.overflow); /* a context's ids, its images and a grammar are less */
-    proxy->config.open(proxy->config.context, ++proxy->calls, path, buf_bytes(&proxy->body), data_rank);
-    buf_clear(&proxy->body);
-    return proxy->calls;
-}
-
 /* ---- streams ---- */
-
-static void close_call(struct proxy *proxy, struct entry *entry)
-{
-    if (entry->call != 0) {
-        CHECK(map_remove_u64(&proxy->by_call, entry->call) == entry);
-        proxy->config.close(proxy->config.context, entry->call, entry->stream.call.is_finished);
-    }
-    entry->call = 0;
-    answer_free(&entry->answer);
-}
-
-static size_t images_bytes(const struct engine_request *request)
-{
-    return request->images != NULL ? request->images->bytes : 0;
-}
-
-void proxy_withdraw(struct proxy *proxy, struct entry *entry)
-{
-    close_call(proxy, entry);
-    intake_left(&proxy->intake, &entry->intake, proxy->now_us);
-    list_remove(&entry->node);
-}
-
-static void forget(struct proxy *proxy, struct entry *entry)
-{
-    proxy_withdraw(proxy, entry);
-    fair_leave(&entry->seat);
-    CHECK(map_remove_u64(&proxy->by_handle, entry->stream.request.stream.handle) == entry);
-    proxy->images_bytes -= images_bytes(&entry->stream.request);
-    proxy_stream_free(&entry->stream);
-    mem_free(entry);
-}
-
-void proxy_give_back(struct proxy *proxy, struct entry *entry)
-{
-    (void)proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED);
-    forget(proxy, entry);
-}
-
-void proxy_wait(struct proxy *proxy, struct entry *entry)
-{
-    const struct cost_model cost = rating_model(&proxy->intake.speed.rating, 1);
-    proxy_guess_prefix(proxy, entry);
-    entry->seat.cost_s = cost_prefill_s(&cost, entry->intake.cached_tokens, entry->intake.tokens);
-    fair_set(&entry->seat, FAIR_WAITS, entry->stream.request.stream.ids_count + entry->stream.image_tokens);
-    list_push_back(&proxy->waiting, &entry->node);
-}
-
-static void enqueue(struct proxy *proxy, const struct engine_request *request, struct list *results)
-{
-    struct entry *entry = mem_new(struct entry);
-    proxy_stream_init(&entry->stream, proxy->target, request, results);
-    proxy->images_bytes += images_bytes(request);
-    entry->priority = request->stream.priority;
-    entry->seat = (struct fair_seat){.claim = request->stream.claim,
-                                     .rank = (int64_t)entry->priority << 48 | (int64_t)request->stream.handle};
-    fair_enter(&proxy->account, &entry->seat);
-    proxy_wait(proxy, entry);
-    CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
-}
-
-/* A canary for several tokens has half of the sentence, since a whole one may be answered by the end token alone. */
-void proxy_send_canary(struct proxy *proxy, uint32_t tokens)
-{
-    const struct ids *probe = &proxy->target->probe;
-    const uint32_t whole = (uint32_t)MIN_OF(probe->count, (size_t)proxy->info.context_tokens - 1);
-    const uint32_t count = tokens > 1 ? (whole + 1) / 2 : whole;
-    const struct engine_request request = {.stream = {.handle = CANARY,
-                                                      .ids = probe->data,
-                                                      .ids_count = count,
-                                                      .prompt_tokens = count,
-                                                      .max_tokens = tokens},
-                                           .sampling = {.top_p = 1}};
-    if (map_get_u64(&proxy->by_handle, CANARY) == NULL) {
-        proxy->canary_us = proxy->now_us;
-        enqueue(proxy, &request, &proxy->canary_results);
-    }
-}
 
 static void greet_peer(struct proxy *proxy)
 {
@@ -159,55 +76,30 @@ static void greet_peer(struct proxy *proxy)
     }
 }
 
-static void report_error(struct proxy *proxy, struct entry *entry, const struct error *error)
-{
-    proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED)->error = mem_dup(error, sizeof(*error));
-    forget(proxy, entry);
-}
-
-void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error)
-{
-    (void)error_set(&entry->fault, error->status, QUOTATION_OF_ENGINE "%.400s", proxy->target->kind->name, error->text);
-    /* An attached server may have been restarted, and have lost the adapter. */
-    if (entry->stream.request.adapter_path != NULL && proxy->config.is_attached) {
-        proxy_adapters_forget(&proxy->adapters, entry->stream.request.adapter);
-    }
-    if (proxy_is_refusal(error)) {
-        report_error(proxy, entry, &entry->fault);
-        return;
-    }
-    proxy_withdraw(proxy, entry);
-    fair_leave(&entry->seat);
-    list_push_back(&proxy->faulted, &entry->node);
-    entry->since_us = proxy->now_us;
-}
-
-bool proxy_has_kv_events(const struct proxy *proxy)
-{
-    return (proxy->target->kind->features & KIND_KV_EVENTS) && !proxy->config.is_attached &&
-           !proxy->config.lacks_events && proxy->target->facts.block_tokens % KV_BLOCK_TOKENS == 0;
-}
-
 /* Does what the stream wants next. The entry may be gone afterwards. */
 static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next next, struct error *error)
 {
-    if (next != PROXY_READ && proxy_stream_release_end(&entry->stream)) {
+    if (next != PROXY_READ && proxy->path->release_end(&entry->stream)) {
         next = PROXY_DONE; /* the answer is whole, whatever has become of its usage */
     }
     if (next == PROXY_CALL) {
         char salt[MIRROR_SALT_BYTES];
-        close_call(proxy, entry);
+        proxy_close_entry_call(proxy, entry);
         mirror_salt(proxy->mirror, entry->stream.request.stream.cache_key, salt);
-        next = proxy_stream_call(&entry->stream, salt, &proxy->body, error);
+        next = proxy->path->call(&entry->stream, salt, &proxy->body, error);
     }
     if (next == PROXY_DONE) {
         proxy_note_last_id(proxy, entry);
-        forget(proxy, entry);
+        proxy_forget(proxy, entry);
     } else if (next == PROXY_FAILED) {
+        /* An attached server may have been restarted, and have lost the adapter. */
+        if (entry->stream.request.adapter_path != NULL && proxy->config.is_attached) {
+            proxy_adapters_forget(&proxy->adapters, entry->stream.request.adapter);
+        }
         proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
         answer_init(&entry->answer, proxy_stream_value_max(&entry->stream));
-        entry->call = proxy_open_call(proxy, target_stream_path(proxy->target),
+        entry->call = proxy_open_call(proxy, PROXY_FOR_STREAM, entry->stream.call.path,
                                       proxy_chooses_ranks(proxy) ? entry->data_rank : PROXY_ANY_RANK);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
     }
@@ -241,7 +133,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
     enum status status = STATUS_OK;
     struct json *value;
     while (next == PROXY_READ && (status = answer_next(&entry->answer, has_ended, &value, error)) == STATUS_OK) {
-        next = proxy_stream_hear(&entry->stream, http_status, value, error);
+        next = proxy->path->hear(&entry->stream, http_status, value, error);
         json_free(value);
     }
     if (stream->request.stream.ids_count > had) {
@@ -256,10 +148,14 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
             proxy_note_overtaken(proxy, entry);
         }
         fair_note_token(&entry->seat, stream->request.stream.ids_count + stream->image_tokens);
-        entry->seat.claim.pauses &= stream->held_end == NULL && (!proxy_is_tied(entry) || proxy_may_restart(entry));
         intake_ids(&proxy->intake, &entry->intake, had + stream->image_tokens, stream->request.stream.ids_count - had,
                    proxy->now_us);
     }
+    const bool has_last_id = stream->held_end != NULL && stream->request.stream.ids_count > had;
+    if (has_last_id || (!proxy_can_go_on(entry) && !(stream->abilities & PROXY_CAN_RESTART))) {
+        entry->stream.abilities &= ~(unsigned)PROXY_CAN_PAUSE;
+    }
+    entry->seat.claim.pauses &= (stream->abilities & PROXY_CAN_PAUSE) != 0;
     return status == STATUS_OK || status == STATUS_AGAIN ? next : PROXY_FAILED;
 }
 
@@ -285,14 +181,6 @@ static void break_down(struct proxy *proxy, const struct error *error)
     proxy->failure = *error;
 }
 
-static void close_question(struct proxy *proxy, bool is_answered)
-{
-    if (proxy->question_call != 0) {
-        proxy->config.close(proxy->config.context, proxy->question_call, is_answered);
-    }
-    proxy->question_call = 0;
-}
-
 /* Starts over as the kind's fallback if `why` says that the server is of another kind, and not that it is in trouble. */
 static bool fall_back(struct proxy *proxy, enum status why)
 {
@@ -302,7 +190,7 @@ static bool fall_back(struct proxy *proxy, enum status why)
     if (proxy->phase == PROXY_SERVING || has_our_flags || !is_other || !target_fall_back(proxy->target)) {
         return false;
     }
-    close_question(proxy, false);
+    proxy_close_call(proxy, &proxy->question_call, false);
     mirror_free(proxy->mirror);
     proxy->mirror = NULL;
     proxy->phase = PROXY_ASKING;
@@ -362,7 +250,8 @@ static void ask(struct proxy *proxy)
     proxy->asked_us = proxy->now_us;
     buf_clear(&proxy->reply);
     target_write(proxy->target, proxy->question, &proxy->body);
-    proxy->question_call = proxy_open_call(proxy, target_path(proxy->target, proxy->question), PROXY_ANY_RANK);
+    proxy->question_call = proxy_open_call(proxy, proxy->question == TARGET_LOAD ? PROXY_FOR_LOAD : PROXY_FOR_SETUP,
+                                           target_path(proxy->target, proxy->question), PROXY_ANY_RANK);
 }
 
 static void ask_next(struct proxy *proxy)
@@ -405,7 +294,7 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     /* A server that is about to exit is asked again, too: its output will say more than a broken connection. */
     const bool is_early = broken != NULL ? broken->status != STATUS_CORRUPT : status == HTTP_UNAVAILABLE;
     const enum status result = is_early ? STATUS_AGAIN : read_reply(proxy, status, broken, &error);
-    close_question(proxy, result == STATUS_OK);
+    proxy_close_call(proxy, &proxy->question_call, result == STATUS_OK);
     proxy->answered_us = proxy->now_us;
     if (proxy->target->facts.progress != progress) {
         note_progress(proxy);
@@ -415,6 +304,7 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     }
     if (proxy->question == TARGET_LOAD && result == STATUS_OK) {
         proxy_note_load(proxy, proxy->target->facts.progress != progress);
+        proxy_note_room(proxy);
         proxy_decoding_note_load(proxy);
     }
     if (proxy->phase != PROXY_ASKING || is_early) {
@@ -476,7 +366,7 @@ static void take_canary(struct proxy *proxy, const struct proxy_result *result)
     } else if (result->event.kind == BATCH_FINISHED) {
         LIST_FOR_EACH (node, &proxy->faulted) {
             if (entry_of(node)->since_us + FAULT_DELAY_US <= proxy->canary_us) {
-                report_error(proxy, entry_of(node), &entry_of(node)->fault);
+                proxy_report_fault(proxy, entry_of(node));
             }
         }
     }
@@ -553,7 +443,7 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
             break;
         }
         if (entry->stream.request.stream.handle == CANARY) {
-            report_error(proxy, entry, &entry->fault);
+            proxy_report_fault(proxy, entry);
             break;
         }
         proxy_send_canary(proxy, 1);
@@ -612,16 +502,17 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
     settle(proxy);
 }
 
-void proxy_submit(struct proxy *proxy, const struct engine_request *request, uint64_t now_us)
+void proxy_submit(struct proxy *proxy, const struct engine_request *request, const struct request_extras *extras,
+                  uint64_t now_us)
 {
     struct error error = {0};
     CHECK(proxy->mirror != NULL && request->stream.handle != CANARY);
     proxy->now_us = now_us;
-    if (proxy->images_bytes + images_bytes(request) > ALL_IMAGES_BYTES_MAX) {
+    if (proxy->uploads_bytes + proxy_upload_bytes(extras) > UPLOADS_BYTES_MAX) {
         (void)error_set(&error, STATUS_FULL, "the replica's streams hold %d MiB of images and bodies",
-                        ALL_IMAGES_BYTES_MAX >> 20);
-    } else if (proxy_stream_check(proxy->target, request, &error) == STATUS_OK) {
-        enqueue(proxy, request, &proxy->results);
+                        UPLOADS_BYTES_MAX >> 20);
+    } else if (proxy->path->check(proxy->target, request, extras, &error) == STATUS_OK) {
+        proxy_enqueue(proxy, request, extras);
         settle(proxy);
         return;
     }
@@ -630,7 +521,7 @@ void proxy_submit(struct proxy *proxy, const struct engine_request *request, uin
     result->error = mem_dup(&error, sizeof(error));
     list_push_back(&proxy->results, &result->node);
     binding_free(request->binding);
-    images_free(request->images);
+    request_extras_free(extras);
 }
 
 void proxy_cancel(struct proxy *proxy, uint64_t handle, uint64_t now_us)
@@ -646,36 +537,33 @@ void proxy_cancel(struct proxy *proxy, uint64_t handle, uint64_t now_us)
     }
 }
 
+void proxy_stop(struct proxy *proxy)
+{
+    struct list *const lists[] = {&proxy->waiting, &proxy->sent, &proxy->faulted};
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        LIST_FOR_EACH (node, lists[i]) {
+            proxy_forget(proxy, entry_of(node));
+        }
+    }
+    proxy_close_call(proxy, &proxy->adapter_call, false);
+    proxy_close_call(proxy, &proxy->question_call, false);
+}
+
 /* ---- what comes of it ---- */
-
-enum proxy_phase proxy_phase(const struct proxy *proxy)
-{
-    return proxy->phase;
-}
-
-const struct error *proxy_failure(const struct proxy *proxy)
-{
-    return &proxy->failure;
-}
-
-const struct engine_info *proxy_info(const struct proxy *proxy)
-{
-    return &proxy->info;
-}
 
 bool proxy_is_busy(const struct proxy *proxy)
 {
     return proxy->by_call.count > 0 || proxy->adapter_call != 0;
 }
 
-const char *proxy_advice(const struct proxy *proxy)
+bool proxy_next_action(struct proxy *proxy, struct proxy_action *out)
 {
-    return proxy->target->advice;
-}
-
-struct mirror *proxy_mirror(const struct proxy *proxy)
-{
-    return proxy->mirror;
+    if (proxy->actions_taken == proxy->actions.count) {
+        proxy->actions_taken = proxy->actions.count = 0;
+        return false;
+    }
+    *out = proxy->actions.items[proxy->actions_taken++];
+    return true;
 }
 
 struct proxy_result *proxy_result(const struct proxy *proxy)
@@ -697,22 +585,11 @@ size_t proxy_results_before_error(const struct proxy *proxy, size_t count_max)
 
 void proxy_free(struct proxy *proxy)
 {
-    if (proxy == NULL) {
-        return;
-    }
-    struct list *const lists[] = {&proxy->waiting, &proxy->sent, &proxy->faulted};
-    for (size_t i = 0; i < COUNT_OF(lists); i++) {
-        LIST_FOR_EACH (node, lists[i]) {
-            forget(proxy, entry_of(node));
-        }
-    }
     LIST_FOR_EACH (node, &proxy->results) {
         proxy_result_free(LIST_ENTRY(node, struct proxy_result, node));
     }
-    if (proxy->adapter_call != 0) {
-        proxy->config.close(proxy->config.context, proxy->adapter_call, false);
-    }
-    close_question(proxy, false);
+    CHECK(proxy->by_handle.count == 0 && proxy->actions.count == 0);
+    ARRAY_FREE(&proxy->actions);
     mirror_free(proxy->mirror);
     fair_free(&proxy->account);
     map_free(&proxy->by_handle);

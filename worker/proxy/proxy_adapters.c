@@ -4,17 +4,6 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/crypto.h"
-#include "worker/proxy/mirror/kv_batch.h"
-#include "worker/proxy/proxy_state.h"
-
-enum { HTTP_OK = 200 };
-
-void proxy_adapters_name(const uint8_t digest[32], char out[PROXY_ADAPTER_NAME_BYTES])
-{
-    memcpy(out, KV_BATCH_ADAPTER_PREFIX, sizeof(KV_BATCH_ADAPTER_PREFIX));
-    crypto_hex(out + strlen(out), digest, 16);
-}
 
 static size_t find(const struct proxy_adapters *adapters, const uint8_t digest[32])
 {
@@ -23,11 +12,6 @@ static size_t find(const struct proxy_adapters *adapters, const uint8_t digest[3
         at++;
     }
     return at;
-}
-
-bool proxy_adapters_have(const struct proxy_adapters *adapters, const uint8_t digest[32])
-{
-    return find(adapters, digest) < adapters->count;
 }
 
 void proxy_adapters_forget(struct proxy_adapters *adapters, const uint8_t digest[32])
@@ -52,7 +36,7 @@ void proxy_adapters_use(struct proxy_adapters *adapters, const uint8_t digest[32
 bool proxy_lacks_adapter(const struct proxy *proxy, const struct entry *entry)
 {
     const struct engine_request *request = &entry->stream.request;
-    return request->adapter_path != NULL && !proxy_adapters_have(&proxy->adapters, request->adapter);
+    return request->adapter_path != NULL && find(&proxy->adapters, request->adapter) == proxy->adapters.count;
 }
 
 static bool is_adapted_by(struct list *node, const uint8_t digest[32])
@@ -77,12 +61,12 @@ static void call_for_adapter(struct proxy *proxy, const uint8_t digest[32], cons
     char name[PROXY_ADAPTER_NAME_BYTES];
     memcpy(proxy->adapter, digest, sizeof(proxy->adapter));
     proxy_adapters_forget(&proxy->adapters, proxy->adapter);
-    proxy_adapters_name(proxy->adapter, name);
+    proxy_adapter_name(proxy->adapter, name);
     kind_write_adapter(name, path, &proxy->body);
     buf_clear(&proxy->adapter_reply);
     proxy->is_loading = path != NULL;
-    proxy->adapter_call =
-        proxy_open_call(proxy, path != NULL ? kind->adapter_load_path : kind->adapter_unload_path, PROXY_ANY_RANK);
+    proxy->adapter_call = proxy_open_call(
+        proxy, PROXY_FOR_SETUP, path != NULL ? kind->adapter_load_path : kind->adapter_unload_path, PROXY_ANY_RANK);
 }
 
 void proxy_load_adapter(struct proxy *proxy)
@@ -116,8 +100,7 @@ enum status proxy_unload_adapters(struct proxy *proxy)
 void proxy_end_adapter_call(struct proxy *proxy, unsigned status, const struct error *broken)
 {
     struct error error = broken != NULL ? *broken : (struct error){0};
-    proxy->config.close(proxy->config.context, proxy->adapter_call, false);
-    proxy->adapter_call = 0;
+    proxy_close_call(proxy, &proxy->adapter_call, false);
     proxy->has_failed_unload |= !proxy->is_loading && status != HTTP_OK;
     if (proxy->is_loading && broken == NULL &&
         kind_read_adapter(status, buf_bytes(&proxy->adapter_reply), &error) == STATUS_OK) {

@@ -3,20 +3,17 @@
 #ifndef SHOAL_WORKER_PROXY_PROXY_ADAPTERS_H
 #define SHOAL_WORKER_PROXY_PROXY_ADAPTERS_H
 
-#include "worker/engine/engine.h"
+#include "worker/proxy/proxy_state.h"
 
-enum { PROXY_ADAPTER_NAME_BYTES = 48 };
-
-struct proxy_adapters {
-    uint8_t digests[PLAN_ADAPTERS_MAX][32]; /* the least recently used first */
-    size_t count;
-};
-
-/* It follows from the files, so a name never stands for other weights. */
-void proxy_adapters_name(const uint8_t digest[32], char out[PROXY_ADAPTER_NAME_BYTES]);
-bool proxy_adapters_have(const struct proxy_adapters *adapters, const uint8_t digest[32]);
 /* Makes it the last one, whether it was there or there is room for it. */
 void proxy_adapters_use(struct proxy_adapters *adapters, const uint8_t digest[32]);
 void proxy_adapters_forget(struct proxy_adapters *adapters, const uint8_t digest[32]);
+
+bool proxy_lacks_adapter(const struct proxy *proxy, const struct entry *entry);
+/* For the first stream that waits for one, unless a call is open; a full list loses an unused one first. */
+void proxy_load_adapter(struct proxy *proxy);
+void proxy_end_adapter_call(struct proxy *proxy, unsigned status, const struct error *broken);
+/* While it has no streams. STATUS_AGAIN: call it again when a call has ended. STATUS_IO: the server may have kept an adapter. */
+MUST_CHECK enum status proxy_unload_adapters(struct proxy *proxy);
 
 #endif

@@ -1,12 +1,19 @@
-/* worker/proxy/proxy_costs.c: what the server has cached, what its work takes, and its load. See proxy_state.h. */
+/* None: see proxy_costs.h. */
+#include "worker/proxy/proxy_costs.h"
+
 #include <string.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "worker/kinds/policy.h"
-#include "worker/proxy/proxy_state.h"
 
 enum { HOME_TOKENS = 256, HOME_SURPLUS = 2, EVICTION_LOOKS_MAX = 8, GROUP_TOKENS = 16, UNTOLD_SLOTS_TIMES = 4 };
+
+/* Its ids stand in for images or a body, so only the server knows the real prompt. */
+static bool has_stand_ins(const struct proxy_stream *stream)
+{
+    return stream->extras.images != NULL || stream->extras.body != NULL;
+}
 
 static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
 {
@@ -35,26 +42,16 @@ static void choose_rank(struct proxy *proxy, struct entry *entry)
             fewest = there;
         }
     }
-    if (stream->request.holder != NULL && stream->request.held_tokens >= HOME_TOKENS) {
-        stream->source = peers_choose(proxy->config.peers, stream->request.holder, stream->request.held_tokens, false);
+    if (stream->extras.holder != NULL && stream->extras.held_tokens >= HOME_TOKENS) {
+        stream->source = peers_choose(proxy->config.peers, stream->extras.holder, stream->extras.held_tokens, false);
         stream->source.port = (uint16_t)(stream->source.port != 0 ? stream->source.port + home : 0);
     }
-}
-
-void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
-{
-    const struct batch_request *known = &entry->stream.request.stream;
-    const size_t cached = mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
-    entry->found_tokens = (uint32_t)cached;
-    entry->found_us = proxy->now_us;
-    intake_find(&entry->intake, known->ids_count, entry->found_tokens + entry->pulled_tokens);
 }
 
 void proxy_note_load(struct proxy *proxy, bool has_stepped)
 {
     intake_tick(&proxy->intake, proxy->now_us);
     intake_published(&proxy->intake, &proxy->target->facts.load, has_stepped, proxy->asked_us);
-    proxy_note_room(proxy);
     unsigned looks = 0;
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         if (looks++ < EVICTION_LOOKS_MAX) {
@@ -83,11 +80,11 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     }
     stream->cached_tokens = entry->found_tokens;
     const uint32_t held =
-        (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->request.held_tokens, known->ids_count - 1));
+        (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->extras.held_tokens, known->ids_count - 1));
     const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
-    const bool has_images = stream->request.images != NULL; /* which the holder's count leaves out */
-    if (proxy->config.peers != NULL && stream->request.holder != NULL && (more > 0 || has_images)) {
-        stream->source = peers_choose(proxy->config.peers, stream->request.holder, has_images ? UINT32_MAX : more,
+    const bool has_images = has_stand_ins(stream); /* which the holder's count leaves out */
+    if (proxy->config.peers != NULL && stream->extras.holder != NULL && (more > 0 || has_images)) {
+        stream->source = peers_choose(proxy->config.peers, stream->extras.holder, has_images ? UINT32_MAX : more,
                                       proxy_stream_made(stream) > 0);
         entry->pulled_tokens = stream->source.port != 0 ? more : 0;
         stream->cached_tokens += entry->pulled_tokens;
@@ -102,8 +99,8 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     if (proxy_has_kv_events(proxy)) {
         mirror_age_guesses(proxy->mirror, new_tokens, proxy->info.pool_tokens);
     }
-    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->request.images != NULL) &&
-        !target_embeds(proxy->target) && known->handle != CANARY) {
+    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || has_stand_ins(stream)) && !proxy->target->embeds &&
+        known->handle != CANARY) {
         mirror_guess_images(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens);
     }
 }
@@ -128,11 +125,12 @@ struct proxy_batch proxy_batch(const struct proxy *proxy, const struct entry *mo
 }
 
 /* Only a server with counters can be rated without single ids. A grammar that begins later must replace the call at once. */
-static uint32_t group_tokens(const struct proxy *proxy, const struct engine_request *request)
+static uint32_t group_tokens(const struct proxy *proxy, const struct proxy_stream *stream)
 {
+    const struct engine_request *request = &stream->request;
     const bool awaits_trigger = request->binding != NULL && binding_state(request->binding) == NULL;
     const bool is_offered = (proxy->target->kind->features & KIND_GROUPS) && speed_has_counters(&proxy->intake.speed);
-    if (!request->takes_groups || !is_offered || awaits_trigger || request->stream.max_tokens == 1) {
+    if (!stream->extras.takes_groups || !is_offered || awaits_trigger || request->stream.max_tokens == 1) {
         return 1;
     }
     return (uint32_t)fmin(PROXY_GROUP_S / proxy->intake.speed.rating.prices_s[RATING_STEPS], GROUP_TOKENS);
@@ -159,7 +157,7 @@ void proxy_note_sent(struct proxy *proxy, struct entry *entry)
 {
     entry->shares_prompt = proxy->target->caches && shares_open_prompt(proxy, entry);
     intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
-    entry->stream.group_tokens = group_tokens(proxy, &entry->stream.request);
+    entry->stream.group_tokens = group_tokens(proxy, &entry->stream);
     if (entry->stream.group_tokens > 1) {
         intake_groups(&proxy->intake, &entry->intake);
     }
@@ -178,11 +176,11 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     const struct cost_model cost = intake_cost(&proxy->intake);
     const uint32_t tokens = proxy_stream_uncached(stream, stream->call.from);
     const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
-    const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->request.images == NULL;
+    const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && !has_stand_ins(stream);
     entry->first_end = stream->request.stream.ids_count;
     proxy->survived_tokens = MAX_OF(proxy->survived_tokens, MIN_OF(entry->batch_tokens, proxy_batch(proxy, NULL).all));
     proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
-    if (stream->was_told_cached || stream->request.images != NULL) {
+    if (stream->was_told_cached || has_stand_ins(stream)) {
         entry->intake.cached_tokens = stream->cached_tokens;
         entry->intake.tokens = tokens;
     }
@@ -191,9 +189,8 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
         intake_tick(&proxy->intake, proxy->now_us); /* which ends an earlier sample */
         speed_doubt_ids(&proxy->intake.speed);
     }
-    const struct images *images = stream->request.images;
-    entry->intake.has_unrated_work =
-        stream->request.binding != NULL || (images != NULL && (images->count > 0 || images->has_media));
+    const bool has_media = stream->extras.body != NULL ? stream->extras.body->has_media : stream->extras.images != NULL;
+    entry->intake.has_unrated_work = stream->request.binding != NULL || has_media;
     if (is_timed && entry->pulled_tokens > 0 && proxy->intake.speed.prompt_samples > 0) {
         const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
         const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);
@@ -285,7 +282,7 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
         out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
     }
     /* A server with a queue of its own is taken to compute one prompt on each rank, and the other streams without ids to wait. */
-    const bool has_queue = proxy->target->facts.slots == 0 && !target_embeds(proxy->target);
+    const bool has_queue = proxy->target->facts.slots == 0 && !proxy->target->embeds;
     const uint32_t at_once = proxy->intake.is_full ? 0 : speed->last.ranks;
     uint32_t prompts = 0;
     LIST_FOR_EACH (node, &proxy->sent) {

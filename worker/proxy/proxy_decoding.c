@@ -1,12 +1,7 @@
-/* worker/proxy/proxy_decoding.c: finds a server that still computes prompts, but no longer decodes. See proxy_state.h.
- *
- * Each new request gets a first token from such a server, which counts as progress. So a second clock runs while requests get their
- * first tokens and none gets another. That alone proves nothing, because a healthy server may hold tokens back: its parser may buffer a
- * long tool call, for example. So after a quarter of the stall limit the proxy sends a canary for two tokens. The server hangs if the
- * canary gets the first one, and then no stream advances for the whole limit.
- *
- * The clock stops while the server has a reason not to decode. SGLang, for example, computes all waiting prompts first. */
-#include "worker/proxy/proxy_state.h"
+/* None: see proxy_decoding.h. */
+#include "worker/proxy/proxy_decoding.h"
+
+#include "worker/proxy/proxy_costs.h"
 
 enum {
     FIRST_TOKENS_MIN = 2, /* that start the clock */

@@ -1,10 +1,11 @@
-/* worker/proxy/proxy_request.c: what a stream asks of the server. See proxy_stream.h. */
+/* worker/proxy/proxy_request.c: see proxy_request.h. */
+#include "worker/proxy/proxy_request.h"
+
+#include <string.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "worker/proxy/passed.h"
-#include "worker/proxy/proxy_stream.h"
 
 enum { GRAMMAR_TEXT_MAX = 1 << 20, PROMPT_TEXT_MAX = 8 << 20, BIASES_MAX = 1024, ENDS_MAX = BATCH_STOP_IDS_MAX + 16 };
 
@@ -31,7 +32,8 @@ static uint32_t skip_below(const uint32_t *ids, uint32_t count, uint32_t end)
     return at;
 }
 
-static enum status check_lengths(const struct target *target, const struct engine_request *request, struct error *error)
+static enum status check_lengths(const struct target *target, const struct engine_request *request,
+                                 const struct request_extras *extras, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
     const uint64_t total = (uint64_t)stream->prompt_tokens + stream->max_tokens;
@@ -49,7 +51,7 @@ static enum status check_lengths(const struct target *target, const struct engin
                          "with 'echo', the prompt's tokens times ('logprobs' + 1) may be at most %d with the engine %s",
                          PROXY_PROMPT_SCORES_MAX, target->kind->name);
     }
-    const bool takes_images = request->images != NULL && request->images->placeholder < target->ids_end;
+    const bool takes_images = extras->images != NULL && extras->images->placeholder < target->ids_end;
     for (uint32_t i = skip_below(stream->ids, stream->ids_count, target->ids_end); i < stream->ids_count; i++) {
         if (stream->ids[i] >= target->ids_end && !(takes_images && image_is_id(stream->ids[i]))) {
             return error_set(error, STATUS_INVALID, "id %u at position %u is outside the vocabulary of %u",
@@ -119,14 +121,12 @@ static enum status check_images(const struct target *target, const struct batch_
     return STATUS_OK;
 }
 
-enum status proxy_stream_check(const struct target *target, const struct engine_request *request, struct error *error)
+enum status proxy_request_check(const struct target *target, const struct engine_request *request,
+                                const struct request_extras *extras, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
-    if (target->task != PASSED_NONE) {
-        return passed_check(target, request, error);
-    }
-    if (target_embeds(target) && (stream->max_tokens != 1 || stream->ids_count != stream->prompt_tokens ||
-                                  request->scores > 0 || request->binding != NULL)) {
+    if (target->embeds && (stream->max_tokens != 1 || stream->ids_count != stream->prompt_tokens ||
+                           request->scores > 0 || request->binding != NULL)) {
         return error_set(error, STATUS_INVALID, "the model makes embeddings; it can't generate text");
     }
     enum status status = engine_check_request(request, error);
@@ -137,9 +137,9 @@ enum status proxy_stream_check(const struct target *target, const struct engine_
         status = check_features(target, request, error);
     }
     if (status == STATUS_OK) {
-        status = check_lengths(target, request, error);
+        status = check_lengths(target, request, extras, error);
     }
-    return status == STATUS_OK && request->images != NULL ? check_images(target, stream, error) : status;
+    return status == STATUS_OK && extras->images != NULL ? check_images(target, stream, error) : status;
 }
 
 /* ---- biases ---- */
@@ -217,6 +217,39 @@ static void gather_biases(const struct proxy_stream *stream, const struct kind_r
     }
 }
 
+/* ---- images ---- */
+
+/* A copy of the ids with the placeholder for each image. The caller frees it. */
+static uint32_t *images_place(const struct images *images, const uint32_t *ids, uint32_t count)
+{
+    uint32_t *placed = mem_new_array(uint32_t, count);
+    for (uint32_t i = 0; i < count; i++) {
+        placed[i] = image_is_id(ids[i]) ? images->placeholder : ids[i];
+    }
+    return placed;
+}
+
+/* Some templates write tokens such as <|vision_start|> around the placeholder. The server adds its own. */
+static bool is_bracket(const struct vocab_token *token)
+{
+    return token != NULL && token->kind == VOCAB_CONTROL &&
+           (memmem(token->piece.data, token->piece.length, "vision", strlen("vision")) != NULL ||
+            memmem(token->piece.data, token->piece.length, "image", strlen("image")) != NULL);
+}
+
+/* Appends the text of the ids, with the server's marker for each image. */
+static void images_spell(const struct target *target, const uint32_t *ids, uint32_t count, struct buf *out)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const bool is_beside = (i > 0 && image_is_id(ids[i - 1])) || (i + 1 < count && image_is_id(ids[i + 1]));
+        if (image_is_id(ids[i])) {
+            buf_append_text(out, target->facts.image_marker);
+        } else if (!is_beside || !is_bracket(vocab_token(target->desc->vocab, ids[i]))) {
+            pieces_spell(&target->pieces, &ids[i], 1, out);
+        }
+    }
+}
+
 /* ---- a call ---- */
 
 static uint32_t gather_ends(const struct proxy_stream *stream, uint32_t ends[ENDS_MAX])
@@ -238,6 +271,7 @@ static void write_request(struct proxy_stream *stream, const char *cache_salt, s
 {
     const struct target *target = stream->target;
     const struct engine_request *request = &stream->request;
+    const struct request_extras *extras = &stream->extras;
     const struct plan_sampling *sampling = &request->sampling;
     const uint32_t made = proxy_stream_made(stream);
     const uint32_t lacking = request->rules.min_tokens - MIN_OF(made, request->rules.min_tokens);
@@ -280,12 +314,12 @@ static void write_request(struct proxy_stream *stream, const char *cache_salt, s
     gather_biases(stream, &asked, &biases);
     asked.biases_count = biases.count;
     uint32_t *placed = NULL;
-    if (request->images != NULL) {
-        asked.ids = placed = images_place(request->images, stream->ids, asked.ids_count);
-        asked.images = request->images->list;
-        asked.images_count = request->images->count;
+    if (extras->images != NULL) {
+        asked.ids = placed = images_place(extras->images, stream->ids, asked.ids_count);
+        asked.images = extras->images->list;
+        asked.images_count = extras->images->count;
     }
-    (target_embeds(target) ? kind_write_embed : target->kind->write_request)(&asked, body);
+    (target->embeds ? kind_write_embed : target->kind->write_request)(&asked, body);
     mem_free(placed);
 }
 
@@ -298,35 +332,25 @@ static void spell_prompt(const struct proxy_stream *stream, struct buf *text)
     images_spell(stream->target, stream->ids + skipped, count - skipped, text);
 }
 
-enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
-                                  struct error *error)
+enum proxy_next proxy_request_write(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
+                                    struct error *error)
 {
     const struct kind *kind = stream->target->kind;
     struct grammar_state *state = stream->request.binding != NULL ? binding_state(stream->request.binding) : NULL;
-    if (stream->target->task != PASSED_NONE) {
-        passed_call(stream, cache_salt, body);
-        return PROXY_READ;
-    }
-    if (proxy_stream_finish_if_over(stream)) {
-        return PROXY_DONE;
-    }
-    if (state != NULL && grammar_finished(state)) { /* only an end id can follow, which isn't worth a prefill */
-        (void)proxy_stream_finish(stream, BATCH_FINISH_STOP);
-        return PROXY_DONE;
-    }
     struct buf grammar;
     struct buf text;
     buf_init(&grammar, GRAMMAR_TEXT_MAX);
     buf_init(&text, PROMPT_TEXT_MAX);
     if ((kind->features & KIND_TEXT_PROMPTS) ||
-        ((kind->features & KIND_IMAGE_MARKERS) && stream->request.images != NULL)) {
+        ((kind->features & KIND_IMAGE_MARKERS) && stream->extras.images != NULL)) {
         spell_prompt(stream, &text);
     }
     const enum status written =
         state != NULL ? grammar_write_rest(state, kind->token_open, kind->token_close, &grammar) : STATUS_AGAIN;
     const uint32_t left = stream->request.stream.max_tokens - proxy_stream_made(stream);
     stream->calls++;
-    stream->call = (struct proxy_call){.from = stream->request.stream.ids_count,
+    stream->call = (struct proxy_call){.path = stream->target->embeds ? KIND_EMBED_PATH : kind->generate_path,
+                                       .from = stream->request.stream.ids_count,
                                        .max_tokens = stream->dropped > 0 ? MIN_OF(stream->dropped, left) : left,
                                        .unstreamed = stream->dropped > 0};
     stream->call.is_part = (kind->features & KIND_TEXT_PROMPTS) && stream->call.max_tokens > PROXY_PART_TOKENS;

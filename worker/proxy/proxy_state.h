@@ -1,17 +1,57 @@
-/* worker/proxy/proxy_state: what proxy.c, proxy_adapters.c, proxy_costs.c, proxy_decoding.c and proxy_turns.c share. */
+/* worker/proxy/proxy_state: the proxy's state, and the basic changes of it: calls open and close, and streams come, wait and leave.
+ * Callers outside the folder read only `phase`, `failure`, `info` and `mirror`. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_STATE_H
 #define SHOAL_WORKER_PROXY_PROXY_STATE_H
 
+#include "base/array.h"
 #include "base/map.h"
 #include "sched/engine/intake.h"
 #include "sched/fair.h"
 #include "worker/proxy/answer.h"
-#include "worker/proxy/images.h"
-#include "worker/proxy/proxy.h"
+#include "worker/proxy/mirror/mirror.h"
+#include "worker/proxy/peers.h"
+#include "worker/proxy/proxy_stream.h"
 
 #define PROXY_GROUP_S 1.0 /* at most, between two groups of ids */
 
 static const uint64_t CANARY = 0; /* the handle of our own request for one or two tokens */
+
+enum { HTTP_OK = 200 };
+enum { PROXY_CONTEXT_MAX = 1 << 20 }; /* the ids of one submit */
+enum { PROXY_ANY_RANK = -1 };         /* the server chooses the data-parallel rank for a call */
+
+enum proxy_phase { PROXY_ASKING, PROXY_WARMING, PROXY_SERVING, PROXY_BROKEN };
+
+struct proxy_config {
+    struct target *target;   /* must outlive the proxy */
+    struct peers *peers;     /* likewise; NULL: the server pulls no KV blocks */
+    uint64_t settings_hash;  /* of whatever else decides the server's numbers: devices, ranks, arguments */
+    uint32_t context_tokens; /* at most; 0: the server's */
+    uint64_t stall_us;
+    bool lacks_events;   /* it was started without KV events */
+    uint32_t data_ranks; /* each has a pool of the size that the server tells; 0 means 1 */
+    uint32_t streams;    /* that all ranks run at once, by the server's flag or by assumption */
+    bool is_attached;    /* somebody else started the server: it sends no KV events, and may lack our flags */
+};
+
+/* Calls for streams share connections, and so do those for the load. Any other call gets one of its own. */
+enum proxy_purpose { PROXY_FOR_STREAM, PROXY_FOR_LOAD, PROXY_FOR_SETUP };
+
+/* Opens or closes an HTTP request. Each is closed once, also after proxy_ended. */
+struct proxy_action {
+    enum { PROXY_OPEN, PROXY_CLOSE } kind;
+    uint64_t call;    /* a number that is never used again */
+    const char *path; /* OPEN, like the next three */
+    struct buf body;  /* empty for a GET */
+    int data_rank;
+    enum proxy_purpose purpose;
+    bool is_finished; /* CLOSE: the server need not be stopped */
+};
+
+struct proxy_adapters {
+    uint8_t digests[PLAN_ADAPTERS_MAX][32]; /* the least recently used first */
+    size_t count;
+};
 
 /* A stream, in one of the proxy's three lists. */
 struct entry {
@@ -45,10 +85,13 @@ struct proxy_decoding {
 struct proxy {
     struct proxy_config config;
     struct target *target;
+    const struct proxy_path *path;
     enum proxy_phase phase;
-    struct error failure;
-    struct engine_info info;
-    struct mirror *mirror;
+    struct error failure;    /* BROKEN */
+    struct engine_info info; /* SERVING */
+    struct mirror *mirror;   /* NULL while ASKING */
+    ARRAY(struct proxy_action) actions;
+    size_t actions_taken;
     uint64_t now_us, ticked_us;
     uint64_t calls;                     /* the last number */
     struct map by_handle, by_call;      /* entries */
@@ -60,8 +103,9 @@ struct proxy {
     uint64_t spare_call; /* the server has no room for this call and later ones */
     struct list results, canary_results;
     double higher_until_s; /* by the same clock: a tier above flex counts as active */
-    bool holds_flex;       /* so passed flex streams wait */
-    size_t images_bytes;   /* of all entries */
+    bool holds_flex;       /* so flex streams wait if they could not be paused later */
+    bool may_hold_flex;    /* it has had a stream that writes text and can't resume */
+    size_t uploads_bytes;  /* of the images and bodies of all entries */
     struct buf body;       /* of the request that is being written */
     /* The question to the target. */
     enum target_question question;
@@ -91,15 +135,10 @@ static inline struct entry *entry_of(struct list *node)
     return LIST_ENTRY(node, struct entry, node);
 }
 
-/* A passed stream that has begun can't go on in another call. */
-static inline bool proxy_is_tied(const struct entry *entry)
+/* Whether its call can be closed now, and another one opened later. */
+static inline bool proxy_can_go_on(const struct entry *entry)
 {
-    return entry->stream.target->task != PASSED_NONE && entry->first_end > 0;
-}
-
-static inline bool proxy_may_restart(const struct entry *entry)
-{
-    return entry->stream.request.images != NULL && entry->stream.request.images->may_restart;
+    return entry->first_end == 0 || (entry->stream.abilities & PROXY_CAN_RESUME);
 }
 
 /* Each data-parallel rank has blocks of its own, and lends them at its own port. So a pull needs to know the rank. */
@@ -114,44 +153,19 @@ static inline bool proxy_knows_intake(const struct proxy *proxy)
     return target_path(proxy->target, TARGET_LOAD) != NULL;
 }
 
-/* proxy.c */
-uint64_t proxy_open_call(struct proxy *proxy, const char *path, int data_rank); /* with proxy->body */
-void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
-void proxy_withdraw(struct proxy *proxy, struct entry *entry);  /* out of the server, and of its list */
-void proxy_wait(struct proxy *proxy, struct entry *entry);      /* it is in no list */
-void proxy_give_back(struct proxy *proxy, struct entry *entry); /* to its router; frees the entry */
-void proxy_send_canary(struct proxy *proxy, uint32_t tokens);   /* unless one is on its way */
-
-/* proxy_decoding.c */
-void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry); /* it has got some */
-void proxy_decoding_note_load(struct proxy *proxy);                           /* the server has published it */
-bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us);           /* false: the server hangs */
-
-/* proxy_turns.c */
-void proxy_note_room(struct proxy *proxy);          /* the server has published its load */
-struct entry *proxy_take_turn(struct proxy *proxy); /* the stream to send now; NULL: none */
-bool proxy_make_room(struct proxy *proxy);          /* for the next one; false: no stream has left the server */
-/* `ahead` has got its first id. A stream that higher tiers have passed for too long is sent again, with their priority. */
-void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead);
-
-/* proxy_costs.c */
-uint32_t proxy_known_slots(const struct proxy *proxy);             /* by what the server has told or shown */
-void proxy_find_prefix(struct proxy *proxy, struct entry *entry);  /* here or at a sibling, before it is sent */
 void proxy_guess_prefix(struct proxy *proxy, struct entry *entry); /* for the load and the rating, not for bills */
-void proxy_note_load(struct proxy *proxy, bool has_stepped);       /* the server has published it */
-/* The tokens of the streams in the server, and of one more unless that is NULL: all, and without the longest stream's. */
-struct proxy_batch {
-    uint64_t all, beside;
-};
-struct proxy_batch proxy_batch(const struct proxy *proxy, const struct entry *more);
-void proxy_note_sent(struct proxy *proxy, struct entry *entry);
-void proxy_note_first_ids(struct proxy *proxy, struct entry *entry);
-void proxy_note_last_id(struct proxy *proxy, const struct entry *entry);
-
-/* proxy_adapters.c */
-bool proxy_lacks_adapter(const struct proxy *proxy, const struct entry *entry);
-/* For the first stream that waits for one, unless a call is open; a full list loses an unused one first. */
-void proxy_load_adapter(struct proxy *proxy);
-void proxy_end_adapter_call(struct proxy *proxy, unsigned status, const struct error *broken);
+bool proxy_has_kv_events(const struct proxy *proxy);               /* otherwise it guesses what the server has cached */
+/* The call takes proxy->body. Returns its number. */
+uint64_t proxy_open_call(struct proxy *proxy, enum proxy_purpose purpose, const char *path, int data_rank);
+void proxy_close_call(struct proxy *proxy, uint64_t *call, bool is_finished); /* unless it is 0, as it is afterwards */
+void proxy_close_entry_call(struct proxy *proxy, struct entry *entry);
+size_t proxy_upload_bytes(const struct request_extras *extras);
+void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, const struct request_extras *extras);
+void proxy_forget(struct proxy *proxy, struct entry *entry);       /* frees it */
+void proxy_report_fault(struct proxy *proxy, struct entry *entry); /* as its result; frees the entry */
+void proxy_fail_stream(struct proxy *proxy, struct entry *entry, const struct error *error);
+void proxy_withdraw(struct proxy *proxy, struct entry *entry); /* out of the server, and of its list */
+void proxy_wait(struct proxy *proxy, struct entry *entry);     /* it is in no list */
+void proxy_send_canary(struct proxy *proxy, uint32_t tokens);  /* unless one is on its way */
 
 #endif

@@ -1,38 +1,16 @@
-/* worker/proxy/proxy_stream: one stream on a foreign server: what to ask for next, and what the events mean.
+/* worker/proxy/proxy_stream: one stream on a foreign server: its state, its abilities and its results.
  *
- * A stream is served by one HTTP request, a call, or by several in turn. Each call sends all ids so far as its prompt, as
- * after a failover, so the same code makes up for whatever a server lacks:
- *
- *   the call                        is replaced when                       by one that
- *   suppresses the end ids          min_tokens are made                    doesn't
- *   has no grammar, or a loose one  an id doesn't fit the binding          has the grammar of what is left
- *   stopped at an end id            the stream ignores end ids             goes on after it
- *   has dropped ids                 their text doesn't tell which          gets them without streaming
- *   scores the prompt, unstreamed   it has made its one id                 streams the rest
- *
- * An id is handed on only after it was checked against the vocabulary, max_tokens and the binding. The stream ends by the
- * same rules as in our own engine, whether or not the server would go on.
- *
- * Only the first call tells what was cached. If that may come after the last id, the FINISHED result waits for one more event. Pure. */
+ * A stream is served by one HTTP request, a call, or by several in turn. Its path writes the calls and reads their answers. Pure. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_STREAM_H
 #define SHOAL_WORKER_PROXY_PROXY_STREAM_H
 
 #include "base/list.h"
-#include "worker/engine/engine.h"
-#include "worker/proxy/images.h"
-#include "worker/proxy/proxy_adapters.h"
 #include "worker/proxy/target.h"
+#include "worker/runner/runner.h"
 
-enum { PROXY_BANS_MAX = 8 };
+enum { PROXY_BANS_MAX = 8, PROXY_ADAPTER_NAME_BYTES = 48 };
 /* A prompt's scores come in one answer: at most so many, each in so many bytes. */
 enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
-
-/* Of a passed stream's answer: proto/passed.h. */
-struct proxy_piece {
-    struct buf json;
-    uint32_t tokens;                       /* that it adds, which may be none */
-    uint32_t input_tokens, reasoning_told; /* as in stream_tokens */
-};
 
 /* What happened to a stream. */
 struct proxy_result {
@@ -43,7 +21,7 @@ struct proxy_result {
     uint32_t image_tokens;     /* TOKEN: as in the stream */
     struct plan_scores scores; /* TOKEN */
     bool is_of_prompt;         /* TOKEN: it only brings the scores of one of the prompt's ids */
-    struct proxy_piece piece;  /* TOKEN */
+    struct report_piece piece; /* TOKEN */
     float *vector;             /* FINISHED: an embedding of length 1; NULL: none */
     uint32_t vector_length;
     struct error *error; /* FINISHED; NULL: event.finish says how */
@@ -63,7 +41,15 @@ enum proxy_next {
  * call begins a little before a part's end: that may cut a character in two, and Triton reports it as the end of the answer. */
 enum { PROXY_PART_TOKENS = 512, PROXY_PART_TAKEN = 464 };
 
+/* What may be done with a stream that has begun. Its submit sets these, and events only clear them. */
+enum proxy_ability {
+    PROXY_CAN_RESUME = 1,  /* it can go on in another call */
+    PROXY_CAN_RESTART = 2, /* its router can begin it again */
+    PROXY_CAN_PAUSE = 4,   /* it may have to make room for another stream, in one of those two ways */
+};
+
 struct proxy_call {
+    const char *path;
     uint32_t from; /* ids in its prompt */
     uint32_t max_tokens;
     uint32_t empty_events;
@@ -76,7 +62,9 @@ struct proxy_call {
 struct proxy_stream {
     const struct target *target;
     struct list *results;          /* where it puts them */
-    struct engine_request request; /* owns its binding, images and arrays; `ids` grows */
+    struct engine_request request; /* owns its binding and arrays; `ids` grows */
+    struct request_extras extras;  /* owns all of them */
+    unsigned abilities;            /* enum proxy_ability */
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;
@@ -99,28 +87,32 @@ struct proxy_stream {
     enum kind_end end; /* that the server has named, until the FINISHED result is there */
 };
 
-/* Refuses what our own engine would, and what the server can't do or might not survive. */
-MUST_CHECK enum status proxy_stream_check(const struct target *target, const struct engine_request *request,
-                                          struct error *error);
-/* Copies a request that was checked, and takes its binding. */
-void proxy_stream_init(struct proxy_stream *stream, const struct target *target, const struct engine_request *request,
-                       struct list *results);
-void proxy_stream_free(struct proxy_stream *stream);
+/* How streams are served: with token ids (tokens.h), or with bodies that the server renders itself (passed.h). */
+struct proxy_path {
+    /* Refuses what our own engine would, and what the server can't do or might not survive. */
+    enum status (*check)(const struct target *target, const struct engine_request *request,
+                         const struct request_extras *extras, struct error *error);
+    unsigned (*abilities)(const struct proxy_stream *stream); /* whether a new stream can resume or restart */
+    /* Begins a call. With PROXY_READ, `body` has the request. */
+    enum proxy_next (*call)(struct proxy_stream *stream, const char *cache_salt, struct buf *body, struct error *error);
+    /* Takes one JSON value of the call's answer. */
+    enum proxy_next (*hear)(struct proxy_stream *stream, unsigned http_status, const struct json *value,
+                            struct error *error);
+    /* Adds the FINISHED result of an answer that lacks only its usage. False: the answer lacks more. */
+    bool (*release_end)(struct proxy_stream *stream);
+};
 
-/* Begins a call. With PROXY_READ, `body` has the request. */
-enum proxy_next proxy_stream_call(struct proxy_stream *stream, const char *cache_salt, struct buf *body,
-                                  struct error *error);
-/* Takes one JSON value of the call's answer. */
-enum proxy_next proxy_stream_hear(struct proxy_stream *stream, unsigned http_status, const struct json *value,
-                                  struct error *error);
-/* Adds the FINISHED result if its last id ends it. */
-bool proxy_stream_finish_if_over(struct proxy_stream *stream);
+/* Copies a request that was checked, and takes its binding, images and body. */
+void proxy_stream_init(struct proxy_stream *stream, const struct target *target, const struct engine_request *request,
+                       const struct request_extras *extras, struct list *results);
+void proxy_stream_free(struct proxy_stream *stream);
+/* The server's name for an adapter follows from its files, so a name never stands for other weights. */
+void proxy_adapter_name(const uint8_t digest[32], char out[PROXY_ADAPTER_NAME_BYTES]);
+enum proxy_next proxy_corrupt(struct error *error, const char *what); /* sets the error, and returns PROXY_FAILED */
+
 struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_event_kind kind);
 /* Adds the FINISHED result. */
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
-void proxy_stream_tell_pause(struct proxy_stream *stream); /* adds a PAUSED result */
-/* Adds the FINISHED result of an answer that lacks only its usage. False: the answer lacks more. */
-bool proxy_stream_release_end(struct proxy_stream *stream);
 size_t proxy_stream_value_max(const struct proxy_stream *stream); /* bytes of one JSON value of the call's answer */
 uint32_t proxy_stream_made(const struct proxy_stream *stream);    /* ids after the original prompt */
 uint32_t proxy_stream_uncached(const struct proxy_stream *stream, uint32_t ids_count); /* of so many leading ids */

@@ -1,11 +1,10 @@
-/* worker/proxy/proxy_turns.c: which stream goes to the server next, and which leaves it again. See proxy_state.h.
- *
- * A server's queue can't be reordered. So while several keys share the server, it gets only the streams that it has room for, and a few
- * *spare* ones, which keep its batch full. The others wait here, in the order of the account. A server that has other clients would give
- * that room to them, so it is not limited. */
+/* None: see proxy_turns.h. */
+#include "worker/proxy/proxy_turns.h"
+
 #include "base/check.h"
 #include "sched/engine/pause.h"
-#include "worker/proxy/proxy_state.h"
+#include "worker/proxy/proxy_adapters.h"
+#include "worker/proxy/proxy_costs.h"
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -71,7 +70,8 @@ static bool has_all_spares(const struct proxy *proxy)
 static bool can_go(const struct fair_seat *seat, const void *context)
 {
     const struct proxy *proxy = context;
-    const bool is_held = proxy->holds_flex && seat->claim.tier >= FAIR_FLEX && !proxy_may_restart(entry_at(seat));
+    const bool can_leave = entry_at(seat)->stream.abilities & (PROXY_CAN_RESUME | PROXY_CAN_RESTART);
+    const bool is_held = proxy->holds_flex && seat->claim.tier >= FAIR_FLEX && !can_leave;
     return seat->state == FAIR_WAITS && !is_held && !proxy_lacks_adapter(proxy, entry_at(seat));
 }
 
@@ -125,7 +125,7 @@ static bool passes_spares(const struct proxy *proxy, const struct entry *entry)
 
 struct entry *proxy_take_turn(struct proxy *proxy)
 {
-    if (proxy->target->task == PASSED_CHAT && !list_empty(&proxy->waiting)) {
+    if (proxy->may_hold_flex && !list_empty(&proxy->waiting)) {
         proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
     }
     const bool is_full = has_all_spares(proxy);
@@ -137,7 +137,8 @@ struct entry *proxy_take_turn(struct proxy *proxy)
         return NULL;
     }
     struct engine_request *request = &entry->stream.request;
-    if (request->beside_tokens > 0 && proxy_batch(proxy, entry).beside > request->beside_tokens) {
+    if (entry->stream.extras.beside_tokens > 0 &&
+        proxy_batch(proxy, entry).beside > entry->stream.extras.beside_tokens) {
         return NULL;
     }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
@@ -178,7 +179,7 @@ void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)
         const bool may_run =
             proxy->target->facts.slots > 0 || (entry->intake.state == INTAKE_DECODING && proxy->intake.paused == 0);
         entry->overtaken_tokens =
-            is_behind && !may_run && !proxy_is_tied(entry) ? entry->overtaken_tokens + ahead->stream.call.from : 0;
+            is_behind && !may_run && proxy_can_go_on(entry) ? entry->overtaken_tokens + ahead->stream.call.from : 0;
         if (entry->overtaken_tokens >= (uint64_t)FAIR_HIGHER * entry->stream.request.stream.ids_count) {
             take_back(proxy, entry);
             entry->stream.request.stream.priority = ahead->intake.priority;
@@ -193,7 +194,8 @@ static bool take_back_spares(struct proxy *proxy, struct entry *first, struct en
     for (struct list *node = &first->node; node != &proxy->sent && node != &next->node;) {
         struct entry *entry = entry_of(node);
         node = node->next;
-        const bool is_preempted = proxy->intake.paused > 0 && !proxy_is_tied(entry) && entry->stream.held_end == NULL &&
+        const bool is_preempted = proxy->intake.paused > 0 && proxy_can_go_on(entry) &&
+                                  entry->stream.held_end == NULL &&
                                   proxy->account.now_s >= entry->seat.served_s + PROXY_GROUP_S;
         if ((entry->seat.state == FAIR_STARTS || is_preempted) && pause_outweighs(&entry->seat, &next->seat, 1)) {
             take_back(proxy, entry);
@@ -204,6 +206,19 @@ static bool take_back_spares(struct proxy *proxy, struct entry *first, struct en
         proxy->account.urgent = &next->seat;
     }
     return has_taken;
+}
+
+static void pause_stream(struct proxy *proxy, struct entry *entry)
+{
+    if (!proxy_can_go_on(entry)) { /* its router begins it again */
+        (void)proxy_stream_finish(&entry->stream, BATCH_FINISH_CANCELLED);
+        proxy_forget(proxy, entry);
+        return;
+    }
+    if (entry->seat.is_paused) {
+        (void)proxy_stream_add(&entry->stream, BATCH_PAUSED);
+    }
+    take_back(proxy, entry);
 }
 
 static bool lacks_room(const struct fair_seat *seat, const void *context)
@@ -237,10 +252,7 @@ bool proxy_make_room(struct proxy *proxy)
     if (paused == NULL) {
         return false;
     }
-    if (paused->seat.is_paused && !proxy_is_tied(paused)) {
-        proxy_stream_tell_pause(&paused->stream);
-    }
-    (proxy_is_tied(paused) ? proxy_give_back : take_back)(proxy, paused);
+    pause_stream(proxy, paused);
     proxy->intake.is_full = false; /* until the next look says so again */
     return true;
 }

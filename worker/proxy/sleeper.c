@@ -8,8 +8,6 @@
 
 #define COSINE_MIN 0.99
 
-enum { HTTP_OK = 200 };
-
 /* It may be a stream's that has ended. A higher one would tell routers that later streams have begun. */
 static const uint64_t PROBE = 1;
 
@@ -31,34 +29,33 @@ static void fail(struct sleeper *sleeper, const char *why)
 static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t now_us)
 {
     const struct ids *ids = &sleeper->target->probe;
-    const uint32_t context = proxy_info(sleeper->proxy)->context_tokens;
+    const uint32_t context = sleeper->proxy->info.context_tokens;
     const uint32_t count = MIN_OF((uint32_t)ids->count + 1, context) / 2;
     const uint32_t tokens = MIN_OF(context - count, (uint32_t)SLEEPER_PROBE_TOKENS);
     struct engine_request request = {.stream = {.handle = PROBE,
                                                 .ids = ids->data,
                                                 .ids_count = count,
                                                 .prompt_tokens = count,
-                                                .max_tokens = target_embeds(sleeper->target) ? 1 : tokens},
+                                                .max_tokens = sleeper->target->embeds ? 1 : tokens},
                                      .sampling = {.top_p = 1}};
     store_u64le(request.stream.cache_key, now_us);
     memset(sleeper->answer, 0, sizeof(sleeper->answer));
     sleeper->answer_tokens = 0;
     sleeper->gist = (struct passed_gist){0};
     enter(sleeper, phase, now_us);
-    proxy_submit(sleeper->proxy, &request, now_us);
+    proxy_submit(sleeper->proxy, &request, &(struct request_extras){0}, now_us);
 }
 
+/* An answer has a vector, ids or a gist. What it lacks is zero both times. */
 static bool is_unchanged(const struct sleeper *sleeper, const struct proxy_result *result)
 {
-    if (sleeper->target->task != PASSED_NONE) {
-        return passed_gists_agree(&sleeper->gist_before, &sleeper->gist);
-    }
     double cosine = 0; /* both have the length 1 */
     for (uint32_t i = 0; result->vector_length == sleeper->vector_length && i < result->vector_length; i++) {
         cosine += (double)result->vector[i] * (double)sleeper->vector[i];
     }
-    return target_embeds(sleeper->target) ? cosine >= COSINE_MIN
-                                          : memcmp(sleeper->before, sleeper->answer, sizeof(sleeper->answer)) == 0;
+    return (sleeper->vector_length == 0 || cosine >= COSINE_MIN) &&
+           memcmp(sleeper->before, sleeper->answer, sizeof(sleeper->answer)) == 0 &&
+           passed_gists_agree(&sleeper->gist_before, &sleeper->gist);
 }
 
 static void take_result(struct sleeper *sleeper, struct proxy_result *result, uint64_t now_us)
@@ -103,7 +100,7 @@ void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us)
 void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
 {
     CHECK(sleeper->phase == SLEEPER_ASLEEP);
-    mirror_clear(proxy_mirror(sleeper->proxy)); /* the server has dropped its blocks, but says so only later */
+    mirror_clear(sleeper->proxy->mirror); /* the server has dropped its blocks, but says so only later */
     enter(sleeper, SLEEPER_RISING, now_us);
 }
 

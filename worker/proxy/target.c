@@ -26,6 +26,7 @@ void target_open_passed(struct target *target, const struct kind *kind, const st
 {
     begin(target, kind, desc, shares_cache);
     target->task = task;
+    target->embeds = task != PASSED_CHAT;
     CHECK(ids_push(&target->probe, 0) == STATUS_OK);
 }
 
@@ -34,12 +35,13 @@ enum status target_open(struct target *target, const struct kind *kind, const st
 {
     struct tokenizer *tokenizer;
     begin(target, kind, desc, shares_cache);
+    target->embeds = desc->pooling != MODEL_POOLING_NONE;
     if (desc->pooling == MODEL_POOLING_SCORE) {
         return error_set(error, STATUS_UNSUPPORTED,
                          "the model is a reranker, which shoal can't run on %s: serve it with --engine shoal or vllm",
                          kind->name);
     }
-    if (target_embeds(target) && !(kind->features & KIND_EMBEDS)) {
+    if (target->embeds && !(kind->features & KIND_EMBEDS)) {
         return error_set(error, STATUS_UNSUPPORTED,
                          "the engine %s does not serve embedding models; choose another --engine", kind->name);
     }
@@ -61,23 +63,10 @@ void target_close(struct target *target)
     pieces_free(&target->pieces);
 }
 
-bool target_embeds(const struct target *target)
-{
-    return target->task != PASSED_NONE ? target->task != PASSED_CHAT : target->desc->pooling != MODEL_POOLING_NONE;
-}
-
-const char *target_stream_path(const struct target *target)
-{
-    if (target->task != PASSED_NONE) {
-        return passed_rows[target->task].path;
-    }
-    return target_embeds(target) ? KIND_EMBED_PATH : target->kind->generate_path;
-}
-
 bool target_sees(const struct target *target)
 {
     const unsigned features = target->kind->features;
-    return (features & KIND_IMAGES) && !target_embeds(target) &&
+    return (features & KIND_IMAGES) && !target->embeds &&
            ((features & KIND_IMAGE_MARKERS) ? target->facts.image_marker[0] != '\0' : target->has_vision);
 }
 
@@ -85,15 +74,14 @@ bool target_sees(const struct target *target)
 static bool could_pass_chats(const struct target *target)
 {
     const struct kind *kind = target->kind;
-    return !target_embeds(target) &&
-           setting_word_position(passed_rows[PASSED_CHAT].engines, bytes_of_text(kind->name)) >= 0 &&
+    return !target->embeds && setting_word_position(passed_rows[PASSED_CHAT].engines, bytes_of_text(kind->name)) >= 0 &&
            kind_check_version(kind, target->facts.version, NULL) == STATUS_OK;
 }
 
 bool target_fall_back(struct target *target)
 {
     const struct kind *next = target->kind->fallback;
-    if (next == NULL || target->task != PASSED_NONE || (target_embeds(target) && !(next->features & KIND_EMBEDS))) {
+    if (next == NULL || target->task != PASSED_NONE || (target->embeds && !(next->features & KIND_EMBEDS))) {
         return false;
     }
     target->could_pass_chats = could_pass_chats(target);

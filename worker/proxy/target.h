@@ -22,6 +22,7 @@ struct target {
     const struct kind *kind; /* the row in use: the one that was asked for, or a fallback of it */
     const struct model_desc *desc;
     enum passed_task task; /* with one, `desc` may be blank */
+    bool embeds;           /* or otherwise answers in one piece */
     bool shares_cache;     /* tenants may share a cache that has no salt */
     bool caches;           /* it may reuse prefixes */
     bool has_vision;       /* by the model's files and the operator's arguments */
@@ -32,7 +33,7 @@ struct target {
     struct kind_facts facts;
     struct chat_probes probes; /* of a server to which chats are passed */
     uint32_t vector_length;    /* of its first embedding; 0: there was none */
-    const char *advice;        /* see proxy_advice */
+    const char *advice;        /* what an attached server lacks, and how to start it instead; NULL: nothing */
     char served_name[256];     /* of the model, at an attached server; "": the first that it lists */
     char listed_name[256]; /* under which that server has listed the model, also to earlier engines; "": not known */
     bool could_pass_chats; /* it has fallen back, and with --pass chat it would not have */
@@ -46,8 +47,6 @@ MUST_CHECK enum status target_open(struct target *target, const struct kind *kin
 void target_open_passed(struct target *target, const struct kind *kind, const struct model_desc *desc,
                         bool shares_cache, enum passed_task task);
 void target_close(struct target *target);
-bool target_embeds(const struct target *target); /* or otherwise answers in one piece */
-const char *target_stream_path(const struct target *target);
 bool target_sees(const struct target *target); /* whether it takes images */
 /* Goes on with the kind's fallback, and forgets the answers. False: there is none for this model. */
 bool target_fall_back(struct target *target);

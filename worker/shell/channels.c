@@ -13,16 +13,10 @@
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
 #include "worker/engine/links/pull_wire.h"
-#include "worker/proxy/proxy_stream.h"
 #include "worker/shell/shell.h"
 
 enum { ARENA_BYTES_MAX = 32 << 20, ROUTERS_MAX = 1024 };
 enum { SHORT_PIECE_BYTES = 2048 }; /* a step's pieces fit one frame if none is longer */
-
-static struct bytes text_of(const char *text)
-{
-    return bytes_of_text(text);
-}
 
 static void drop_streams(struct shell *shell, struct shell_router *router);
 static void share_places(struct shell *shell);
@@ -54,16 +48,22 @@ bool shell_tell(struct shell *shell, struct shell_router *router, enum proto_opc
 
 /* Commands. A full ring means that the engine's thread is far behind. */
 
-void shell_cancel(struct shell *shell, struct shell_stream *stream)
+bool shell_order(struct shell *shell, enum command_kind kind, uint64_t handle)
 {
     struct command *command = mem_new(struct command);
-    stream->cancelled = true; /* for one that waits for its grammar, and that the engine does not know yet */
-    command->kind = COMMAND_CANCEL;
-    command->handle = stream->handle;
+    command->kind = kind;
+    command->handle = handle;
     if (runner_send(&shell->runner, command) == STATUS_OK)
-        return;
-    mem_free(command); /* it runs to its end; its channel is gone or will say so again */
-    LOG_W("engine", "cancel_lost", "handle=%" PRIu64, stream->handle);
+        return true;
+    mem_free(command);
+    return false;
+}
+
+void shell_cancel(struct shell *shell, struct shell_stream *stream)
+{
+    stream->cancelled = true; /* for one that waits for its grammar, and that the engine does not know yet */
+    if (!shell_order(shell, COMMAND_CANCEL, stream->handle)) /* it runs to its end, or its router cancels it again */
+        LOG_W("engine", "cancel_lost", "handle=%" PRIu64, stream->handle);
 }
 
 static struct shell_stream *find_stream(const struct shell *shell, const struct shell_router *router, uint64_t number)
@@ -105,14 +105,14 @@ void shell_refuse(struct shell *shell, struct shell_router *router, uint64_t str
                                           .stream = stream,
                                           .attempt = attempt,
                                           .elsewhere = elsewhere,
-                                          .status = text_of(status_name(status)),
-                                          .detail = text_of(detail)};
+                                          .status = bytes_of_text(status_name(status)),
+                                          .detail = bytes_of_text(detail)};
     LOG_D("engine", "refused", "router=%s status=%s detail=%s", router->name, status_name(status), log_quoted(detail));
     (void)shell_tell(shell, router, PROTO_REFUSED, &refused);
 }
 
 /* What can be refused without asking the engine. */
-static enum status check_submit(const struct shell *shell, struct images *images, const struct proto_submit *submit,
+static enum status check_submit(const struct shell *shell, struct upload *upload, const struct proto_submit *submit,
                                 struct error *error)
 {
     if (submit->epoch != (uint64_t)shell->options.epoch)
@@ -133,12 +133,12 @@ static enum status check_submit(const struct shell *shell, struct images *images
     if (submit->stop_ids_count > COMMAND_STOP_IDS_MAX)
         return error_set(error, STATUS_LIMIT, "%zu stop ids are too many", submit->stop_ids_count);
     const bool has_body = submit->body_digest.length > 0;
-    if (has_body != shell->passes && (has_body || !submit->is_probe))
+    if (has_body != ((shell->features & PROTO_FEATURE_PASSES) != 0) && (has_body || !submit->is_probe))
         return error_set(error, STATUS_UNSUPPORTED,
                          "the router and the engine disagree on --pass; upgrade the older one");
-    if (submit->images > 0 && !has_body && !shell->sees)
+    if (submit->images > 0 && !has_body && !(shell->features & PROTO_FEATURE_IMAGES))
         return error_set(error, STATUS_UNSUPPORTED, "this engine takes no images");
-    if ((submit->images > 0 || has_body) && !images_claim(images, submit))
+    if (!upload_claim(upload, submit))
         return error_set(error, STATUS_BUSY, "some of the stream's images have not reached the engine");
     return shell_check_adapter(shell, submit, error);
 }
@@ -172,16 +172,13 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
                                     .alone = submit->alone,
                                     .is_probe = submit->is_probe};
     stream->until_us = submit->deadline_ms > 0 ? clock_mono_us() + submit->deadline_ms * 1000 : 0;
-    if (submit->images > 0 || submit->body_digest.length > 0) {
-        command->request.images = router->images;
-        router->images = NULL;
-    }
+    upload_take(&router->upload, submit, &command->extras);
     const struct working_turn turn = {.claim = command->request.stream.claim,
                                       .ids = submit->ids,
                                       .ids_count = MIN_OF(submit->prompt_tokens, submit->ids_count),
                                       .waited_us = 1000 * submit->waited_ms};
     if (counts_conversations(shell) && !submit->is_probe && turn.claim.tier != FAIR_BATCH &&
-        !(shell->passes && submit->max_tokens == 1))
+        !(command->extras.body != NULL && submit->max_tokens == 1))
         stream->conversation = working_set_begin(&shell->working_set, &turn, stream->came_us);
     if (!submit->is_probe)
         log_submit(router, submit);
@@ -205,7 +202,7 @@ static void take_submit(struct shell *shell, struct shell_router *router, struct
     struct error error = {0};
     struct shell_stream *old = find_stream(shell, router, submit->stream);
     const bool has_place = credits_take(&shell->credits, &router->credits);
-    enum status status = check_submit(shell, router->images, submit, &error);
+    enum status status = check_submit(shell, &router->upload, submit, &error);
     if (status == STATUS_OK && old != NULL && old->attempt >= submit->attempt)
         status = error_set(&error, STATUS_CONFLICT, "attempt %" PRIu64 " of the stream is running", old->attempt);
     if (status == STATUS_OK && old != NULL) /* the router gave up the earlier attempt */
@@ -245,22 +242,13 @@ static void take_fetch(struct shell *shell, const struct proto_kv_fetch *fetch)
         command_free(command);
 }
 
-static void take_snapshot_ask(struct shell *shell, const struct shell_router *router)
-{
-    struct command *command = mem_new(struct command);
-    command->kind = COMMAND_SNAPSHOT;
-    command->handle = router->channel;
-    if (runner_send(&shell->runner, command) != STATUS_OK)
-        mem_free(command); /* the router asks again */
-}
-
 static void say_hello(struct shell *shell, struct shell_router *router, const struct proto_attach *attach)
 {
     credits_attach(&shell->credits, &router->credits);
     spread_places(shell);
     const struct proto_hello hello = {
-        .replica = text_of(shell->options.replica),
-        .model = text_of(shell->model_name),
+        .replica = bytes_of_text(shell->options.replica),
+        .model = bytes_of_text(shell->model_name),
         .epoch = (uint64_t)shell->options.epoch,
         .incarnation = shell->incarnation,
         .class_id = shell->info.class_id,
@@ -276,12 +264,11 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .submits_end = credits_tell(&router->credits),
         .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS | PROTO_FEATURE_PROBES |
                     PROTO_FEATURE_KNOWN_IDS | (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
-                    (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | (shell->sees ? PROTO_FEATURE_IMAGES : 0) |
-                    (shell->passes ? PROTO_FEATURE_PASSES : 0),
+                    (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | shell->features,
         .lacks =
             (shell->kind != NULL && !(shell->kind->features & KIND_PROMPT_SCORES) ? PROTO_FEATURE_PROMPT_SCORES : 0) |
-            (shell->sees ? 0 : PROTO_FEATURE_IMAGES),
-        .engine = text_of(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),
+            (~shell->features & PROTO_FEATURE_IMAGES),
+        .engine = bytes_of_text(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),
         .stall_ms = (uint64_t)shell->options.stall_s * 1000};
     snprintf(router->name, sizeof(router->name), "%.*s", (int)attach->router.length, (const char *)attach->router.data);
     if (!router->attached)
@@ -331,7 +318,7 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             take_submit(shell, router, &message.any.submit, frame);
             break;
         case PROTO_IMAGE:
-            images_add(&router->images, &message.any.image);
+            upload_add(&router->upload, &message.any.image);
             break;
         case PROTO_STREAM_ASK:
             keeps_answer(shell, router, &message.any.stream_ask);
@@ -344,7 +331,7 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             take_fetch(shell, &message.any.kv_fetch);
             break;
         case PROTO_KV_SNAPSHOT_ASK:
-            take_snapshot_ask(shell, router);
+            (void)shell_order(shell, COMMAND_SNAPSHOT, router->channel); /* if it is lost, the router asks again */
             break;
         default:
             status = error_set(&error, STATUS_INVALID, "unexpected message %s for an engine",
@@ -372,7 +359,7 @@ static void drop_streams(struct shell *shell, struct shell_router *router)
 static void free_router(struct shell_router *router)
 {
     quiet_free(&router->quiet);
-    images_free(router->images);
+    upload_free(&router->upload);
     mem_free(router->tokens);
     mem_free(router);
 }
@@ -439,7 +426,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
                       loop_now_us(&shell->loop)))
         return;
     shell_send_held_events(shell, router);
-    const struct pulls *pulls = shell->runner.pulls;
+    const struct pulls *pulls = shell_pulls(shell);
     const bool has_rested = shell->streams.count == 0 && loop_now_us(&shell->loop) >= shell->ended_us + RATING_REST_US;
     const struct cost_model *cost = has_rested ? &shell->load.rested : &shell->load.cost;
     struct working_set_report working = shell->working;
@@ -616,7 +603,7 @@ static void tell_fault(struct shell *shell, const struct shell_stream *stream, c
                                             .stream = stream->stream,
                                             .attempt = stream->attempt,
                                             .reason = PROTO_FINISH_FAULT,
-                                            .detail = text_of(detail)};
+                                            .detail = bytes_of_text(detail)};
     LOG_W("engine", "stream_fault", "handle=%" PRIu64 " detail=%s", stream->handle, log_quoted(detail));
     if (stream->router != NULL)
         (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
@@ -659,7 +646,7 @@ static void note_made(struct shell *shell, struct shell_stream *stream, uint32_t
     }
 }
 
-static void add_piece(struct shell *shell, struct shell_router *router, const struct proxy_piece *piece)
+static void add_piece(struct shell *shell, struct shell_router *router, const struct report_piece *piece)
 {
     struct proto_stream_tokens *tokens = &router->tokens[router->tokens_count - 1];
     tokens->ids_count = 0;
@@ -702,8 +689,9 @@ void shell_take_step(struct shell *shell, const struct report *report)
                 (struct proto_stream_tokens){.stream = stream->stream, .attempt = stream->attempt, .is_paused = true};
         if (stream == NULL || event->kind != BATCH_TOKEN)
             continue;
+        const bool has_piece = report->pieces != NULL && report->pieces[i].json.length > 0;
         const bool is_first = stream->made == 0;
-        note_made(shell, stream, report->pieces != NULL ? report->pieces[i].tokens : 1);
+        note_made(shell, stream, has_piece ? report->pieces[i].tokens : 1);
         keeps_token(shell, stream, event);
         const struct plan_scores *scores = engine_scores_of(report->scores, report->scores_count, event, &next_scores);
         if (scores != NULL)
@@ -721,7 +709,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
             tokens->pinned_token_hours = event->pinned_token_hours;
             tokens->waited_told = 1 + report->begun_us[i] - MIN_OF(stream->came_us, report->begun_us[i]);
         }
-        if (report->pieces != NULL)
+        if (has_piece)
             add_piece(shell, stream->router, &report->pieces[i]);
     }
     size_t at = 0;

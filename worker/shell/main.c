@@ -111,7 +111,7 @@ static const struct opts_entry entries[] = {
      "Extra argument for the server"},
     {"engine-env", 0, OPTS_LIST, offsetof(struct shell_options, engine_env), NULL, 0, 0, NULL, "NAME=VALUE",
      "Environment variable for the server"},
-    {"data-ranks", 0, OPTS_INT, offsetof(struct shell_options, data_ranks), "1", 1, CREW_RANKS_MAX, NULL, "N",
+    {"data-ranks", 0, OPTS_INT, offsetof(struct shell_options, data_ranks), "1", 1, OPTIONS_DATA_RANKS_MAX, NULL, "N",
      "Data-parallel groups into which the server divides its --ranks"},
     {"tensor-ranks", 0, OPTS_INT, offsetof(struct shell_options, tensor_ranks), NULL, 1, CREW_RANKS_MAX, NULL, "N",
      "The server's tensor parallelism, if its groups are divided over the --ranks of all --stages"},

@@ -7,8 +7,10 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "worker/engine/compute/weights.h"
@@ -22,7 +24,7 @@ enum { COMMANDS_MAX = 4096, REPORTS_MAX = 64, AHEAD_MAX = 8 };
 
 static const uint64_t AHEAD = 1ull << 63; /* in the handle of a pull that no stream waits for */
 
-static void push(struct runner *runner, struct report *report)
+static void push(struct own_runner *runner, struct report *report)
 {
     pthread_mutex_lock(&runner->mutex);
     while (ring_push(&runner->reports, report) != STATUS_OK)
@@ -31,7 +33,7 @@ static void push(struct runner *runner, struct report *report)
     loop_wake_send(runner->wake);
 }
 
-static void push_failure(struct runner *runner, const struct error *error)
+static void push_failure(struct own_runner *runner, const struct error *error)
 {
     struct report *report = report_new(REPORT_FAILED);
     report->error = *error;
@@ -42,12 +44,12 @@ static void push_failure(struct runner *runner, const struct error *error)
 
 static bool on_evicted(void *context, const uint8_t hash[16], uint32_t block)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     return runner->tier != NULL && tier_put(runner->tier, hash, block);
 }
 
 /* False: nothing of the stream's first `there` blocks is missing, or computing it is faster. */
-static bool fetch_from(struct runner *runner, uint64_t handle, const char *source, const struct pull_link *link,
+static bool fetch_from(struct own_runner *runner, uint64_t handle, const char *source, const struct pull_link *link,
                        uint32_t there)
 {
     struct engine *engine = runner->replica.engine;
@@ -75,7 +77,7 @@ static double pulled_token_s(const struct kvpool *pool, const struct pull_link *
 
 /* The stream's prefix comes from the tier below when that has more of it than any sibling, else from the first holder
  * that has more than we do; if that is the faster way. */
-static void fetch_prefix(struct runner *runner, const struct command *command)
+static void fetch_prefix(struct own_runner *runner, const struct command *command)
 {
     struct pulls *pulls = runner->pulls;
     struct pull_link link;
@@ -101,13 +103,13 @@ static void fetch_prefix(struct runner *runner, const struct command *command)
 }
 
 /* Another pull brings a part of the stream's prefix: the rest is looked for when that is here. */
-static bool is_early(const struct runner *runner, const struct command *command)
+static bool is_early(const struct own_runner *runner, const struct command *command)
 {
     return command->holders_count > 0 && runner->fetching > 0 &&
            engine_awaits_another(runner->replica.engine, command->handle);
 }
 
-static void take_up(struct runner *runner)
+static void take_up(struct own_runner *runner)
 {
     LIST_FOR_EACH (node, &runner->put_aside) {
         struct command *command = LIST_ENTRY(node, struct command, node);
@@ -120,7 +122,7 @@ static void take_up(struct runner *runner)
 }
 
 /* A chain for streams that are to come. What can't be done now is asked for again. */
-static void fetch_ahead(struct runner *runner, const struct command *command)
+static void fetch_ahead(struct own_runner *runner, const struct command *command)
 {
     const struct command_holder *holder = &command->holders[0];
     const uint64_t handle = AHEAD | (runner->ahead_last + 1);
@@ -138,7 +140,7 @@ static void fetch_ahead(struct runner *runner, const struct command *command)
     runner->fetching++;
 }
 
-static void pin(struct runner *runner, const struct pulls_result *asked)
+static void pin(struct own_runner *runner, const struct pulls_result *asked)
 {
     uint32_t *blocks = mem_new_array(uint32_t, asked->count);
     uint32_t count = engine_lend(runner->replica.engine, (const uint8_t(*)[16])asked->hashes, asked->count, blocks);
@@ -146,7 +148,7 @@ static void pin(struct runner *runner, const struct pulls_result *asked)
     mem_free(blocks);
 }
 
-static void push_leaving(struct runner *runner, unsigned stage)
+static void push_leaving(struct own_runner *runner, unsigned stage)
 {
     struct report *report = report_new(REPORT_LEAVING);
     report->stage = stage;
@@ -154,7 +156,7 @@ static void push_leaving(struct runner *runner, unsigned stage)
 }
 
 /* What the other stages say to us: mostly their link threads to ours. */
-static void hear_stages(struct runner *runner)
+static void hear_stages(struct own_runner *runner)
 {
     unsigned stage;
     uint8_t *data;
@@ -162,7 +164,7 @@ static void hear_stages(struct runner *runner)
     while (chain_hear(&runner->chain, &stage, &data, &length)) {
         if (length == 0)
             push_leaving(runner, stage);
-        else if (!runner_adapters_hear(runner, bytes_of(data, length)) &&
+        else if (!own_adapters_hear(runner, bytes_of(data, length)) &&
                  !pulls_hear(runner->pulls, stage, bytes_of(data, length)))
             chain_give_up(&runner->chain, "a stage sent an invalid report");
         mem_free(data);
@@ -170,7 +172,7 @@ static void hear_stages(struct runner *runner)
 }
 
 /* False: nothing has changed. */
-static bool take_pulls(struct runner *runner)
+static bool take_pulls(struct own_runner *runner)
 {
     struct engine *engine = runner->replica.engine;
     bool changed = false;
@@ -204,7 +206,7 @@ static bool take_pulls(struct runner *runner)
 
 static void on_pulls(void *context)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     pthread_mutex_lock(&runner->mutex);
     runner->pulls_ready = true;
     pthread_cond_signal(&runner->changed);
@@ -213,27 +215,36 @@ static void on_pulls(void *context)
 
 static void on_tier(void *context)
 {
-    pulls_hear_tier(((struct runner *)context)->pulls);
+    pulls_hear_tier(((struct own_runner *)context)->pulls);
+}
+
+/* Without a file, the tier is the host's memory, which is of use only below a device's pool. */
+static bool wants_tier(const struct shell_options *options)
+{
+    return options->tier_mib > 0 && (options->tier_file != NULL || options->job != NULL || options->device != NULL);
 }
 
 /* All stages' tiers have room for as many blocks: what one lacks is of no use to the others. */
-static uint64_t tier_bytes(const struct runner *runner, const struct kvpool *pool, const struct model_desc *desc)
+static uint64_t tier_bytes(const struct own_runner *runner, const struct kvpool *pool, const struct model_desc *desc)
 {
     const unsigned stages = MAX_OF(runner->chain.config.stages, 1u);
     size_t layers = 0;
     for (unsigned stage = 0; stage < stages; stage++)
         layers = MAX_OF(layers, weights_layers(desc, stages, stage).count);
-    return runner->link.tier_bytes / (pool->block_bytes / pool->layers * layers) * pool->block_bytes;
+    return ((uint64_t)runner->options->tier_mib << 20) / (pool->block_bytes / pool->layers * layers) *
+           pool->block_bytes;
 }
 
 /* Without it evicted blocks are gone. */
-static void open_tier(struct runner *runner, const struct kvpool *pool, const struct model_desc *desc)
+static void open_tier(struct own_runner *runner, const struct kvpool *pool, const struct model_desc *desc)
 {
     struct error error;
-    if (runner->link.tier_bytes == 0)
+    const struct shell_options *options = runner->options;
+    if (!wants_tier(options))
         return;
+    runner->tier_path = options->tier_file == NULL && options->device == NULL ? file_join(options->job, "tier") : NULL;
     const struct tier_config config = {
-        .path = runner->link.tier_path,
+        .path = runner->tier_path != NULL ? runner->tier_path : options->tier_file,
         .bytes = tier_bytes(runner, pool, desc),
         .pool = pool,
         .entry_blocks = runner->replica.engine != NULL ? engine_info(runner->replica.engine)->kinds.state_blocks : 0,
@@ -242,31 +253,31 @@ static void open_tier(struct runner *runner, const struct kvpool *pool, const st
     if (tier_open(&config, &runner->tier, &error) != STATUS_OK)
         LOG_W("engine", "no_tier", "detail=%s", log_quoted(error.text));
     else
-        LOG_I("engine", "tier", "mib=%llu", (unsigned long long)(runner->link.tier_bytes >> 20));
+        LOG_I("engine", "tier", "mib=%llu", (unsigned long long)options->tier_mib);
 }
 
 static void order_stage(void *context, unsigned stage, struct bytes note)
 {
-    chain_order(&((struct runner *)context)->chain, stage, note);
+    chain_order(&((struct own_runner *)context)->chain, stage, note);
 }
 
 static void report_to_head(void *context, struct bytes note)
 {
-    chain_say(&((struct runner *)context)->chain, note);
+    chain_say(&((struct own_runner *)context)->chain, note);
 }
 
-static enum status open_pulls(struct runner *runner, uint16_t port, struct error *error)
+static enum status open_pulls(struct own_runner *runner, uint16_t port, struct error *error)
 {
-    const struct runner_link *link = &runner->link;
+    const struct chain_config *link = &runner->chain.config;
     struct pulls *pulls;
     struct pulls_config config = {.host = link->host,
                                   .port = port,
                                   .devices = link->devices,
                                   .plain = link->plain,
                                   .fabric_devices = link->fabric_devices,
-                                  .epoch = link->epoch,
+                                  .epoch = link->crew.epoch,
                                   .incarnation = link->incarnation,
-                                  .replica = link->replica,
+                                  .replica = link->crew.replica,
                                   .stage = runner->chain.config.stage,
                                   .stages = runner->chain.config.stages,
                                   .notify = on_pulls,
@@ -281,25 +292,25 @@ static enum status open_pulls(struct runner *runner, uint16_t port, struct error
 }
 
 /* Without it the engine serves all the same: prefixes are computed. Of several stages each listens already. */
-static uint16_t start_pulls(struct runner *runner, const struct kvpool *pool, const struct model_desc *desc,
+static uint16_t start_pulls(struct own_runner *runner, const struct kvpool *pool, const struct model_desc *desc,
                             const uint8_t salt[32])
 {
     struct error error;
     struct pulls_memory memory = {.pool = pool, .desc = desc};
     enum status status = STATUS_OK;
-    if (runner->link.host == NULL && runner->link.tier_bytes > 0)
+    const bool has_link = runner->chain.config.host != NULL && runner->chain.config.has_token;
+    if (!has_link && wants_tier(runner->options))
         LOG_W("engine", "no_tier", "detail=\"it needs --link-host, and a session token in the job's folder\"");
-    if (runner->link.host == NULL || pool == NULL)
+    if (!has_link || pool == NULL)
         return 0;
     if (runner->pulls == NULL)
-        status = open_pulls(runner, runner->link.port, &error);
+        status = open_pulls(runner, runner->chain.config.port, &error);
     memcpy(memory.salt, salt, sizeof(memory.salt));
     if (status == STATUS_OK) {
         open_tier(runner, pool, desc);
         memory.tier = runner->tier;
-    }
-    if (status == STATUS_OK)
         status = pulls_start(runner->pulls, &memory, &error);
+    }
     if (status != STATUS_OK) {
         LOG_W("engine", "no_link", "detail=%s", log_quoted(error.text));
         runner->link_failure = error;
@@ -312,10 +323,10 @@ static uint16_t start_pulls(struct runner *runner, const struct kvpool *pool, co
 }
 
 /* Takes the command. */
-static void submit(struct runner *runner, struct command *command)
+static void submit(struct own_runner *runner, struct command *command)
 {
     struct error error = {0};
-    if (runner_adapters_ask(runner, &command->request, &error) == STATUS_OK &&
+    if (own_adapters_ask(runner, &command->request, &error) == STATUS_OK &&
         engine_submit(runner->replica.engine, &command->request, &error) == STATUS_OK) {
         command->request.binding = NULL; /* the engine's now */
         if (is_early(runner, command)) {
@@ -335,27 +346,20 @@ static void submit(struct runner *runner, struct command *command)
 static void add_hash(void *context, const uint8_t hash[16])
 {
     struct report *report = context;
+    ARRAY_RESERVE(report->hashes, report->hashes_capacity, report->hashes_count + 1);
     memcpy(report->hashes[report->hashes_count++], hash, 16);
 }
 
-static void count_hash(void *context, const uint8_t hash[16])
-{
-    (void)hash;
-    ++*(size_t *)context;
-}
-
-static void snapshot(struct runner *runner, uint64_t channel)
+static void snapshot(struct own_runner *runner, uint64_t channel)
 {
     struct report *report = report_new(REPORT_SNAPSHOT);
-    size_t count = 0;
-    engine_kv_snapshot(runner->replica.engine, &count, count_hash);
     report->handle = channel;
-    report->hashes = mem_alloc_array(count, sizeof(*report->hashes));
+    report->hashes = mem_alloc(0);
     engine_kv_snapshot(runner->replica.engine, report, add_hash);
     push(runner, report);
 }
 
-static void perform(struct runner *runner, struct command *command)
+static void perform(struct own_runner *runner, struct command *command)
 {
     switch (command->kind) {
     case COMMAND_SUBMIT:
@@ -382,7 +386,7 @@ static void perform(struct runner *runner, struct command *command)
     command_free(command);
 }
 
-static void wait_for_work(struct runner *runner, bool takes_commands)
+static void wait_for_work(struct own_runner *runner, bool takes_commands)
 {
     timeline_mark(0, TIMELINE_SLEEP, 0, 0);
     pthread_mutex_lock(&runner->mutex);
@@ -397,28 +401,13 @@ static void wait_for_work(struct runner *runner, bool takes_commands)
     timeline_mark(0, GROUP_IDLE, 0, 0);
 }
 
-void runner_await_notes(struct runner *runner)
+void own_await_notes(struct own_runner *runner)
 {
     wait_for_work(runner, false);
     runner->has_news |= take_pulls(runner);
 }
 
-static void copy_vectors(struct report *report, const struct engine_step *step, size_t length)
-{
-    report->embedded = mem_new_array(uint64_t, step->vectors_count);
-    report->embedded_count = step->vectors_count;
-    report->vectors = mem_new_array(uint8_t, 4 * step->vectors_count * length);
-    for (size_t i = 0; i < step->vectors_count; i++) {
-        report->embedded[i] = step->vectors[i].handle;
-        for (size_t j = 0; j < length; j++) {
-            uint32_t bits;
-            memcpy(&bits, &step->vectors[i].values[j], sizeof(bits));
-            store_u32le(report->vectors + 4 * (i * length + j), bits);
-        }
-    }
-}
-
-static enum status step(struct runner *runner, struct error *error)
+static enum status step(struct own_runner *runner, struct error *error)
 {
     struct engine_step out;
     if (runner->tier != NULL)
@@ -445,8 +434,9 @@ static enum status step(struct runner *runner, struct error *error)
         report->begun_us[i] = out.begun_us[out.events[i].stream];
     report->scores = mem_dup(out.scores, out.scores_count * sizeof(*out.scores));
     report->scores_count = out.scores_count;
-    if (out.vectors_count > 0)
-        copy_vectors(report, &out, engine_info(runner->replica.engine)->vector_length);
+    for (size_t i = 0; i < out.vectors_count; i++)
+        report_add_vector(report, out.vectors[i].handle, out.vectors[i].values,
+                          engine_info(runner->replica.engine)->vector_length);
     report->kv_events = mem_dup(out.kv_events, out.kv_events_count * sizeof(*out.kv_events));
     report->kv_events_count = out.kv_events_count;
     bool nothing = out.tokens == 0 && out.events_count == 0;
@@ -459,7 +449,7 @@ static enum status step(struct runner *runner, struct error *error)
 /* ── ranks and stages ────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* A rank or a stage that is lost while nothing is computed ends the replica, too. */
-static bool lost(struct runner *runner)
+static bool lost(struct own_runner *runner)
 {
     struct error error = {0};
     pthread_mutex_lock(&runner->mutex);
@@ -473,7 +463,7 @@ static bool lost(struct runner *runner)
 
 static void on_chain_lost(void *context)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     pthread_mutex_lock(&runner->mutex);
     runner->chain_lost = true;
     pthread_cond_signal(&runner->changed);
@@ -482,7 +472,7 @@ static void on_chain_lost(void *context)
 
 static enum status on_listening(void *context, uint16_t port, struct error *error)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     enum status status = open_pulls(runner, (uint16_t)(port + CHAIN_BLOCKS_PORT), error);
     if (status != STATUS_OK)
         return status;
@@ -494,7 +484,7 @@ static enum status on_listening(void *context, uint16_t port, struct error *erro
 
 static void on_stage_ready(void *context, const struct decoder_info *info, const struct kvpool *pool)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     uint8_t salt[32];
     engine_cache_salt(info, salt);
     if (start_pulls(runner, pool, runner->replica.desc, salt) == 0) /* the head would wait for what it is to fetch */
@@ -509,23 +499,23 @@ static void on_stage_ready(void *context, const struct decoder_info *info, const
 
 static bool on_travel(void *context, struct bytes note)
 {
-    return runner_adapters_answer(context, note) || pulls_obey(((struct runner *)context)->pulls, note);
+    return own_adapters_answer(context, note) || pulls_obey(((struct own_runner *)context)->pulls, note);
 }
 
 /* Nobody may write to the pool any more. */
 static void on_stage_over(void *context)
 {
-    struct runner *runner = context;
+    struct own_runner *runner = context;
     pulls_stop(runner->pulls);
     tier_close(runner->tier);
     runner->tier = NULL;
 }
 
 /* Another stage than the head: no engine, only its decoder. Returns when the head has ended the chain. */
-static enum status follow_head(struct runner *runner, struct error *error)
+static enum status follow_head(struct own_runner *runner, struct error *error)
 {
     const struct model_options how = {0};
-    enum status status = model_open(runner->model_path, &how, &runner->replica.desc, error);
+    enum status status = model_open(runner->options->model, &how, &runner->replica.desc, error);
     if (status != STATUS_OK)
         return status;
     struct crew_link *crew = runner->chain.crew;
@@ -541,22 +531,23 @@ static enum status follow_head(struct runner *runner, struct error *error)
                                             .pipe = pipe_link_pipe(runner->chain.pipe),
                                             .ready = on_stage_ready,
                                             .travel = on_travel,
-                                            .adapters = runner->link.adapters,
+                                            .adapters = runner->options->adapters,
                                             .evicted = on_evicted,
                                             .over = on_stage_over,
                                             .context = runner};
     return ranks_follow(&config, &follower, error); /* compute_join closes the model */
 }
 
-static enum status open_replica(struct runner *runner, struct error *error)
+static enum status open_replica(struct own_runner *runner, struct error *error)
 {
     runner->config.crew = runner->chain.crew != NULL ? crew_link_crew(runner->chain.crew) : NULL;
     runner->config.pipe = runner->chain.pipe != NULL ? pipe_link_pipe(runner->chain.pipe) : NULL;
-    enum status status = replica_load(runner->model_path, runner->draft_path, &runner->config, &runner->replica, error);
+    enum status status =
+        replica_load(runner->options->model, runner->options->draft, &runner->config, &runner->replica, error);
     return status == STATUS_OK ? replica_warm_up(&runner->replica, clock_mono_us, error) : status;
 }
 
-static void serve(struct runner *runner)
+static void serve(struct own_runner *runner)
 {
     struct error error = {0};
     for (;;) {
@@ -585,10 +576,10 @@ static void serve(struct runner *runner)
 
 static void engine_thread(void *argument)
 {
-    struct runner *runner = argument;
+    struct own_runner *runner = argument;
     struct error error = {0};
-    if (runner->nice > 0 && setpriority(PRIO_PROCESS, (id_t)gettid(), runner->nice) != 0)
-        LOG_W("engine", "nice_refused", "nice=%d", runner->nice); /* the pool's threads inherit it */
+    if (runner->options->nice > 0 && setpriority(PRIO_PROCESS, (id_t)gettid(), (int)runner->options->nice) != 0)
+        LOG_W("engine", "nice_refused", "nice=%d", (int)runner->options->nice); /* the pool's threads inherit it */
     enum status status = chain_open(&runner->chain, &error);
     const bool follows = runner->chain.config.stage > 0;
     if (status == STATUS_OK)
@@ -616,35 +607,39 @@ static void engine_thread(void *argument)
     serve(runner);
 }
 
-static void signal_change(struct runner *runner)
+static void signal_change(struct own_runner *runner)
 {
     pthread_mutex_lock(&runner->mutex);
     pthread_cond_signal(&runner->changed);
     pthread_mutex_unlock(&runner->mutex);
 }
 
-static enum status send_command(struct runner *runner, struct command *command)
+static enum status send_command(void *state, struct command *command)
 {
+    struct own_runner *runner = state;
     enum status status = ring_push(&runner->commands, command);
     if (status == STATUS_OK)
         signal_change(runner);
     return status;
 }
 
-static struct report *receive_report(struct runner *runner)
+static struct report *receive_report(void *state)
 {
+    struct own_runner *runner = state;
     struct report *report = ring_pop(&runner->reports);
     if (report != NULL)
         signal_change(runner);
     return report;
 }
 
-static void join(struct runner *runner)
+static void join(void *state)
 {
+    struct own_runner *runner = state;
     pool_thread_join(runner->thread);
     pulls_stop(runner->pulls); /* writes to the pool until then */
     tier_close(runner->tier);  /* likewise, and says so to the other */
     pulls_close(runner->pulls);
+    mem_free(runner->tier_path);
     for (struct command *command; (command = ring_pop(&runner->commands)) != NULL;)
         command_free(command);
     LIST_FOR_EACH (node, &runner->put_aside)
@@ -659,15 +654,11 @@ static void join(struct runner *runner)
     pthread_mutex_destroy(&runner->mutex);
 }
 
-enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,
-                         const struct engine_config *config, const struct runner_link *link,
-                         const struct chain_config *chain, int nice, struct loop_wake *wake, struct error *error)
+struct runner own_start(struct own_runner *runner, const struct shell_options *options,
+                        const struct engine_config *config, const struct chain_config *chain, struct loop_wake *wake)
 {
     static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
-    *runner = (struct runner){.model_path = model_path, .link = *link, .nice = nice, .config = *config, .wake = wake};
-    runner->ops = &ops;
-    runner->due_s = UINT64_MAX;
-    runner->draft_path = draft_path;
+    *runner = (struct own_runner){.options = options, .config = *config, .wake = wake, .due_s = UINT64_MAX};
     struct chain_config place = *chain;
     place.listening = on_listening;
     place.lost = on_chain_lost;
@@ -682,5 +673,6 @@ enum status runner_start(struct runner *runner, const char *model_path, const ch
     ring_init(&runner->commands, COMMANDS_MAX);
     ring_init(&runner->reports, REPORTS_MAX);
     CHECK(pthread_mutex_init(&runner->mutex, NULL) == 0 && pthread_cond_init(&runner->changed, NULL) == 0);
-    return pool_thread_start(engine_thread, runner, &runner->thread, error);
+    CHECK(pool_thread_start(engine_thread, runner, &runner->thread, NULL) == STATUS_OK);
+    return (struct runner){&ops, runner};
 }

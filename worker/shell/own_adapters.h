@@ -9,13 +9,13 @@
 
 /* The head, if the request needs an adapter that is not loaded: waits for the answers, which come after the steps that are under
  * way. STATUS_BUSY: a stage lacks it. */
-MUST_CHECK enum status runner_adapters_ask(struct runner *runner, const struct engine_request *request,
-                                           struct error *error);
+MUST_CHECK enum status own_adapters_ask(struct own_runner *runner, const struct engine_request *request,
+                                        struct error *error);
 /* Another stage, and then the head again. False: the note is about something else. */
-bool runner_adapters_answer(struct runner *runner, struct bytes note);
-bool runner_adapters_hear(struct runner *runner, struct bytes note);
+bool own_adapters_answer(struct own_runner *runner, struct bytes note);
+bool own_adapters_hear(struct own_runner *runner, struct bytes note);
 
-/* runner.c: sleeps until another stage may have said something, or is lost, and takes that. */
-void runner_await_notes(struct runner *runner);
+/* own.c: sleeps until another stage may have said something, or is lost, and takes that. */
+void own_await_notes(struct own_runner *runner);
 
 #endif

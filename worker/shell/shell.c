@@ -94,7 +94,7 @@ static size_t report_ranks(struct shell *shell, struct proto_rank_report *out)
 {
     struct crew_report ranks[CREW_RANKS_MAX];
     const size_t count =
-        shell->runner_over || shell->kind != NULL ? 0 : chain_report(&shell->runner.chain, ranks, CREW_RANKS_MAX);
+        shell->runner_over || shell->own == NULL ? 0 : chain_report(&shell->own->chain, ranks, CREW_RANKS_MAX);
     for (size_t i = 0; i < count; i++)
         out[i] = (struct proto_rank_report){.rank = ranks[i].rank,
                                             .pid = (uint64_t)ranks[i].pid,
@@ -142,8 +142,8 @@ static void report_state(struct shell *shell)
     char trouble[PEERS_TROUBLE_BYTES] = "";
     if (shell->peers != NULL && shell->phase == PROTO_ENGINE_READY)
         peers_write_trouble(shell->peers, trouble);
-    else if (shell->phase == PROTO_ENGINE_READY && shell->runner.link_failure.status != STATUS_OK)
-        (void)format_into(trouble, sizeof(trouble), "it has no link: %s", shell->runner.link_failure.text);
+    else if (shell->phase == PROTO_ENGINE_READY && shell->own != NULL && shell->own->link_failure.status != STATUS_OK)
+        (void)format_into(trouble, sizeof(trouble), "it has no link: %s", shell->own->link_failure.text);
     const bool warns = shell->phase == PROTO_ENGINE_READY && shell->reason[0] == '\0';
     uint32_t garbage[GARBAGE_KINDS];
     for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
@@ -176,7 +176,7 @@ static void report_state(struct shell *shell)
                    .tier_blocks_fetched = shell->tier.got,
                    .pulled_tokens = shell_pulled_tokens(shell),
                    .warm_tokens = shell->working.warm_tokens,
-                   .listed_name = bytes_of_text(shell->listed_name),
+                   .listed_name = bytes_of_text(shell->foreign != NULL ? foreign_listed_name(shell->foreign) : ""),
                    .pull_trouble = bytes_of_text(trouble),
                    .tokens_per_s = rate_per_s(&shell->tokens, loop_now_us(&shell->loop)),
                    .busy_us = shell->done.busy_us,
@@ -187,7 +187,7 @@ static void report_state(struct shell *shell)
                    .fault = shell->fault,
                    .step = shell->load.step,
                    .link = bytes_of_text(shell_link(shell, link, sizeof(link)))},
-        .session_token = bytes_of(shell->token, shell->token_length),
+        .session_token = bytes_of(shell->token, shell->has_token ? sizeof(shell->token) : 0),
         .is_asleep = shell->sleep == SHELL_ASLEEP,
         .paths = paths.list,
         .paths_count = paths.count,
@@ -224,7 +224,7 @@ static void fail(struct shell *shell, const struct error *error)
 {
     shell->sleep = SHELL_AWAKE;
     snprintf(shell->reason, sizeof(shell->reason), "%s", error->text);
-    shell->fault = chain_followed(&shell->runner.chain) ? PROTO_FAULT_FOLLOWED : PROTO_FAULT_OWN;
+    shell->fault = shell->own != NULL && chain_followed(&shell->own->chain) ? PROTO_FAULT_FOLLOWED : PROTO_FAULT_OWN;
     LOG_E("engine", "failed", "status=%s detail=%s", status_name(error->status), log_quoted(error->text));
     enter(shell, PROTO_ENGINE_FAILED);
     shell_send_loads(shell);
@@ -233,12 +233,8 @@ static void fail(struct shell *shell, const struct error *error)
 
 static void command_runner(struct shell *shell, enum command_kind kind)
 {
-    struct command *command = mem_new(struct command);
-    command->kind = kind;
-    if (runner_send(&shell->runner, command) != STATUS_OK) {
-        mem_free(command);
+    if (!shell_order(shell, kind, 0))
         end_soon(shell); /* the engine's thread is stuck: end without it */
-    }
 }
 
 /* Streams are over: so is the engine's thread. A sleep waits for the ends of those that were just cancelled. */
@@ -288,7 +284,7 @@ static uint64_t passed_drain_ms(const struct shell *shell)
 static void on_drain(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
-    const struct pulls *pulls = shell->runner.pulls;
+    const struct pulls *pulls = shell_pulls(shell);
     const uint64_t now_us = loop_now_us(&shell->loop);
     const bool lends = pulls != NULL && pulls_counters(pulls)->lends > 0;
     const bool busy = shell->streams.count > 0 || lends;
@@ -321,13 +317,15 @@ static void stop(struct shell *shell, const char *why)
     LOG_I("engine", "stopping", "why=%s streams=%zu", why, shell->streams.count);
     enter(shell, PROTO_ENGINE_DRAINING);
     shell_send_loads(shell);
-    chain_stop(&shell->runner.chain); /* it may wait for its stages yet */
-    if (shell->options.stage > 0) {   /* the head has the streams, and ends the chain when they have moved */
-        chain_say(&shell->runner.chain, (struct bytes){0});
+    if (shell->own != NULL)
+        chain_stop(&shell->own->chain); /* it may wait for its stages yet */
+    if (shell->options.stage > 0) {     /* the head has the streams, and ends the chain when they have moved */
+        if (shell->own != NULL)
+            chain_say(&shell->own->chain, (struct bytes){0});
         loop_timer_start(&shell->end_timer, was_ready ? STAGE_END_MS + passed_drain_ms(shell) : STAGE_UNREADY_MS, 0);
         return;
     }
-    const struct pulls *pulls = shell->runner.pulls;
+    const struct pulls *pulls = shell_pulls(shell);
     if (shell->streams.count > 0 || (shell->peers != NULL && peers_share(shell->peers) > 0) ||
         (pulls != NULL && pulls_counters(pulls)->lends > 0)) {
         shell->idle_since_us = shell->drain_begin_us = loop_now_us(&shell->loop);
@@ -381,7 +379,8 @@ static void on_end(struct loop_timer *timer)
     struct shell *shell = timer->context;
     if (shell->options.stage > 0 && !shell->runner_over && !shell->stage_gave_up) { /* the head goes on without us */
         shell->stage_gave_up = true;
-        chain_give_up(&shell->runner.chain, "it was told to stop");
+        if (shell->own != NULL)
+            chain_give_up(&shell->own->chain, "it was told to stop");
         end_soon(shell);
         return;
     }
@@ -446,6 +445,9 @@ static void agent_received(void *context, struct bytes frame)
 
 static void become_ready(struct shell *shell, const struct report *report)
 {
+    if (report->advice != NULL)
+        snprintf(shell->reason, sizeof(shell->reason), "%s", report->advice);
+    shell->features = report->features;
     shell->info = report->info;
     shell->weights_id = report->desc != NULL ? load_u64le(report->desc->hash) : 0;
     shell->load = report->load;
@@ -541,25 +543,23 @@ static void on_reports(struct loop_wake *wake)
     }
 }
 
-/* The job's secret, hex in <job>/token; absent: none (tests without an agent). */
-static enum status read_token(struct shell *shell, struct error *error)
+/* Reads a secret in hex from a file in the job's folder. Tests without an agent have no such file. */
+static enum status read_secret(const char *job, const char *name, const char *what, uint8_t out[32], bool *is_there,
+                               struct error *error)
 {
-    if (shell->options.job == NULL)
+    if (job == NULL)
         return STATUS_OK;
-    char *path = file_join(shell->options.job, "token");
+    char *path = file_join(job, name);
     struct buf text;
     buf_init(&text, 256);
-    enum status status = file_exists(path) ? file_read(path, 256, &text, error) : STATUS_NOT_FOUND;
-    if (status == STATUS_OK) {
-        status = crypto_unhex(shell->token, sizeof(shell->token), buf_text(&text));
-        if (status != STATUS_OK)
-            status = error_set(error, status, "%s is not a valid token", path);
-        shell->token_length = sizeof(shell->token);
-    }
+    *is_there = file_exists(path);
+    enum status status = *is_there ? file_read(path, 256, &text, error) : STATUS_OK;
+    if (*is_there && status == STATUS_OK && crypto_unhex(out, 32, buf_text(&text)) != STATUS_OK)
+        status = error_set(error, STATUS_INVALID, "%s is not %s", path, what);
     crypto_wipe(text.data, text.length);
     buf_free(&text);
     mem_free(path);
-    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+    return status;
 }
 
 static enum status dial_agent(struct shell *shell, struct error *error)
@@ -587,22 +587,23 @@ static int open_pool_file(const char *path)
     return MAX_OF(file, 0);
 }
 
-/* Without a file and a device's pool above it: NULL, the host's memory. */
-static char *tier_path(const struct shell_options *options)
+static void start_foreign(struct shell *shell)
 {
-    if (options->tier_file == NULL && (options->device != NULL || options->job == NULL))
-        return NULL;
-    return options->tier_file != NULL ? mem_strdup(options->tier_file) : file_join(options->job, "tier");
+    shell->peers = shell->options.kv_host_mib > 0 ? mem_new(struct peers) : NULL;
+    const struct foreign_config config = {.options = &shell->options,
+                                          .phase = &shell->phase,
+                                          .kind = shell->kind,
+                                          .loop = &shell->loop,
+                                          .bus = shell->bus,
+                                          .wake = &shell->wake,
+                                          .peers = shell->peers};
+    shell->foreign = foreign_start(&config, &shell->link_port);
+    shell->runner = (struct runner){&foreign_ops, shell->foreign};
 }
 
-static enum status start_engine(struct shell *shell, struct error *error)
+static void start_own(struct shell *shell)
 {
     const struct shell_options *options = &shell->options;
-    if (shell->kind != NULL) {
-        foreign_start(shell);
-        return STATUS_OK;
-    }
-    shell->tier_path = tier_path(options);
     const struct engine_config config = {.cpu_path = options->cpu,
                                          .never_drafts = !options->speculates,
                                          .adapter_bytes = (uint64_t)options->adapter_mib << 20,
@@ -621,8 +622,6 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                              (uint64_t)(options->step_ms < 0 ? STEP_MS : options->step_ms) * 1000,
                                          .lengthens_steps = options->step_ms < 0,
                                          .pool_file = open_pool_file(options->pool_file)};
-    struct runner_link link = shell_runner_link(shell);
-    link.adapters = options->adapters;
     struct chain_config chain = {.crew = {.job = options->job,
                                           .replica = options->replica,
                                           .epoch = (uint64_t)options->epoch,
@@ -639,8 +638,8 @@ static enum status start_engine(struct shell *shell, struct error *error)
                                  .has_token = shell->has_session,
                                  .incarnation = shell->incarnation};
     memcpy(chain.token, shell->session, sizeof(chain.token));
-    return runner_start(&shell->runner, options->model, options->draft, &config, &link, &chain, (int)options->nice,
-                        &shell->wake, error);
+    shell->own = mem_new(struct own_runner);
+    shell->runner = own_start(shell->own, options, &config, &chain, &shell->wake);
 }
 
 static enum status read_files(struct shell *shell, struct error *error)
@@ -649,9 +648,10 @@ static enum status read_files(struct shell *shell, struct error *error)
     if (status == STATUS_OK)
         status = members_read(shell->options.members, &shell->members, error);
     if (status == STATUS_OK)
-        status = read_token(shell, error);
+        status = read_secret(shell->options.job, "token", "a valid token", shell->token, &shell->has_token, error);
     if (status == STATUS_OK)
-        status = shell_read_session(shell, error);
+        status =
+            read_secret(shell->options.job, "session", "a session token", shell->session, &shell->has_session, error);
     return status;
 }
 
@@ -716,8 +716,10 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     loop_wake_init(&shell->loop, &shell->wake, shell, on_reports);
     loop_timer_start(&shell->load_timer, LOAD_MS, LOAD_MS);
     enter(shell, PROTO_ENGINE_LOADING);
-    status = start_engine(shell, error);
-    CHECK(status == STATUS_OK); /* one thread: without it there is nothing to be */
+    if (shell->kind != NULL)
+        start_foreign(shell);
+    else
+        start_own(shell);
     return STATUS_OK;
 
 close_bus:
@@ -740,9 +742,11 @@ void shell_close(struct shell *shell)
 {
     blocking_close(shell->disk);
     shell_finish_binds(shell);
-    if (shell->runner_over ||
-        shell->kind != NULL) /* else its thread is stuck, or computes for nobody: it ends with the process */
+    if (shell->runner_over || shell->own == NULL) { /* a thread that is stuck ends with the process */
         runner_join(&shell->runner);
+        mem_free(shell->own);
+        shell->own = NULL;
+    }
     loop_timer_close(&shell->load_timer);
     loop_timer_close(&shell->end_timer);
     loop_timer_close(&shell->drain_timer);
@@ -756,7 +760,7 @@ void shell_close(struct shell *shell)
     working_set_free(&shell->working_set);
     keep_free(&shell->keep);
     recall_free(shell->prompts);
-    mem_free(shell->tier_path);
+    mem_free(shell->peers);
     members_free(&shell->members);
     buf_free(&shell->frame);
     crypto_wipe(&shell->identity, sizeof(shell->identity));

@@ -5,7 +5,7 @@
  *
  * An engine that stays warm puts its server to sleep after the drain. A wake takes it back to LOADING, as another replica.
  *
- * The loop's thread owns everything here and decides nothing but who gets which message; runner.h is the other thread.
+ * The loop's thread owns everything here and decides nothing but who gets which message; own.h is the other thread.
  * Routers dial in once the engine is ready; a channel that closes takes its streams with it, but for those that are kept for
  * other routers. The agent is dialled and told the state every 100 ms and at every change; the engine lives on without it. */
 #ifndef SHOAL_WORKER_SHELL_SHELL_H
@@ -30,31 +30,8 @@
 #include "sched/engine/working_set.h"
 #include "worker/engine/compute/encoder/onnx_encoder.h"
 #include "worker/kinds/kind.h"
-#include "worker/proxy/images.h"
 #include "worker/proxy/peers.h"
 #include "worker/shell/own.h"
-
-struct shell_options {
-    const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu,
-        *device, *pool_file, *link_host, *link_devices, *fabric_devices, *siblings, *tier_file, *needs, *engine,
-        *engine_program;
-    int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
-        tier_mib, stall_s;
-    const char *adapters;
-    int64_t adapter_mib;
-    int64_t gpu_memory_mib, gpu_total_mib;
-    struct opts_list engine_args, engine_env;
-    int64_t data_ranks, tensor_ranks;
-    int64_t keep_warm_s;
-    int64_t kv_host_mib;
-    const char *kv_ports;
-    const char *url, *served_name, *listed_name, *key_file; /* of a server that others run */
-    bool shared_cache;
-    const char *pass;
-    int kv_type, attention, speculates, links, fabric, log_level; /* indices of their choices */
-    struct opts_config config;
-    struct service_origin origin;
-};
 
 /* A router that is connected. */
 struct shell_router {
@@ -66,7 +43,7 @@ struct shell_router {
     struct quiet quiet;
     uint64_t kv_sequence;
     struct credits_router credits;
-    struct images *images; /* for its next submit; NULL: none */
+    struct upload upload;
     /* What the running report has for it. */
     struct proto_stream_tokens *tokens; /* [tokens_capacity] */
     size_t tokens_count, tokens_capacity;
@@ -112,7 +89,6 @@ struct shell {
     uint64_t idle_ms;   /* between reports, while it is idle; 0: it is not */
     struct loop_timer load_timer, end_timer, drain_timer, gate_timer;
     uint64_t drain_begin_us;
-    char listed_name[256];     /* as in engine_report */
     uint64_t weights_id;       /* as in hello */
     uint64_t orphans_until_us; /* it keeps streams of a router that went */
     uint64_t drain_until_us;   /* when streams that nobody has moved are cancelled; 0: they were */
@@ -120,6 +96,8 @@ struct shell {
     uint64_t idle_since_us;    /* while it drains: since when it has no stream, and lends nothing */
     struct loop_wake wake;
     struct runner runner;
+    struct own_runner *own; /* the runner's state is this or the next, and the other one is NULL */
+    struct foreign *foreign;
     bool stage_gave_up;
     bool told_to_stop;
     enum { SHELL_AWAKE, SHELL_TO_SLEEP, SHELL_ASLEEP } sleep; /* the last two only while it is DRAINING */
@@ -130,7 +108,7 @@ struct shell {
     enum proto_engine_fault fault; /* of reason */
     char model_name[97];
     uint8_t token[32]; /* of the job; the agent believes no other */
-    size_t token_length;
+    bool has_token;
     uint8_t session[PULLS_TOKEN_BYTES]; /* of the replica in this epoch: who knows it may fetch blocks from here */
     bool has_session;
     uint16_t link_port; /* where siblings fetch blocks; 0: nowhere */
@@ -141,13 +119,11 @@ struct shell {
     uint64_t load_handle; /* the newest stream that it has in it */
     double pull_token_s;  /* of a token from a sibling; 0: not known */
     struct peers *peers;  /* of a foreign server with KV transfer; NULL otherwise */
-    bool sees;            /* it takes images */
-    bool passes;          /* proto/passed.h */
+    uint64_t features;    /* as in the report */
     struct rate tokens;   /* that streams got */
     struct shell_done done;
     uint64_t garbage_told[GARBAGE_KINDS]; /* to the agent, which has a page for it */
     uint64_t timeline_until_us;           /* while threads are recorded: until then */
-    char *tier_path;                      /* NULL: no second tier */
     struct map routers;                   /* by channel */
     struct map streams;                   /* by handle */
     struct credits credits;               /* who may send how many more */
@@ -173,8 +149,12 @@ MUST_CHECK enum status shell_open(struct shell *shell, const struct shell_option
 int shell_run(struct shell *shell); /* the exit code */
 void shell_close(struct shell *shell);
 
+static inline struct pulls *shell_pulls(const struct shell *shell)
+{
+    return shell->own != NULL ? shell->own->pulls : NULL;
+}
+
 /* siblings.c: the other replicas of the model. */
-MUST_CHECK enum status shell_read_session(struct shell *shell, struct error *error);
 MUST_CHECK enum status shell_read_siblings(struct shell *shell, struct error *error);
 void shell_take_peers(struct shell *shell, const struct proto_engine_peers *peers);
 uint64_t shell_pulled_tokens(const struct shell *shell);
@@ -187,7 +167,6 @@ struct shell_paths {
 };
 void shell_look_at_paths(struct shell *shell, struct shell_paths *out);
 const char *shell_link(const struct shell *shell, char *out, size_t out_size); /* host:port, or "" */
-struct runner_link shell_runner_link(const struct shell *shell);
 
 /* guests.c: who may come. */
 void shell_let_in(struct shell *shell); /* once there is a server */
@@ -234,6 +213,7 @@ void shell_end_timeline(struct shell *shell); /* if its time has come */
 bool shell_tell(struct shell *shell, struct shell_router *router, enum proto_opcode opcode, const void *message);
 void shell_refuse(struct shell *shell, struct shell_router *router, uint64_t stream, uint64_t attempt,
                   enum status status, const char *detail);
+bool shell_order(struct shell *shell, enum command_kind kind, uint64_t handle); /* false: the runner has no room */
 void shell_cancel(struct shell *shell, struct shell_stream *stream);
 void shell_disown(struct shell *shell, struct shell_stream *stream); /* … nor does anybody hear of it any more */
 void shell_take_bound(struct shell *shell, struct command *command, enum status status, struct error *error);

@@ -16,45 +16,7 @@
 #include "worker/proxy/shell/foreign.h"
 #include "worker/shell/shell.h"
 
-enum { SESSION_FILE_MAX = 256, SIBLINGS_FILE_MAX = 64 << 10 };
-
-enum status shell_read_session(struct shell *shell, struct error *error)
-{
-    if (shell->options.job == NULL)
-        return STATUS_OK;
-    char *path = file_join(shell->options.job, "session");
-    struct buf text;
-    buf_init(&text, SESSION_FILE_MAX);
-    enum status status = STATUS_OK;
-    if (file_exists(path)) {
-        status = file_read(path, SESSION_FILE_MAX, &text, error);
-        if (status == STATUS_OK && crypto_unhex(shell->session, sizeof(shell->session), buf_text(&text)) != STATUS_OK)
-            status = error_set(error, STATUS_INVALID, "%s is not a session token", path);
-        shell->has_session = status == STATUS_OK;
-    }
-    crypto_wipe(text.data, text.length);
-    buf_free(&text);
-    mem_free(path);
-    return status;
-}
-
-struct runner_link shell_runner_link(const struct shell *shell)
-{
-    const bool has_tier = shell->tier_path != NULL || shell->options.device != NULL;
-    struct runner_link link = {.host = shell->has_session ? shell->options.link_host : NULL,
-                               .devices = shell->options.link_devices,
-                               .plain = shell->options.links == LINKS_PLAIN,
-                               .fabric_devices =
-                                   shell->options.fabric == FABRIC_UCX ? shell->options.fabric_devices : NULL,
-                               .port = (uint16_t)shell->options.link_port,
-                               .replica = shell->options.replica,
-                               .epoch = (uint64_t)shell->options.epoch,
-                               .incarnation = shell->incarnation,
-                               .tier_path = shell->tier_path,
-                               .tier_bytes = has_tier ? (uint64_t)shell->options.tier_mib << 20 : 0};
-    memcpy(link.token, shell->session, sizeof(link.token));
-    return link;
-}
+enum { SIBLINGS_FILE_MAX = 64 << 10 };
 
 const char *shell_link(const struct shell *shell, char *out, size_t out_size)
 {
@@ -66,8 +28,8 @@ const char *shell_link(const struct shell *shell, char *out, size_t out_size)
 
 void shell_look_at_paths(struct shell *shell, struct shell_paths *out)
 {
-    struct pipe_link *pipe = shell->runner.chain.pipe;
-    struct pulls *pulls = shell->runner.pulls;
+    struct pipe_link *pipe = shell->own != NULL ? shell->own->chain.pipe : NULL;
+    struct pulls *pulls = shell_pulls(shell);
     out->count = 0;
     if (shell->options.fabric != FABRIC_UCX)
         return;
@@ -108,6 +70,7 @@ static void tell_chain(struct shell *shell, const struct proto_engine_peers *pee
 {
     struct chain_stage stages[PIPE_LINK_STAGES_MAX] = {0};
     const size_t count = MIN_OF(peers->stages_count, COUNT_OF(stages));
+    size_t known = 0; /* leading stages that have a link */
     for (size_t i = 0; i < count; i++) {
         struct pulls_stage at = {0};
         if (!split_address((const char *)peers->stages[i].link.data, peers->stages[i].link.length, &at) ||
@@ -115,11 +78,12 @@ static void tell_chain(struct shell *shell, const struct proto_engine_peers *pee
             continue;
         snprintf(stages[i].host, sizeof(stages[i].host), "%s", at.host);
         stages[i].port = at.port;
+        known += known == i;
     }
-    if (shell->kind != NULL)
-        foreign_meet(shell, stages, count);
-    else
-        chain_tell(&shell->runner.chain, stages, count);
+    if (shell->own != NULL)
+        chain_tell(&shell->own->chain, stages, count);
+    else if (known == (size_t)shell->options.stages)
+        foreign_meet(shell->foreign, stages[0].host, stages[0].port);
 }
 
 /* False: a stage listens nowhere yet. */
@@ -162,7 +126,7 @@ static void take_servers(struct peers *servers, const struct proto_engine_peers 
 
 uint64_t shell_pulled_tokens(const struct shell *shell)
 {
-    const struct pulls *pulls = shell->runner.pulls;
+    const struct pulls *pulls = shell_pulls(shell);
     return pulls != NULL          ? pulls_counters(pulls)->pulled_blocks * KV_BLOCK_TOKENS
            : shell->peers != NULL ? shell->peers->pulled_tokens
                                   : 0;
@@ -179,8 +143,8 @@ void shell_take_peers(struct shell *shell, const struct proto_engine_peers *peer
     size_t count = 0;
     for (size_t i = 0; i < peers->siblings_count && count < PULLS_SIBLINGS_MAX; i++)
         count += take_sibling(&peers->siblings[i], &list[count]);
-    if (shell->runner.pulls != NULL)
-        pulls_set_siblings(shell->runner.pulls, list, count);
+    if (shell_pulls(shell) != NULL)
+        pulls_set_siblings(shell_pulls(shell), list, count);
     mem_free(list);
 }
 
@@ -202,7 +166,7 @@ enum status shell_read_siblings(struct shell *shell, struct error *error)
     const char *path = shell->options.siblings;
     struct buf text;
     struct json *root = NULL;
-    if (path == NULL || shell->runner.pulls == NULL)
+    if (path == NULL || shell_pulls(shell) == NULL)
         return STATUS_OK;
     struct pulls_sibling *list = mem_new_array(struct pulls_sibling, PULLS_SIBLINGS_MAX);
     buf_init(&text, SIBLINGS_FILE_MAX);
@@ -217,7 +181,7 @@ enum status shell_read_siblings(struct shell *shell, struct error *error)
             status = error_set(error, STATUS_INVALID, "%s: sibling %zu needs replica, link, epoch and token", path, i);
     }
     if (status == STATUS_OK)
-        pulls_set_siblings(shell->runner.pulls, list, count);
+        pulls_set_siblings(shell_pulls(shell), list, count);
     json_free(root);
     buf_free(&text);
     mem_free(list);

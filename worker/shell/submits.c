@@ -116,6 +116,8 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
     }
     command->kind = COMMAND_SUBMIT;
     command->handle = handle;
+    command->extras =
+        (struct request_extras){.beside_tokens = submit->beside_tokens, .takes_groups = submit->takes_groups};
     command->request =
         (struct engine_request){.stream = {.handle = handle,
                                            .ids = command->ids,
@@ -139,8 +141,6 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
                                 .is_unseeded = submit->sampling.is_unseeded,
                                 .scores = (uint32_t)submit->scores,
                                 .scores_prompt = submit->scores_prompt,
-                                .beside_tokens = submit->beside_tokens,
-                                .takes_groups = submit->takes_groups,
                                 .prediction = command->ids + submit->ids_count,
                                 .prediction_count = (uint32_t)submit->prediction_count};
     memcpy(command->request.stream.cache_key, submit->cache_key.data, sizeof(command->request.stream.cache_key));
@@ -163,23 +163,13 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
         snprintf(to->replica, sizeof(to->replica), "%.*s", (int)holder->replica.length,
                  (const char *)holder->replica.data);
         to->blocks = (uint32_t)holder->blocks;
-        if (shell->peers != NULL && command->request.holder == NULL && peers_can_pull(shell->peers, to->replica)) {
-            command->request.holder = to->replica;
-            command->request.held_tokens =
+        if (shell->peers != NULL && command->extras.holder == NULL && peers_can_pull(shell->peers, to->replica)) {
+            command->extras.holder = to->replica;
+            command->extras.held_tokens =
                 (uint32_t)MIN_OF(holder->blocks * KV_BLOCK_TOKENS, (uint64_t)submit->ids_count);
         }
     }
     return command;
-}
-
-void command_free(struct command *command)
-{
-    binding_free(command->request.binding);
-    images_free(command->request.images);
-    mem_free((void *)command->request.adapter_path);
-    mem_free(command->hashes);
-    mem_free(command->biases);
-    mem_free(command);
 }
 
 struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts)

@@ -12,8 +12,6 @@
 #include "proto/image.h"
 #include "sched/rating.h"
 #include "tests/cluster/machine/programs.h"
-#include "worker/proxy/images.h"
-#include "worker/proxy/proxy_stream.h"
 #include "worker/proxy/shell/foreign.h"
 #include "worker/shell/shell.h"
 
@@ -45,9 +43,8 @@ struct rank {
     struct report *next;
 };
 
-/* The runner has a place for this name. */
 struct foreign {
-    struct runner *runner;
+    struct own_runner *runner;
     struct model_desc *desc;
     struct rank ranks[RANKS_MAX];
     unsigned ranks_count; /* 0 until it has loaded */
@@ -73,7 +70,7 @@ static ARRAY(uint64_t) bad_prefixes; /* as if every engine had pulled their bloc
 bool simulated_engine(const struct os_process *process, struct simulated_engine *out)
 {
     const struct shell *shell = process->is_alive ? process->shell : NULL;
-    const struct foreign *engine = shell != NULL ? shell->runner.foreign : NULL;
+    const struct foreign *engine = shell != NULL ? shell->runner.state : NULL;
     if (engine != NULL) {
         *out = (struct simulated_engine){
             .model = shell->model_name,
@@ -175,15 +172,15 @@ static bool passes(void)
 /* As the proxy tells a passed chat's tokens. The router's guess of the input errs both ways. */
 static void add_pieces(const struct rank *rank, struct report *report)
 {
-    report->pieces = mem_new_array(struct proxy_piece, report->events_count);
+    report->pieces = mem_new_array(struct report_piece, report->events_count);
     for (size_t i = 0; i < report->events_count; i++) {
         struct batch_event *event = &report->events[i];
         const struct stream *stream = &rank->streams[event->stream];
         if (event->kind == BATCH_TOKEN) {
-            struct proxy_piece *piece = &report->pieces[i];
-            *piece = (struct proxy_piece){.tokens = 1,
-                                          .input_tokens = stream->prompt_tokens + (stream->first % 2 ? 9 : 0) -
-                                                          (stream->prompt_tokens > 1)};
+            struct report_piece *piece = &report->pieces[i];
+            *piece = (struct report_piece){.tokens = 1,
+                                           .input_tokens = stream->prompt_tokens + (stream->first % 2 ? 9 : 0) -
+                                                           (stream->prompt_tokens > 1)};
             buf_init(&piece->json, TEXT_BYTES_MAX);
             buf_printf(&piece->json, "[{\"delta\":{\"content\":\"%.*s\"}}]", !stream->is_empty,
                        stream->is_empty ? "" : (const char *)rank->engine->desc->vocab->tokens[event->id].bytes.data);
@@ -310,12 +307,12 @@ static void die(struct foreign *engine, const char *how)
 }
 
 /* Returns the prompt's text. */
-static char *show_to_test(struct foreign *engine, const struct batch_request *request, const struct images *body)
+static char *show_to_test(struct foreign *engine, const struct batch_request *request, const struct request_body *body)
 {
     struct buf text;
     buf_init(&text, TEXT_BYTES_MAX);
     if (passes()) {
-        buf_append_text(&text, body != NULL ? buf_text(&body->pieces) : "a b c");
+        buf_append_text(&text, body != NULL ? buf_text(&body->bytes) : "a b c");
     }
     for (uint32_t i = 0; !passes() && i < request->prompt_tokens; i++) {
         buf_append_bytes(&text, image_is_id(request->ids[i]) ? BYTES_LITERAL("[image]")
@@ -381,7 +378,7 @@ static void cancel(struct rank *rank, uint64_t handle)
     (void)batch_cancel(rank->batch, handle);
 }
 
-static void submit(struct foreign *engine, const struct engine_request *request)
+static void submit(struct foreign *engine, const struct engine_request *request, const struct request_extras *extras)
 {
     struct batch_request stream = request->stream;
     struct error error = {0};
@@ -394,8 +391,9 @@ static void submit(struct foreign *engine, const struct engine_request *request)
             MIN_OF(stream.max_tokens, ((struct shell *)os.current->shell)->info.context_tokens - stream.prompt_tokens);
     }
     engine->runner->handle_last = stream.handle;
-    engine->with_images[stream.handle % HANDLES_KEPT] = request->images != NULL ? stream.handle : 0;
-    char *text = show_to_test(engine, &stream, request->images);
+    engine->with_images[stream.handle % HANDLES_KEPT] =
+        extras->images != NULL || extras->body != NULL ? stream.handle : 0;
+    char *text = show_to_test(engine, &stream, extras->body);
     if (os.current->host->ailment == OS_FORGETFUL && engine->is_foreign && os_below(4) == 0) {
         *ARRAY_PUSH(&engine->forgotten) = stream.handle;
         return;
@@ -419,7 +417,7 @@ static void submit(struct foreign *engine, const struct engine_request *request)
                         .awaits_token = true,
                         .scores_prompt = request->scores_prompt,
                         .is_empty = os.current->host->ailment == OS_EMPTY ||
-                                    strstr(engine->runner->model_path, SIMULATED_WORSE) != NULL};
+                                    strstr(engine->runner->options->model, SIMULATED_WORSE) != NULL};
     if (is_computed_wrongly(&stream, strstr(text, "[user ") != NULL) || rank->streams[at].is_empty) {
         rank->streams[at].distance = 0;
         simulated_stream_is_spoiled(text);
@@ -443,11 +441,11 @@ static void fall_asleep(void *engine, uint64_t value)
     push(engine, report_new(REPORT_ASLEEP));
 }
 
-static enum status send_command(struct runner *runner, struct command *command)
+static enum status send_command(void *state, struct command *command)
 {
-    struct foreign *engine = runner->foreign;
+    struct foreign *engine = state;
     if (command->kind == COMMAND_SUBMIT) {
-        submit(engine, &command->request);
+        submit(engine, &command->request, &command->extras);
     } else if (command->kind == COMMAND_CANCEL) {
         for (size_t i = 0; i < engine->forgotten.count; i++) {
             if (engine->forgotten.items[i] == command->handle) {
@@ -470,15 +468,15 @@ static enum status send_command(struct runner *runner, struct command *command)
         }
         push(engine, report);
     }
-    runner->stopping |= command->kind == COMMAND_STOP;
+    engine->runner->stopping |= command->kind == COMMAND_STOP;
     command_free(command);
     os_after(os.current, 0, begin_steps, engine, 0);
     return STATUS_OK;
 }
 
-static struct report *receive_report(struct runner *runner)
+static struct report *receive_report(void *state)
 {
-    struct foreign *engine = runner->foreign;
+    struct foreign *engine = state;
     return engine->taken < engine->reports.count ? engine->reports.items[engine->taken++] : NULL;
 }
 
@@ -495,7 +493,7 @@ static void loaded(void *subject, uint64_t value)
         push(engine, report);
         return;
     }
-    if (model_open(engine->runner->model_path, &(struct model_options){0}, &engine->desc, &report->error) !=
+    if (model_open(engine->runner->options->model, &(struct model_options){0}, &engine->desc, &report->error) !=
         STATUS_OK) {
         push(engine, report);
         return;
@@ -515,8 +513,7 @@ static void loaded(void *subject, uint64_t value)
                                  .end_ids = engine->desc->eos_ids,
                                  .end_ids_count = 1,
                                  .context_tokens = needs.context_tokens};
-    ((struct shell *)os.current->shell)->sees = true;
-    ((struct shell *)os.current->shell)->passes = passes();
+    report->features = PROTO_FEATURE_IMAGES | (passes() ? PROTO_FEATURE_PASSES : 0);
     engine->is_foreign = os.is_foreign || passes();
     engine->ranks_count = MAX_OF(os.ranks, 1U);
     CHECK(engine->ranks_count <= RANKS_MAX);
@@ -540,19 +537,17 @@ static void loaded(void *subject, uint64_t value)
     push_with_load(engine, report);
 }
 
-static void join(struct runner *runner)
+static void join(void *state)
 {
-    model_close(runner->foreign->desc);
+    model_close(((struct foreign *)state)->desc);
 }
 
-enum status runner_start(struct runner *runner, const char *model_path, const char *draft_path,
-                         const struct engine_config *config, const struct runner_link *link,
-                         const struct chain_config *chain, int nice, struct loop_wake *wake, struct error *error)
+struct runner own_start(struct own_runner *runner, const struct shell_options *options,
+                        const struct engine_config *config, const struct chain_config *chain, struct loop_wake *wake)
 {
     static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
     struct foreign *engine = mem_new(struct foreign);
-    *runner =
-        (struct runner){.ops = &ops, .foreign = engine, .model_path = model_path, .config = *config, .wake = wake};
+    *runner = (struct own_runner){.options = options, .config = *config, .wake = wake};
     *engine = (struct foreign){.runner = runner};
     chain_init(&runner->chain, &(struct chain_config){0});
     const double times = 1 + os.current->host->weakness;
@@ -561,12 +556,14 @@ enum status runner_start(struct runner *runner, const char *model_path, const ch
                                                  .kv_token_s = times * STEP_COST.kv_token_s});
     rating_init(&engine->rating, engine->cost.model);
     os_after(os.current, os.slow_us + LOAD_US_MIN + os_below(LOAD_US_SPREAD), loaded, engine, 0);
-    return STATUS_OK;
+    return (struct runner){&ops, engine};
 }
 
 /* clang-format off */
-void foreign_start(struct shell *shell) { UNREACHABLE(); }
-void foreign_meet(struct shell *shell, const struct chain_stage *stages, size_t count) { UNREACHABLE(); }
+const struct runner_ops foreign_ops = {0};
+struct foreign *foreign_start(const struct foreign_config *config, uint16_t *link_port) { UNREACHABLE(); }
+void foreign_meet(struct foreign *foreign, const char *host, uint16_t port) { UNREACHABLE(); }
+const char *foreign_listed_name(const struct foreign *foreign) { UNREACHABLE(); }
 void shell_prepare_binds(struct shell *shell) {}
 void shell_finish_binds(struct shell *shell) {}
 void shell_bind(struct shell *shell, const struct proto_submit *submit, struct command *command) { UNREACHABLE(); }

@@ -90,6 +90,17 @@ static void close_call(void *context, uint64_t call, bool is_finished)
     (void)batch_cancel(replica->batch, call);
 }
 
+static void perform(struct world_replica *replica)
+{
+    for (struct proxy_action action; proxy_next_action(replica->proxy, &action); buf_free(&action.body)) {
+        if (action.kind == PROXY_OPEN) {
+            open_call(replica, action.call, action.path, buf_bytes(&action.body), action.data_rank);
+        } else {
+            close_call(replica, action.call, action.is_finished);
+        }
+    }
+}
+
 static void answer_question(struct world_replica *replica)
 {
     const struct batch_load *load = &replica->published;
@@ -105,7 +116,9 @@ static void answer_question(struct world_replica *replica)
     }
     replica->question = 0;
     proxy_received(replica->proxy, call, 200, bytes_of_text(text), world.now_us);
+    perform(replica);
     proxy_ended(replica->proxy, call, 200, NULL, world.now_us);
+    perform(replica);
 }
 
 static void send_event(struct world_replica *replica, const struct batch_event *event)
@@ -118,26 +131,29 @@ static void send_event(struct world_replica *replica, const struct batch_event *
             "{\"choices\":[{\"token_ids\":[%u]}],\"usage\":{\"prompt_tokens_details\":{\"cached_tokens\":%u}}}\n\n",
             event->id, event->cached_tokens);
         proxy_received(replica->proxy, event->handle, 200, bytes_of_text(text), world.now_us);
+        perform(replica);
     }
 }
 
 /* ---- the runner */
 
-static enum status take_command(struct runner *runner, struct command *command)
+static enum status take_command(void *state, struct command *command)
 {
-    struct world_replica *replica = CONTAINER_OF(runner, struct world_replica, shell.runner);
+    struct world_replica *replica = state;
     if (command->kind == COMMAND_SUBMIT) {
         replica->handle_last = command->handle;
         if (world_is_line(command->ids[0])) {
             command->request.stream.claim.tier = FAIR_BATCH;
         }
         if (world.is_proxied) {
-            proxy_submit(replica->proxy, &command->request, world.now_us);
+            proxy_submit(replica->proxy, &command->request, &command->extras, world.now_us);
+            perform(replica);
         } else {
             CHECK(batch_submit(replica->batch, &command->request.stream, NULL, &(struct error){0}) == STATUS_OK);
         }
     } else if (command->kind == COMMAND_CANCEL && world.is_proxied) {
         proxy_cancel(replica->proxy, command->handle, world.now_us);
+        perform(replica);
     } else if (command->kind == COMMAND_CANCEL) {
         (void)batch_cancel(replica->batch, command->handle);
     } else if (command->kind == COMMAND_SNAPSHOT) {
@@ -165,7 +181,7 @@ static void report_proxy(struct world_replica *replica)
         proxy_result_free(proxy_result(replica->proxy));
     }
     CHECK(proxy_result(replica->proxy) == NULL);
-    report->kv_events = mirror_take_changes(proxy_mirror(replica->proxy), &report->kv_events_count);
+    report->kv_events = mirror_take_changes(replica->proxy->mirror, &report->kv_events_count);
     proxy_load(replica->proxy, &report->load);
     hand_over(replica, report);
 }
@@ -237,6 +253,7 @@ void world_replica_pass(unsigned number)
     }
     if (world.is_proxied && is_tick) {
         proxy_tick(replica->proxy, world.now_us);
+        perform(replica);
     }
     if (world.is_proxied && shell->phase == PROTO_ENGINE_READY && (is_tick || proxy_result(replica->proxy) != NULL)) {
         report_proxy(replica);
@@ -261,19 +278,14 @@ static void start_proxy(struct world_replica *replica, uint32_t slots)
                                       .caches = true,
                                       .ids_end = LAB_IDS,
                                       .probe = {.data = probe, .count = 1}};
-    replica->proxy = proxy_new(&(struct proxy_config){.target = &replica->target,
-                                                      .lacks_events = true,
-                                                      .stall_us = 60000000,
-                                                      .streams = slots,
-                                                      .context = replica,
-                                                      .open = open_call,
-                                                      .close = close_call});
-    while (proxy_phase(replica->proxy) != PROXY_SERVING) {
-        CHECK(proxy_phase(replica->proxy) != PROXY_BROKEN);
+    replica->proxy = proxy_new(&(struct proxy_config){
+        .target = &replica->target, .lacks_events = true, .stall_us = 60000000, .streams = slots});
+    while (replica->proxy->phase != PROXY_SERVING) {
+        CHECK(replica->proxy->phase != PROXY_BROKEN);
         world.now_us += LOAD_US;
         world_replica_pass((unsigned)(replica - replicas));
     }
-    replica->shell.info = *proxy_info(replica->proxy);
+    replica->shell.info = replica->proxy->info;
     replica->shell.options.engine = "vllm";
 }
 
@@ -298,7 +310,7 @@ void world_replica_open(unsigned number)
                                        .pool_tokens = world.pool_tokens,
                                        .block_tokens = KV_BLOCK_TOKENS};
     shell->server = (struct bus_server *)replica;
-    shell->runner.ops = &ops;
+    shell->runner = (struct runner){&ops, replica};
     shell->incarnation = 1;
     shell->prompts = recall_new(1 << 20);
     buf_init(&shell->frame, PROTO_FRAME_BYTES_MAX);
@@ -319,7 +331,11 @@ void world_replica_close(unsigned number)
     struct world_replica *replica = &replicas[number];
     CHECK(replica->shell.streams.count == 0);
     batch_check(replica->batch);
-    proxy_free(replica->proxy);
+    if (world.is_proxied) {
+        proxy_stop(replica->proxy);
+        perform(replica);
+        proxy_free(replica->proxy);
+    }
     batch_free(replica->batch);
     map_free(&replica->calls);
     ARRAY_FREE(&replica->snapshots);

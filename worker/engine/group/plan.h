@@ -11,15 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* How the next token is drawn: docs in proto/messages.def (sampling); validated before it gets here. */
-struct plan_sampling {
-    float temperature; /* 0: greedy */
-    uint32_t top_k;    /* 0: off */
-    float top_p;       /* 1: off */
-    float min_p;       /* 0: off */
-    uint64_t seed;
-    uint32_t choice;
-};
+#include "worker/runner/sampling.h"
 
 /* What is done to one id's logit x before anything else but the mask (engine/adjust.h): x + bias; divided by `repetition`,
  * or multiplied where it is negative; − less. */
@@ -29,21 +21,7 @@ struct plan_adjust {
     float bias, repetition, less;
 };
 
-enum { PLAN_TOP_MAX = 20 };
 enum { PLAN_DRAFTS_MAX = 15 /* of a stream */, PLAN_JOURNALS_MAX = 8 /* streams with states and drafts at once */ };
-
-/* Log-probabilities: the scored token's first, then the likeliest, equal ones by id. */
-struct plan_scores {
-    uint32_t count; /* 0: nobody asked */
-    uint32_t ids[1 + PLAN_TOP_MAX];
-    float logprobs[1 + PLAN_TOP_MAX];
-};
-
-/* How an embedding model makes a text's vector. */
-struct plan_pooling {
-    uint32_t unpooled; /* leading tokens that it leaves out; only for encoders, whose plans don't travel */
-    bool keeps_norm;   /* it is not scaled to length 1 */
-};
 
 struct plan_blocks {
     const uint32_t *ids;
@@ -80,7 +58,7 @@ struct plan_row {
     uint32_t adapter; /* its number, as in struct plan_adapter; 0: the base model alone */
 };
 
-enum { PLAN_ADAPTERS_MAX = 64, PLAN_ADAPTER_PATH_MAX = 4096 };
+enum { PLAN_ADAPTER_PATH_MAX = 4096 };
 
 /* From this plan on, every member holds that LoRA adapter under this number. */
 struct plan_adapter {

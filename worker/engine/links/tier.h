@@ -22,6 +22,7 @@
 #include "base/status.h"
 #include "worker/engine/compute/kvpool.h"
 #include "worker/engine/engine.h"
+#include "worker/runner/request.h"
 
 /* Some milliseconds of copying. */
 enum { TIER_BYTES_PER_STEP = 32 << 20 };
@@ -44,12 +45,6 @@ struct tier_result {
 
 struct tier_counters {
     uint64_t put, passed_over, got, bad;
-};
-
-/* For who watches the engine. */
-struct tier_use {
-    uint64_t blocks, taken; /* places, and those that have a block */
-    uint64_t got;           /* blocks that came back to the pool, ever */
 };
 
 /* IO, NO_MEMORY: the file can't be made or has no room. */

@@ -49,7 +49,7 @@ enum {
 enum foreign_phase { OPENING, RUNNING, STOPPING, OVER };
 
 struct foreign {
-    struct shell *shell;
+    struct foreign_config config;
     enum foreign_phase phase;
     /* Made on one of libuv's threads. */
     uv_work_t opening;
@@ -59,14 +59,12 @@ struct foreign {
     struct target target;
     struct foreign_remote remote; /* with --url */
     /* The server. */
-    struct chain_stage leader; /* port 0: there are no other stages, or some are still to come */
     struct foreign_launch launch;
     struct child *child;        /* NULL with --url */
     struct http1_pooled *probe; /* whether a remote server is still there, with the same model */
     struct buf probe_reply;
     bool is_identified; /* a probe has been answered */
     uint64_t probed_us;
-    struct peers peers;
     struct last_line last_line;
     struct map calls; /* by the proxy's number */
     struct http1_pool pool;
@@ -82,7 +80,7 @@ struct foreign {
     struct sleeper sleeper;
     struct http1_pooled *sleeper_call;
     /* What the shell is still to hear. */
-    bool has_news;
+    bool has_news, owes_asleep;
     uint64_t handle_last, stepped_us;
     bool was_busy;
     struct list snapshots; /* commands */
@@ -99,18 +97,18 @@ struct call {
 
 static uint64_t now_us(const struct foreign *foreign)
 {
-    return loop_now_us(&foreign->shell->loop);
+    return loop_now_us(foreign->config.loop);
 }
 
 static bool is_attached(const struct foreign *foreign)
 {
-    return foreign->shell->options.url != NULL;
+    return foreign->config.options->url != NULL;
 }
 
 static void wake_shell(struct foreign *foreign)
 {
     foreign->has_news = true;
-    loop_wake_send(&foreign->shell->wake);
+    loop_wake_send(foreign->config.wake);
 }
 
 static void on_gathered(struct loop_timer *timer)
@@ -137,7 +135,7 @@ static void wake_shell_for(struct call *call)
 /* A reason in `shoal status` names the server or the stage that it is about. */
 static void name_source(const struct foreign *foreign, struct error *error)
 {
-    const struct shell_options *options = &foreign->shell->options;
+    const struct shell_options *options = foreign->config.options;
     if (is_attached(foreign)) {
         error_prefix(error, "%s", options->url);
     } else if (options->stages > 1) {
@@ -185,62 +183,72 @@ static void judge_remote(struct foreign *foreign, unsigned status, const struct 
     }
 }
 
+static void perform(struct foreign *foreign);
+
 static void on_received(void *context, unsigned status, struct bytes part)
 {
     struct call *call = context;
-    if (is_attached(call->foreign)) {
-        judge_remote(call->foreign, status, NULL);
+    struct foreign *foreign = call->foreign;
+    if (is_attached(foreign)) {
+        judge_remote(foreign, status, NULL);
     }
     wake_shell_for(call);
-    proxy_received(call->foreign->proxy, call->number, status, part, now_us(call->foreign));
+    proxy_received(foreign->proxy, call->number, status, part, now_us(foreign));
+    perform(foreign);
 }
 
 static void on_ended(void *context, unsigned status, const struct error *error)
 {
     const struct call *call = context;
-    if (is_attached(call->foreign)) {
-        judge_remote(call->foreign, status, error);
+    struct foreign *foreign = call->foreign;
+    if (is_attached(foreign)) {
+        judge_remote(foreign, status, error);
     }
-    wake_shell(call->foreign);
-    proxy_ended(call->foreign->proxy, call->number, status, error, now_us(call->foreign));
+    wake_shell(foreign);
+    proxy_ended(foreign->proxy, call->number, status, error, now_us(foreign));
+    perform(foreign);
 }
 
-static void open_call(void *context, uint64_t number, const char *path, struct bytes body, int data_rank)
+static void open_call(struct foreign *foreign, const struct proxy_action *action)
 {
-    struct foreign *foreign = context;
+    const struct bytes body = buf_bytes(&action->body);
     struct call *call = mem_new(struct call);
-    *call = (struct call){.foreign = foreign, .number = number};
-    if (data_rank != PROXY_ANY_RANK) {
-        snprintf(call->headers, sizeof(call->headers), "%s: %d\r\n", foreign->target.kind->rank_header, data_rank);
+    *call = (struct call){.foreign = foreign, .number = action->call};
+    if (action->data_rank != PROXY_ANY_RANK) {
+        snprintf(call->headers, sizeof(call->headers), "%s: %d\r\n", foreign->target.kind->rank_header,
+                 action->data_rank);
     }
-    /* What identifies the server, or changes it, gets a connection of its own. */
-    const bool is_stream = strcmp(path, target_stream_path(&foreign->target)) == 0;
-    const char *load_path = target_path(&foreign->target, TARGET_LOAD);
-    const bool is_load = load_path != NULL && strcmp(path, load_path) == 0;
-    struct http1_pool *pool = is_load ? &foreign->load_pool : &foreign->pool;
+    struct http1_pool *pool = action->purpose == PROXY_FOR_LOAD ? &foreign->load_pool : &foreign->pool;
     const struct http1_call_config config = {
         .address = foreign->launch.port != 0 ? "127.0.0.1" : foreign->launch.socket_path,
         .port = foreign->launch.port,
         .bearer = foreign->launch.key,
         .headers = call->headers,
-        .path = path,
+        .path = action->path,
         .body = body,
         .content_type = passed_content_type(body, call->content_type, sizeof(call->content_type)),
-        .keeps_alive = is_stream || is_load,
+        .keeps_alive = action->purpose != PROXY_FOR_SETUP,
         .context = call,
         .received = on_received,
         .ended = on_ended};
     call->http =
         is_attached(foreign) ? foreign_remote_call(&foreign->remote, pool, &config) : http1_pool_open(pool, &config);
-    CHECK(map_put_u64(&foreign->calls, number, call) == STATUS_OK); /* it holds more than there are streams */
+    CHECK(map_put_u64(&foreign->calls, call->number, call) == STATUS_OK); /* it holds more than there are streams */
 }
 
-static void close_call(void *context, uint64_t number, bool is_finished)
+/* After each of the proxy's events. */
+static void perform(struct foreign *foreign)
 {
-    struct foreign *foreign = context;
-    struct call *call = map_remove_u64(&foreign->calls, number);
-    (is_finished ? http1_pool_release : http1_pool_close)(call->http);
-    mem_free(call);
+    for (struct proxy_action action; foreign->proxy != NULL && proxy_next_action(foreign->proxy, &action);) {
+        if (action.kind == PROXY_OPEN) {
+            open_call(foreign, &action);
+        } else {
+            struct call *call = map_remove_u64(&foreign->calls, action.call);
+            (action.is_finished ? http1_pool_release : http1_pool_close)(call->http);
+            mem_free(call);
+        }
+        buf_free(&action.body);
+    }
 }
 
 /* ---- probing a remote server ---- */
@@ -270,7 +278,6 @@ static void on_probe_ended(void *context, unsigned status, const struct error *b
         end(foreign, &error);
     }
     foreign->is_identified = true;
-    memcpy(foreign->shell->listed_name, foreign->target.listed_name, sizeof(foreign->shell->listed_name));
     wake_shell(foreign);
     buf_free(&foreign->probe_reply);
     http1_pool_close(foreign->probe);
@@ -281,8 +288,8 @@ static void on_probe_ended(void *context, unsigned status, const struct error *b
 static void probe_remote(struct foreign *foreign)
 {
     const uint64_t passed_us = now_us(foreign) - foreign->probed_us;
-    const int64_t stall_s = foreign->shell->options.stall_s;
-    if ((proxy_is_busy(foreign->proxy) && foreign->probe != NULL) || proxy_phase(foreign->proxy) != PROXY_SERVING) {
+    const int64_t stall_s = foreign->config.options->stall_s;
+    if ((proxy_is_busy(foreign->proxy) && foreign->probe != NULL) || foreign->proxy->phase != PROXY_SERVING) {
         foreign->probed_us = now_us(foreign);
     } else if (foreign->probe == NULL && (passed_us >= PROBE_EVERY_US || !foreign->is_identified)) {
         buf_init(&foreign->probe_reply, PROBE_BYTES_MAX);
@@ -310,6 +317,7 @@ static void on_sleeper_answered(void *context, unsigned status, const struct err
 {
     struct foreign *foreign = context;
     sleeper_answered(&foreign->sleeper, status, broken, now_us(foreign));
+    perform(foreign);
     http1_pool_close(foreign->sleeper_call);
     foreign->sleeper_call = NULL;
     wake_shell(foreign);
@@ -323,6 +331,7 @@ static void step_sleeper(struct foreign *foreign)
                                              .context = foreign,
                                              .received = on_sleeper_received,
                                              .ended = on_sleeper_answered};
+    perform(foreign);
     if (foreign->sleeper.phase == SLEEPER_BROKEN) {
         fail_quoting(foreign, &foreign->sleeper.failure);
     } else if (config.path != NULL && foreign->sleeper_call == NULL) {
@@ -336,7 +345,7 @@ static void on_kv_events(void *context, struct bytes batch)
 {
     struct foreign *foreign = context;
     struct error error = {0};
-    struct mirror *mirror = proxy_mirror(foreign->proxy); /* before there is one, nothing of ours is cached */
+    struct mirror *mirror = foreign->proxy->mirror; /* before there is one, nothing of ours is cached */
     if (mirror != NULL && proxy_has_kv_events(foreign->proxy) && mirror_apply(mirror, batch, &error) != STATUS_OK &&
         !foreign->feed_refused) {
         LOG_W("engine", "kv_events_refused", "detail=%s", log_quoted(error.text));
@@ -348,9 +357,9 @@ static void on_kv_events(void *context, struct bytes batch)
 static void on_kv_events_lost(void *context)
 {
     struct foreign *foreign = context;
-    LOG_W("engine", "kv_events_lost", "replica=%s", foreign->shell->options.replica);
-    if (proxy_mirror(foreign->proxy) != NULL) {
-        mirror_clear(proxy_mirror(foreign->proxy));
+    LOG_W("engine", "kv_events_lost", "replica=%s", foreign->config.options->replica);
+    if (foreign->proxy->mirror != NULL) {
+        mirror_clear(foreign->proxy->mirror);
     }
     wake_shell(foreign);
 }
@@ -364,8 +373,8 @@ static void follow_kv_events(struct foreign *foreign)
                                            .received = on_kv_events,
                                            .lost = on_kv_events_lost};
     struct error error = {0};
-    if (proxy_has_kv_events(foreign->proxy) && !target_embeds(&foreign->target) &&
-        bus_feed_open(foreign->shell->bus, &config, &foreign->feed, &error) != STATUS_OK) {
+    if (proxy_has_kv_events(foreign->proxy) && !foreign->target.embeds &&
+        bus_feed_open(foreign->config.bus, &config, &foreign->feed, &error) != STATUS_OK) {
         LOG_W("engine", "no_kv_events", "detail=%s", log_quoted(error.text));
     }
 }
@@ -378,8 +387,8 @@ static void on_line(void *context, struct bytes line)
     last_line_hear(&foreign->last_line, line, now_us(foreign));
     struct bytes address;
     struct bytes why;
-    if (foreign->shell->peers != NULL && foreign->target.kind->read_lost_peer(line, &address, &why)) {
-        peers_lose(&foreign->peers, address, why, now_us(foreign));
+    if (foreign->config.peers != NULL && foreign->target.kind->read_lost_peer(line, &address, &why)) {
+        peers_lose(foreign->config.peers, address, why, now_us(foreign));
     }
     struct buf quoted;
     buf_init(&quoted, LOG_QUEUE_BYTES);
@@ -394,8 +403,8 @@ static void on_exited(void *context, int exit_status, int signal_number)
     struct foreign *foreign = context;
     const char *name = foreign->target.kind->name;
     struct error error = {0};
-    const struct shell *shell = foreign->shell;
-    if (foreign->phase == STOPPING || (foreign->proxy == NULL && shell->phase == PROTO_ENGINE_DRAINING)) {
+    const struct foreign_config *config = &foreign->config;
+    if (foreign->phase == STOPPING || (foreign->proxy == NULL && *config->phase == PROTO_ENGINE_DRAINING)) {
         end(foreign, NULL);
         return;
     }
@@ -405,7 +414,8 @@ static void on_exited(void *context, int exit_status, int signal_number)
     } else {
         (void)error_set(&error, STATUS_CLOSED, "%s exited with status %d", name, exit_status);
     }
-    if (shell->options.device == NULL && shell->phase == PROTO_ENGINE_LOADING && access("/dev/nvidiactl", F_OK) == 0) {
+    if (config->options->device == NULL && *config->phase == PROTO_ENGINE_LOADING &&
+        access("/dev/nvidiactl", F_OK) == 0) {
         error_prefix(&error, "this node's GPUs are hidden, as its agent has no --device cuda");
     }
     fail_quoting(foreign, &error);
@@ -424,6 +434,7 @@ static void on_tick(struct loop_timer *timer)
         end(foreign, &error);
     } else if (foreign->proxy != NULL && foreign->sleeper.phase != SLEEPER_ASLEEP) {
         proxy_tick(foreign->proxy, now_us(foreign));
+        perform(foreign);
         if (is_attached(foreign)) {
             probe_remote(foreign);
         }
@@ -479,8 +490,8 @@ static void log_start(const struct foreign *foreign)
 
 static enum status start_child(struct foreign *foreign, struct error *error)
 {
-    const struct shell_options *options = &foreign->shell->options;
-    enum status status = foreign_launch_make(&foreign->launch, options, &foreign->target, &foreign->leader, error);
+    const struct shell_options *options = foreign->config.options;
+    enum status status = foreign_launch_make(&foreign->launch, options, &foreign->target, error);
     const struct child_config child = {.argv = foreign->launch.arguments.list,
                                        .env = foreign->launch.environment.list,
                                        .nice = (int)options->nice,
@@ -489,7 +500,7 @@ static enum status start_child(struct foreign *foreign, struct error *error)
                                        .line = on_line,
                                        .exited = on_exited};
     if (status == STATUS_OK) {
-        status = child_start(&foreign->shell->loop, &child, &foreign->child, error);
+        status = child_start(foreign->config.loop, &child, &foreign->child, error);
     }
     if (status == STATUS_OK) {
         log_start(foreign);
@@ -500,7 +511,7 @@ static enum status start_child(struct foreign *foreign, struct error *error)
 
 static void start_proxy(struct foreign *foreign)
 {
-    const struct shell_options *options = &foreign->shell->options;
+    const struct shell_options *options = foreign->config.options;
     if (options->served_name != NULL) {
         snprintf(foreign->target.served_name, sizeof(foreign->target.served_name), "%s", options->served_name);
     }
@@ -509,17 +520,14 @@ static void start_proxy(struct foreign *foreign)
     }
     foreign->proxy =
         proxy_new(&(struct proxy_config){.target = &foreign->target,
-                                         .peers = foreign->shell->peers,
+                                         .peers = foreign->config.peers,
                                          .settings_hash = foreign->launch.settings_hash,
                                          .context_tokens = (uint32_t)options->context,
                                          .stall_us = (uint64_t)options->stall_s * 1000000,
                                          .is_attached = is_attached(foreign),
                                          .lacks_events = !kind_words_have(&foreign->launch.arguments, KIND_EVENTS_FLAG),
                                          .data_ranks = (uint32_t)options->data_ranks,
-                                         .streams = (uint32_t)options->streams,
-                                         .context = foreign,
-                                         .open = open_call,
-                                         .close = close_call});
+                                         .streams = (uint32_t)options->streams});
     follow_kv_events(foreign);
     foreign->sleeper = (struct sleeper){
         .proxy = foreign->proxy, .target = &foreign->target, .limit_us = (uint64_t)options->stall_s * 1000000};
@@ -528,9 +536,9 @@ static void start_proxy(struct foreign *foreign)
 /* Once the model is open and all stages are there. */
 static void start_if_due(struct foreign *foreign)
 {
-    const struct shell_options *options = &foreign->shell->options;
+    const struct shell_options *options = foreign->config.options;
     struct error error = {0};
-    if (foreign->phase != OPENING || foreign->is_opening || (options->stages > 1 && foreign->leader.port == 0)) {
+    if (foreign->phase != OPENING || foreign->is_opening || (options->stages > 1 && foreign->launch.leader_port == 0)) {
         return;
     }
     if (!is_attached(foreign) && start_child(foreign, &error) != STATUS_OK) {
@@ -548,8 +556,8 @@ static void start_if_due(struct foreign *foreign)
 /* Of a passed model, only the length of its context is of use here, if its files can be read. */
 static enum status open_target(struct foreign *foreign, struct error *error)
 {
-    const struct shell_options *options = &foreign->shell->options;
-    const struct kind *kind = foreign->shell->kind;
+    const struct shell_options *options = foreign->config.options;
+    const struct kind *kind = foreign->config.kind;
     const struct model_options how = {.vocab_only = true, .samples_files = !is_attached(foreign)};
     const struct proto_view_model model = {.engine = bytes_of_text(kind->name),
                                            .pass = bytes_of_text(options->pass != NULL ? options->pass : "")};
@@ -574,14 +582,14 @@ static enum status open_target(struct foreign *foreign, struct error *error)
 static void open_model(uv_work_t *work)
 {
     struct foreign *foreign = work->data;
-    const struct shell *shell = foreign->shell;
+    const struct foreign_config *config = &foreign->config;
     struct error error = {0};
     if ((is_attached(foreign) && /* first, so that a try at a server that is down costs nothing */
-         foreign_remote_open(&foreign->remote, shell->options.url, shell->options.key_file, &error) != STATUS_OK) ||
+         foreign_remote_open(&foreign->remote, config->options->url, config->options->key_file, &error) != STATUS_OK) ||
         open_target(foreign, &error) != STATUS_OK) {
         foreign->open_failure = error;
     }
-    foreign->target.has_vision = foreign_launch_has_vision(&shell->options, shell->kind);
+    foreign->target.has_vision = foreign_launch_has_vision(config->options, config->kind);
 }
 
 static void on_model_opened(uv_work_t *work, int uv_status)
@@ -608,16 +616,16 @@ static void stop(struct foreign *foreign)
 
 /* ---- commands ---- */
 
-static enum status send_command(struct runner *runner, struct command *command)
+static enum status send_command(void *state, struct command *command)
 {
-    struct foreign *foreign = runner->foreign;
+    struct foreign *foreign = state;
     wake_shell(foreign);
     switch (command->kind) {
     case COMMAND_SUBMIT:
         foreign->handle_last = MAX_OF(foreign->handle_last, command->handle);
-        proxy_submit(foreign->proxy, &command->request, now_us(foreign));
+        proxy_submit(foreign->proxy, &command->request, &command->extras, now_us(foreign));
         command->request.binding = NULL;
-        command->request.images = NULL;
+        command->extras = (struct request_extras){0};
         break;
     case COMMAND_CANCEL:
         proxy_cancel(foreign->proxy, command->handle, now_us(foreign));
@@ -628,6 +636,7 @@ static enum status send_command(struct runner *runner, struct command *command)
         list_push_back(&foreign->snapshots, &command->node);
         return STATUS_OK;
     case COMMAND_SLEEP:
+        foreign->owes_asleep = true;
         sleeper_sleep(&foreign->sleeper, now_us(foreign));
         break;
     case COMMAND_WAKE:
@@ -637,6 +646,7 @@ static enum status send_command(struct runner *runner, struct command *command)
         stop(foreign);
         break;
     }
+    perform(foreign);
     command_free(command);
     return STATUS_OK;
 }
@@ -648,43 +658,27 @@ static struct report *report_ready(struct foreign *foreign)
     struct report *report = report_new(REPORT_READY);
     LOG_I("engine", "server_ready", "engine=%s version=%s prefix_cache=%s", foreign->target.kind->name,
           foreign->target.facts.version, foreign->target.caches ? "on" : "off");
-    if (proxy_advice(foreign->proxy) != NULL) {
-        LOG_W("engine", "server_limited", "detail=%s", log_quoted(proxy_advice(foreign->proxy)));
-        snprintf(foreign->shell->reason, sizeof(foreign->shell->reason), "%s", proxy_advice(foreign->proxy));
+    if (foreign->target.advice != NULL) {
+        LOG_W("engine", "server_limited", "detail=%s", log_quoted(foreign->target.advice));
+        report->advice = foreign->target.advice;
     }
     foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */
     foreign->grammars = foreign->grammars != NULL ? foreign->grammars : grammar_maker_new(foreign->desc, GRAMMARS_MAX);
-    report->info = *proxy_info(foreign->proxy);
+    report->info = foreign->proxy->info;
     report->slots = proxy_slots(foreign->proxy);
     report->link_port = foreign->launch.transfer.wanted.port;
-    foreign->shell->sees = target_sees(&foreign->target);
-    foreign->shell->passes = foreign->target.task != PASSED_NONE;
+    report->features = (target_sees(&foreign->target) ? PROTO_FEATURE_IMAGES : 0) |
+                       (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES : 0);
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;
     proxy_load(foreign->proxy, &report->load);
     return report;
 }
 
-static void add_vector(struct report *report, const struct proxy_result *result)
-{
-    const size_t bytes = 4 * (size_t)result->vector_length;
-    const size_t at = report->embedded_count++;
-    ARRAY_RESERVE(report->embedded, report->embedded_capacity, at + 1);
-    ARRAY_RESERVE(report->vectors, report->vectors_capacity, (at + 1) * bytes);
-    report->embedded[at] = result->event.handle;
-    for (size_t i = 0; i < result->vector_length; i++) {
-        uint32_t bits;
-        memcpy(&bits, &result->vector[i], sizeof(bits));
-        store_u32le(report->vectors + at * bytes + 4 * i, bits);
-    }
-}
-
 static void add_result(struct report *report, struct proxy_result *result)
 {
-    if (report->pieces != NULL) {
-        report->pieces[report->events_count] = result->piece;
-        result->piece = (struct proxy_piece){0};
-    }
+    report->pieces[report->events_count] = result->piece;
+    result->piece = (struct report_piece){0};
     report->begun_us[report->events_count] = result->begun_us;
     report->image_tokens[report->events_count] = result->image_tokens;
     report->events[report->events_count] = result->event;
@@ -698,7 +692,7 @@ static void add_result(struct report *report, struct proxy_result *result)
                                                                        .scores = result->scores};
     }
     if (result->vector != NULL) {
-        add_vector(report, result);
+        report_add_vector(report, result->event.handle, result->vector, result->vector_length);
     }
 }
 
@@ -710,15 +704,16 @@ static struct report *report_step(struct foreign *foreign)
     report->events = mem_new_array(struct batch_event, count);
     report->begun_us = mem_new_array(uint64_t, count);
     report->image_tokens = mem_new_array(uint32_t, count);
-    report->pieces = foreign->shell->passes ? mem_new_array(struct proxy_piece, count) : NULL;
+    report->pieces = mem_new_array(struct report_piece, count);
     for (size_t i = 0; i < count; i++) {
         add_result(report, proxy_result(foreign->proxy));
         proxy_result_free(proxy_result(foreign->proxy));
     }
-    report->kv_events = mirror_take_changes(proxy_mirror(foreign->proxy), &report->kv_events_count);
+    report->kv_events = mirror_take_changes(foreign->proxy->mirror, &report->kv_events_count);
     report->handle_last = foreign->handle_last;
     proxy_load(foreign->proxy, &report->load);
-    report->pull_token_s = peers_share(&foreign->peers) * report->load.cost.token_s;
+    report->pull_token_s =
+        foreign->config.peers != NULL ? peers_share(foreign->config.peers) * report->load.cost.token_s : 0;
     report->busy_us = foreign->was_busy ? now_us(foreign) - foreign->stepped_us : 0;
     foreign->stepped_us = now_us(foreign);
     foreign->was_busy = report->load.batch.running > 0;
@@ -739,7 +734,7 @@ static struct report *report_snapshot(struct foreign *foreign, struct command *c
 {
     struct report *report = report_new(REPORT_SNAPSHOT);
     report->handle = command->handle;
-    report->hashes = mirror_snapshot(proxy_mirror(foreign->proxy), &report->hashes_count);
+    report->hashes = mirror_snapshot(foreign->proxy->mirror, &report->hashes_count);
     list_remove(&command->node);
     command_free(command);
     return report;
@@ -763,7 +758,7 @@ static struct report *next_report(struct foreign *foreign)
 static struct report *report_following(const struct foreign *foreign)
 {
     struct report *report = NULL;
-    if (foreign->shell->phase == PROTO_ENGINE_LOADING) {
+    if (*foreign->config.phase == PROTO_ENGINE_LOADING) {
         report = report_new(REPORT_READY);
         report->info.weights = "foreign";
         snprintf(report->info.cpu_path, sizeof(report->info.cpu_path), "%s", foreign->target.kind->name);
@@ -771,16 +766,16 @@ static struct report *report_following(const struct foreign *foreign)
     return report;
 }
 
-static struct report *receive_report(struct runner *runner)
+static struct report *receive_report(void *state)
 {
-    struct foreign *foreign = runner->foreign;
+    struct foreign *foreign = state;
     if (foreign->phase == RUNNING && foreign->proxy == NULL) {
         return report_following(foreign);
     }
-    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_BROKEN) {
-        fail_quoting(foreign, proxy_failure(foreign->proxy));
+    if (foreign->phase == RUNNING && foreign->proxy->phase == PROXY_BROKEN) {
+        fail_quoting(foreign, &foreign->proxy->failure);
     }
-    if (foreign->phase == RUNNING && proxy_phase(foreign->proxy) == PROXY_SERVING && foreign->grammars == NULL) {
+    if (foreign->phase == RUNNING && foreign->proxy->phase == PROXY_SERVING && foreign->grammars == NULL) {
         return !is_attached(foreign) || foreign->is_identified ? report_ready(foreign) : NULL;
     }
     if (foreign->phase == RUNNING && foreign->sleeper.phase != SLEEPER_AWAKE) {
@@ -788,7 +783,8 @@ static struct report *receive_report(struct runner *runner)
         if (foreign->sleeper.phase == SLEEPER_AWAKE) {
             return report_ready(foreign);
         }
-        if (foreign->sleeper.phase == SLEEPER_ASLEEP && foreign->shell->sleep == SHELL_TO_SLEEP) {
+        if (foreign->sleeper.phase == SLEEPER_ASLEEP && foreign->owes_asleep) {
+            foreign->owes_asleep = false;
             return report_new(REPORT_ASLEEP);
         }
     }
@@ -801,12 +797,12 @@ static struct report *receive_report(struct runner *runner)
     return report;
 }
 
-static void join(struct runner *runner)
+static void join(void *state)
 {
-    struct foreign *foreign = runner->foreign;
+    struct foreign *foreign = state;
     end(foreign, NULL);
     while (foreign->is_opening) {
-        (void)uv_run(&foreign->shell->loop.uv, UV_RUN_ONCE);
+        (void)uv_run(&foreign->config.loop->uv, UV_RUN_ONCE);
     }
     LIST_FOR_EACH (node, &foreign->snapshots) {
         command_free(LIST_ENTRY(node, struct command, node));
@@ -823,7 +819,11 @@ static void join(struct runner *runner)
     }
     sleeper_free(&foreign->sleeper);
     bus_feed_close(foreign->feed);
-    proxy_free(foreign->proxy);
+    if (foreign->proxy != NULL) {
+        proxy_stop(foreign->proxy);
+        perform(foreign);
+        proxy_free(foreign->proxy);
+    }
     http1_pool_tick(&foreign->pool, UINT64_MAX);
     http1_pool_tick(&foreign->load_pool, UINT64_MAX);
     foreign_remote_close(&foreign->remote);
@@ -833,46 +833,45 @@ static void join(struct runner *runner)
     target_close(&foreign->target);
     model_close(foreign->desc);
     map_free(&foreign->calls);
-    chain_close(&runner->chain);
     loop_timer_close(&foreign->timer);
     loop_timer_close(&foreign->gathering);
-    loop_release(&foreign->shell->loop, foreign, mem_free);
+    loop_release(foreign->config.loop, foreign, mem_free);
 }
 
-void foreign_start(struct shell *shell)
+const struct runner_ops foreign_ops = {.send = send_command, .receive = receive_report, .join = join};
+
+struct foreign *foreign_start(const struct foreign_config *config, uint16_t *link_port)
 {
-    static const struct runner_ops ops = {.send = send_command, .receive = receive_report, .join = join};
     struct foreign *foreign = mem_new(struct foreign);
-    *foreign = (struct foreign){.shell = shell, .opening = {.data = foreign}, .is_opening = true};
-    shell->peers = shell->options.kv_host_mib > 0 ? &foreign->peers : NULL;
-    crypto_random(&foreign->peers.pull, sizeof(foreign->peers.pull));
+    *foreign = (struct foreign){.config = *config, .opening = {.data = foreign}, .is_opening = true};
+    if (config->peers != NULL) {
+        crypto_random(&config->peers->pull, sizeof(config->peers->pull));
+    }
     map_init(&foreign->calls, CALLS_MAX);
-    http1_pool_init(&foreign->pool, &shell->loop);
-    http1_pool_init(&foreign->load_pool, &shell->loop);
+    http1_pool_init(&foreign->pool, config->loop);
+    http1_pool_init(&foreign->load_pool, config->loop);
     list_init(&foreign->snapshots);
-    loop_timer_init(&shell->loop, &foreign->timer, foreign, on_tick);
-    loop_timer_init(&shell->loop, &foreign->gathering, foreign, on_gathered);
-    shell->runner = (struct runner){.ops = &ops, .foreign = foreign};
-    chain_init(&shell->runner.chain, &(struct chain_config){0}); /* of one stage, which has nobody to tell anything */
-    CHECK(uv_queue_work(&shell->loop.uv, &foreign->opening, open_model, on_model_opened) == 0);
-    if (shell->options.stages > 1) {
+    loop_timer_init(config->loop, &foreign->timer, foreign, on_tick);
+    loop_timer_init(config->loop, &foreign->gathering, foreign, on_gathered);
+    CHECK(uv_queue_work(&config->loop->uv, &foreign->opening, open_model, on_model_opened) == 0);
+    if (config->options->stages > 1) {
         struct error error = {0};
-        shell->link_port = (uint16_t)shell->options.link_port;
-        if (shell->link_port == 0 &&
-            foreign_launch_find_port(shell->options.link_host, &shell->link_port, &error) != STATUS_OK) {
+        *link_port = (uint16_t)config->options->link_port;
+        if (*link_port == 0 && foreign_launch_find_port(config->options->link_host, link_port, &error) != STATUS_OK) {
             end(foreign, &error);
         }
     }
+    return foreign;
 }
 
-void foreign_meet(struct shell *shell, const struct chain_stage *stages, size_t count)
+void foreign_meet(struct foreign *foreign, const char *host, uint16_t port)
 {
-    size_t known = 0;
-    while (known < count && stages[known].port != 0) {
-        known++;
-    }
-    if (known == (size_t)shell->options.stages) {
-        shell->runner.foreign->leader = stages[0];
-        start_if_due(shell->runner.foreign);
-    }
+    snprintf(foreign->launch.leader_host, sizeof(foreign->launch.leader_host), "%s", host);
+    foreign->launch.leader_port = port;
+    start_if_due(foreign);
+}
+
+const char *foreign_listed_name(const struct foreign *foreign)
+{
+    return foreign->is_identified ? foreign->target.listed_name : "";
 }

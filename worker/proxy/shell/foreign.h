@@ -13,13 +13,30 @@
 #ifndef SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 #define SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 
-#include "worker/shell/shell.h"
+#include "net/bus/bus.h"
+#include "worker/proxy/peers.h"
+#include "worker/runner/options.h"
+#include "worker/runner/runner.h"
 
 enum { FOREIGN_STALL_S_DEFAULT = 60 };
 
-/* Starts shell->runner for shell->kind. What goes wrong is reported. runner_join may be called at any time. */
-void foreign_start(struct shell *shell);
-/* Where the replica's stages are, as far as that is known: port 0 is not. */
-void foreign_meet(struct shell *shell, const struct chain_stage *stages, size_t count);
+/* What the program lends to the runner. All of it must outlive runner_join. */
+struct foreign_config {
+    const struct shell_options *options;
+    const enum proto_engine_phase *phase; /* the replica's */
+    const struct kind *kind;
+    struct loop *loop;
+    struct bus *bus;
+    struct loop_wake *wake; /* it is sent when there are reports */
+    struct peers *peers;    /* NULL: no KV transfer */
+};
+
+extern const struct runner_ops foreign_ops;
+
+/* What goes wrong is reported, and runner_join may be called at any time. With --stages, `link_port` gets this stage's port. */
+struct foreign *foreign_start(const struct foreign_config *config, uint16_t *link_port);
+/* All stages have announced their links, and this is the first stage's. */
+void foreign_meet(struct foreign *foreign, const char *host, uint16_t port);
+const char *foreign_listed_name(const struct foreign *foreign); /* as in engine_report */
 
 #endif

@@ -18,7 +18,6 @@
 #include "net/interface.h"
 #include "net/port.h"
 #include "proto/settings.h"
-#include "worker/engine/compute/device.h"
 
 enum { FOLDER_BYTES_MAX = 90, DEVICES_BYTES_MAX = 4096, DEVICE_MAX = 1023 }; /* a socket's path has 107 bytes at most */
 /* A server binds its port only after minutes of loading. These are below the ports that the kernel hands out meanwhile. */
@@ -93,7 +92,7 @@ static bool add_device(struct buf *devices, unsigned long number)
 /* "cuda", "cuda:N" (and those after it, one for each rank) or "cuda:N,M"; "cuda-fast" is the same to a server. */
 static bool read_devices(const char *device, unsigned ranks, struct buf *devices)
 {
-    const char *name = device_is_fast(device) ? "cuda-fast" : "cuda";
+    const char *name = bytes_starts_with(bytes_of_text(device), BYTES_LITERAL("cuda-fast")) ? "cuda-fast" : "cuda";
     unsigned long number = 0;
     unsigned count = 0;
     if (strncmp(device, name, strlen(name)) != 0 || (device[strlen(name)] != ':' && device[strlen(name)] != '\0')) {
@@ -269,7 +268,7 @@ bool foreign_launch_has_vision(const struct shell_options *options, const struct
 }
 
 enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
-                                const struct target *target, const struct chain_stage *leader, struct error *error)
+                                const struct target *target, struct error *error)
 {
     enum status status = check_layout(options, error);
     status = status == STATUS_OK ? name_sockets(launch, options->job, error) : status;
@@ -282,7 +281,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
     launch->settings_hash = hash_settings(options);
     if (status == STATUS_OK && options->kv_host_mib > 0) {
         launch->folder = options->job;
-        status = target_embeds(target)
+        status = target->embeds
                      ? error_set(error, STATUS_INVALID, "an embedding model has no KV blocks; use --kv-transfer off")
                      : foreign_transfer_open(&launch->transfer, options,
                                              launch->settings_hash ^ load_u64le(target->desc->hash), error);
@@ -310,8 +309,8 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .nodes = (unsigned)options->stages,
         .node_rank = (unsigned)options->stage,
         .own_host = options->link_host,
-        .leader_host = leader->host,
-        .leader_port = leader->port,
+        .leader_host = launch->leader_host,
+        .leader_port = launch->leader_port,
         .threads = (unsigned)options->threads,
         .context_tokens = (uint32_t)options->context,
         .pool_tokens = (uint64_t)options->pool_tokens,
@@ -321,7 +320,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .gpu_share_of_free = share_of(options, gpu_free_mib(options)),
         .model_class = json_text(json_at(json_get(config, "architectures"), 0)),
         .seed = draw_seed(options),
-        .embeds = target_embeds(target),
+        .embeds = target->embeds,
         .passes = target->task != PASSED_NONE,
         .caches = target->caches,
         .arguments = options->engine_args.items,

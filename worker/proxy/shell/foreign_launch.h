@@ -4,12 +4,13 @@
 
 #include "worker/proxy/shell/foreign_transfer.h"
 #include "worker/proxy/target.h"
-#include "worker/shell/shell.h"
 
 enum { FOREIGN_PATH_BYTES = 128, FOREIGN_KEY_BYTES = 33 };
 
 struct foreign_launch {
-    int folder_fd; /* stands for a job's folder whose name is relative, or too long for a socket; 0: it isn't */
+    char leader_host[64]; /* the first of several stages; the caller sets this and the next */
+    uint16_t leader_port; /* 0: there are no other stages, or some are still to come */
+    int folder_fd;        /* stands for a job's folder whose name is relative, or too long for a socket; 0: it isn't */
     char socket_path[FOREIGN_PATH_BYTES], events_endpoint[FOREIGN_PATH_BYTES], replay_endpoint[FOREIGN_PATH_BYTES];
     char settings_path[FOREIGN_PATH_BYTES];
     char *short_folder;          /* beside the job's, for those four; removed with the launch. NULL: none is needed */
@@ -26,11 +27,9 @@ bool foreign_launch_has_vision(const struct shell_options *options, const struct
 /* A port that is free at that address now, and likely to stay so while a server loads. */
 /* The next port is free, too. */
 MUST_CHECK enum status foreign_launch_find_port(const char *address, uint16_t *port, struct error *error);
-/* Also removes the sockets that an earlier server left, and writes its settings file. `leader` is the first of several stages.
- * Free it after a failure, too. */
+/* Also removes the sockets that an earlier server left, and writes its settings file. Free it after a failure, too. */
 MUST_CHECK enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
-                                           const struct target *target, const struct chain_stage *leader,
-                                           struct error *error);
+                                           const struct target *target, struct error *error);
 void foreign_launch_free(struct foreign_launch *launch);
 
 #endif

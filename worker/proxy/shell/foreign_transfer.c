@@ -13,6 +13,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "fabric/fabric.h"
 #include "net/interface.h"
 #include "net/port.h"
 

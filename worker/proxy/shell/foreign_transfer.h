@@ -9,13 +9,14 @@
 #ifndef SHOAL_WORKER_PROXY_SHELL_FOREIGN_TRANSFER_H
 #define SHOAL_WORKER_PROXY_SHELL_FOREIGN_TRANSFER_H
 
-#include "worker/shell/shell.h"
+#include "worker/kinds/kind.h"
+#include "worker/runner/options.h"
 
 #define FOREIGN_ADAPTERS_LINK "lora-adapters"
 
 struct foreign_transfer {
     struct kind_transfer wanted;
-    int claims[CREW_RANKS_MAX]; /* keep other engines off the ports while the server loads */
+    int claims[OPTIONS_DATA_RANKS_MAX]; /* keep other engines off the ports while the server loads */
     unsigned claims_count;
     char model_link[32];
     char devices[512];

@@ -22,7 +22,7 @@ static inline void serve(const char *kind)
 {
     lab_open(&lab, kind);
     lab_start(&lab, 4);
-    assert_int_equal(proxy_phase(lab.proxy), PROXY_SERVING);
+    assert_int_equal(lab.proxy->phase, PROXY_SERVING);
 }
 
 static inline void serve_with(const char *kind, const char *load)
@@ -31,12 +31,12 @@ static inline void serve_with(const char *kind, const char *load)
     lab_start(&lab, 2);
     lab_answer(&lab, load);
     lab_start(&lab, 1);
-    assert_int_equal(proxy_phase(lab.proxy), PROXY_SERVING);
+    assert_int_equal(lab.proxy->phase, PROXY_SERVING);
 }
 
 static inline void submit(struct engine_request request)
 {
-    proxy_submit(lab.proxy, &request, lab.now_us);
+    lab_submit(&lab, request, (struct request_extras){0});
 }
 
 /* Takes the results: "5 6[6 -0.50] stop/2", with "cached=N" and "status: reason" where there is one. */

@@ -97,6 +97,7 @@ static const char *replay(size_t index, unsigned status, struct bytes body, size
         lab_end(&lab, call, status, bytes_of(body.data + cut, body.length - cut));
     } else if (lab.is_open[call]) {
         proxy_ended(lab.proxy, call, status, &(struct error){STATUS_CLOSED, "broken"}, lab.now_us);
+        lab_perform(&lab);
     }
     lab_survive(&lab);
     const char *got = results();
@@ -285,9 +286,9 @@ static void streams_wait_for_a_slot_by_priority_and_tenant(void **state)
     }
     proxy_load(lab.proxy, &load);
     assert_true(load.batch.running == 2 && load.batch.waiting == 3 && load.batch.queued_tokens == 15);
-    proxy_cancel(lab.proxy, 1, lab.now_us);
+    lab_cancel(&lab, 1);
     assert_string_equal(asked("n_predict"), "5");
-    proxy_cancel(lab.proxy, 2, lab.now_us);
+    lab_cancel(&lab, 2);
     assert_string_equal(asked("n_predict"), "4");
     assert_string_equal(results(), "cancelled/0 cancelled/0");
     lab_close(&lab);
@@ -325,7 +326,7 @@ static void embeddings_get_length_one(void **state)
     (void)state;
     lab_desc()->pooling = MODEL_POOLING_MEAN;
     serve("vllm");
-    assert_int_equal(proxy_info(lab.proxy)->vector_length, 2);
+    assert_int_equal(lab.proxy->info.vector_length, 2);
     submit(lab_request(1, 1));
     assert_string_equal(asked("input"), "[7,8,9]");
     lab_answer(&lab, "{\"data\":[{\"embedding\":[3,4]}]}");
@@ -468,7 +469,7 @@ static void bad_answers_end_the_attempt_with_a_reason(void **state)
         lab_end(&lab, call, cases[i].status, (struct bytes){0});
         lab_survive(&lab);
         assert_has(results(), cases[i].reason);
-        assert_int_equal(proxy_phase(lab.proxy), PROXY_SERVING);
+        assert_int_equal(lab.proxy->phase, PROXY_SERVING);
         lab_close(&lab);
     }
 }
@@ -484,9 +485,9 @@ static void a_fault_is_the_servers_if_one_token_fails_too(void **state)
     assert_string_equal(asked("max_tokens"), "1");
     lab_answer(&lab, "data: {nonsense}\n\n");
     lab_pass(&lab, 300000);
-    assert_int_equal(proxy_phase(lab.proxy), PROXY_BROKEN);
+    assert_int_equal(lab.proxy->phase, PROXY_BROKEN);
     assert_string_equal(results(), ""); /* routers hear of a death, and not of a fault */
-    assert_has(proxy_failure(lab.proxy)->text, "a request for one token failed: vllm: it sent malformed JSON");
+    assert_has(lab.proxy->failure.text, "a request for one token failed: vllm: it sent malformed JSON");
     lab_close(&lab);
 }
 
@@ -510,8 +511,8 @@ static void an_unusable_server_is_refused_at_the_start(void **state)
         lab_start(&lab, cases[i].good);
         lab_end(&lab, lab.call, cases[i].status, bytes_of_text(cases[i].answer));
         lab_pass(&lab, 300000);
-        assert_int_equal(proxy_phase(lab.proxy), PROXY_BROKEN);
-        assert_has(proxy_failure(lab.proxy)->text, cases[i].reason);
+        assert_int_equal(lab.proxy->phase, PROXY_BROKEN);
+        assert_has(lab.proxy->failure.text, cases[i].reason);
         lab_close(&lab);
     }
 }
@@ -521,13 +522,14 @@ static void loading_takes_as_long_as_it_takes(void **state)
     (void)state;
     lab_open(&lab, "llama.cpp");
     proxy_ended(lab.proxy, lab.call, 0, &(struct error){STATUS_UNREACHABLE, "no socket"}, lab.now_us);
+    lab_perform(&lab);
     lab_pass(&lab, 10 * LAB_STALL_US);
     lab_end(&lab, lab.call, 503, BYTES_LITERAL("loading"));
     lab_pass(&lab, 10 * LAB_STALL_US);
     lab_start(&lab, 3);
     lab_pass(&lab, 10 * LAB_STALL_US);
     say("a");
-    assert_int_equal(proxy_phase(lab.proxy), PROXY_SERVING);
+    assert_int_equal(lab.proxy->phase, PROXY_SERVING);
     lab_close(&lab);
 }
 
@@ -554,15 +556,15 @@ static void only_ids_and_counters_are_progress(void **state)
     }
     proxy_load(lab.proxy, &before);
     for (uint64_t handle = 2; handle <= 6; handle++) { /* clients that give up one after the other */
-        assert_int_equal(proxy_phase(lab.proxy), PROXY_SERVING);
-        proxy_cancel(lab.proxy, handle - 1, lab.now_us);
+        assert_int_equal(lab.proxy->phase, PROXY_SERVING);
+        lab_cancel(&lab, handle - 1);
         submit(lab_request(handle, 4));
         tell_steps(20);
     }
     proxy_load(lab.proxy, &after);
     assert_true(before.step >= 19 && after.step == before.step);
-    assert_int_equal(proxy_phase(lab.proxy), PROXY_BROKEN);
-    assert_has(proxy_failure(lab.proxy)->text, "llama.cpp hangs: no progress for 5 s");
+    assert_int_equal(lab.proxy->phase, PROXY_BROKEN);
+    assert_has(lab.proxy->failure.text, "llama.cpp hangs: no progress for 5 s");
     lab_close(&lab);
 }
 
@@ -574,13 +576,13 @@ static void a_stall_is_decided_after_its_streams_have_left(void **state)
         serve("llama.cpp");
         submit(lab_request(1, 4));
         lab_pass(&lab, LAB_STALL_US - 2000000);
-        proxy_cancel(lab.proxy, 1, lab.now_us);
+        lab_cancel(&lab, 1);
         lab_pass(&lab, 1000000);
         if (!hangs) {
             say("a");
         }
         lab_pass(&lab, LAB_STALL_US);
-        assert_int_equal(proxy_phase(lab.proxy), hangs ? PROXY_BROKEN : PROXY_SERVING);
+        assert_int_equal(lab.proxy->phase, hangs ? PROXY_BROKEN : PROXY_SERVING);
         lab_close(&lab);
     }
 }

@@ -53,7 +53,7 @@ static void an_end_id_that_was_left_out_counts_and_can_be_ignored(void **state)
     submit(request);
     lab_answer(&lab, stop);
     assert_string_equal(asked("prompt"), "[7,8,9,5,2]");
-    proxy_cancel(lab.proxy, 1, lab.now_us);
+    lab_cancel(&lab, 1);
     (void)results();
     submit(lab_request(2, 4));
     lab_end(&lab, lab.call, 400, BYTES_LITERAL("{\"object\":\"error\",\"message\":\"too long\",\"code\":400}"));
@@ -92,10 +92,10 @@ static void an_attached_server_without_our_flags_is_used_as_completions(void **s
         if (cases[i].advice != NULL) {
             lab_start(&lab, 3);
             assert_string_equal(lab.path, "/v1/completions");
-            assert_has(proxy_advice(lab.proxy), cases[i].advice);
-            assert_int_equal(strstr(proxy_advice(lab.proxy), "--pass chat") != NULL, cases[i].good == 3);
+            assert_has(lab.target.advice, cases[i].advice);
+            assert_int_equal(strstr(lab.target.advice, "--pass chat") != NULL, cases[i].good == 3);
         }
-        assert_int_equal(proxy_phase(lab.proxy), cases[i].advice != NULL ? PROXY_SERVING : PROXY_BROKEN);
+        assert_int_equal(lab.proxy->phase, cases[i].advice != NULL ? PROXY_SERVING : PROXY_BROKEN);
         lab_close(&lab);
     }
 }
@@ -109,14 +109,14 @@ static void an_attached_server_needs_neither_metrics_nor_events(void **state)
     lab_start(&lab, 2);
     refuse(404, "");
     lab_start(&lab, 1);
-    assert_null(proxy_advice(lab.proxy));
+    assert_null(lab.target.advice);
     struct engine_request request = lab_request(1, 4);
     request.stream = (struct batch_request){1, ids, COUNT_OF(ids), COUNT_OF(ids), .max_tokens = 4};
     submit(request);
     lab_pass(&lab, 1000000);
     assert_string_equal(asked("model"), "\"theirs\"");
     say("a$");
-    assert_int_equal(mirror_blocks(proxy_mirror(lab.proxy)), 2);
+    assert_int_equal(mirror_blocks(lab.proxy->mirror), 2);
     lab_close(&lab);
 }
 
@@ -129,7 +129,7 @@ static void a_strict_server_gets_text_and_the_basic_fields(void **state)
     refuse(404, ""); /* /tokenize */
     refuse(422, "Failed to deserialize the JSON body\n");
     lab_start(&lab, 2);
-    assert_has(proxy_advice(lab.proxy), "tenants share its prefix cache");
+    assert_has(lab.target.advice, "tenants share its prefix cache");
     struct engine_request request = lab_request(1, 4);
     request.stream = (struct batch_request){1, ids, COUNT_OF(ids), COUNT_OF(ids), .max_tokens = 4};
     submit(request);

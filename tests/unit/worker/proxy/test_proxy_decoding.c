@@ -69,9 +69,9 @@ static bool hangs(struct server server)
     memset(calls, 0, sizeof(calls));
     uint64_t noted = lab.call;
     unsigned steps = 1;
-    for (unsigned tick = 0; tick < TICKS && proxy_phase(lab.proxy) == PROXY_SERVING; tick++) {
+    for (unsigned tick = 0; tick < TICKS && lab.proxy->phase == PROXY_SERVING; tick++) {
         if (server.patience_ticks > 0 && tick >= server.patience_ticks) {
-            proxy_cancel(lab.proxy, 1 + tick - server.patience_ticks, lab.now_us);
+            lab_cancel(&lab, 1 + tick - server.patience_ticks);
             note_calls(&noted);
         }
         if (tick % REQUEST_TICKS == 0) {
@@ -86,9 +86,9 @@ static bool hangs(struct server server)
             }
         }
     }
-    const bool has_hung = proxy_phase(lab.proxy) == PROXY_BROKEN;
+    const bool has_hung = lab.proxy->phase == PROXY_BROKEN;
     if (has_hung) {
-        assert_has(proxy_failure(lab.proxy)->text, "has decoded nothing for 5 s");
+        assert_has(lab.proxy->failure.text, "has decoded nothing for 5 s");
     }
     lab_close(&lab);
     return has_hung;

@@ -56,7 +56,7 @@ static void answer_open_calls(struct rng *rng)
         }
         if (rng_below(rng, 20) == 0 || strstr(lab.paths[call], "lora") != NULL) {
             lab_end(&lab, call, 400, fill(rng, FAILURE));
-        } else if (strcmp(lab.paths[call], target_stream_path(&lab.target)) == 0) {
+        } else if (strcmp(lab.paths[call], lab.target.kind->generate_path) == 0) {
             lab_send(&lab, call, 200, fill(rng, EVENT));
         } else {
             lab_end(&lab, call, 200, fill(rng, strcmp(lab.paths[call], "/metrics") == 0 ? METRICS : ABOUT));
@@ -77,7 +77,7 @@ static uint64_t check_reports(void)
     proxy_load(lab.proxy, &load);
     assert_true(isfinite(load.cost.token_s) && load.slowdown >= 0);
     assert_true(load.batch.waiting <= ROUNDS && load.batch.blocks_used <= load.batch.blocks_total);
-    assert_true(utf8_valid(bytes_of_text(proxy_failure(lab.proxy)->text)));
+    assert_true(utf8_valid(bytes_of_text(lab.proxy->failure.text)));
     return ends;
 }
 
@@ -90,19 +90,18 @@ static void reports_can_be_sent_whatever_a_server_says(void **state)
         uint64_t streams = 0, ends = 0;
         rng_init(&rng, seed);
         lab_open_as(&lab, kinds[seed % COUNT_OF(kinds)], rng_below(&rng, 2) == 0);
-        for (int round = 0; round < ROUNDS && proxy_phase(lab.proxy) != PROXY_BROKEN; round++) {
-            if (proxy_phase(lab.proxy) == PROXY_SERVING && rng_below(&rng, 2) == 0) {
+        for (int round = 0; round < ROUNDS && lab.proxy->phase != PROXY_BROKEN; round++) {
+            if (lab.proxy->phase == PROXY_SERVING && rng_below(&rng, 2) == 0) {
                 struct engine_request request = lab_request(++streams, MAX_TOKENS);
                 request.adapter_path = rng_below(&rng, 8) == 0 ? "/adapter" : NULL;
-                request.takes_groups = true;
-                submit(request);
+                lab_submit(&lab, request, (struct request_extras){.takes_groups = true});
             }
             answer_open_calls(&rng);
             lab_pass(&lab, 300000);
             ends += check_reports();
         }
         for (uint64_t handle = 1; handle <= streams; handle++) {
-            proxy_cancel(lab.proxy, handle, lab.now_us);
+            lab_cancel(&lab, handle);
         }
         assert_int_equal(ends + check_reports(), streams);
         lab_close(&lab);

@@ -44,14 +44,14 @@ static void groups_are_asked_only_of_a_server_with_counters(void **state)
 {
     (void)state;
     struct engine_request request = lab_request(1, 100);
-    request.takes_groups = true;
+    const struct request_extras extras = {.takes_groups = true};
     serve("vllm");
-    submit(request);
+    lab_submit(&lab, request, extras);
     assert_string_equal(asked("stream_interval"), "");
     lab_close(&lab);
     serve_with("vllm", recorded("tests/unit/worker/exchanges/vllm-metrics.txt"));
     assert_true(lab.target.facts.load.of[SERVER_COMPUTED_TOKENS] == 664);
-    submit(request);
+    lab_submit(&lab, request, extras);
     assert_string_equal(asked("stream_interval"), "16");
     submit(lab_request(2, 100));
     assert_string_equal(asked("stream_interval"), "");

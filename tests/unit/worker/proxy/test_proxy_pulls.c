@@ -56,10 +56,9 @@ static struct engine_request long_request(void)
 static bool pulls(const char *holder, uint32_t held_tokens)
 {
     struct engine_request request = long_request();
-    request.holder = holder;
-    request.held_tokens = held_tokens;
+    const struct request_extras extras = {.holder = holder, .held_tokens = held_tokens};
     (void)results();
-    submit(request);
+    lab_submit(&lab, request, extras);
     const bool does = asked("kv_transfer_params")[0] != '\0';
     say("a");
     return does;
@@ -152,7 +151,7 @@ static size_t publish(const char *type, const char *medium, bool has_image)
     const uint8_t key[32] = {0};
     const bool has_keys = strcmp(medium, "GPU") == 0;
     char salt[MIRROR_SALT_BYTES];
-    mirror_salt(proxy_mirror(lab.proxy), key, salt);
+    mirror_salt(lab.proxy->mirror, key, salt);
     pack_event(&text, type, 4 + has_keys);
     pack_text(&text, "medium");
     pack_text(&text, medium);
@@ -167,8 +166,8 @@ static size_t publish(const char *type, const char *medium, bool has_image)
         pack_text(&text, salt);
         buf_append_text(&text, has_image ? "\x91\x92\xa4uuid\x03" : "\xc0");
     }
-    assert_int_equal(mirror_apply(proxy_mirror(lab.proxy), buf_bytes(&text), NULL), STATUS_OK);
-    return mirror_cached_tokens(proxy_mirror(lab.proxy), key, prompt, PROMPT);
+    assert_int_equal(mirror_apply(lab.proxy->mirror, buf_bytes(&text), NULL), STATUS_OK);
+    return mirror_cached_tokens(lab.proxy->mirror, key, prompt, PROMPT);
 }
 
 static void blocks_count_while_the_device_or_the_host_has_them(void **state)
@@ -192,10 +191,13 @@ static void blocks_count_while_the_device_or_the_host_has_them(void **state)
 static void show(const char *file, uint8_t tenant)
 {
     struct engine_request request = long_request();
+    struct upload upload = {0};
+    struct request_extras extras = {0};
     const uint8_t digest[IMAGE_DIGEST_BYTES] = {(uint8_t)file[0]};
     struct proto_image image = {
         .digest = bytes_of(digest, sizeof(digest)), .type = BYTES_LITERAL("png"), .data = bytes_of_text(file)};
     const struct proto_submit wanted = {.stream = 5,
+                                        .images = 1,
                                         .ids = prompt,
                                         .ids_count = PROMPT,
                                         .prompt_tokens = PROMPT,
@@ -203,13 +205,15 @@ static void show(const char *file, uint8_t tenant)
                                         .cache_key = bytes_of(request.stream.cache_key, 32)};
     request.stream.cache_key[0] = tenant;
     prompt[1] = image_id(digest);
-    assert_false(images_claim(NULL, &wanted));
-    images_add(&request.images, &image); /* of another stream */
-    assert_false(images_claim(request.images, &wanted));
+    assert_false(upload_claim(&upload, &wanted));
+    upload_add(&upload, &image); /* of another stream */
+    assert_false(upload_claim(&upload, &wanted));
     image.stream = wanted.stream;
-    images_add(&request.images, &image);
-    assert_true(images_claim(request.images, &wanted));
-    submit(request);
+    upload_add(&upload, &image);
+    assert_true(upload_claim(&upload, &wanted));
+    upload_take(&upload, &wanted, &extras);
+    upload_free(&upload);
+    lab_submit(&lab, request, extras);
     prompt[1] = 0;
 }
 
@@ -239,8 +243,8 @@ static void an_image_is_cached_for_its_tenant_until_the_pool_has_turned_over(voi
     show("red", 1);
     assert_string_equal(asked("content_parts"), first);
     assert_string_equal(count_500(), "5 length/1 cached=480");
-    mirror_age_guesses(proxy_mirror(lab.proxy), 1001, 1000);
-    assert_int_equal(mirror_blocks(proxy_mirror(lab.proxy)), 0);
+    mirror_age_guesses(lab.proxy->mirror, 1001, 1000);
+    assert_int_equal(mirror_blocks(lab.proxy->mirror), 0);
     lab_close(&lab);
 }
 
@@ -295,21 +299,21 @@ static void data_parallel_ranks_pull_from_a_prompts_home_rank(void **state)
         say("a");
     }
     request.stream.ids = ids;
-    request.stream.ids_count = request.stream.prompt_tokens = request.held_tokens = COUNT_OF(ids);
-    request.holder = "m/2";
+    request.stream.ids_count = request.stream.prompt_tokens = COUNT_OF(ids);
+    const struct request_extras extras = {.holder = "m/2", .held_tokens = COUNT_OF(ids)};
     while (ids[0]++ < 8) {
-        submit(request);
+        lab_submit(&lab, request, extras);
         assert_source_is_rank(lab.data_rank);
         homes |= 1 << lab.data_rank;
         say("a");
         assert_string_equal(results(), "1097 length/1");
     }
     assert_int_equal(homes, 3);
-    submit(request);
+    lab_submit(&lab, request, extras);
     const int home = lab.data_rank;
     for (request.stream.handle = 2; request.stream.handle <= 3; request.stream.handle++) {
         ids[COUNT_OF(ids) - 1]++;
-        submit(request);
+        lab_submit(&lab, request, extras);
         assert_int_equal(lab.data_rank, request.stream.handle == 2 ? home : 1 - home);
         assert_source_is_rank(home);
     }

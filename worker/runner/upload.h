@@ -1,0 +1,48 @@
+/* worker/runner/upload: the images or the body that a router sends ahead of a submit. Both come in image messages (proto/image.h). Pure. */
+#ifndef SHOAL_WORKER_RUNNER_UPLOAD_H
+#define SHOAL_WORKER_RUNNER_UPLOAD_H
+
+#include "proto/image.h"
+#include "proto/proto.h"
+#include "worker/kinds/kind.h"
+
+struct images {
+    uint32_t placeholder;
+    uint32_t count;
+    size_t bytes; /* of the files */
+    struct kind_image list[IMAGES_MAX];
+    uint8_t digests[IMAGES_MAX][IMAGE_DIGEST_BYTES];
+};
+
+/* A request that the server renders and parses itself (proto/passed.h). */
+struct request_body {
+    struct buf bytes;
+    bool has_media, may_restart, takes_any_piece; /* as the submit says */
+};
+
+/* What a submit brings besides its request. Our own engine has no use for any of it. */
+struct request_extras {
+    struct images *images;     /* NULL: none */
+    struct request_body *body; /* NULL: none */
+    const char *holder;        /* a sibling that has held_tokens of the ids; NULL: none */
+    uint32_t held_tokens;
+    uint64_t beside_tokens; /* as in the submit */
+    bool takes_groups;      /* likewise */
+};
+void request_extras_free(const struct request_extras *extras); /* the images and the body */
+
+/* What has come for a router's next submit. All zero is a valid start. */
+struct upload {
+    uint64_t stream, attempt;
+    struct buf pieces; /* of the body, or of the next image */
+    struct images *images;
+};
+
+/* Whatever came for another attempt is dropped first. An image that is invalid or beyond the limits is left out. */
+void upload_add(struct upload *upload, const struct proto_image *image);
+/* Whether everything that the submit names has come. If so, upload_take moves it into the extras. */
+bool upload_claim(struct upload *upload, const struct proto_submit *submit);
+void upload_take(struct upload *upload, const struct proto_submit *submit, struct request_extras *extras);
+void upload_free(struct upload *upload);
+
+#endif
