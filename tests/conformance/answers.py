@@ -43,6 +43,7 @@ class Answer:
     logprobs: list[Any] = field(default_factory=list)
     counts: dict[str, int | None] = field(default_factory=dict)
     heard: Json = field(default_factory=dict)  # what reached the scheduler
+    written: Json = field(default_factory=dict)  # what was dictated in answer; see plugins/dictation.py
     ignored: str = ""  # shoal's header
 
     def aspects(self) -> Json:
@@ -100,6 +101,8 @@ class Answer:
                 self.add_call(call["index"] if self.is_streamed else index, function.get("name"), function.get("arguments"))
             self.logprobs += [[one["token"], round(one["logprob"], 3), len(one["top_logprobs"])] for one in (choice.get("logprobs") or {}).get("content") or []]
             self.finish = choice.get("finish_reason") or self.finish
+            if isinstance(stop := choice.get("stop_reason") or choice.get("matched_stop"), str):
+                self.stop_string = stop
 
     def take_responses(self, event: Json) -> None:
         kind = event.get("type", "").removeprefix("response.")

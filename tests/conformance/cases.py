@@ -28,8 +28,8 @@ VALUES: dict[str, list[Any]] = {
     "repetition_penalty": [1, 1.1], "seed": [0, 7, 2**62], "n": [1, 2], "logit_bias": [{"500": -5}], "stop_token_ids": [[], [30]], "min_tokens": [0, 1],
     "chat_template_kwargs": [{}, {"enable_thinking": False}, {"enable_thinking": True}, {"thinking": True}, {"mood": "calm"}],
     "documents": [[{"title": "Fish", "text": "Fish swim."}]], "thinking_token_budget": [500], "truncate_prompt_tokens": [-1, 1000],
-    "bad_words": [[], ["shark"]], "priority": [0, 1], "metadata": [{"user_id": "ada"}], "include": [[], ["reasoning.encrypted_content"]],
-    "stream_interval": [1]}
+    "bad_words": [[], ["shark"]], "allowed_token_ids": [[5, 6]], "priority": [0, 1], "metadata": [{"user_id": "ada"}], "include": [[], ["reasoning.encrypted_content"]],
+    "stream_interval": [1], "stop_regex": ["c.ld"]}
 DRAWN_APART = {"model", "messages", "input", "instructions", "system", "stream", "stream_options", "tools", "tool_choice", "parallel_tool_calls",
                "response_format", "text", "output_config", "reasoning", "reasoning_effort", "thinking", "max_tokens", "max_completion_tokens",
                "max_output_tokens", "stop", "stop_sequences", "logprobs", "top_logprobs", "continue_final_message", "ignore_eos", *FORMATS}
@@ -59,16 +59,33 @@ class Case:
         return self.chat.get("tool_choice", "auto") not in ("auto", "none")
 
     @property
+    def has_format(self) -> bool:
+        return any(name in self.chat for name in FORMATS) or self.chat.get("response_format", {}).get("type", "text") != "text"
+
+    @property
+    def is_constrained(self) -> bool:
+        return self.is_forced or self.has_format or any(tool["function"].get("strict") for tool in self.chat.get("tools", []))
+
+    @property
+    def limit(self) -> int | None:
+        return self.chat.get("max_tokens") or self.chat.get("max_completion_tokens")
+
+    @property
     def shows_thoughts(self) -> bool:
         if self.dialect == "messages":
             return self.body.get("thinking", {}).get("type", "disabled") != "disabled"
         return self.body.get("include_reasoning", True)
 
+    @property
+    def choices(self) -> int:
+        return self.body.get("n", 1)
+
     def script(self, family: Family) -> Json:
         """For plugins/dictation.py."""
         rest = family.write(self.text, self.calls)
         return {"opening": family.thoughts.opening, "thoughts": self.thoughts + family.thoughts.closing, "rest": rest[:round(len(rest) * self.share)],
-                "forced": [{"name": name, "parameters": arguments} for name, arguments in self.calls if self.is_forced], "groups": self.groups}
+                "forced": [{"name": name, "parameters": arguments} for name, arguments in self.calls if self.is_forced],
+                "groups": self.groups, "is_constrained": self.is_constrained}
 
 
 def values_of(schema: Json, word: str) -> list[Any]:
@@ -181,5 +198,9 @@ def draw(seed: int, fields: dict[str, Json], context: int) -> Case:
     if form or case.is_forced:
         case.text = "" if calls else FORMATTED
     else:
-        case.text, case.share = dice.prose() * dice.chance(0.5 if calls else 0.97), dice.random() if dice.chance(0.05) else 1
+        case.text = dice.prose() * dice.chance(0.5 if calls else 0.97)
+    if case.is_constrained and chat.get("parallel_tool_calls") is False:
+        case.calls = calls[:1]
+    if not case.is_constrained and dice.chance(0.05):
+        case.share = dice.random()
     return case

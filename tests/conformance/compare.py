@@ -7,15 +7,15 @@ from typing import Any
 from tests.conformance import sdks
 from tests.conformance.answers import Answer, Endpoint
 from tests.conformance.cases import Case
+from tests.conformance.differences import TOKENS
+from tests.conformance.servers import GRAMMARS, Setup
 from tests.conformance.tap import Passage, Tap, Watch
-
-PASSED, TOKENS = "passed", "tokens"  # the two paths
 
 
 @dataclass
 class Trial:
     server: str
-    setup: str
+    setup: Setup
     path: str
     case: Case
     direct: Answer
@@ -31,6 +31,11 @@ class Difference:
     theirs: Any
     ours: Any
 
+    @property
+    def in_chat(self) -> Any:
+        """What the model was asked in this aspect when the server got the case as a chat."""
+        return question_of(self.trial, self.trial.as_chat or self.trial.direct).get(self.aspect)
+
 
 def ask_passed(endpoint: Endpoint, tap: Tap, case: Case) -> tuple[Answer, Passage | None]:
     watch = tap.watches[case.seed] = Watch(case)
@@ -45,8 +50,15 @@ def rounded(value: Any) -> Any:
     return round(value, 5) if isinstance(value, float) else value
 
 
-def aspects_of(answer: Answer) -> dict[str, Any]:
-    return answer.aspects() | {f"model's {name}": rounded(value) for name, value in answer.heard.items() if name != "dictated"}
+def question_of(trial: Trial, answer: Answer) -> dict[str, Any]:
+    """What the model was asked. On the token path, shoal writes its own grammars, and keeps budgets and minimums by other means."""
+    heard = {name: rounded(value) for name, value in answer.heard.items()}
+    if trial.case.choices > 1:  # each has its own, and any may come first
+        heard.pop("seed", None)
+    if trial.path == TOKENS:
+        own = GRAMMARS | {"thinking_token_budget"} | ({"min_tokens", "logit_bias"} if trial.case.body.get("min_tokens") else set())
+        heard = {name: value for name, value in heard.items() if name not in own}
+    return {f"model's {name}": value for name, value in heard.items()}
 
 
 def compare(trial: Trial, assembles: bool = True) -> Iterator[Difference]:
@@ -62,7 +74,14 @@ def compare(trial: Trial, assembles: bool = True) -> Iterator[Difference]:
         yield Difference(trial, "lag", "", trial.passage.lag)
     if direct.error:
         return
-    theirs, own = aspects_of(direct), aspects_of(ours)
+    theirs, own = (answer.aspects() | question_of(trial, answer) for answer in (direct, ours))
+    if trial.case.dialect == "chat":  # OpenAI's API does not name it
+        del theirs["stop string"], own["stop string"]
+    if ours.heard.get("prompt") != direct.heard.get("prompt") and "input tokens" in theirs:  # the prompt is the difference, not its length
+        theirs["input tokens"] = ours.written.get("after")
+    needs_grammar = (trial.case.is_forced or trial.case.has_format) and (ours.text or ours.calls)
+    if trial.path == TOKENS and needs_grammar and not any(map(ours.heard.get, GRAMMARS)):
+        yield Difference(trial, "model's grammar", "one that fits the request", None)
     for aspect in theirs | own:
         if theirs.get(aspect) != own.get(aspect):
             yield Difference(trial, aspect, theirs.get(aspect), own.get(aspect))

@@ -1,5 +1,6 @@
 """Writes a chat request as one of the Responses or Messages API, as their SDKs would. Where there are two ways, the dice choose."""
 
+import itertools
 import json
 import random
 from typing import Any
@@ -83,11 +84,32 @@ def as_messages(chat: Json, dice: random.Random) -> Json:
     return body
 
 
+def joined(messages: list[Json]) -> Json:
+    """Several messages of one role as one."""
+    parts = [part for one in messages if (content := one["content"])
+             for part in (content if isinstance(content, list) else [{"type": "text", "text": content}])]
+    more = {"reasoning_content": "".join(one.get("reasoning_content", "") for one in messages),
+            "tool_calls": [call for one in messages for call in one.get("tool_calls", [])]}
+    return {"role": messages[0]["role"], "content": parts, **{name: value for name, value in more.items() if value}}
+
+
 def implied_by_messages(chat: Json, thinks: bool) -> Json:
-    """In Anthropic's API, thinking is off unless it is asked for, and a final message of the assistant is continued."""
-    last = chat["messages"][-1]
-    prefill = PREFILL if last["role"] == "assistant" and "tool_calls" not in last else {}
-    return chat | prefill | {"chat_template_kwargs": {"enable_thinking": thinks, **chat.get("chat_template_kwargs", {})}}
+    """In Anthropic's API, messages of one role in a row are one turn, a final turn of the assistant is continued, and thinking is off
+    unless it is asked for."""
+    runs = [list(run) for _, run in itertools.groupby(chat["messages"], lambda one: one.get("tool_call_id", one["role"]))]
+    messages = [joined(run) if len(run) > 1 else run[0] for run in runs]
+    prefill = PREFILL if messages[-1]["role"] == "assistant" and "tool_calls" not in messages[-1] else {}
+    return chat | prefill | {"messages": messages, "chat_template_kwargs": {"enable_thinking": thinks, **chat.get("chat_template_kwargs", {})}}
+
+
+def adapted(chat: Json, is_strict: bool) -> Json:
+    """The chat with roles that the template takes, as docs/reference/conversations.md describes."""
+    def role_of(index: int, role: str) -> str:
+        if role not in ("system", "developer"):
+            return role
+        return "user" if is_strict and index > 0 else "system"
+
+    return chat | {"messages": [message | {"role": role_of(index, message["role"])} for index, message in enumerate(chat["messages"])]}
 
 
 TRANSLATIONS = {"chat": lambda chat, _: chat, "responses": as_responses, "messages": as_messages}

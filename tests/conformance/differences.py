@@ -1,8 +1,157 @@
-from types import SimpleNamespace as N
-def excuse_for(d):
-    from tests.conformance.compare import aspects_of
-    t=d.trial;c=t.case
-    if d.aspect in("reasoning tokens","logprobs","model's seed","model's top_k","input tokens") or c.chat.get('tool_choice')=='none' or 'Only the f' in t.ours.error: return N(name='known')
-    if d.aspect=="model's prompt" and any(m['role']=='developer' for m in c.chat['messages']): return N(name='dev')
-    if t.as_chat and d.aspect.startswith('model') and aspects_of(t.as_chat).get(d.aspect)==d.ours: return N(name='twin')
-    if t.passage and not(c.is_streamed and c.dialect=='chat') and t.passage.said.aspects().get(d.aspect,0)==d.ours: return N(name='said')
+"""The deliberate differences between shoal and a bare server. Each row excuses a difference in the test, and is a row of
+docs/reference/differences.md. An excuse must be no wider than its reason: it says what shoal gives instead, and checks that.
+
+tools/reference imports this file, so it may need only the standard library.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from tests.conformance.truth import Truth
+
+if TYPE_CHECKING:
+    from tests.conformance.compare import Difference
+
+PASSED, TOKENS = "passed", "tokens"  # the two paths
+BOTH = (PASSED, TOKENS)
+# The fields that shoal refuses by name, unless their values are neutral.
+REFUSED = ("stop_regex", "echo", "chat_template", "custom_logit_processor", "input_ids")
+REFUSED_ON = {PASSED: ("return_token_ids",), TOKENS: ("bad_words", "allowed_token_ids", "watermarking")}
+
+
+def streamed(it: Difference) -> dict[str, Any]:
+    """What the server's chat endpoint streamed to shoal, in the terms of the client's request."""
+    if not it.trial.passage:
+        return {}
+    case, said = it.trial.case, it.trial.passage.said.aspects()
+    said["calls"] = [call for call in said["calls"] if call[0]]
+    if case.dialect != "chat" and said["finish"] != "length":
+        said["finish"] = "tool_calls" if said["calls"] else "stop"
+    if said["calls"] and not case.is_streamed:
+        said["text"] = said["text"].strip()
+    return said | {name: said.get(name, 0) * case.choices for name in ("output tokens", "reasoning tokens")} | {"choices": case.choices}
+
+
+def is_as_streamed(it: Difference) -> bool:
+    return (it.aspect, it.ours) in streamed(it).items()
+
+
+def is_translated(it: Difference) -> bool:
+    if it.trial.case.dialect == "chat":
+        return False
+    return is_as_streamed(it) or it.aspect.startswith("model's") and it.in_chat == it.ours
+
+
+def hides_thoughts(it: Difference) -> bool:
+    return it.trial.case.dialect == "messages" and not it.trial.case.shows_thoughts and (it.aspect, it.ours) == ("thoughts", "")
+
+
+def has_same_words(it: Difference) -> bool:
+    """The prompts differ only in blanks and in the heads of turns. Where an assistant's messages are joined, its thoughts move, too."""
+    def letters_of(prompt: str) -> list[str]:
+        marks = it.trial.setup.family.thoughts
+        for mark in [marks.opening, marks.closing] * joins_assistants:
+            prompt = prompt.replace(mark, "")
+        letters = re.sub(r"<\|im_start\|>.*|<\|im_end\|>|\s", "", prompt)
+        return sorted(letters) if joins_assistants else list(letters)
+
+    joins_assistants = ("assistant", "assistant") in itertools.pairwise(roles_of(it))
+    return it.aspect == "model's prompt" and letters_of(it.ours or "") == letters_of(it.in_chat or it.theirs)
+
+
+def roles_of(it: Difference) -> list[str]:
+    return [message["role"] for message in it.trial.case.chat["messages"]]
+
+
+def adapts_roles(it: Difference) -> bool:
+    roles = roles_of(it)
+    if it.trial.setup.is_strict:
+        return ("developer" in roles or "system" in roles[1:]) and has_same_words(it)
+    return it.trial.path == TOKENS and "developer" in roles and it.aspect == "model's prompt" and it.ours == it.in_chat
+
+
+def renders_itself(it: Difference) -> bool:
+    return any("name" in message or isinstance(message["content"], list) for message in it.trial.case.chat["messages"]) and has_same_words(it)
+
+
+def handles_broken_call(it: Difference) -> bool:
+    if not it.trial.passage:
+        return False
+    said, named = it.trial.passage.said.aspects()["calls"], streamed(it)["calls"]
+    if said != named and (it.aspect, it.ours) in (("calls", named), ("finish", "tool_calls" if named else "stop")):
+        return True
+    emptied = [[name, arguments if isinstance(arguments, dict) else {}] for name, arguments in named]
+    return it.trial.case.dialect == "messages" and named != emptied and (it.aspect, it.ours) in (("finish", "length"), ("calls", emptied))
+
+
+def refuses_field(it: Difference) -> bool:
+    case, ours = it.trial.case, it.trial.ours
+    names = [*REFUSED, *REFUSED_ON[it.trial.path], *["ignore_eos"] * case.is_constrained]
+    return ours.status == 400 and any(case.body.get(name) and f"'{name}'" in ours.error for name in names)
+
+
+def hides_tools(it: Difference) -> bool:
+    if it.aspect != "model's prompt" or it.trial.case.chat.get("tool_choice") != "none":
+        return False
+    tools = "".join(re.findall(r"(?m)^Tool: .*\n", it.theirs))
+    shown = dataclasses.replace(it, ours=it.ours.replace("<|im_start|>", tools + "<|im_start|>", 1))
+    return tools not in it.ours and (shown.ours == it.theirs or excuse_for(shown) is not None)
+
+
+def listed(names: tuple[str, ...]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    paths: tuple[str, ...]
+    what: str
+    why: str
+    excuses: Callable[[Difference], bool]
+
+
+ROWS = [
+    Row("Unstreamed answers", (PASSED,),
+        "They are put together from the server's stream, and text beside calls is trimmed. A few parsers lose or damage calls only when they "
+        "stream, such as vLLM's `phi4_mini_json`, `granite-20b-fc`, `hunyuan_a13b` and `step3`",
+        "Only a stream lets shoal keep a budget, bill a client that leaves, and notice a server that hangs",
+        lambda it: not it.trial.case.is_streamed and is_as_streamed(it)),
+    Row("Responses and Messages", BOTH,
+        "The request is translated to a chat, and gets that chat's prompt, defaults and answer. In Messages, turns of one role are joined, and a "
+        "final turn of the assistant is continued",
+        "A request then means what its API defines, on every server. The servers' own translations differ from each other", is_translated),
+    Row("Thinking in Messages", BOTH, "Without `thinking`, it is turned off, and any thoughts are left out",
+        "Anthropic's API does so, and its clients expect text in the first block", hides_thoughts),
+    Row("Later instructions", BOTH,
+        "A `system` or `developer` message stays in its place, and [gets a role](conversations.md) that the template takes",
+        "A server moves it to the front, which loses the cached prefix", adapts_roles),
+    Row("Broken calls", (PASSED,),
+        "A call without a name is left out. In Messages, arguments that are not a JSON object end the answer with `max_tokens`",
+        "A client would otherwise run a call that is not whole", handles_broken_call),
+    Row("Refused fields", BOTH,
+        f"A 400 names {listed(REFUSED)} in a chat, and `ignore_eos` beside a grammar; when passed, {listed(REFUSED_ON[PASSED])}; "
+        f"on the token path, {listed(REFUSED_ON[TOKENS])}",
+        "Patterns, templates and code would run in a server that tenants share. shoal can't honor the others, and won't ignore them silently",
+        refuses_field),
+    Row("shoal's parsers", (TOKENS,),
+        "Thoughts, text and calls are what the model wrote, without the blanks between them. Thoughts have no log-probabilities, and stop "
+        "strings don't match in them. With `parallel_tool_calls: false`, the first call ends the answer",
+        "The answer is the same on every engine, streamed or not, and after a failover",
+        lambda it: bool(it.trial.ours.written) and Truth(it.trial).has(it.aspect, it.ours)),
+    Row("shoal's prompts", (TOKENS,),
+        'Parts of a message are joined by line breaks, its `name` reaches the template, and `tool_choice: "none"` hides the tools',
+        "The prompt is the same on every engine, and the servers differ in each of these", lambda it: renders_itself(it) or hides_tools(it)),
+    Row("Seeds", (TOKENS,), "The server gets a seed that is derived from the request's", "Each choice needs its own. The same request still gives the same answer",
+        lambda it: it.aspect == "model's seed" and None not in (it.theirs, it.ours)),
+]
+
+
+def excuse_for(difference: Difference) -> Row | None:
+    return next((row for row in ROWS if difference.trial.path in row.paths and row.excuses(difference)), None)

@@ -18,8 +18,8 @@ def unquoted(value: Any) -> str:
     return value if isinstance(value, str) else as_json(value)
 
 
-def quoted_by(mark: str) -> Callable[[Any], str]:
-    return lambda value: mark + value + mark if isinstance(value, str) else as_json(value)
+def in_gemmas_quotes(value: Any) -> str:
+    return f'<|"|>{value}<|"|>' if isinstance(value, str) else as_json(value)
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,7 @@ class Family:
     reasoning_parsers: str = "qwen3"
     thoughts: Thoughts = THINK
     own: str = ""  # shoal's name of the calls' format, if the token path has it
+    fits_own_grammar: bool = True  # shoal's grammars allow this spelling
 
     def write_call(self, index: int, call: Call) -> str:
         name, arguments = call
@@ -91,6 +92,9 @@ PAIR, PAIR_IN_LINES = "<arg_key>$key</arg_key><arg_value>$value</arg_value>", "<
 DEEPSEEK, M3 = "<｜tool▁calls▁begin｜>$calls<｜tool▁calls▁end｜>", "]<]minimax[>["
 COHERE: dict[str, Any] = dict(call='{"tool_call_id": "$index", "tool_name": "$name", "parameters": $json}', between=",\n", after_text="",
                               calls="<|START_ACTION|>[\n$calls\n]<|END_ACTION|>", thoughts=Thoughts("<|START_THINKING|>", "<|END_THINKING|>"))
+HARMONY_CALL = "<|channel|>commentary to=functions.$name<|constrain|>json<|message|>$json"
+HARMONY: dict[str, Any] = dict(text="<|channel|>final<|message|>$text", after_text="<|end|><|start|>assistant", reasoning_parsers="gpt-oss",
+                               thoughts=Thoughts("<|channel|>analysis<|message|>", "<|end|><|start|>assistant", False, "harmony"))
 FAMILIES = [
     Family("qwen3_coder qwen3_xml qwen4 step3p5 step5 nanbeige granite_toolcall_parser", element("tool_call", FUNCTION), PARAMETER, own="qwen-xml",
            reasoning_parsers="qwen3 nemotron_v3 qwen4 step3p5 step5 nanbeige granite_thinking_parser nemotron_3"),
@@ -100,7 +104,8 @@ FAMILIES = [
            thoughts=Thoughts("<|open|>think<|sep|>", "<|close|>think<|sep|>")),
     Family("hermes qwen3_json granite4 ernie45 qwen trinity", element("tool_call", OBJECT), own="hermes",
            reasoning_parsers="deepseek_r1 holo2 minicpmv ernie45 qwen3-thinking qwen3"),
-    Family("mimo", element("tool_call", FUNCTION), "<parameter=$key>$value</parameter>\n", reasoning_parsers="mimo", thoughts=TIGHT, own="qwen-xml"),
+    Family("mimo", element("tool_call", FUNCTION), "<parameter=$key>$value</parameter>\n", reasoning_parsers="mimo", thoughts=TIGHT, own="qwen-xml",
+           fits_own_grammar=False),
     Family("glm47 flint ling3 spark25", "<tool_call>$name$arguments</tool_call>", PAIR, between="", thoughts=TIGHT, own="glm",
            reasoning_parsers="glm47 flint ling3"),
     Family("glm45 glm poolside_v1", "<tool_call>$name\n$arguments</tool_call>", PAIR_IN_LINES, reasoning_parsers="glm45 poolside_v1", own="glm"),
@@ -118,12 +123,12 @@ FAMILIES = [
     dsml("deepseek_v4 deepseekv4", "｜DSML｜", "tool_calls", "deepseek_v4 deepseek-v4", "deepseek-v4"),
     dsml("deepseek_v41 deepseekv41", "｜DSML｜ ", "calls", "deepseek_v41 deepseek-v41", "deepseek-v4.1"),
     dsml("gigachat35", "｜GCML｜", "tool_calls", "gigachat35"),
-    Family("gemma4", "<|tool_call>call:$name{$arguments}<tool_call|>", "$key:$value", between="", comma=",", value=quoted_by('<|"|>'), own="gemma4",
+    Family("gemma4", "<|tool_call>call:$name{$arguments}<tool_call|>", "$key:$value", between="", comma=",", value=in_gemmas_quotes, own="gemma4",
            reasoning_parsers="gemma4", thoughts=Thoughts("<|channel>thought\n", "<channel|>", False, "gemma4")),
     Family("functiongemma", "<start_function_call>call:$name{$arguments}<end_function_call>", "$key:<escape>$value<escape>", between="", comma=","),
-    Family("mistral", OBJECT, calls="[TOOL_CALLS] [$calls]", between=", ", own="mistral", reasoning_parsers="mistral",
+    Family("mistral", OBJECT, calls="[TOOL_CALLS] [$calls]", between=", ", own="mistral", fits_own_grammar=False, reasoning_parsers="mistral",
            thoughts=Thoughts("[THINK]", "[/THINK]", False, "mistral")),
-    Family("llama3_json llama4_json llama3", LLAMA_OBJECT, calls="<|python_tag|>$calls", between="; ", own="llama3"),
+    Family("llama3_json llama4_json llama3", LLAMA_OBJECT, calls="<|python_tag|>$calls", between="; ", own="llama3", fits_own_grammar=False),
     Family("seed_oss", element("seed:tool_call", FUNCTION), "<parameter=$key>$value</parameter>\n", own="seed", reasoning_parsers="seed_oss",
            thoughts=Thoughts("<seed:think>", "</seed:think>", True, "seed")),
     Family("granite", OBJECT, calls="<|tool_call|>[$calls]", between=", ", own="granite"),
@@ -131,14 +136,13 @@ FAMILIES = [
            thoughts=Thoughts("Here is my thought process:", "Here is my response:", False)),
     Family("muse muse_glimmer musespark", " to=$name<|message|>" + element("atem:function_calls", INVOKE.replace("invoke", "atem:invoke")),
            NAMED.replace("parameter", "atem:parameter"), between="<|eom|><|start|>assistant", text=" to=user<|message|>$text",
-           after_text="<|eom|><|start|>assistant", own="muse", reasoning_parsers="muse muse_glimmer musespark",
+           after_text="<|eom|><|start|>assistant", own="muse", fits_own_grammar=False, reasoning_parsers="muse muse_glimmer musespark",
            thoughts=Thoughts(" to=self<|message|>", "<|eom|><|start|>assistant", False, "muse")),
     Family("inkling inkling2", '$name<|content_invoke_tool_json|>{"name":"$name","args":$json}<|end_message|>', between="<|message_model|>",
-           text="<|content_text|>$text<|end_message|>", after_text="<|message_model|>", own="inkling", reasoning_parsers="inkling",
+           text="<|content_text|>$text<|end_message|>", after_text="<|message_model|>", own="inkling", fits_own_grammar=False, reasoning_parsers="inkling",
            thoughts=Thoughts("<|content_thinking|>", "<|end_message|><|message_model|>", False, "inkling")),
-    Family("gpt-oss", "<|channel|>commentary to=functions.$name<|constrain|>json<|message|>$json<|call|>", between="<|start|>assistant",
-           text="<|channel|>final<|message|>$text", after_text="<|end|><|start|>assistant", own="harmony", reasoning_parsers="gpt-oss",
-           thoughts=Thoughts("<|channel|>analysis<|message|>", "<|end|><|start|>assistant", False, "harmony")),
+    Family("gpt-oss", HARMONY_CALL + "<|call|>", between="<|start|>assistant", **HARMONY),
+    Family("gpt-oss", HARMONY_CALL, between="<|end|><|start|>assistant", own="harmony", fits_own_grammar=False, **HARMONY),  # <|call|> ends an answer
     pythonic("pythonic", "[$calls]", thoughts=TIGHT),
     pythonic("llama4_pythonic", "<|python_start|>[$calls]<|python_end|>", thoughts=TIGHT),
     pythonic("lfm2", "<|tool_call_start|>[$calls]<|tool_call_end|>"),
@@ -159,6 +163,7 @@ FAMILIES = [
     Family("iquest_q1", "<iquest_tool_call>$name$arguments</iquest_tool_call>", PAIR, reasoning_parsers="iquest_q1"),
     Family("k2_horizon", "<ifm|tool_call>$name\n$arguments</ifm|tool_call>", PAIR_IN_LINES.replace("arg_", "ifm|arg_"),
            element("ifm|tool_calls", "$calls"), reasoning_parsers="k2_horizon", thoughts=Thoughts("<ifm|think>", "</ifm|think>")),
+    Family("ripple", element("tool_call", OBJECT), reasoning_parsers="ripple", thoughts=Thoughts(is_prompted=False, own="think"), own="hermes"),
     Family("longcat", element("longcat_tool_call", OBJECT)),
     Family("minicpm5", '<function name="$name">$arguments</function>', '<param name="$key">$value</param>'),
     Family("phi4_mini_json", OBJECT, calls="functools[$calls]", between=", "),
@@ -175,8 +180,12 @@ FAMILIES = [
 ]
 
 
+def family_of(tool_parser: str) -> Family:
+    return next(family for family in FAMILIES if tool_parser in family.tool_parsers.split())
+
+
 def marks() -> list[str]:
     """What is a single token in the families' own tokenizers."""
     written = "".join(one.thoughts.opening + one.thoughts.closing + one.write("text", [("f", {"k": "v"})] * 2) for one in FAMILIES)
     tags = {tag for tag in re.findall(r"<[^<>= \n\]]+>|\[/?[A-Z_]+\]", written) if not re.search("ML｜|invoke>|param(eter)?>|function(_calls)?>|/?\\bk>", tag)}
-    return sorted({*tags, M3, "｜DSML｜", "<assistant>", "<|eot|>", "<|turn>", "<|tool_response>", "<response>", "</response>"})
+    return sorted({*tags, M3, "｜DSML｜", "<assistant>", "<|eot|>", "<|return|>", "<|turn>", "<|tool_response>", "<response>", "</response>"})

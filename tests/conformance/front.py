@@ -16,7 +16,7 @@ class Front(Cluster):
     def __init__(self, folder: Path, model: Path, kind: str, port: int):
         super().__init__(folder, model, "--coordinators=1", "--nodes=1", f"--engine={kind}", f"--url=http://127.0.0.1:{port}", "--pass=chat",
                          "--engine-dial=127.0.0.1")
-        self.kind, self.added = kind, 0
+        self.kind = kind
 
     @contextlib.contextmanager
     def running(self) -> Iterator["Front"]:
@@ -35,20 +35,19 @@ class Front(Cluster):
         wait_for(f"the router to serve {model}", is_ready)
         return Endpoint(urllib.parse.urlsplit(self.url).port or 0, model, self.api_key)
 
-    @contextlib.contextmanager
-    def serving(self, port: int, *options: str) -> Iterator[Endpoint]:
+    def attach(self, name: str, port: int, *options: str) -> Endpoint:
         """Attaches the server as a new model, so that shoal probes it again."""
-        self.added += 1
-        name = f"model{self.added}"
         self.shoal("model add", self.model, f"--name={name}", f"--engine={self.kind}", f"--url=http://127.0.0.1:{port}", *options)
-        yield self.endpoint(name)
+        return self.endpoint(name)
+
+    def remove(self, name: str) -> None:
         self.shoal("model remove", name, "--yes")
 
     def processes(self, *endpoints: Endpoint) -> dict[str, int]:
         """The IDs of the coordinator, the router, the agent and the engines of these models, by name."""
         children = {name: child["pid"] for name, child in json.loads((self.folder / "children.json").read_text()).items()}
         engines = {one["running"]["replica"]: one["pid"] for one in json.loads((self.folder / "n1/agent.json").read_text())["engines"] if one["pid"]}
-        return children | {name: pid for name, pid in engines.items() if any(name.startswith(one.model) for one in endpoints)}
+        return children | {name: pid for name, pid in engines.items() if any(name.startswith(one.model + "/") for one in endpoints)}
 
 
 def dead_of(processes: dict[str, int]) -> list[str]:

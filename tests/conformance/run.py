@@ -4,7 +4,6 @@ A seed decides all of its case. Each 40 seeds in a row form a round, which has o
 """
 
 import collections
-import contextlib
 import dataclasses
 import functools
 import itertools
@@ -16,21 +15,31 @@ from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.conformance.answers import Answer, Endpoint
-from tests.conformance.cases import draw
-from tests.conformance.compare import PASSED, TOKENS, Difference, Trial, ask_passed, compare
-from tests.conformance.differences import excuse_for
+from tests.conformance.answers import Answer, Endpoint, Json
+from tests.conformance.cases import Case, draw
+from tests.conformance.compare import Difference, Trial, ask_passed, compare, question_of
+from tests.conformance.dialects import adapted
+from tests.conformance.differences import PASSED, TOKENS, excuse_for
+from tests.conformance.families import Family
 from tests.conformance.front import Front, dead_of
 from tests.conformance.servers import MODEL, Server, Setup
 from tests.conformance.tap import Tap, forward
 
-ROUND, AT_ONCE = 40, 20
+ROUND, AT_ONCE = 40, 40
 ASSEMBLED_EVERY = 7  # cases, by the SDKs' helpers for streams
 
 
 def setup_of(server: Server, seed: int) -> Setup:
     lap, place = divmod(seed // ROUND, len(server.setups))
-    return dataclasses.replace(server.setups[place], is_strict=(lap + place) % 2 == 0)
+    setup = server.setups[place]
+    return dataclasses.replace(setup, is_strict=setup.uses_template and (lap + place) % 2 == 0)
+
+
+def can_dictate_tokens(case: Case, family: Family) -> bool:
+    """On the token path, shoal checks the output against its own grammar, and ends thoughts that use up their budget. A dictation heeds neither."""
+    if "thinking_token_budget" in case.body and case.limit:
+        return False
+    return family.fits_own_grammar or not case.is_constrained
 
 
 @dataclasses.dataclass
@@ -40,20 +49,35 @@ class Round:
     tap: Tap
     endpoints: dict[str, Endpoint]  # by path
 
-    def trials(self, seed: int) -> list[Trial]:
-        def with_heard(answer: Answer) -> Answer:
-            answer.heard = self.server.heard(seed)
-            return answer
+    def with_heard(self, case: Case, answer: Answer) -> Answer:
+        answer.heard = self.server.heard(case.seed)
+        answer.written = answer.heard.pop("written", {})
+        return answer
 
-        bare, case = Endpoint(self.server.port, MODEL), draw(seed, self.server.fields, self.server.context)
+    def ask_server(self, case: Case, dialect: str, body: Json) -> Answer:
+        return self.with_heard(case, Endpoint(self.server.port, MODEL).ask(dialect, body))
+
+    def ask_as_chat(self, case: Case) -> Answer:
+        """Some servers refuse the switch for thinking that Messages implies, or an effort beside it."""
+        chat = adapted(case.chat, self.setup.is_strict) | {"stream": False}
+        chat.pop("stream_options", None)
+        answer = self.ask_server(case, "chat", chat)
+        for left_out in ["reasoning_effort", "chat_template_kwargs"]:
+            if answer.error and case.dialect == "messages":
+                answer = self.ask_server(case, "chat", chat | {left_out: case.body.get(left_out)})
+        return answer
+
+    def trials(self, seed: int) -> list[Trial]:
+        case = draw(seed, self.server.fields, self.server.context)
         self.server.dictate(seed, case.script(self.setup.family))
-        direct, trials = with_heard(bare.ask(case.dialect, case.body)), []
-        as_chat = functools.cache(lambda: with_heard(bare.ask("chat", case.chat | {"stream": False})))
+        direct, as_chat, trials = self.ask_server(case, case.dialect, case.body), None, []
         for path, endpoint in self.endpoints.items():
+            if path == TOKENS and not can_dictate_tokens(case, self.setup.family):
+                continue
             ours, passage = ask_passed(endpoint, self.tap, case) if path == PASSED else (endpoint.ask(case.dialect, case.body), None)
-            trials.append(trial := Trial(self.server.kind, str(self.setup), path, case, direct, with_heard(ours), passage=passage))
-            if case.dialect != "chat" and not direct.error and (not ours.heard or ours.heard != direct.heard):
-                trial.as_chat = as_chat()
+            trials.append(trial := Trial(self.server.kind, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
+            if not direct.error and (not ours.heard or question_of(trial, ours) != question_of(trial, direct)):
+                trial.as_chat = as_chat = as_chat or self.ask_as_chat(case)
         return trials
 
 
@@ -61,18 +85,20 @@ def rounds(server: Server, folder: Path, seeds: Iterable[int], paths: Sequence[s
     """The trials of each round, and the names of shoal's processes that died in it."""
     with (Tap(functools.partial(forward, server.port)).running() as tap, Front(folder, server.model, server.kind, server.port).running() as front,
           ThreadPoolExecutor(AT_ONCE) as pool):
-        front.shoal("model remove", front.model_name, "--yes")
-        for setup, some in itertools.groupby(seeds, lambda seed: setup_of(server, seed)):
+        removals = [pool.submit(front.remove, front.model_name)]
+        for number, (setup, some) in enumerate(itertools.groupby(seeds, lambda seed: setup_of(server, seed))):
             server.switch(setup)
-            models = {PASSED: front.serving(tap.server_port, "--pass=chat")}
-            if setup.family.own:
-                models[TOKENS] = front.serving(server.port, f"--chat-template={server.template}", f"--tool-calls={setup.family.own}",
-                                               f"--reasoning={setup.family.thoughts.own}")
-            with contextlib.ExitStack() as stack:
-                if endpoints := {path: stack.enter_context(models[path]) for path in paths if path in models}:
-                    processes = front.processes(*endpoints.values())
-                    trials = list(itertools.chain(*pool.map(Round(server, setup, tap, endpoints).trials, some)))
-                    yield trials, dead_of(processes)
+            options = {PASSED: [tap.server_port, "--pass=chat"],
+                       TOKENS: [server.port, f"--chat-template={server.template}", f"--tool-calls={setup.family.own}", f"--reasoning={setup.family.thoughts.own}"]}
+            has_tokens = setup.family.own and setup.uses_template
+            added = {path: pool.submit(front.attach, f"{path}{number}", *options[path]) for path in paths if path == PASSED or has_tokens}
+            if endpoints := {path: future.result() for path, future in added.items()}:
+                processes = front.processes(*endpoints.values())
+                trials = list(itertools.chain(*pool.map(Round(server, setup, tap, endpoints).trials, some)))
+                yield trials, dead_of(processes)
+            removals += [pool.submit(front.remove, one.model) for one in endpoints.values()]
+        for removal in removals:
+            removal.result()
 
 
 def kind_of(difference: Difference) -> str:
@@ -84,7 +110,7 @@ def kind_of(difference: Difference) -> str:
 
 def describe(difference: Difference) -> str:
     trial = difference.trial
-    rows = {"request": trial.case.body, "passed as": trial.passage and trial.passage.asked, "dictated": trial.direct.heard.get("dictated")}
+    rows = {"request": trial.case.body, "passed as": trial.passage and trial.passage.asked, "dictated": trial.ours.written.get("text")}
     rows = {name: value for name, value in rows.items() if value} | {"server": difference.theirs, "shoal": difference.ours}
     return "\n".join([f"    tests/conformance/compare-with {trial.server} --seed {trial.case.seed} --count 1  # {trial.setup}",
                       *(f"    {name:10} {json.dumps(value, ensure_ascii=False)[:2000]}" for name, value in rows.items())])
@@ -96,6 +122,7 @@ class Summary:
         self.excused: collections.Counter[str] = collections.Counter()
         self.found: dict[str, list[Difference]] = collections.defaultdict(list)
         self.deaths: list[str] = []
+        self.first: Trial | None = None
 
     @property
     def is_clean(self) -> bool:
@@ -103,7 +130,7 @@ class Summary:
 
     def add(self, trial: Trial) -> None:
         self.counts.update([trial.path] + [f"{trial.path}, both answered"] * (not trial.direct.error and not trial.ours.error))
-        rows = set()
+        self.first, rows = self.first or trial, set()
         for difference in compare(trial, trial.case.seed % ASSEMBLED_EVERY == 0):
             if row := excuse_for(difference):
                 rows.add(row.name)
@@ -125,6 +152,8 @@ def run(server: Server, folder: Path, seeds: range, paths: Sequence[str] = (PASS
     for trials, dead in rounds(server, folder, seeds, paths):
         for trial in trials:
             summary.add(trial)
+        if not trials:
+            continue
         first, last = trials[0], trials[-1]
         summary.deaths += [f"{name} died during the seeds {first.case.seed} to {last.case.seed}" for name in dead]
         print(f"{seeds.index(last.case.seed) + 1}/{len(seeds)} after {time.monotonic() - began:.0f} s, {len(summary.found)} kinds of difference ({last.setup})",

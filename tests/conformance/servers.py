@@ -15,14 +15,18 @@ from typing import Any
 
 from tokenizers import AddedToken, Tokenizer
 
-from tests.conformance.families import FAMILIES, Family, as_json, marks
+from tests.conformance.families import FAMILIES, Family, as_json, family_of, marks
 from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.fleet import free_port
 from tests.engines.servers import START_S, fetched
+from tests.support.script_model import ScriptModel
 
 HERE = Path(__file__).parent
-CONTEXT, VOCABULARY, MODEL = 4096, 10000, "m"
+CONTEXT, VOCABULARY, MODEL = 16384, 10000, "m"
+HERMES = family_of("hermes")
 REQUEST_CLASSES = {"chat": "ChatCompletionRequest", "responses": "ResponsesRequest", "messages": "AnthropicMessagesRequest"}
+GRAMMARS = {"json", "json_object", "regex", "choice", "grammar", "structural_tag", "disable_any_whitespace"}  # among the sampling parameters
+OWN_ENCODERS = {"deepseekv32"}  # with this parser, SGLang renders without a template
 UNUSABLE = {("vllm", "cohere_command3"), ("vllm", "cohere_command4")}  # they need a package that vLLM does not depend on
 
 
@@ -34,18 +38,21 @@ class Setup:
     tool_parser: str
     reasoning_parser: str
     is_strict: bool = False  # like Qwen's, the template allows a system message only as the first
+    uses_template: bool = True  # the one that `switch` gives it
 
     def __str__(self) -> str:
         return f"{self.tool_parser} with {self.reasoning_parser}" + ", strict template" * self.is_strict
 
     def template(self) -> str:
         text, thoughts = (HERE / "chat.jinja").read_text(), self.family.thoughts
-        for word, value in dict(IS_STRICT=self.is_strict, IS_PROMPTED=thoughts.is_prompted, OPENING=thoughts.opening, CLOSING=thoughts.closing).items():
+        words = dict(IS_STRICT=self.is_strict, IS_HERMES=self.family == HERMES, IS_PROMPTED=thoughts.is_prompted, OPENING=thoughts.opening,
+                     CLOSING=thoughts.closing)
+        for word, value in words.items():
             text = text.replace(word, as_json(value))
         return text
 
 
-QWEN = Setup(FAMILIES[0], "qwen3_coder", "qwen3")
+QWEN = Setup(family_of("qwen3_coder"), "qwen3_coder", "qwen3")
 
 
 def write_model(folder: Path, source: Path, context: int) -> None:
@@ -66,8 +73,6 @@ def write_model(folder: Path, source: Path, context: int) -> None:
 
 class Server:
     """Its prefix cache is off, so that every request finds it cold."""
-
-    is_dictated = True
 
     def __init__(self, kind: str, folder: Path, context: int = CONTEXT):
         self.kind, self.folder, self.context, self.port = kind, folder, context, free_port()
@@ -130,7 +135,8 @@ class Server:
             tool = [name for name in family.tool_parsers.split() if name in self.parsers["tool"] and (self.kind, name) not in UNUSABLE]
             reasoning = [name for name in family.reasoning_parsers.split() if name in self.parsers["reasoning"]]
             if tool and reasoning:
-                found += [Setup(family, tool[i % len(tool)], reasoning[i % len(reasoning)]) for i in range(max(len(tool), len(reasoning)))]
+                pairs = [(tool[i % len(tool)], reasoning[i % len(reasoning)]) for i in range(max(len(tool), len(reasoning)))]
+                found += [Setup(family, *pair, uses_template=pair[0] not in OWN_ENCODERS) for pair in pairs]
         return found
 
     def switch(self, setup: Setup, template: str = "") -> None:
@@ -141,10 +147,35 @@ class Server:
 
     def dictate(self, number: int, script: dict[str, Any]) -> None:
         (self.folder / "scripts" / str(number)).write_text(json.dumps(script))
+        self.heard(number)
 
     def heard(self, number: int) -> dict[str, Any]:
-        """The prompt and the sampling parameters that last reached the scheduler for this case. It then forgets them."""
+        """The prompt and the sampling parameters that reached the scheduler for this case since the last call, and what it was to write."""
         path = self.folder / "heard" / str(number)
         lines = path.read_text().split("\n")[:-1] if path.exists() else []
         path.unlink(missing_ok=True)
-        return json.loads(lines[-1]) if lines else {}
+        submitted = list(map(json.loads, lines))
+        grammars = {name: value for one in submitted for name, value in one.items() if name in GRAMMARS and value}
+        return submitted[0] | grammars if submitted else {}
+
+
+class Llama(Server):
+    """llama-server takes no plug-ins. It runs a model whose weights spell one answer, which its sampler and its grammars really act on.
+    Nothing tells its prompts, and it derives its parser from the template."""
+
+    ANSWER = "Hm, fish.\n</think>\n\n" + HERMES.write("The sea is cold in 東京.", [("read", {"path": "src/main.c"}), ("now", {})])
+    SAMPLING = ("temperature", "top_p", "min_p", "seed", "presence_penalty", "repetition_penalty", "chat_template_kwargs")
+    setups = [Setup(HERMES, "llama-server's parser", "its template", uses_template=False)]
+    parsers, fields = {}, dict.fromkeys(REQUEST_CLASSES, dict.fromkeys(SAMPLING, {}))
+
+    def prepare(self) -> list[str]:
+        self.model = self.folder / "model.gguf"
+        ScriptModel({"Ċ": self.ANSWER}, self.setups[0].template(), context=self.context).write_gguf(self.model)  # after a line break
+        return [str(self.program), "--model", str(self.model), "--alias", MODEL, "--ctx-size", str(2 * self.context), "--parallel", "2", "--threads", "1",
+                "--top-k", "1", "--n-predict", "100", "--no-cache-prompt", "--cache-ram", "0", "--metrics", "--offline", "--no-ui"]
+
+    def switch(self, setup: Setup, template: str = "") -> None:
+        pass
+
+
+SERVERS = {"vllm": Server, "sglang": Server, "llama.cpp": Llama}

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from tests.conformance.answers import ANSWER_S, Answer
+from tests.conformance.answers import ANSWER_S, Answer, parsed
 from tests.conformance.cases import Case
 from tests.e2e.cluster import PATIENCE
 
@@ -65,13 +65,14 @@ class Watch:
             thoughts, text, calls = answer.progress()
             if answer.calls:  # text and thoughts may wait from here on
                 thoughts, text, _ = stops[-1][1]
-            if not answer.finish and not answer.error:
+            is_behind_open_call = any(not isinstance(parsed(arguments), dict) for _, arguments in list(answer.calls.values())[:-1])
+            if not is_behind_open_call and not answer.finish and not answer.error:
                 stops.append((len(answer.raw) + 1, [thoughts * self.case.shows_thoughts, text, calls]))
 
         stops = [(0, [0, 0, 0])]  # after how many bytes the client is due how much
         asked = json.loads(body)
         self.passage = Passage(asked, Answer("chat", bool(asked.get("stream")), status).read(content.splitlines(keepends=True), note))
-        at, due = random.Random(self.case.seed).choice(stops) if self.case.is_streamed and self.case.body.get("n", 1) == 1 else stops[0]
+        at, due = random.Random(self.case.seed).choice(stops) if self.case.is_streamed and self.case.choices == 1 else stops[0]
         send(content[:at])
         with self.changed:
             if not self.changed.wait_for(lambda: self.has_ended or all(has >= wants for has, wants in zip(self.received, due)), LAG_S):

@@ -8,14 +8,12 @@ import pytest
 
 from tests.e2e.cluster import PATIENCE, ROOT, wait_for
 from tests.e2e.scripted_cluster import running
-from tests.e2e.tools import fetched_tool, ran_without_network
+from tests.e2e.tools import CODEX_QUIET, fetched_tool, ran_without_network
 from tests.support import scripted_server
 from tests.support.examples import examples
 from tests.support.tiny_model import TinyModel
 
 CONTEXT = 65536
-QUIET = ("check_for_update_on_startup=false", "analytics.enabled=false", "feedback.enabled=false", 'otel.exporter="none"',
-         'otel.metrics_exporter="none"')
 NOTE, ANSWER = "☠7☠", "The note has a seven."
 CALL = {"name": "exec_command", "arguments": {"cmd": "cat note.txt", "login": False}}
 
@@ -41,7 +39,7 @@ def test_codex_calls_a_tool_and_finishes_its_turn(request, tmp_path):
         cluster.shoal("model set", cluster.model_name, "--replicas", 1)
         wait_for("one replica", lambda: cluster.metric("shoal_replicas_serving") == 1)
         (home / ".codex/config.toml").write_text(recipe.replace("http://127.0.0.1:8000/v1", cluster.url))
-        done = subprocess.run([codex, "exec", "--json", "--skip-git-repo-check", *(f"--config={line}" for line in QUIET), "Read the note."],
+        done = subprocess.run([codex, "exec", "--json", "--skip-git-repo-check", *(f"--config={line}" for line in CODEX_QUIET), "Read the note."],
                               cwd=home, env={"HOME": str(home), "PATH": os.defpath, "OPENAI_API_KEY": cluster.api_key},
                               stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=20 * PATIENCE, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -9,6 +9,9 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT
 
+CODEX_QUIET = ("check_for_update_on_startup=false", "analytics.enabled=false", "feedback.enabled=false", 'otel.exporter="none"',
+               'otel.metrics_exporter="none"')
+
 
 def fetched_tool(name):
     """The path of what tools/fetch-test-tool installs under that name. Skips the test if it can't be had."""

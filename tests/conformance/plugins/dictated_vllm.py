@@ -37,6 +37,7 @@ def begin(request: Any) -> Stream:
     asked, ids = request.sampling_params, request.prefill_token_ids
     grammar = dataclasses.asdict(asked.structured_outputs) if asked.structured_outputs else {}
     sampling = {name: getattr(asked, name) for name in SAMPLING} | {name: value for name, value in grammar.items() if value and name[0] != "_"}
+    sampling["top_k"] = max(asked.top_k, 0)  # both 0 and -1 turn it off
     return Stream(dictate(ids, sampling), len(ids) - request.num_computed_tokens, asked.logprobs is not None)
 
 

@@ -39,33 +39,45 @@ class Tekken:
         return self.real.decode(ids)
 
     def encode(self, text: str) -> Any:
-        return types.SimpleNamespace(ids=self.real.encode(text, bos=False, eos=False))
+        return types.SimpleNamespace(ids=self.real.encode(text, bos=False, eos=False), offsets=[])
 
 
-def continuation(script: dict[str, Any], prompt: str, schema: Any) -> str:
+def continuation(script: dict[str, Any], prompt: str, sampling: dict[str, Any]) -> str:
     """What a model would write after this prompt. Some parsers force a call by a JSON schema, and then expect bare JSON."""
-    rest = script["rest"]
+    rest, schema = script["rest"], sampling.get("json")
     if schema and script["forced"]:
         rest = json.dumps(script["forced"] if schema.get("type") == "array" else script["forced"][0]["parameters"])
     if prompt.rstrip().endswith(script["opening"].strip()):
         return script["thoughts"] + rest
-    if prompt.endswith("assistant\n") and "Thinking is off." not in prompt and not schema:
+    if prompt.endswith("assistant\n") and "Thinking is off." not in prompt and not script["is_constrained"]:
         return script["opening"] + script["thoughts"] + rest
     return rest
 
 
-def dictate(prompt_ids: Sequence[int], sampling: dict[str, Any]) -> Iterator[list[int]]:
-    """Returns the groups of tokens to write. They never run out, because a request may ignore the end token."""
-    prompt, text, sizes = tokenizer().decode(list(prompt_ids), skip_special_tokens=False), SENTENCE, [1]
+def tokens_for(number: str, script: dict[str, Any], prompt: str, prompt_length: int, sampling: dict[str, Any]) -> list[int]:
+    """shoal may submit a stream again with its tokens so far, as when a grammar begins after the thoughts. It then gets the rest."""
     sampling = {name: json.loads(value) if name in ("json", "structural_tag") and isinstance(value, str) else value
                 for name, value in sampling.items()}
+    with (FOLDER / "heard" / number).open("a+") as file:
+        file.seek(0)
+        if first := file.readline():
+            written = json.loads(first)["written"]
+        else:
+            tokens = tokenizer().encode(text := continuation(script, prompt, sampling))
+            written = {"after": prompt_length, "text": text, "ids": tokens.ids, "starts": [start for start, _ in tokens.offsets]}
+        print(json.dumps({"prompt": prompt, **sampling, "written": written}, default=sorted), file=file)
+    return written["ids"][prompt_length - written["after"]:]
+
+
+def dictate(prompt_ids: Sequence[int], sampling: dict[str, Any]) -> Iterator[list[int]]:
+    """Returns the groups of tokens to write. They never run out, because a request may ignore the end token."""
+    prompt, sentence = tokenizer().decode(list(prompt_ids), skip_special_tokens=False), tokenizer().encode(SENTENCE).ids
+    tokens, sizes = sentence, [16]
     if numbers := re.findall(r"Case (\d+)\.", prompt):
         script = json.loads((FOLDER / "scripts" / numbers[-1]).read_text())
-        text, sizes = continuation(script, prompt, sampling.get("json")), script["groups"]
-        with (FOLDER / "heard" / numbers[-1]).open("a") as file:
-            print(json.dumps({"prompt": prompt, "dictated": text, **sampling}, default=sorted), file=file)
-    ids = itertools.chain(tokenizer().encode(text).ids, itertools.cycle([END, *tokenizer().encode(SENTENCE).ids]))
-    return (list(itertools.islice(ids, size)) for size in itertools.chain([1], itertools.cycle(sizes)))
+        tokens, sizes = tokens_for(numbers[-1], script, prompt, len(prompt_ids), sampling), script["groups"]
+    endless = itertools.chain(tokens, itertools.cycle([END, *sentence]))
+    return (list(itertools.islice(endless, size)) for size in itertools.chain([1], itertools.cycle(sizes)))
 
 
 def likeliest(token: int, count: int) -> tuple[list[int], list[float]]:
