@@ -173,7 +173,7 @@ static uint32_t next_step(const struct stream *stream)
 {
     const bool works = stream_on_replica(stream) || stream->state == STREAM_WAITING ||
                        stream->state == STREAM_FOLLOWING || stream->money.is_lacking ||
-                       (stream->state == STREAM_PARKED && stream_is_tied(stream));
+                       (stream->state == STREAM_PARKED && stream_holds_parts(stream));
     return !works || embeds(stream->request) || stream->money.covered >= stream->max_tokens ||
                    stream->money.covered > stream_new_tokens_max(stream) + STEP_TOKENS / 2
                ? 0

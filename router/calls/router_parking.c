@@ -38,7 +38,7 @@ void parking_client(struct router *router, struct request *request, bool is_full
     router_continue(router, request);
     for (size_t i = 0; i < request->streams_count && request->state == REQUEST_OPEN; i++) {
         struct stream *stream = request->streams[i];
-        if (stream_is_tied(stream) && !stream_is_over(stream)) {
+        if (stream_holds_parts(stream) && !stream_is_over(stream)) {
             passed_deliver(router, stream);
         } else if (is_full) {
             park(router, stream);
@@ -59,7 +59,7 @@ static void go_on(struct router *router, struct request *request, bool has_money
         if (!has_money) {
             metric_add(router->metrics.unpaid, 1);
             LOG_I("router", "budget_ended", "position=%zu req=%s", stream->ids.count, log_quoted(request->access.id));
-            if (stream_is_tied(stream)) {
+            if (stream_holds_parts(stream)) {
                 passed_cut(router, stream, error);
             } else {
                 ends_finish(router, stream, "length", stream_new_tokens(stream));
@@ -67,7 +67,7 @@ static void go_on(struct router *router, struct request *request, bool has_money
             continue;
         }
         stream->money.is_lacking = false;
-        if (stream_is_tied(stream)) {
+        if (stream_holds_parts(stream)) {
             passed_deliver(router, stream);
         } else if (request->is_full) { /* it waits for its client from here on */
             stream->since_us = router->now_us;

@@ -72,7 +72,8 @@ static void add_streams(struct footprint *sum, const struct request *request)
         const size_t ids = request->asked.kind == OPENAI_CHAT && i > 0 ? stream_new_tokens(stream) : stream->ids.count;
         sum->response_bytes += request->asked.returns_ids ? ids * ID_BYTES : 0;
         text += stream->parts.data.length + MAX_OF(stream->passed.text.length, stream->passed.deltas.bytes);
-        sum->memory_bytes += stream->passed.held.count * sizeof(struct held_part);
+        sum->memory_bytes +=
+            stream->passed.held.count * sizeof(struct held_part) + stream->passed.point.ids.count * sizeof(uint32_t);
         scores += logprobs->tokens.length + logprobs->values.length + logprobs->tops.length + logprobs->offsets.length +
                   stream_new_tokens(stream) * token_scores;
     }

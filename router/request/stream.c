@@ -54,6 +54,7 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
     stream->request = request;
     stream->version = request->version;
     stream->choice = choice;
+    stream->abilities = STREAM_RESUME | STREAM_PAUSE | (request->hedges ? STREAM_HEDGE : 0U);
     stream->number = request->number | (uint64_t)choice << CHOICE_SHIFT;
     stream->ids = *prompt;
     stream->borrows_ids = !takes_ids;
@@ -69,13 +70,15 @@ static void free_passed(struct stream_passed *passed)
 {
     ARRAY_FREE(&passed->held);
     buf_free(&passed->text);
+    resume_point_free(&passed->point);
     deltas_free(&passed->deltas);
     json_free(passed->answer);
 }
 
 void stream_forget_answer(struct stream *stream)
 {
-    CHECK(!stream->passed.has_delivered);
+    CHECK(stream_can(stream, STREAM_RESTART));
+    stream->abilities |= STREAM_RESUME | STREAM_PAUSE;
     free_passed(&stream->passed);
     stream->passed = (struct stream_passed){.reached_ids = MAX_OF(stream->passed.reached_ids, stream->ids.count)};
     buf_init(&stream->passed.text, STREAM_TEXT_BYTES_MAX);
@@ -203,6 +206,7 @@ static void fit_passed(struct stream *stream, uint64_t capacity)
 {
     const uint64_t wanted = stream->request->asked.max_tokens;
     const uint64_t most = capacity > 1 ? MIN_OF(capacity, (uint64_t)TEXT_MODEL_IDS_MAX) - 1 : TEXT_MODEL_IDS_MAX;
+    stream->abilities |= STREAM_RESTART;
     stream->ids.count = MIN_OF(stream->ids.count, most);
     stream->prompt_tokens = (uint32_t)stream->ids.count;
     stream->max_tokens = (uint32_t)(wanted > 0 ? MIN_OF(wanted, most) : most);
@@ -388,6 +392,7 @@ struct fleet_need stream_need(struct stream *stream)
                  : 0U) |
             (stream->request->asked.images.are_shown ? PROTO_FEATURE_IMAGES : 0U) |
             (request_is_passed(stream->request) ? PROTO_FEATURE_PASSES : 0U) |
+            (stream_holds_parts(stream) && stream_can(stream, STREAM_RESUME) ? PROTO_FEATURE_RESUMES : 0U) |
             (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
         .pins = stream->request->pins.prefixes.count > 0,
         .cache_key = stream->request->keys.blocks,
@@ -466,6 +471,25 @@ static bool needs_each_token(const struct stream *stream)
            stream->parts.toolcall.options.calls_max > 0;
 }
 
+/* Flex loses its work only once, so that it finishes. */
+static void add_passed(const struct stream *stream, struct proto_submit *submit)
+{
+    const struct request *request = stream->request;
+    const struct resume_point *point = &stream->passed.point;
+    const bool is_lent =
+        request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->passed.reached_ids == 0);
+    submit->takes_groups = false;
+    submit->takes_any_piece = true;
+    submit->images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
+    submit->may_restart = is_lent && !request->asked.stream;
+    submit->may_resume = stream_body(stream)->may_resume;
+    submit->may_pause = stream_body(stream)->may_pause;
+    submit->answer_ids = point->ids.items;
+    submit->answer_ids_count = point->tokens;
+    submit->answer_tail = bytes_of(point->tail, point->tail_length);
+    submit->ends_in_thought = point->is_thought;
+}
+
 struct proto_submit stream_submission(const struct stream *stream, const struct fleet_choice *choice)
 {
     const struct request *request = stream->request;
@@ -483,13 +507,9 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
     submit.holders_count = choice->holders_count;
     submit.prediction = request->prediction.data;
     submit.prediction_count = request->prediction.count;
-    submit.takes_groups = !needs_each_token(stream) && !request_is_passed(request);
-    if (request_is_passed(request)) { /* flex loses its work only once, so that it finishes */
-        const bool is_lent =
-            request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->passed.reached_ids == 0);
-        submit.takes_any_piece = true;
-        submit.may_restart = is_lent && !request->asked.stream;
-        submit.images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
+    submit.takes_groups = !needs_each_token(stream);
+    if (request_is_passed(request)) {
+        add_passed(stream, &submit);
     }
     submit.alone = stream_is_suspect(stream);
     submit.traceparent = bytes_of_text(request->access.trace.own);
@@ -550,6 +570,7 @@ enum stream_took stream_take(struct stream *stream, uint64_t position, const uin
     if (position > stream->ids.count) {
         return STREAM_GAP;
     }
+    stream->abilities &= count > 0 ? ~(unsigned)STREAM_HEDGE : ~0U;
     struct buf scratch;
     buf_init(&scratch, STREAM_TEXT_BYTES_MAX);
     enum stream_took took = STREAM_TOOK;
@@ -665,7 +686,12 @@ struct passed_body *stream_body(const struct stream *stream)
                                   : NULL; /* several prompts have one stream each */
 }
 
-bool stream_is_tied(const struct stream *stream)
+bool stream_can(const struct stream *stream, unsigned abilities)
+{
+    return (stream->abilities & abilities) != 0;
+}
+
+bool stream_holds_parts(const struct stream *stream)
 {
     return request_is_passed(stream->request) && stream_new_tokens(stream) > 0;
 }
@@ -683,7 +709,7 @@ bool stream_is_over(const struct stream *stream)
 
 const char *stream_ended_by_ids(const struct stream *stream)
 {
-    uint64_t made = stream_new_tokens(stream);
+    uint64_t made = stream_holds_parts(stream) ? 0 : stream_new_tokens(stream); /* stand-ins end nothing */
     const struct openai_sampling *sampling = &stream->request->asked.sampling;
     const uint32_t last = made > 0 ? stream->ids.data[stream->ids.count - 1] : 0;
     if (made > 0 &&

@@ -49,6 +49,14 @@ enum stream_state {
     STREAM_FINISHED
 };
 
+/* What may be done with a stream. Admission sets these, and its answer clears them. */
+enum stream_ability {
+    STREAM_RESUME = 1,  /* another replica can go on with its answer */
+    STREAM_PAUSE = 2,   /* that surely changes nothing, so it may also leave a replica that works */
+    STREAM_RESTART = 4, /* its client has nothing of its answer, which can be forgotten */
+    STREAM_HEDGE = 8    /* a second replica may race for its first token */
+};
+
 struct stream {
     struct list node;       /* in the router's list */
     struct list on_replica; /* SUBMITTED, STREAMING, ENDING: in replica->streams */
@@ -56,6 +64,7 @@ struct stream {
     size_t choice;   /* among the request's streams */
     uint64_t number; /* on the wire: the first one's is the request's */
     enum stream_state state;
+    unsigned abilities;       /* enum stream_ability */
     bool begun;               /* the client knows of it */
     struct ids ids;           /* the prompt's, then every id that came, and */
     struct route_chain chain; /* the names of their blocks */
@@ -182,9 +191,10 @@ uint64_t stream_new_tokens(const struct stream *stream);
 uint64_t stream_input_tokens(const struct stream *stream);
 /* As stream_new_tokens, with a token for each byte that its server has sent and not yet counted. */
 uint64_t stream_new_tokens_max(const struct stream *stream);
-struct passed_body *stream_body(const struct stream *stream); /* NULL: it is not passed */
-/* It is passed and has begun, so no other replica can go on with it. */
-bool stream_is_tied(const struct stream *stream);
+struct passed_body *stream_body(const struct stream *stream);     /* NULL: it is not passed */
+bool stream_can(const struct stream *stream, unsigned abilities); /* any of them */
+/* It has parts from a server, and holds them for its client or its budget instead of leaving its replica: router_passed.h. */
+bool stream_holds_parts(const struct stream *stream);
 void stream_forget_answer(struct stream *stream); /* of a passed one, which then begins again */
 bool stream_is_suspect(const struct stream *stream);
 /* Nothing happens to it any more: it ended, or the request did. */

@@ -265,11 +265,20 @@ static void turn_away(struct router *router, struct stream *stream, const char *
     moves_submit_again(router, stream, why);
 }
 
+/* A server that works has failed at it, and would do so again from the same point. False: its request has ended. */
+static bool survives(struct router *router, struct stream *stream, struct bytes why)
+{
+    if (!stream_holds_parts(stream)) {
+        return true;
+    }
+    stream->abilities &= STREAM_RESTART;
+    return stream_can(stream, STREAM_RESTART) || passed_go_on(router, stream, why);
+}
+
 static void finished_by_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
     checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
-    if (stream->passed.has_delivered) {
-        passed_interrupt(router, stream, detail);
+    if (!survives(router, stream, detail)) {
         return;
     }
     if (++stream->failover.faults < STREAM_FAULTS_MAX) {
@@ -297,7 +306,7 @@ static void finish_passed(struct router *router, struct stream *stream, const st
     if (stream_is_over(stream)) {
         return;
     }
-    if (!stream_is_tied(stream)) {
+    if (!stream_holds_parts(stream)) {
         finished_by_fault(router, stream, BYTES_LITERAL("the stream ended without an answer"));
         return;
     }
@@ -394,6 +403,13 @@ void answers_refused(struct router *router, struct replica *replica, const struc
     }
     if (request_is_passed(stream->request) && bytes_is(message->status, status_name(PASSED_TOO_LARGE))) {
         passed_reject(router, stream, message->detail);
+        return;
+    }
+    if (stream_holds_parts(stream) && bytes_is(message->status, status_name(STATUS_UNSUPPORTED))) { /* to resume it */
+        stream_body(stream)->may_pause = false;
+        if (survives(router, stream, message->detail)) {
+            moves_submit_again(router, stream, "refused");
+        }
         return;
     }
     if (images_are_too_long(stream, message->detail, &error)) {

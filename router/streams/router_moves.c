@@ -182,8 +182,8 @@ static void evacuate(struct router *router, struct replica *replica, const char 
     router->losses++;
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        if (may_recover &&
-            (stream->failover.is_alone || stream->passed.has_delivered || !has_other_place(router, stream))) {
+        if (may_recover && (stream->failover.is_alone || !stream_can(stream, STREAM_PAUSE | STREAM_RESTART) ||
+                            !has_other_place(router, stream))) {
             continue;
         }
         stream_cancel(stream, router->actions); /* it may only be slow: what it still makes would be dropped */
@@ -217,10 +217,11 @@ void moves_replica_lost(void *context, struct replica *replica, const char *why)
 /* Its engine may be back in a moment: only to whoever takes it at once. */
 static void leave_silent(struct router *router, struct stream *stream)
 {
-    if (stream_is_suspect(stream) || stream->passed.has_delivered || !has_other_place(router, stream)) {
+    if (stream_is_suspect(stream) || !stream_can(stream, STREAM_PAUSE | STREAM_RESTART) ||
+        !has_other_place(router, stream)) {
         return;
     }
-    if (stream_is_tied(stream)) {
+    if (!stream_can(stream, STREAM_PAUSE)) {
         stream_cancel(stream, router->actions);
         moves_submit_again(router, stream, "silent");
     } else {
@@ -259,7 +260,7 @@ static void rescue(struct router *router, struct stream *stream)
     const bool has_begun = stream->state == STREAM_STREAMING;
     const uint64_t silent_us = router->now_us - stream->heard_us;
     const bool may_parse =
-        (stream_is_tied(stream) || stream->request->asked.passed.audio.length > 0) && silent_us < PARSING_US;
+        (stream_holds_parts(stream) || stream->request->asked.passed.audio.length > 0) && silent_us < PARSING_US;
     const bool is_dropped =
         silent_us >= (has_begun ? DROPPED_US : replica->stall_us) && !may_parse && seems_dropped(stream);
     const struct router_model *model = router_model(router, stream_model(stream));
@@ -280,8 +281,9 @@ static void rescue(struct router *router, struct stream *stream)
         return;
     }
     struct fleet_choice choice;
-    struct replica *to =
-        replica->checkup.lags && has_begun && !stream_is_tied(stream) ? hedges_pick(router, stream, &choice) : NULL;
+    struct replica *to = replica->checkup.lags && has_begun && stream_can(stream, STREAM_PAUSE)
+                             ? hedges_pick(router, stream, &choice)
+                             : NULL;
     if (to != NULL && hold_is_idle(&to->hold) && images_may_send(router, stream, to) &&
         crawls(stream, to, choice.first_s, ids, (double)(router->now_us - since_us) / 1e6)) {
         failover->rescues++;
@@ -335,7 +337,7 @@ static void tick_stream(struct router *router, struct stream *stream)
         replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
         checkup_note(&replica->checkup, SYMPTOM_FAILURE, router->now_us);
         moves_submit_again(router, stream, "forgotten");
-    } else if (stream_is_tied(stream)) { /* a drain waits for it */
+    } else if (!stream_can(stream, STREAM_PAUSE)) { /* a drain waits for it */
         rescue(router, stream);
     } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
                replica->alone == NULL && has_other_place(router, stream)) {

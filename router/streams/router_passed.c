@@ -24,12 +24,12 @@ void passed_reject(struct router *router, struct stream *stream, struct bytes wh
     ends_refuse(router, stream->request, &error);
 }
 
-void passed_interrupt(struct router *router, struct stream *stream, struct bytes why)
+static void interrupt(struct router *router, struct stream *stream, struct bytes why)
 {
     struct openai_error error;
     openai_unavailable(
         &error, ROUTER_RETRY_AFTER_S,
-        "The response was interrupted, and a model that is served with --pass can't resume one. Send the "
+        "The response was interrupted, and a model that is served with --pass can't resume this one. Send the "
         "request again. The cause: %.*s",
         quoted_length(why), why.length > 0 ? (const char *)why.data : "");
     error.code = "stream_interrupted";
@@ -80,6 +80,25 @@ static void note_stop(struct stream *stream, const struct json *matched)
     }
 }
 
+static void note_point(struct stream_passed *passed, const struct json *choice)
+{
+    const size_t had = passed->point.tokens;
+    resume_point_note(&passed->point, choice);
+    if (json_get(choice, RESUME_POINT_KEPT) != NULL) {
+        const size_t dropped = passed->point.is_thought ? had - passed->point.tokens : 0;
+        passed->earlier_thoughts = passed->point_thoughts - MIN_OF(dropped, passed->point_thoughts);
+    }
+}
+
+static void update_abilities(struct stream *stream)
+{
+    const struct passed_body *body = stream_body(stream);
+    const struct resume_point *point = &stream->passed.point;
+    stream->abilities &= STREAM_RESTART;
+    stream->abilities |= body->may_resume && resume_point_exists(point) ? STREAM_RESUME : 0U;
+    stream->abilities |= body->may_pause && resume_point_is_safe(point) ? STREAM_PAUSE : 0U;
+}
+
 /* `why` is the normaliser's verdict. */
 static enum passed_took judge(struct router *router, struct stream *stream, const char *why)
 {
@@ -104,6 +123,7 @@ static enum passed_took take_choices(struct router *router, struct stream *strea
         if (!has_thoughts || !stream->request->answer.hides_thoughts) {
             hold_scores(stream, json_get(json_get(choice, "logprobs"), "content"));
         }
+        note_point(&stream->passed, choice);
         note_stop(stream, json_get(choice, "stop_reason"));
         note_stop(stream, json_get(choice, "matched_stop"));
         why = deltas_add(&stream->passed.deltas, delta, &(struct deltas_sink){stream, hold_part});
@@ -152,7 +172,11 @@ static void take_counts(struct router *router, struct stream *stream, const stru
 {
     settle_output(stream);
     if (tokens->reasoning_told > 0) {
-        stream->reasoning_tokens = MIN_OF(tokens->reasoning_told - 1, stream_new_tokens(stream));
+        stream->reasoning_tokens =
+            MIN_OF(stream->passed.earlier_thoughts + tokens->reasoning_told - 1, stream_new_tokens(stream));
+    }
+    if (stream->passed.point.tokens == stream->passed.point.ids.count) {
+        stream->passed.point_thoughts = stream->reasoning_tokens;
     }
     usage_passed_input(router, stream, tokens->input_tokens);
 }
@@ -178,6 +202,7 @@ enum passed_took passed_take(struct router *router, struct stream *stream, const
         stream->ids.data[i] = (uint16_t)hash_xx64(text->data + had_bytes, text->length - had_bytes, i - had);
     }
     json_free(piece);
+    update_abilities(stream);
     if (took == PASSED_TOOK && tokens->input_tokens > 0) {
         take_counts(router, stream, tokens);
     }
@@ -238,7 +263,7 @@ static void release(struct router *router, struct stream *stream)
             return;
         }
         usage_passed_output(router, stream, held->made);
-        passed->has_delivered = true;
+        stream->abilities &= ~(unsigned)STREAM_RESTART;
         if (held->is_score) {
             buf_append_text(&stream->logprobs.tokens, stream->logprobs.count++ > 0 ? "," : "");
             buf_append_bytes(&stream->logprobs.tokens, text);
@@ -288,15 +313,23 @@ void passed_cut(struct router *router, struct stream *stream, const struct opena
     ends_finish(router, stream, "length", made);
 }
 
-bool passed_begin_again(struct router *router, struct stream *stream)
+/* Beginning again gives the undisturbed answer in any case, so it comes first. */
+bool passed_go_on(struct router *router, struct stream *stream, struct bytes why)
 {
-    if (!stream->passed.has_delivered) {
+    if (stream_can(stream, STREAM_RESTART)) {
         stream_forget_answer(stream);
         stream->request->until_us = 0; /* its first token has come in time */
         stream->request->has_wait_limit = false;
         return true;
     }
-    passed_interrupt(router, stream, BYTES_LITERAL("the replica was lost."));
+    if (stream_can(stream, STREAM_RESUME)) { /* tokens after the point will be made again, and are not paid for */
+        const size_t kept = MAX_OF(stream->passed.point.tokens, stream->usage.output_counted);
+        stream->ids.count = MIN_OF(stream->ids.count, stream->prompt_tokens + kept);
+        stream->failover.timed_ids = 0;
+        settle_output(stream);
+        return true;
+    }
+    interrupt(router, stream, why);
     return false;
 }
 

@@ -98,7 +98,7 @@ void queue_enter(struct router *router, struct stream *stream)
     }
     stream_leave_replica(stream);
     stream_move(stream, STREAM_WAITING, router->now_us);
-    if (stream_is_tied(stream) && !passed_begin_again(router, stream)) {
+    if (stream_holds_parts(stream) && !passed_go_on(router, stream, BYTES_LITERAL("the replica was lost."))) {
         return;
     }
     const char *ended = stream_ended_by_ids(stream);

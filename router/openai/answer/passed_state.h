@@ -3,6 +3,7 @@
 #define SHOAL_ROUTER_OPENAI_ANSWER_PASSED_STATE_H
 
 #include "base/array.h"
+#include "proto/resume_point.h"
 #include "router/openai/answer/deltas.h"
 #include "router/openai/passed/passed_body.h"
 
@@ -24,8 +25,10 @@ struct stream_passed {
     const char *end;     /* why its server has finished; NULL: it has not */
     struct json *answer; /* of a class or a transcription */
     bool ends_in_calls;  /* by the server's finish reason */
-    bool has_delivered;
-    size_t reached_ids; /* the most that an earlier attempt had */
+    struct resume_point point;
+    uint64_t point_thoughts,
+        earlier_thoughts; /* reasoning tokens: at that point, and before the server's current call */
+    size_t reached_ids;   /* the most that an earlier attempt had */
 };
 
 struct request_passed {

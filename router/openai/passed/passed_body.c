@@ -456,6 +456,29 @@ static void write_variables(struct json_writer *json, const struct json *context
     json_free(variables);
 }
 
+/* ---- going on in another call, where the answer so far is a part of the prompt */
+
+static void find_abilities(const struct openai_request *asked, struct passed_body *body)
+{
+    const struct openai_sampling *sampling = &asked->sampling;
+    const bool would_be_wrong[] = {
+        asked->kind != OPENAI_CHAT,
+        asked->passed.shows_images || asked->passed.media_count > 0, /* the server would ignore the IDs */
+        asked->format.kind != PROTO_GRAMMAR_NONE ||
+            asked->tools.choice >= OPENAI_CHOOSE_REQUIRED, /* a grammar starts again */
+        asked->scores > 0 || asked->names_by_id, /* the proxy reads tokens' texts from log-probabilities of its own */
+        sampling->min_tokens > 0 || asked->truncation.tokens != 0,
+        asked->passed.fields != NULL,
+    };
+    const bool might_differ[] = {
+        sampling->presence_penalty != 0 || sampling->frequency_penalty != 0,
+        asked->stop_count > 0,
+        asked->thinking_budget > 0,
+    };
+    body->may_resume = memchr(would_be_wrong, true, sizeof(would_be_wrong)) == NULL;
+    body->may_pause = body->may_resume && memchr(might_differ, true, sizeof(might_differ)) == NULL;
+}
+
 /* ---- bodies */
 
 static void write_chat(struct writing *it)
@@ -526,6 +549,7 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
         json_end(&it.json);
     }
     json_free(it.schema);
+    find_abilities(asked, body);
     const struct bytes all = buf_bytes(&body->bytes);
     crypto_blake2b(body->digest, (struct bytes){0}, &all, 1);
     add_ids(&it, bytes_of(body->digest, ids->count == 0));

@@ -10,9 +10,10 @@
 struct passed_body {
     struct buf bytes;
     uint8_t digest[IMAGE_DIGEST_BYTES];
-    uint64_t input_tokens;  /* a guess, */
-    bool is_counted;        /* until a server has counted them */
-    uint64_t margin_tokens; /* by which that count may exceed the guess */
+    uint64_t input_tokens;      /* a guess, */
+    bool is_counted;            /* until a server has counted them */
+    uint64_t margin_tokens;     /* by which that count may exceed the guess */
+    bool may_resume, may_pause; /* as in a submit */
 };
 
 /* Whether a model with that task, or with none, serves the request's endpoint and fields. */

@@ -1,0 +1,62 @@
+/* proto/resume_point.c: see resume_point.h. */
+#include "proto/resume_point.h"
+
+#include <ctype.h>
+#include <string.h>
+
+#include "base/check.h"
+
+static void add_text(struct resume_point *point, struct bytes text, bool is_thought)
+{
+    if (text.length == 0) {
+        return;
+    }
+    const size_t added = MIN_OF(text.length, sizeof(point->tail));
+    const size_t kept = is_thought == point->is_thought ? MIN_OF(point->tail_length, sizeof(point->tail) - added) : 0;
+    memmove(point->tail, point->tail + point->tail_length - kept, kept);
+    memcpy(point->tail + kept, text.data + text.length - added, added);
+    point->tail_length = kept + added;
+    point->is_thought = is_thought;
+    point->tokens = point->ids.count;
+}
+
+void resume_point_note(struct resume_point *point, const struct json *choice)
+{
+    const struct json *delta = json_get(choice, "delta");
+    const struct json *ids = json_get(choice, "token_ids");
+    const struct bytes thoughts = json_string(json_get(delta, "reasoning"));
+    const struct bytes text = json_string(json_get(delta, "content"));
+    point->is_lost |=
+        json_count(json_get(delta, "tool_calls")) > 0 || json_text(json_get(choice, "finish_reason")) != NULL;
+    point->is_lost |= thoughts.length + text.length > 0 && json_kind(ids) != JSON_ARRAY;
+    point->is_lost |= point->ids.count + json_count(ids) > RESUME_POINT_IDS_MAX;
+    if (point->is_lost) {
+        return;
+    }
+    point->ids.count = MIN_OF(point->ids.count, (size_t)json_integer(json_get(choice, RESUME_POINT_KEPT), -1));
+    point->tokens = MIN_OF(point->tokens, point->ids.count);
+    for (size_t i = 0; i < json_count(ids); i++) {
+        *ARRAY_PUSH(&point->ids) = (uint32_t)json_integer(json_at(ids, i), 0);
+    }
+    add_text(point, thoughts, true);
+    add_text(point, text, false);
+}
+
+void resume_point_free(struct resume_point *point)
+{
+    ARRAY_FREE(&point->ids);
+}
+
+bool resume_point_exists(const struct resume_point *point)
+{
+    return !point->is_lost && point->tokens > 0 && point->tail_length > 0;
+}
+
+bool resume_point_is_safe(const struct resume_point *point)
+{
+    if (!resume_point_exists(point) || point->tokens < point->ids.count) {
+        return false;
+    }
+    const uint8_t last = point->tail[point->tail_length - 1];
+    return isalnum(last) || !isascii(last);
+}

@@ -1,0 +1,32 @@
+/* proto/resume_point: where a passed chat's answer (proto/passed.h) could go on in another call or at another replica.
+ *
+ * A server that can resume sends its token IDs with each choice. Its parser may hold some of their text back, such as the newline that
+ * could end the thoughts. So the point also has the last bytes that did come, by which the next proxy finds the exact place. Routers and
+ * proxies each follow the same choices. A proxy that has gone back to an earlier token says so in a choice of its own. Pure. */
+#ifndef SHOAL_PROTO_RESUME_POINT_H
+#define SHOAL_PROTO_RESUME_POINT_H
+
+#include "base/array.h"
+#include "base/json/json.h"
+
+#define RESUME_POINT_KEPT "kept_tokens" /* the member of that choice */
+
+enum { RESUME_POINT_TAIL_BYTES = 32, RESUME_POINT_IDS_MAX = 1 << 19 };
+
+/* Zeroed at first. */
+struct resume_point {
+    ARRAY(uint32_t) ids;                   /* of the answer */
+    size_t tokens;                         /* of those, up to the last choice with text or thoughts */
+    uint8_t tail[RESUME_POINT_TAIL_BYTES]; /* the end of that text, or of those thoughts */
+    size_t tail_length;
+    bool is_thought;
+    bool is_lost; /* for good: a call has begun, the answer has ended, or IDs are missing */
+};
+
+void resume_point_note(struct resume_point *point, const struct json *choice);
+void resume_point_free(struct resume_point *point);
+bool resume_point_exists(const struct resume_point *point);
+/* The text ends with a word, where no parser holds anything back. Only there is a healthy stream paused or moved. */
+bool resume_point_is_safe(const struct resume_point *point);
+
+#endif
