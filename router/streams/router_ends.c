@@ -275,6 +275,18 @@ static void begin(struct router *router, struct stream *stream)
     stream->begun = true;
 }
 
+/* OpenAI's SDK needs a chat's choices to begin in order. A client that resumes needs each to begin with its first token instead. */
+static void begin_earlier(struct router *router, const struct stream *stream)
+{
+    const struct request *request = stream->request;
+    if (stream->begun || request->answer.kind != OPENAI_CHAT || request->events.is_told) {
+        return;
+    }
+    for (size_t i = 0; i < stream->choice; i++) {
+        begin(router, request->streams[i]);
+    }
+}
+
 static void write_parts(struct stream *stream, struct buf *events)
 {
     const struct openai_choice choice = stream_choice(stream, stream->choice);
@@ -288,6 +300,7 @@ void ends_write(struct router *router, struct stream *stream)
     struct router_actions *actions = router->actions;
     const bool streams = stream->request->asked.stream;
     if (streams) {
+        begin_earlier(router, stream);
         begin(router, stream);
     }
     if (stream->parts.count > 0) {

@@ -166,19 +166,18 @@ const char *deltas_add(struct deltas *deltas, const struct json *delta, const st
 
 const char *deltas_end(struct deltas *deltas, bool is_cut, const struct deltas_sink *sink)
 {
+    bool has_nameless = false;
     while (deltas->opened < deltas->calls.count) {
         const struct deltas_call *call = &deltas->calls.items[deltas->opened];
         const bool is_empty = bytes_trim(buf_bytes(&call->arguments), BYTES_BLANKS "{}").length == 0;
-        if (call->name == NULL && !is_empty && !is_cut) {
-            return "a tool call has no name";
-        }
+        has_nameless |= call->name == NULL && !is_empty;
         open_next(deltas, sink);
     }
     if (!is_cut) {
         close_call(deltas, sink);
     }
     put_texts(deltas, sink);
-    return NULL;
+    return has_nameless && deltas->told == 0 && !is_cut ? "a tool call has no name" : NULL;
 }
 
 void deltas_free(struct deltas *deltas)

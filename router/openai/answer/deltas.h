@@ -8,7 +8,8 @@
  *   a call's ID or arguments      its name has come
  *   a call                        the arguments of the call before it are a complete JSON value, or the answer ends
  *
- * Nothing else is delayed. A call that ends without arguments gets {}. Pure. */
+ * Nothing else is delayed. A call that ends without arguments gets {}. One without a name is left out, since no client
+ * could run it; that is an error only if the answer has no other call. Pure. */
 #ifndef SHOAL_ROUTER_OPENAI_ANSWER_DELTAS_H
 #define SHOAL_ROUTER_OPENAI_ANSWER_DELTAS_H
 

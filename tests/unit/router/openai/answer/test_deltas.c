@@ -57,7 +57,7 @@ static void only_what_must_wait_is_delayed(void **state)
         {{CALL(0, "'id':'x',", "'name':'f','arguments':'{}'"), CALL(0, "'id':'y',", "'name':'g'")},
          "0x:f{}|1y:g|{}",
          false},
-        {{CALL(0, "", ""), NAME(1, "g")}, "||0:g{}", false},
+        {{MORE(0, "[1]"), NAME(1, "g")}, "||0:g{}", false},
         {{MORE(0, "{}")}, "|", false},
         {{MORE(0, "[1]")}, "|a tool call has no name", false},
         {{NAME(0, "f"), MORE(0, "{}"), NAME(1, "g"), MORE(0, " "), MORE(0, "}")},
