@@ -20,6 +20,16 @@ static void add_text(struct resume_point *point, struct bytes text, bool is_thou
     point->tokens = point->ids.count;
 }
 
+struct resume_point resume_point_of(const struct proto_submit *submit)
+{
+    struct resume_point point = {0};
+    for (size_t i = 0; i < submit->answer_ids_count; i++) {
+        *ARRAY_PUSH(&point.ids) = submit->answer_ids[i];
+    }
+    add_text(&point, submit->answer_tail, submit->ends_in_thought);
+    return point;
+}
+
 void resume_point_note(struct resume_point *point, const struct json *choice)
 {
     const struct json *delta = json_get(choice, "delta");

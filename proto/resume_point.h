@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/json/json.h"
+#include "proto/proto.h"
 
 #define RESUME_POINT_KEPT "kept_tokens" /* the member of that choice */
 
@@ -23,6 +24,7 @@ struct resume_point {
     bool is_lost; /* for good: a call has begun, the answer has ended, or IDs are missing */
 };
 
+struct resume_point resume_point_of(const struct proto_submit *submit);
 void resume_point_note(struct resume_point *point, const struct json *choice);
 void resume_point_free(struct resume_point *point);
 bool resume_point_exists(const struct resume_point *point);

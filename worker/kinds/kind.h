@@ -42,6 +42,8 @@ enum kind_feature {
     KIND_IMAGE_MARKERS = 16384,   /* takes images only beside text that has its marker for each */
     KIND_LAST_USAGE = 32768,      /* may tell the cached tokens in an event after the one that ends the answer */
     KIND_GROUPS = 65536,          /* sends a request's ids in groups if that asks for it */
+    KIND_RESUMES = 1 << 17,       /* may go on with a passed chat: worker/proxy/resume.h */
+    KIND_DEVELOPERS = 1 << 18,    /* makes system messages of developers' where its template lacks that role */
     KIND_PROMPT_SCORES = 1 << 23, /* tells the prompt's log-probabilities in an unstreamed answer */
 };
 

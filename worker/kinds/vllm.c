@@ -275,7 +275,8 @@ const struct kind kind_vllm = {
     .spellings = vllm_spellings,
     .batch_flag = "--max-num-seqs",
     .features = KIND_CACHE_SALT | KIND_KV_EVENTS | KIND_MIN_TOKENS | KIND_SPANS_NODES | KIND_GRAMMARS | KIND_SCORES |
-                KIND_EMBEDS | KIND_PULLS | KIND_IMAGES | KIND_LAST_USAGE | KIND_GROUPS | KIND_PROMPT_SCORES,
+                KIND_EMBEDS | KIND_PULLS | KIND_IMAGES | KIND_LAST_USAGE | KIND_GROUPS | KIND_PROMPT_SCORES |
+                KIND_RESUMES | KIND_DEVELOPERS,
     .temperature_max = 2,
     .penalty_max = 2,
     .repetition_max = 100,

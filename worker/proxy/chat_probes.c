@@ -34,6 +34,7 @@ static const struct probe {
     {CHAT_DEVELOPER, NULL, CHAT("", "", SYSTEM TURN SYSTEM SAYS("developer", LONG_TEXT))},
     {CHAT_LATE_SYSTEM, NULL, CHAT("", "", SYSTEM SYSTEM TURN SAYS("system", LONG_TEXT))},
     {CHAT_USER_ANYWHERE, NULL, CHAT("", "", SYSTEM SAYS("user", "a") RESULT SAYS("user", LONG_TEXT))},
+    {CHAT_RESUMED, NULL, CHAT("", "", "")},
     {0, "/v1/responses", CHAT("\"" PASSED_DEVELOPERS "\":[1],", "", SYSTEM SYSTEM)},
     {0, "/v1/messages", CHAT("", SWITCH, SYSTEM)},
 };
@@ -42,6 +43,11 @@ static const struct probe {
 const char *chat_probes_body(const struct chat_probes *probes)
 {
     return table[probes->at].body;
+}
+
+bool chat_probes_cuts(const struct chat_probes *probes)
+{
+    return table[probes->at].form == CHAT_RESUMED;
 }
 
 unsigned chat_probes_lacks(const struct chat_probes *probes)
@@ -75,6 +81,9 @@ bool chat_probes_next(struct chat_probes *probes, const struct error *error)
     } else if (is_short && strstr(probe->body, LONG_TEXT) != NULL) {
         probes->lacks |= probe->form;
     }
-    probes->at = (probes->at + 1) % (unsigned)COUNT_OF(table);
+    probes->resumes |= chat_probes_cuts(probes) && error == NULL;
+    do {
+        probes->at = (probes->at + 1) % (unsigned)COUNT_OF(table);
+    } while ((table[probes->at].form & probes->lacks) != 0);
     return probes->at > 0;
 }

@@ -1,4 +1,4 @@
-/* worker/proxy/chat_probes: what a server's chat template takes, found by a few requests for one token at its start.
+/* worker/proxy/chat_probes: what a server's chat template takes, found by a few short requests at its start.
  *
  * The first probe is a plain chat, which the server must answer. Some others each try a form of conversation that some templates refuse
  * or drop, and spelling.h then avoids those forms. The rest are the bodies that routers write for a usual request of each dialect. If
@@ -12,17 +12,21 @@
 #include "base/status.h"
 
 enum chat_form {
-    CHAT_VARIABLES = 1,     /* chat_template_kwargs */
-    CHAT_DEVELOPER = 2,     /* the role `developer`, anywhere, and beside later system messages */
-    CHAT_LATE_SYSTEM = 4,   /* a system message after another message */
-    CHAT_USER_ANYWHERE = 8, /* a user's message after a tool's result, or after another of the user's */
-    CHAT_UNUSED_EFFORT = 16 /* a reasoning effort while thinking is off */
+    CHAT_VARIABLES = 1,      /* chat_template_kwargs */
+    CHAT_DEVELOPER = 2,      /* the role `developer`, anywhere, and beside later system messages */
+    CHAT_LATE_SYSTEM = 4,    /* a system message after another message */
+    CHAT_USER_ANYWHERE = 8,  /* a user's message after a tool's result, or after another of the user's */
+    CHAT_UNUSED_EFFORT = 16, /* a reasoning effort while thinking is off */
+    CHAT_RESUMED = 32        /* an answer that is cut after its first output, and goes on in another call: resume.h */
 };
 
-/* Zeroed at first. */
+enum { CHAT_CUT_TOKENS = 24 };
+
+/* Zeroed at first. Forms that the caller puts into `lacks` are not tried. */
 struct chat_probes {
     unsigned at;                 /* the probe under way; 0 also after the last one */
     unsigned lacks;              /* enum chat_form */
+    bool resumes;                /* the probe of CHAT_RESUMED has passed */
     uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
     uint32_t plain_tokens;       /* and for a short chat */
     char failed[64];             /* the endpoints whose probes have failed */
@@ -31,6 +35,8 @@ struct chat_probes {
 
 /* In the form in which routers write bodies. */
 const char *chat_probes_body(const struct chat_probes *probes);
+bool chat_probes_cuts(
+    const struct chat_probes *probes); /* it is the probe of CHAT_RESUMED, which needs CHAT_CUT_TOKENS */
 /* The forms to avoid in the next body. */
 unsigned chat_probes_lacks(const struct chat_probes *probes);
 /* The probe has ended, with `error` unless that is NULL. False: it was the last one. */

@@ -24,9 +24,14 @@ static enum status passed_check(const struct target *target, const struct engine
                                 const struct request_extras *extras, struct error *error)
 {
     const struct batch_request *stream = &request->stream;
-    if (stream->prompt_tokens == 0 || stream->ids_count != stream->prompt_tokens || stream->max_tokens == 0 ||
-        stream->max_tokens > TOKENS_MAX) {
-        return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens, and can't be resumed");
+    const uint32_t made = stream->ids_count - stream->prompt_tokens;
+    if (stream->prompt_tokens == 0 || made >= stream->max_tokens || stream->max_tokens > TOKENS_MAX) {
+        return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens");
+    }
+    const bool has_point =
+        extras->body != NULL && resume_point_exists(&extras->body->point) && extras->body->point.tokens <= made;
+    if (made > 0 && !(has_point && target->probes.resumes)) {
+        return error_set(error, STATUS_UNSUPPORTED, "this server can't go on with a passed stream");
     }
     if (extras->body == NULL || target->task == PASSED_TRANSCRIPTION) {
         return STATUS_OK;
@@ -36,7 +41,19 @@ static enum status passed_check(const struct target *target, const struct engine
 
 static unsigned passed_abilities(const struct proxy_stream *stream)
 {
-    return stream->extras.body != NULL && stream->extras.body->may_restart ? PROXY_CAN_RESTART : 0;
+    const struct request_body *body = stream->extras.body;
+    if (body == NULL) {
+        return 0;
+    }
+    const bool is_safe = stream->calls == 0 || resume_point_is_safe(&stream->resume.point);
+    return (body->may_restart ? PROXY_CAN_RESTART : 0U) |
+           (body->may_pause && stream->target->probes.resumes && is_safe ? PROXY_CAN_RESUME : 0U);
+}
+
+static bool wants_ids(const struct proxy_stream *stream)
+{
+    const struct chat_probes *probes = &stream->target->probes;
+    return stream->extras.body != NULL ? stream->extras.body->may_resume && probes->resumes : chat_probes_cuts(probes);
 }
 
 static bool takes_any_piece(const struct proxy_stream *stream)
@@ -76,21 +93,34 @@ static void write_own(const struct proxy_stream *stream, struct buf *body)
     }
 }
 
+static bool has_limit(const struct proxy_stream *stream)
+{
+    return stream->request.stream.max_tokens + 1 < stream->target->facts.context_tokens;
+}
+
 /* A router leaves out a limit that the server might refuse for exceeding its context, and the body then ends with its messages.
  * The first call has that limit all the same. If the server refuses it, the context ends the answer before the limit would. */
 static bool adds_limit(const struct proxy_stream *stream, struct bytes given)
 {
-    const bool has_limit = stream->request.stream.max_tokens + 1 < stream->target->facts.context_tokens;
     const bool is_left_out = stream->target->task == PASSED_CHAT && bytes_ends_with(given, BYTES_LITERAL("]}"));
-    return has_limit && is_left_out && !stream->is_limit_refused;
+    return has_limit(stream) && is_left_out && !stream->is_limit_refused && proxy_stream_made(stream) == 0;
 }
 
 /* shoal's members come first, and then those of `given`. */
-static void write_object(const struct target *target, const struct kind_request *asked, struct bytes given,
+static void write_object(struct proxy_stream *stream, const struct kind_request *asked, struct bytes given,
                          struct buf *body)
 {
+    const struct target *target = stream->target;
+    const uint32_t left = has_limit(stream) ? stream->request.stream.max_tokens - (uint32_t)stream->resume.kept : 0;
     struct json_writer json = parts_begin(body);
     parts_write_text(&json, "model", bytes_of_text(asked->model));
+    if (wants_ids(stream)) {
+        resume_write(&stream->resume, left, target->facts.context_tokens, &json);
+    }
+    if (stream->resume.step == RESUME_LOCATING) {
+        json_end(&json);
+        return;
+    }
     json_add_text(&json, "cache_salt", asked->cache_salt);
     if (target->task == PASSED_CHAT) {
         json_add_bool(&json, "stream", true);
@@ -129,7 +159,13 @@ static enum proxy_next passed_call(struct proxy_stream *stream, const char *cach
         .shares_cache = target->shares_cache,
     };
     struct buf own;
-    CHECK(proxy_stream_made(stream) == 0);
+    if (extras->body != NULL && extras->body->point.tokens > 0) {
+        stream->resume.point = extras->body->point;
+        extras->body->point = (struct resume_point){0};
+    }
+    if (proxy_stream_made(stream) > 0) {
+        resume_begin_call(&stream->resume);
+    }
     buf_init(&own, PASSED_BODY_BYTES_MAX);
     if (extras->body == NULL) {
         write_own(stream, &own);
@@ -139,14 +175,15 @@ static enum proxy_next passed_call(struct proxy_stream *stream, const char *cach
     if (target->task == PASSED_TRANSCRIPTION) {
         write_form(asked.model, given, body);
     } else {
-        write_object(target, &asked, given, body);
+        write_object(stream, &asked, given, body);
     }
     buf_free(&own);
     buf_free(&stream->piece);
     buf_init(&stream->piece, takes_any_piece(stream) ? PASSED_PIECE_BYTES_MAX : OLD_PIECE_BYTES_MAX);
     stream->end = KIND_GOES_ON;
     stream->calls++;
-    stream->call = (struct proxy_call){.path = passed_rows[target->task].path,
+    stream->call = (struct proxy_call){.path = stream->resume.step == RESUME_LOCATING ? RESUME_LOCATE_PATH
+                                                                                      : passed_rows[target->task].path,
                                        .from = request->stream.ids_count,
                                        .max_tokens = request->stream.max_tokens,
                                        .tries_limit = asked.max_tokens > 0 && extras->body != NULL};
@@ -210,7 +247,7 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
     if (stream->call.empty_events > EMPTY_EVENTS_MAX) {
         return proxy_corrupt(error, "it sends too much for the tokens that it counts");
     }
-    if (counts.input > 0) {
+    if (counts.input > 0 && stream->resume.kept == 0) {
         stream->was_told_cached |= json_is_integer(counts.cached);
         stream->cached_tokens = MIN_OF(
             json_is_integer(counts.cached) ? parts_read_count(counts.cached) : stream->cached_tokens, counts.input);
@@ -267,6 +304,59 @@ static enum status read_end(const struct json *reason, enum kind_end *end, struc
     return json_kind(reason) != JSON_NULL ? parts_read_end(reason, end, error) : STATUS_OK;
 }
 
+static enum proxy_next refuse_to_resume(struct proxy_stream *stream, const char *why, struct error *error)
+{
+    stream->end = KIND_GOES_ON;
+    (void)error_set(error, STATUS_UNSUPPORTED, "%s", why);
+    return PROXY_FAILED;
+}
+
+/* The answer of a call that only prepares the next one. */
+static enum proxy_next hear_preparation(struct proxy_stream *stream, const struct json *answer, struct error *error)
+{
+    const struct request_body *body = stream->extras.body;
+    struct json *options = body != NULL ? spelling_read_options(buf_bytes(&body->bytes), &(struct bytes){0}) : NULL;
+    const char *why = resume_prepare(&stream->resume, answer, json_get(options, "stop"));
+    json_free(options);
+    stream->call.is_finished = true;
+    return why == NULL ? PROXY_CALL : refuse_to_resume(stream, why, error);
+}
+
+/* A resumed call counts the answer's earlier tokens as input. */
+static const char *follow_ids(struct proxy_stream *stream, const struct json *choice, struct counts *counts)
+{
+    struct resume *resume = &stream->resume;
+    if (resume->prompt != NULL && counts->input != json_count(resume->prompt) + resume->kept) {
+        return "the server does not take a prompt's tokens";
+    }
+    if (counts->input > resume->kept) {
+        counts->input -= (uint32_t)resume->kept;
+        counts->output += (uint32_t)resume->kept;
+    }
+    const char *why = resume_follow(resume, choice, &stream->piece);
+    if (resume->step == RESUME_FOLLOWING) {
+        stream->abilities = passed_abilities(stream) | (stream->request.stream.claim.pauses ? PROXY_CAN_PAUSE : 0U);
+    }
+    return why;
+}
+
+/* The probe at the server's start is cut at its first resume point, and has passed when the check after that has. */
+static enum proxy_next cut_probe(struct proxy_stream *stream, struct error *error)
+{
+    const struct resume *resume = &stream->resume;
+    if (resume->step != RESUME_FOLLOWING) {
+        return PROXY_READ;
+    }
+    if (resume->kept > 0) {
+        (void)proxy_stream_finish(stream, BATCH_FINISH_STOP);
+        return PROXY_DONE;
+    }
+    if (resume->point.is_lost) {
+        return refuse_to_resume(stream, "its answer has no resume point", error);
+    }
+    return resume_point_exists(&resume->point) && proxy_stream_made(stream) > 0 ? PROXY_CALL : PROXY_READ;
+}
+
 /* After the choice that has a reason comes an event that has only the usage. */
 static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json *event, struct error *error)
 {
@@ -280,8 +370,12 @@ static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json 
     if (counts.input == 0) {
         counts.output = is_output ? MIN_OF(stream->call.output_events, stream->call.max_tokens) : 0;
     }
-    const bool is_beyond_limit = counts.output > stream->call.max_tokens; /* its context is longer than --context */
     buf_append_u8(&stream->piece, stream->piece.length > 0 ? ',' : '[');
+    const char *why = wants_ids(stream) ? follow_ids(stream, choice, &counts) : NULL;
+    if (why != NULL) {
+        return refuse_to_resume(stream, why, error);
+    }
+    const bool is_beyond_limit = counts.output > stream->call.max_tokens; /* its context is longer than --context */
     if (choice != NULL && !is_beyond_limit) {
         json_write_value(&stream->piece, choice);
     } else {
@@ -309,8 +403,12 @@ static enum proxy_next passed_hear(struct proxy_stream *stream, unsigned http_st
         stream->end = KIND_GOES_ON;
         return stream->is_limit_refused && proxy_stream_made(stream) == 0 ? PROXY_CALL : PROXY_FAILED;
     }
+    if (stream->resume.step == RESUME_LOCATING || stream->resume.step == RESUME_RENDERING) {
+        return hear_preparation(stream, value, error);
+    }
     if (stream->target->task == PASSED_CHAT) {
-        return hear_chat(stream, value, error);
+        const enum proxy_next next = hear_chat(stream, value, error);
+        return next == PROXY_READ && chat_probes_cuts(&stream->target->probes) ? cut_probe(stream, error) : next;
     }
     stream->call.is_finished = true;
     json_write_value(&stream->piece, value);

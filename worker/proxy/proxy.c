@@ -155,7 +155,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
     if (has_last_id || (!proxy_can_go_on(entry) && !(stream->abilities & PROXY_CAN_RESTART))) {
         entry->stream.abilities &= ~(unsigned)PROXY_CAN_PAUSE;
     }
-    entry->seat.claim.pauses &= (stream->abilities & PROXY_CAN_PAUSE) != 0;
+    entry->seat.claim.pauses = (stream->abilities & PROXY_CAN_PAUSE) != 0;
     return status == STATUS_OK || status == STATUS_AGAIN ? next : PROXY_FAILED;
 }
 
@@ -332,10 +332,13 @@ static bool is_chat_probe(const struct proxy *proxy, const struct proxy_result *
 static void take_chat_probe(struct proxy *proxy, const struct proxy_result *result)
 {
     struct chat_probes *probes = &proxy->target->probes;
+    const unsigned features = proxy->target->kind->features;
+    probes->lacks |=
+        ((features & KIND_RESUMES) ? 0U : CHAT_RESUMED) | ((features & KIND_DEVELOPERS) ? 0U : CHAT_DEVELOPER);
     if (result->event.kind != BATCH_FINISHED) {
         probes->input_tokens = result->piece.input_tokens;
     } else if (chat_probes_next(probes, result->error)) {
-        proxy_send_canary(proxy, 1);
+        proxy_send_canary(proxy, chat_probes_cuts(probes) ? CHAT_CUT_TOKENS : 1);
     } else {
         proxy->target->advice = probes->advice[0] != '\0' ? probes->advice : NULL;
         proxy->phase = PROXY_SERVING;

@@ -5,6 +5,7 @@
 #define SHOAL_WORKER_PROXY_PROXY_STREAM_H
 
 #include "base/list.h"
+#include "worker/proxy/resume.h"
 #include "worker/proxy/target.h"
 #include "worker/runner/runner.h"
 
@@ -41,7 +42,8 @@ enum proxy_next {
  * call begins a little before a part's end: that may cut a character in two, and Triton reports it as the end of the answer. */
 enum { PROXY_PART_TOKENS = 512, PROXY_PART_TAKEN = 464 };
 
-/* What may be done with a stream that has begun. Its submit sets these, and events only clear them. */
+/* What may be done with a stream that has begun. Its submit sets these, and events clear them. A passed chat can resume only at some
+ * points of its answer, so it regains them there. */
 enum proxy_ability {
     PROXY_CAN_RESUME = 1,  /* it can go on in another call */
     PROXY_CAN_RESTART = 2, /* its router can begin it again */
@@ -83,6 +85,7 @@ struct proxy_stream {
     struct proxy_call call;
     /* A passed chat: */
     struct buf piece; /* the choices that were not handed on yet */
+    struct resume resume;
     bool is_limit_refused;
     enum kind_end end; /* that the server has named, until the FINISHED result is there */
 };

@@ -14,8 +14,7 @@
 
 /* ---- options */
 
-/* The body's first line as an object; NULL: it is none. */
-static struct json *read_options(struct bytes body, struct bytes *rest)
+struct json *spelling_read_options(struct bytes body, struct bytes *rest)
 {
     const uint8_t *end = memchr(body.data, '\n', body.length);
     const size_t length = end != NULL ? (size_t)(end - body.data) : 0;
@@ -46,7 +45,7 @@ static enum status write_options(const struct kind *kind, const struct json *opt
 
 enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error)
 {
-    struct json *options = read_options(body, &(struct bytes){0});
+    struct json *options = spelling_read_options(body, &(struct bytes){0});
     if (options == NULL) {
         return error_set(error, STATUS_INVALID, "a passed body needs its options in its first line");
     }
@@ -153,7 +152,7 @@ static void write_rest(const struct json *chat, const struct json *options, bool
 void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, struct json_writer *json)
 {
     struct bytes rest;
-    struct json *options = read_options(body, &rest);
+    struct json *options = spelling_read_options(body, &rest);
     struct json *chat = NULL;
     const struct json *developers = (lacks & CHAT_DEVELOPER) ? NULL : json_get(options, PASSED_DEVELOPERS);
     const bool moves_system = (lacks & CHAT_LATE_SYSTEM) && bytes_contains(rest, "},{\"role\":\"system\"");

@@ -89,6 +89,9 @@ void upload_take(struct upload *upload, const struct proto_submit *submit, struc
         const struct request_body body = {.bytes = upload->pieces,
                                           .has_media = submit->images > 0,
                                           .may_restart = submit->may_restart,
+                                          .may_resume = submit->may_resume,
+                                          .may_pause = submit->may_pause,
+                                          .point = resume_point_of(submit),
                                           .takes_any_piece = submit->takes_any_piece};
         extras->body = mem_dup(&body, sizeof(body));
         buf_init(&upload->pieces, PASSED_BODY_BYTES_MAX);
@@ -117,6 +120,7 @@ void request_extras_free(const struct request_extras *extras)
     free_images(extras->images);
     if (extras->body != NULL) {
         buf_free(&extras->body->bytes);
+        resume_point_free(&extras->body->point);
     }
     mem_free(extras->body);
 }

@@ -4,6 +4,7 @@
 
 #include "proto/image.h"
 #include "proto/proto.h"
+#include "proto/resume_point.h"
 #include "worker/kinds/kind.h"
 
 struct images {
@@ -17,7 +18,8 @@ struct images {
 /* A request that the server renders and parses itself (proto/passed.h). */
 struct request_body {
     struct buf bytes;
-    bool has_media, may_restart, takes_any_piece; /* as the submit says */
+    bool has_media, may_restart, may_resume, may_pause, takes_any_piece; /* as the submit says */
+    struct resume_point point;                                           /* from which its answer goes on */
 };
 
 /* What a submit brings besides its request. Our own engine has no use for any of it. */

@@ -668,7 +668,8 @@ static struct report *report_ready(struct foreign *foreign)
     report->slots = proxy_slots(foreign->proxy);
     report->link_port = foreign->launch.transfer.wanted.port;
     report->features = (target_sees(&foreign->target) ? PROTO_FEATURE_IMAGES : 0) |
-                       (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES : 0);
+                       (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES : 0) |
+                       (foreign->target.probes.resumes ? PROTO_FEATURE_RESUMES : 0);
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;
     proxy_load(foreign->proxy, &report->load);
