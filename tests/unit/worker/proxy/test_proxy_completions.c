@@ -93,7 +93,8 @@ static void an_attached_server_without_our_flags_is_used_as_completions(void **s
             lab_start(&lab, 3);
             assert_string_equal(lab.path, "/v1/completions");
             assert_has(lab.target.advice, cases[i].advice);
-            assert_int_equal(strstr(lab.target.advice, "--pass chat") != NULL, cases[i].good == 3);
+            const bool lacks_only_a_flag = strncmp(cases[i].advice, "--", 2) == 0;
+            assert_int_equal(strstr(lab.target.advice, "--pass chat") != NULL, lacks_only_a_flag);
         }
         assert_int_equal(lab.proxy->phase, cases[i].advice != NULL ? PROXY_SERVING : PROXY_BROKEN);
         lab_close(&lab);
