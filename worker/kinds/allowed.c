@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/hash.h"
-#include "base/mem.h"
 #include "base/utf8.h"
 #include "proto/settings.h"
 #include "worker/kinds/flags.h"

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
@@ -249,7 +248,9 @@ static void ask(struct proxy *proxy)
     proxy->pulls_asked = proxy->config.peers != NULL ? proxy->config.peers->pulls_uncounted : 0;
     proxy->asked_us = proxy->now_us;
     buf_clear(&proxy->reply);
-    target_write(proxy->target, proxy->question, &proxy->body);
+    if (proxy->question == TARGET_TOKENIZE) {
+        proxy->target->kind->write_tokenize(BYTES_LITERAL(TARGET_PROBE_TEXT), &proxy->body);
+    }
     proxy->question_call = proxy_open_call(proxy, proxy->question == TARGET_LOAD ? PROXY_FOR_LOAD : PROXY_FOR_SETUP,
                                            target_path(proxy->target, proxy->question), PROXY_ANY_RANK);
 }
@@ -479,7 +480,7 @@ void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct 
         follow(proxy, entry, read_answer(proxy, entry, status, false, &error), &error);
     } else if (call == proxy->adapter_call) {
         buf_append_bytes(&proxy->adapter_reply, part);
-    } else {
+    } else if (call != proxy->sleep_call) {
         CHECK(call == proxy->question_call);
         buf_append_bytes(&proxy->reply, part);
         if (proxy->reply.overflow) {
@@ -498,6 +499,13 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
     } else if (call == proxy->adapter_call) {
         note_progress(proxy);
         proxy_end_adapter_call(proxy, status, broken);
+    } else if (call == proxy->sleep_call) {
+        if (broken != NULL) {
+            proxy->sleep_failure = *broken;
+        } else if (status != HTTP_OK) {
+            (void)error_set(&proxy->sleep_failure, STATUS_IO, "it answered with status %u", status);
+        }
+        proxy_close_call(proxy, &proxy->sleep_call, false);
     } else {
         CHECK(call == proxy->question_call);
         end_question(proxy, status, broken);
@@ -511,7 +519,7 @@ void proxy_submit(struct proxy *proxy, const struct engine_request *request, con
     struct error error = {0};
     CHECK(proxy->mirror != NULL && request->stream.handle != CANARY);
     proxy->now_us = now_us;
-    if (proxy->uploads_bytes + proxy_upload_bytes(extras) > UPLOADS_BYTES_MAX) {
+    if (proxy->uploads_bytes + extras->bytes > UPLOADS_BYTES_MAX) {
         (void)error_set(&error, STATUS_FULL, "the replica's streams hold %d MiB of images and bodies",
                         UPLOADS_BYTES_MAX >> 20);
     } else if (proxy->path->check(proxy->target, request, extras, &error) == STATUS_OK) {
@@ -549,6 +557,7 @@ void proxy_stop(struct proxy *proxy)
         }
     }
     proxy_close_call(proxy, &proxy->adapter_call, false);
+    proxy_close_call(proxy, &proxy->sleep_call, false);
     proxy_close_call(proxy, &proxy->question_call, false);
 }
 

@@ -9,12 +9,6 @@
 
 enum { HOME_TOKENS = 256, HOME_SURPLUS = 2, EVICTION_LOOKS_MAX = 8, GROUP_TOKENS = 16, UNTOLD_SLOTS_TIMES = 4 };
 
-/* Its ids stand in for images or a body, so only the server knows the real prompt. */
-static bool has_stand_ins(const struct proxy_stream *stream)
-{
-    return stream->extras.images != NULL || stream->extras.body != NULL;
-}
-
 static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
 {
     unsigned count = 0;
@@ -82,7 +76,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     const uint32_t held =
         (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->extras.held_tokens, known->ids_count - 1));
     const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
-    const bool has_images = has_stand_ins(stream); /* which the holder's count leaves out */
+    const bool has_images = stream->extras.bytes > 0; /* which the holder's count leaves out */
     if (proxy->config.peers != NULL && stream->extras.holder != NULL && (more > 0 || has_images)) {
         stream->source = peers_choose(proxy->config.peers, stream->extras.holder, has_images ? UINT32_MAX : more,
                                       proxy_stream_made(stream) > 0);
@@ -99,9 +93,9 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     if (proxy_has_kv_events(proxy)) {
         mirror_age_guesses(proxy->mirror, new_tokens, proxy->info.pool_tokens);
     }
-    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || has_stand_ins(stream)) && !proxy->target->embeds &&
+    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->extras.bytes > 0) && !proxy->target->embeds &&
         known->handle != CANARY) {
-        mirror_guess_images(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens);
+        mirror_guess(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens);
     }
 }
 
@@ -176,11 +170,11 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     const struct cost_model cost = intake_cost(&proxy->intake);
     const uint32_t tokens = proxy_stream_uncached(stream, stream->call.from);
     const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
-    const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && !has_stand_ins(stream);
+    const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->extras.bytes == 0;
     entry->first_end = stream->request.stream.ids_count;
     proxy->survived_tokens = MAX_OF(proxy->survived_tokens, MIN_OF(entry->batch_tokens, proxy_batch(proxy, NULL).all));
     proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
-    if (stream->was_told_cached || has_stand_ins(stream)) {
+    if (stream->was_told_cached || stream->extras.bytes > 0) {
         entry->intake.cached_tokens = stream->cached_tokens;
         entry->intake.tokens = tokens;
     }
@@ -189,8 +183,7 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
         intake_tick(&proxy->intake, proxy->now_us); /* which ends an earlier sample */
         speed_doubt_ids(&proxy->intake.speed);
     }
-    const bool has_media = stream->extras.body != NULL ? stream->extras.body->has_media : stream->extras.images != NULL;
-    entry->intake.has_unrated_work = stream->request.binding != NULL || has_media;
+    entry->intake.has_unrated_work = stream->request.binding != NULL || stream->extras.has_media;
     if (is_timed && entry->pulled_tokens > 0 && proxy->intake.speed.prompt_samples > 0) {
         const uint32_t from = stream->cached_tokens - MIN_OF(entry->pulled_tokens, stream->cached_tokens);
         const double pull_s = took_s - cost.base_s - cost_prefill_s(&cost, stream->cached_tokens, tokens);

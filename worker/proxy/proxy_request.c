@@ -150,26 +150,16 @@ struct biases {
     uint32_t ids_end; /* a server may not survive an id beyond its vocabulary */
 };
 
-/* NULL: it is left out. */
-static struct kind_bias *bias_of(struct biases *biases, uint32_t id)
+static void add_bias(struct biases *biases, uint32_t id, float amount)
 {
     for (uint32_t i = 0; i < biases->count; i++) {
         if (biases->list[i].id == id) {
-            return &biases->list[i];
+            biases->list[i].bias += amount;
+            return;
         }
     }
-    if (id >= biases->ids_end || biases->count == BIASES_MAX) {
-        return NULL;
-    }
-    biases->list[biases->count] = (struct kind_bias){.id = id};
-    return &biases->list[biases->count++];
-}
-
-static void add_bias(struct biases *biases, uint32_t id, float amount)
-{
-    struct kind_bias *bias = bias_of(biases, id);
-    if (bias != NULL) {
-        bias->bias += amount;
+    if (id < biases->ids_end && biases->count < BIASES_MAX) {
+        biases->list[biases->count++] = (struct kind_bias){.id = id, .bias = amount};
     }
 }
 

@@ -50,12 +50,6 @@ void proxy_close_entry_call(struct proxy *proxy, struct entry *entry)
     answer_free(&entry->answer);
 }
 
-size_t proxy_upload_bytes(const struct request_extras *extras)
-{
-    return (extras->images != NULL ? extras->images->bytes : 0) +
-           (extras->body != NULL ? extras->body->bytes.length : 0);
-}
-
 void proxy_withdraw(struct proxy *proxy, struct entry *entry)
 {
     proxy_close_entry_call(proxy, entry);
@@ -68,7 +62,7 @@ void proxy_forget(struct proxy *proxy, struct entry *entry)
     proxy_withdraw(proxy, entry);
     fair_leave(&entry->seat);
     CHECK(map_remove_u64(&proxy->by_handle, entry->stream.request.stream.handle) == entry);
-    proxy->uploads_bytes -= proxy_upload_bytes(&entry->stream.extras);
+    proxy->uploads_bytes -= entry->stream.extras.bytes;
     proxy_stream_free(&entry->stream);
     mem_free(entry);
 }
@@ -90,7 +84,7 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
     entry->stream.abilities =
         proxy->path->abilities(&entry->stream) | (request->stream.claim.pauses ? PROXY_CAN_PAUSE : 0);
     proxy->may_hold_flex |= !proxy->target->embeds && !(entry->stream.abilities & PROXY_CAN_RESUME);
-    proxy->uploads_bytes += proxy_upload_bytes(extras);
+    proxy->uploads_bytes += extras->bytes;
     entry->priority = request->stream.priority;
     entry->seat = (struct fair_seat){.claim = request->stream.claim,
                                      .rank = (int64_t)entry->priority << 48 | (int64_t)request->stream.handle};

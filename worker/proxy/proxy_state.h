@@ -119,6 +119,9 @@ struct proxy {
     bool is_loading;
     bool has_failed_unload;
     struct buf adapter_reply;
+    /* The call that puts the server to sleep or wakes it (sleeper.h). */
+    uint64_t sleep_call; /* 0: none is open */
+    struct error sleep_failure;
     /* Progress. */
     uint64_t step, stalled_us;
     struct proxy_decoding decoding;
@@ -159,7 +162,6 @@ bool proxy_has_kv_events(const struct proxy *proxy);               /* otherwise 
 uint64_t proxy_open_call(struct proxy *proxy, enum proxy_purpose purpose, const char *path, int data_rank);
 void proxy_close_call(struct proxy *proxy, uint64_t *call, bool is_finished); /* unless it is 0, as it is afterwards */
 void proxy_close_entry_call(struct proxy *proxy, struct entry *entry);
-size_t proxy_upload_bytes(const struct request_extras *extras);
 void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, const struct request_extras *extras);
 void proxy_forget(struct proxy *proxy, struct entry *entry);       /* frees it */
 void proxy_report_fault(struct proxy *proxy, struct entry *entry); /* as its result; frees the entry */

@@ -15,11 +15,17 @@ static void enter(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t no
 {
     sleeper->phase = phase;
     sleeper->phase_us = now_us;
+    const struct kind *kind = sleeper->proxy->target->kind;
+    if (phase == SLEEPER_FALLING || phase == SLEEPER_RISING) {
+        const char *path = phase == SLEEPER_FALLING ? kind->sleep_path : kind->wake_path;
+        buf_append_text(&sleeper->proxy->body, "{}");
+        sleeper->proxy->sleep_call = proxy_open_call(sleeper->proxy, PROXY_FOR_SETUP, path, PROXY_ANY_RANK);
+    }
 }
 
 static void fail(struct sleeper *sleeper, const char *why)
 {
-    (void)error_set(&sleeper->failure, STATUS_IO, "%s did not %s: %.400s", sleeper->target->kind->name,
+    (void)error_set(&sleeper->failure, STATUS_IO, "%s did not %s: %.400s", sleeper->proxy->target->kind->name,
                     sleeper->phase < SLEEPER_ASLEEP ? "go to sleep" : "wake", why);
     sleeper->phase = SLEEPER_BROKEN;
 }
@@ -28,7 +34,7 @@ static void fail(struct sleeper *sleeper, const char *why)
  * because a cached prefix would change the rounding. */
 static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t now_us)
 {
-    const struct ids *ids = &sleeper->target->probe;
+    const struct ids *ids = &sleeper->proxy->target->probe;
     const uint32_t context = sleeper->proxy->info.context_tokens;
     const uint32_t count = MIN_OF((uint32_t)ids->count + 1, context) / 2;
     const uint32_t tokens = MIN_OF(context - count, (uint32_t)SLEEPER_PROBE_TOKENS);
@@ -36,7 +42,7 @@ static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t no
                                                 .ids = ids->data,
                                                 .ids_count = count,
                                                 .prompt_tokens = count,
-                                                .max_tokens = sleeper->target->embeds ? 1 : tokens},
+                                                .max_tokens = sleeper->proxy->target->embeds ? 1 : tokens},
                                      .sampling = {.top_p = 1}};
     store_u64le(request.stream.cache_key, now_us);
     memset(sleeper->answer, 0, sizeof(sleeper->answer));
@@ -95,6 +101,9 @@ void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us)
 {
     CHECK(sleeper->phase == SLEEPER_AWAKE);
     enter(sleeper, SLEEPER_UNLOADING, now_us);
+    if (sleeper->proxy->target->kind->sleep_path == NULL || sleeper->proxy->config.is_attached) {
+        fail(sleeper, "shoal did not start it with a sleep mode");
+    }
 }
 
 void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
@@ -104,11 +113,17 @@ void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
     enter(sleeper, SLEEPER_RISING, now_us);
 }
 
-const char *sleeper_step(struct sleeper *sleeper, uint64_t now_us)
+void sleeper_step(struct sleeper *sleeper, uint64_t now_us)
 {
-    const struct kind *kind = sleeper->target->kind;
-    if (sleeper->phase == SLEEPER_UNLOADING) {
+    const bool is_answered = sleeper->proxy->sleep_call == 0;
+    if (sleeper->proxy->sleep_failure.status != STATUS_OK) {
+        fail(sleeper, sleeper->proxy->sleep_failure.text);
+    } else if (sleeper->phase == SLEEPER_UNLOADING) {
         unload(sleeper, now_us);
+    } else if (sleeper->phase == SLEEPER_FALLING && is_answered) {
+        enter(sleeper, SLEEPER_ASLEEP, now_us);
+    } else if (sleeper->phase == SLEEPER_RISING && is_answered) {
+        probe(sleeper, SLEEPER_CHECKING, now_us);
     }
     for (struct proxy_result *result; (result = proxy_result(sleeper->proxy)) != NULL; proxy_result_free(result)) {
         if (sleeper->phase != SLEEPER_BROKEN) {
@@ -116,24 +131,8 @@ const char *sleeper_step(struct sleeper *sleeper, uint64_t now_us)
         }
     }
     if (sleeper->phase != SLEEPER_ASLEEP && sleeper->phase != SLEEPER_BROKEN &&
-        now_us >= sleeper->phase_us + sleeper->limit_us) {
+        now_us >= sleeper->phase_us + sleeper->proxy->config.stall_us) {
         fail(sleeper, "it does not answer; if it needs longer, raise --stall-s");
-    }
-    return sleeper->phase == SLEEPER_FALLING  ? kind->sleep_path
-           : sleeper->phase == SLEEPER_RISING ? kind->wake_path
-                                              : NULL;
-}
-
-void sleeper_answered(struct sleeper *sleeper, unsigned status, const struct error *broken, uint64_t now_us)
-{
-    struct error refusal;
-    if (broken != NULL || status != HTTP_OK) {
-        (void)error_set(&refusal, STATUS_IO, "it answered with status %u", status);
-        fail(sleeper, (broken != NULL ? broken : &refusal)->text);
-    } else if (sleeper->phase == SLEEPER_FALLING) {
-        enter(sleeper, SLEEPER_ASLEEP, now_us);
-    } else if (sleeper->phase == SLEEPER_RISING) {
-        probe(sleeper, SLEEPER_CHECKING, now_us);
     }
 }
 

@@ -7,7 +7,7 @@
  * unloaded before the sleep, so that the server reads them from their files again.
  *
  * A sleeping server passes its health check but never answers, so it is asked nothing. Any failure, and a phase that
- * outlasts the limit, ends in BROKEN. Pure: the caller makes the two HTTP calls. */
+ * outlasts the limit, ends in BROKEN. Pure: its calls are among the proxy's actions. */
 #ifndef SHOAL_WORKER_PROXY_SLEEPER_H
 #define SHOAL_WORKER_PROXY_SLEEPER_H
 
@@ -28,10 +28,8 @@ enum sleeper_phase {
 };
 
 struct sleeper {
-    /* The caller sets these, and zeroes the rest. */
+    /* The caller sets this, and zeroes the rest. */
     struct proxy *proxy;
-    const struct target *target;
-    uint64_t limit_us;
 
     enum sleeper_phase phase;
     uint64_t phase_us;
@@ -45,11 +43,8 @@ struct sleeper {
 
 void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us); /* while AWAKE */
 void sleeper_wake(struct sleeper *sleeper, uint64_t now_us);  /* while ASLEEP */
-/* After whatever happens, unless it is AWAKE. It takes all of the proxy's results. Returns the path that must be posted to in this
- * phase; NULL: none. */
-const char *sleeper_step(struct sleeper *sleeper, uint64_t now_us);
-/* That call has ended; `broken` is NULL after a whole answer. */
-void sleeper_answered(struct sleeper *sleeper, unsigned status, const struct error *broken, uint64_t now_us);
+/* After whatever happens, unless it is AWAKE. It takes all of the proxy's results. */
+void sleeper_step(struct sleeper *sleeper, uint64_t now_us);
 void sleeper_free(struct sleeper *sleeper);
 
 #endif

@@ -8,8 +8,6 @@
 #include "base/utf8.h"
 #include "proto/settings.h"
 
-#define PROBE_TEXT "Each replica reads 1234 words at a na\xc3\xafve caf\xc3\xa9."
-
 enum { PROBE_IDS_MAX = 256, PROBE_BYTES_MAX = 4096 };
 
 static void begin(struct target *target, const struct kind *kind, const struct model_desc *desc, bool shares_cache)
@@ -51,8 +49,8 @@ enum status target_open(struct target *target, const struct kind *kind, const st
     }
     target->ids_end = (uint32_t)MAX_OF(desc->vocab_size, desc->vocab->count);
     pieces_init(&target->pieces, desc->vocab);
-    status =
-        tokenizer_encode(tokenizer, BYTES_LITERAL(PROBE_TEXT), TOKENIZER_SPECIALS_NONE, NULL, 0, &target->probe, error);
+    status = tokenizer_encode(tokenizer, BYTES_LITERAL(TARGET_PROBE_TEXT), TOKENIZER_SPECIALS_NONE, NULL, 0,
+                              &target->probe, error);
     tokenizer_free(tokenizer);
     return status;
 }
@@ -103,13 +101,6 @@ const char *target_path(const struct target *target, enum target_question questi
         return target->lacks_load ? NULL : kind->load_path;
     }
     return question == TARGET_ABOUT ? kind->about_path : kind->tokenize_path;
-}
-
-void target_write(const struct target *target, enum target_question question, struct buf *body)
-{
-    if (question == TARGET_TOKENIZE) {
-        target->kind->write_tokenize(BYTES_LITERAL(PROBE_TEXT), body);
-    }
 }
 
 /* Appends the token's bytes without spaces, since tokenizers differ in whether they put one in front. */
@@ -233,9 +224,7 @@ enum status target_hear_models(struct target *target, struct bytes body, struct 
     struct json *answer = NULL;
     const bool is_json = json_parse(body, &answer, &(struct error){0}) == STATUS_OK;
     const enum status status = hear_models(target, is_json ? json_get(answer, "data") : NULL, error);
-    if (is_json) {
-        json_free(answer);
-    }
+    json_free(answer);
     if (target->listed_name[0] !=
         '\0') { /* requests name it, so a server that checks them answers none with another model */
         (void)bytes_to_text(target->facts.model, sizeof(target->facts.model), bytes_of_text(target->listed_name));

@@ -12,6 +12,8 @@
 #include "worker/proxy/chat_probes.h"
 #include "worker/proxy/pieces.h"
 
+#define TARGET_PROBE_TEXT "Each replica reads 1234 words at a na\xc3\xafve caf\xc3\xa9."
+
 enum target_question {
     TARGET_ABOUT,    /* has it loaded the model, and is its version one that works? */
     TARGET_TOKENIZE, /* do ids mean the same to it as to routers? */
@@ -52,8 +54,6 @@ bool target_sees(const struct target *target); /* whether it takes images */
 bool target_fall_back(struct target *target);
 
 const char *target_path(const struct target *target, enum target_question question); /* NULL: it isn't asked */
-/* `body` stays empty for a GET. */
-void target_write(const struct target *target, enum target_question question, struct buf *body);
 /* Takes the body of an answer with status 200. The error says why the server can't be used. */
 MUST_CHECK enum status target_hear(struct target *target, enum target_question question, struct bytes body,
                                    struct error *error);

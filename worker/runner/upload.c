@@ -26,11 +26,12 @@ static bool has_digest(struct bytes file, struct bytes wanted)
     return bytes_equal(bytes_of(digest, sizeof(digest)), wanted);
 }
 
-void upload_add(struct upload *upload, const struct proto_image *image)
+void submit_upload_add(struct submit_upload *upload, const struct proto_image *image)
 {
     if (upload->images == NULL || upload->stream != image->stream || upload->attempt != image->attempt) {
-        upload_free(upload);
-        *upload = (struct upload){.stream = image->stream, .attempt = image->attempt, .images = mem_new(struct images)};
+        submit_upload_free(upload);
+        *upload = (struct submit_upload){
+            .stream = image->stream, .attempt = image->attempt, .images = mem_new(struct images)};
         buf_init(&upload->pieces, PASSED_BODY_BYTES_MAX);
     }
     struct images *all = upload->images;
@@ -74,7 +75,7 @@ static bool name_images(struct images *images, const struct proto_submit *submit
     return count > 0 && count == images->count;
 }
 
-bool upload_claim(struct upload *upload, const struct proto_submit *submit)
+bool submit_upload_claim(struct submit_upload *upload, const struct proto_submit *submit)
 {
     if (submit->body_digest.length > 0) {
         return upload->pieces.length > 0 && has_digest(buf_bytes(&upload->pieces), submit->body_digest);
@@ -83,20 +84,23 @@ bool upload_claim(struct upload *upload, const struct proto_submit *submit)
     return submit->images == 0 || (is_its_own && name_images(upload->images, submit));
 }
 
-void upload_take(struct upload *upload, const struct proto_submit *submit, struct request_extras *extras)
+void submit_upload_take(struct submit_upload *upload, const struct proto_submit *submit, struct request_extras *extras)
 {
+    extras->has_media = submit->images > 0;
     if (submit->body_digest.length > 0) {
         const struct request_body body = {.bytes = upload->pieces,
-                                          .has_media = submit->images > 0,
+
                                           .may_restart = submit->may_restart,
                                           .may_resume = submit->may_resume,
                                           .may_pause = submit->may_pause,
                                           .point = resume_point_of(submit),
                                           .takes_any_piece = submit->takes_any_piece};
         extras->body = mem_dup(&body, sizeof(body));
+        extras->bytes = body.bytes.length;
         buf_init(&upload->pieces, PASSED_BODY_BYTES_MAX);
     } else if (submit->images > 0) {
         extras->images = upload->images;
+        extras->bytes = upload->images->bytes;
         upload->images = NULL;
     }
 }
@@ -109,7 +113,7 @@ static void free_images(struct images *images)
     mem_free(images);
 }
 
-void upload_free(struct upload *upload)
+void submit_upload_free(struct submit_upload *upload)
 {
     free_images(upload->images);
     buf_free(&upload->pieces);

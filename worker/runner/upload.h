@@ -18,15 +18,17 @@ struct images {
 /* A request that the server renders and parses itself (proto/passed.h). */
 struct request_body {
     struct buf bytes;
-    bool has_media, may_restart, may_resume, may_pause, takes_any_piece; /* as the submit says */
-    struct resume_point point;                                           /* from which its answer goes on */
+    bool may_restart, may_resume, may_pause, takes_any_piece; /* as the submit says */
+    struct resume_point point;                                /* from which its answer goes on */
 };
 
 /* What a submit brings besides its request. Our own engine has no use for any of it. */
 struct request_extras {
     struct images *images;     /* NULL: none */
     struct request_body *body; /* NULL: none */
-    const char *holder;        /* a sibling that has held_tokens of the ids; NULL: none */
+    size_t bytes;       /* of either. With any, some ids are stand-ins, and only the server knows the real prompt */
+    bool has_media;     /* among the images, or in the body */
+    const char *holder; /* a sibling that has held_tokens of the ids; NULL: none */
     uint32_t held_tokens;
     uint64_t beside_tokens; /* as in the submit */
     bool takes_groups;      /* likewise */
@@ -34,17 +36,17 @@ struct request_extras {
 void request_extras_free(const struct request_extras *extras); /* the images and the body */
 
 /* What has come for a router's next submit. All zero is a valid start. */
-struct upload {
+struct submit_upload {
     uint64_t stream, attempt;
     struct buf pieces; /* of the body, or of the next image */
     struct images *images;
 };
 
 /* Whatever came for another attempt is dropped first. An image that is invalid or beyond the limits is left out. */
-void upload_add(struct upload *upload, const struct proto_image *image);
-/* Whether everything that the submit names has come. If so, upload_take moves it into the extras. */
-bool upload_claim(struct upload *upload, const struct proto_submit *submit);
-void upload_take(struct upload *upload, const struct proto_submit *submit, struct request_extras *extras);
-void upload_free(struct upload *upload);
+void submit_upload_add(struct submit_upload *upload, const struct proto_image *image);
+/* Whether everything that the submit names has come. If so, submit_upload_take moves it into the extras. */
+bool submit_upload_claim(struct submit_upload *upload, const struct proto_submit *submit);
+void submit_upload_take(struct submit_upload *upload, const struct proto_submit *submit, struct request_extras *extras);
+void submit_upload_free(struct submit_upload *upload);
 
 #endif

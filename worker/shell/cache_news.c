@@ -37,9 +37,7 @@ static void send_kv_run(struct shell *shell, const struct kv_event *events, size
     for (size_t i = 0; i < count; i++)
         buf_append(&hashes, events[i].hash, 16);
     const struct bytes run = buf_bytes(&hashes), none = {0};
-    void *value;
-    for (size_t at = 0; map_next(&shell->routers, &at, NULL, &value);) {
-        struct shell_router *router = value;
+    SHELL_FOR_EACH (router, shell) {
         if (router->attached && !quiet_hold(&router->quiet, events, count)) {
             shell_send_held_events(shell, router);
             send_hashes(shell, router, events[0].stored ? run : none, events[0].stored ? none : run);

@@ -68,10 +68,7 @@ void shell_cancel(struct shell *shell, struct shell_stream *stream)
 
 static struct shell_stream *find_stream(const struct shell *shell, const struct shell_router *router, uint64_t number)
 {
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value)) {
-        struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         if (stream->router == router && stream->stream == number)
             return stream;
     }
@@ -112,8 +109,8 @@ void shell_refuse(struct shell *shell, struct shell_router *router, uint64_t str
 }
 
 /* What can be refused without asking the engine. */
-static enum status check_submit(const struct shell *shell, struct upload *upload, const struct proto_submit *submit,
-                                struct error *error)
+static enum status check_submit(const struct shell *shell, struct submit_upload *upload,
+                                const struct proto_submit *submit, struct error *error)
 {
     if (submit->epoch != (uint64_t)shell->options.epoch)
         return error_set(error, STATUS_CONFLICT, "epoch %" PRIu64 " is not this engine's %" PRIu64, submit->epoch,
@@ -138,7 +135,7 @@ static enum status check_submit(const struct shell *shell, struct upload *upload
                          "the router and the engine disagree on --pass; upgrade the older one");
     if (submit->images > 0 && !has_body && !(shell->features & PROTO_FEATURE_IMAGES))
         return error_set(error, STATUS_UNSUPPORTED, "this engine takes no images");
-    if (!upload_claim(upload, submit))
+    if (!submit_upload_claim(upload, submit))
         return error_set(error, STATUS_BUSY, "some of the stream's images have not reached the engine");
     return shell_check_adapter(shell, submit, error);
 }
@@ -159,8 +156,8 @@ static bool counts_conversations(const struct shell *shell)
 }
 
 /* The stream has its place; whoever can't go on takes it off again. */
-static enum status begin_stream(struct shell *shell, struct shell_router *router, const struct proto_submit *submit,
-                                struct bytes frame, struct error *error)
+static void begin_stream(struct shell *shell, struct shell_router *router, const struct proto_submit *submit,
+                         struct bytes frame)
 {
     struct command *command = shell_command(shell, submit, ++shell->handles);
     struct shell_stream *stream = mem_new(struct shell_stream);
@@ -172,7 +169,7 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
                                     .alone = submit->alone,
                                     .is_probe = submit->is_probe};
     stream->until_us = submit->deadline_ms > 0 ? clock_mono_us() + submit->deadline_ms * 1000 : 0;
-    upload_take(&router->upload, submit, &command->extras);
+    submit_upload_take(&router->upload, submit, &command->extras);
     const struct working_turn turn = {.claim = command->request.stream.claim,
                                       .ids = submit->ids,
                                       .ids_count = MIN_OF(submit->prompt_tokens, submit->ids_count),
@@ -184,15 +181,10 @@ static enum status begin_stream(struct shell *shell, struct shell_router *router
         log_submit(router, submit);
     keeps_begin(shell, submit, frame, stream->handle);
     CHECK(map_put_u64(&shell->streams, stream->handle, stream) == STATUS_OK); /* it holds more than there are places */
-    if (submit->grammar != PROTO_GRAMMAR_NONE) {
+    if (submit->grammar != PROTO_GRAMMAR_NONE)
         shell_bind(shell, submit, command);
-        return STATUS_OK;
-    }
-    if (gate_pass(shell, stream, command) == STATUS_OK)
-        return STATUS_OK;
-    command_free(command);
-    forget_stream(shell, stream);
-    return error_set(error, STATUS_FULL, "the engine has no room for another stream");
+    else
+        shell_take_bound(shell, command, STATUS_OK, &(struct error){0});
 }
 
 static void take_submit(struct shell *shell, struct shell_router *router, struct proto_submit *submit,
@@ -210,7 +202,7 @@ static void take_submit(struct shell *shell, struct shell_router *router, struct
     if (status == STATUS_OK && !has_place)
         status = error_set(&error, STATUS_FULL, "all %u streams are in use", shell->credits.streams_max);
     if (status == STATUS_OK)
-        status = begin_stream(shell, router, submit, frame, &error);
+        begin_stream(shell, router, submit, frame);
     else if (has_place)
         credits_end(&shell->credits, &router->credits);
     if (status != STATUS_OK)
@@ -318,7 +310,7 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             take_submit(shell, router, &message.any.submit, frame);
             break;
         case PROTO_IMAGE:
-            upload_add(&router->upload, &message.any.image);
+            submit_upload_add(&router->upload, &message.any.image);
             break;
         case PROTO_STREAM_ASK:
             keeps_answer(shell, router, &message.any.stream_ask);
@@ -347,10 +339,7 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
 /* Cancels what the router has. */
 static void drop_streams(struct shell *shell, struct shell_router *router)
 {
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value)) {
-        struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         if (stream->router == router)
             shell_disown(shell, stream);
     }
@@ -359,7 +348,7 @@ static void drop_streams(struct shell *shell, struct shell_router *router)
 static void free_router(struct shell_router *router)
 {
     quiet_free(&router->quiet);
-    upload_free(&router->upload);
+    submit_upload_free(&router->upload);
     mem_free(router->tokens);
     mem_free(router);
 }
@@ -380,22 +369,17 @@ void shell_router_closed(void *context, uint64_t channel)
 
 void shell_cancel_all(struct shell *shell)
 {
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value))
-        shell_cancel(shell, value);
+    SHELL_FOR_EACH (stream, shell)
+        shell_cancel(shell, stream);
 }
 
 void shell_forget_routers(struct shell *shell)
 {
     gate_forget(shell);
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value))
-        mem_free(value);
-    at = 0;
-    while (map_next(&shell->routers, &at, NULL, &value))
-        free_router(value);
+    SHELL_FOR_EACH (stream, shell)
+        mem_free(stream);
+    SHELL_FOR_EACH (router, shell)
+        free_router(router);
     map_free(&shell->streams);
     map_free(&shell->routers);
 }
@@ -406,10 +390,7 @@ void shell_forget_routers(struct shell *shell)
 static uint64_t first_after(const struct shell *shell, const struct shell_router *router, uint64_t handle)
 {
     uint64_t uncounted = 0;
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value)) {
-        const struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         uncounted += stream->router == router && stream->handle > handle;
     }
     return router->credits.taken + 1 - MIN_OF(uncounted, router->credits.taken);
@@ -486,12 +467,10 @@ static void send_load(struct shell *shell, struct shell_router *router)
 
 void shell_send_loads(struct shell *shell)
 {
-    size_t at = 0;
-    void *value;
     spread_places(shell);
-    for (size_t turn = shell->rounds++; map_next(&shell->routers, &at, NULL, &value); turn++) {
-        struct shell_router *router = value;
-        router->room_turn = turn % shell->routers.count;
+    size_t turn = shell->rounds++;
+    SHELL_FOR_EACH (router, shell) {
+        router->room_turn = turn++ % shell->routers.count;
         if (router->attached)
             send_load(shell, router);
     }
@@ -499,10 +478,7 @@ void shell_send_loads(struct shell *shell)
 
 void shell_drop_late(struct shell *shell)
 {
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value)) {
-        struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         if (stream->until_us == 0 || stream->made > 0 || stream->router == NULL || clock_mono_us() < stream->until_us)
             continue;
         shell_refuse(shell, stream->router, stream->stream, stream->attempt, STATUS_TIMEOUT, "its deadline passed");
@@ -513,11 +489,8 @@ void shell_drop_late(struct shell *shell)
 /* Places became free or were taken: routers that are about to run out hear of more at once. */
 static void share_places(struct shell *shell)
 {
-    size_t at = 0;
-    void *value;
     spread_places(shell);
-    while (map_next(&shell->routers, &at, NULL, &value)) {
-        struct shell_router *router = value;
+    SHELL_FOR_EACH (router, shell) {
         if (router->attached && credits_due(&router->credits))
             send_load(shell, router);
     }
@@ -609,7 +582,7 @@ static void tell_fault(struct shell *shell, const struct shell_stream *stream, c
         (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
 }
 
-/* Its grammar is there, or the reason why not. */
+/* The stream has its grammar or needs none, unless the status says what went wrong. */
 void shell_take_bound(struct shell *shell, struct command *command, enum status status, struct error *error)
 {
     struct shell_stream *stream = map_get_u64(&shell->streams, command->handle);
@@ -700,7 +673,10 @@ void shell_take_step(struct shell *shell, const struct report *report)
             continue;
         struct proto_stream_tokens *tokens =
             add_token(stream->router, stream, event->position, &event->id, scores != NULL ? &told[told_count++] : NULL);
-        tokens->drafts = shell_verdicts(&event->drafts);
+        tokens->drafts = (struct proto_draft_verdicts){.accepted = event->drafts.accepted,
+                                                       .rejected = event->drafts.rejected,
+                                                       .predicted_accepted = event->drafts.predicted_accepted,
+                                                       .predicted_rejected = event->drafts.predicted_rejected};
         if (is_first) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
             tokens->is_cached_guess = event->is_cached_guess;
@@ -712,10 +688,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
         if (has_piece)
             add_piece(shell, stream->router, &report->pieces[i]);
     }
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->routers, &at, NULL, &value))
-        flush_tokens(shell, value);
+    SHELL_FOR_EACH (router, shell)
+        flush_tokens(shell, router);
     mem_free(told);
     for (size_t i = 0; i < report->events_count; i++) {
         struct shell_stream *stream = map_get_u64(&shell->streams, report->events[i].handle);

@@ -2,10 +2,8 @@
 #include "worker/shell/devices.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "base/buf.h"
-#include "base/file.h"
 #include "base/json/writer.h"
 #include "base/os/gpu.h"
 #include "worker/engine/compute/device.h"

@@ -45,9 +45,7 @@ static void release(struct shell *shell)
 
 static bool all_have_begun(const struct shell *shell)
 {
-    void *value;
-    for (size_t at = 0; map_next(&shell->streams, &at, NULL, &value);) {
-        const struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         if (stream->has_passed && stream->made == 0)
             return false;
     }

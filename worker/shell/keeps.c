@@ -35,10 +35,7 @@ void keeps_token(struct shell *shell, struct shell_stream *stream, const struct 
 
 void keeps_orphan(struct shell *shell, const struct shell_router *router)
 {
-    size_t at = 0;
-    void *value;
-    while (map_next(&shell->streams, &at, NULL, &value)) {
-        struct shell_stream *stream = value;
+    SHELL_FOR_EACH (stream, shell) {
         if (stream->router == router && keep_leave(&shell->keep, stream->handle, loop_now_us(&shell->loop))) {
             credits_disown(&stream->router->credits);
             stream->router = NULL;

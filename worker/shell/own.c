@@ -14,7 +14,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "worker/engine/compute/weights.h"
-#include "worker/engine/links/pull_wire.h"
 #include "worker/engine/ranks.h"
 #include "worker/engine/threads/pool.h"
 #include "worker/engine/threads/timeline.h"

@@ -393,10 +393,8 @@ static bool may_idle(struct shell *shell)
     bool may = (shell->phase == PROTO_ENGINE_READY || shell->sleep == SHELL_ASLEEP) && shell->options.stage == 0 &&
                shell->streams.count == 0 && loop_now_us(&shell->loop) - shell->active_us >= IDLE_AFTER_US &&
                !timeline_is_on();
-    void *value;
-    for (size_t at = 0; may && map_next(&shell->routers, &at, NULL, &value);) {
-        const struct shell_router *router = value;
-        may = router->takes_idle || !router->attached;
+    SHELL_FOR_EACH (router, shell) {
+        may &= router->takes_idle || !router->attached;
     }
     return may;
 }

@@ -43,7 +43,7 @@ struct shell_router {
     struct quiet quiet;
     uint64_t kv_sequence;
     struct credits_router credits;
-    struct upload upload;
+    struct submit_upload upload;
     /* What the running report has for it. */
     struct proto_stream_tokens *tokens; /* [tokens_capacity] */
     size_t tokens_count, tokens_capacity;
@@ -149,6 +149,17 @@ MUST_CHECK enum status shell_open(struct shell *shell, const struct shell_option
 int shell_run(struct shell *shell); /* the exit code */
 void shell_close(struct shell *shell);
 
+static inline void *shell_next(const struct map *map, size_t *at)
+{
+    void *value;
+    return map_next(map, at, NULL, &value) ? value : NULL;
+}
+
+/* Loops over all streams or routers, which must not come or go meanwhile. For example, SHELL_FOR_EACH (router, shell). */
+#define SHELL_FOR_EACH(noun, shell)                                                                                    \
+    for (size_t noun##_at = 0; noun##_at == 0; noun##_at = 1)                                                          \
+        for (struct shell_##noun * noun; (noun = shell_next(&(shell)->noun##s, &noun##_at)) != NULL;)
+
 static inline struct pulls *shell_pulls(const struct shell *shell)
 {
     return shell->own != NULL ? shell->own->pulls : NULL;
@@ -196,7 +207,6 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
 /* Gives the submit the ids that it only names, and keeps its prompt; known_ids stays set if they are not here. Returns what the
  * caller frees afterwards. */
 void *shell_complete_ids(struct shell *shell, struct proto_submit *submit);
-struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts); /* as the wire has them */
 
 /* keeps.c: streams that outlive their router. */
 void keeps_begin(struct shell *shell, const struct proto_submit *submit, struct bytes frame, uint64_t handle);

@@ -2,16 +2,13 @@
  *
  * The replica's session token lies in <job>/session, in hex; without one the engine has no link, fetches nothing and
  * lends nothing. */
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/file.h"
 #include "base/input/input.h"
 #include "base/json/json.h"
-#include "base/log.h"
 #include "base/mem.h"
 #include "worker/proxy/shell/foreign.h"
 #include "worker/shell/shell.h"

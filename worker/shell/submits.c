@@ -171,11 +171,3 @@ struct command *shell_command(const struct shell *shell, const struct proto_subm
     }
     return command;
 }
-
-struct proto_draft_verdicts shell_verdicts(const struct batch_verdicts *verdicts)
-{
-    return (struct proto_draft_verdicts){.accepted = verdicts->accepted,
-                                         .rejected = verdicts->rejected,
-                                         .predicted_accepted = verdicts->predicted_accepted,
-                                         .predicted_rejected = verdicts->predicted_rejected};
-}

@@ -17,7 +17,7 @@ static enum status self_gather(struct group *group)
     return STATUS_OK;
 }
 
-static enum status self_send(struct group *group, const float *x, size_t count)
+enum status group_never_send(struct group *group, const float *x, size_t count)
 {
     (void)group;
     (void)x;
@@ -25,12 +25,9 @@ static enum status self_send(struct group *group, const float *x, size_t count)
     UNREACHABLE();
 }
 
-static enum status self_receive(struct group *group, float *x, size_t count)
+enum status group_never_receive(struct group *group, float *x, size_t count)
 {
-    (void)group;
-    (void)x;
-    (void)count;
-    UNREACHABLE();
+    return group_never_send(group, x, count);
 }
 
 static enum status self_publish(struct group *group, const struct plan *plan, struct plan_result *result)
@@ -53,8 +50,8 @@ struct group group_self(void)
 {
     static const struct group_ops ops = {.shared = self_shared,
                                          .gather = self_gather,
-                                         .send = self_send,
-                                         .receive = self_receive,
+                                         .send = group_never_send,
+                                         .receive = group_never_receive,
                                          .publish = self_publish,
                                          .next = self_next,
                                          .complete = self_gather};

@@ -99,4 +99,8 @@ struct group *group_local_member(struct group_local *local, unsigned index);
 void group_local_stop(struct group_local *local);
 void group_local_close(struct group_local *local);
 
+/* The operations of a group that has no other stage. */
+enum status group_never_send(struct group *group, const float *x, size_t count);
+enum status group_never_receive(struct group *group, float *x, size_t count);
+
 #endif

@@ -29,12 +29,3 @@ void group_event_done(struct group_event *event)
 {
     atomic_fetch_sub(&event->sleepers, 1);
 }
-
-void group_event_pause(void)
-{
-#if defined(__x86_64__)
-    __builtin_ia32_pause();
-#elif defined(__aarch64__)
-    __asm__ volatile("isb"); /* yield takes no time on cores with one thread */
-#endif
-}

@@ -23,6 +23,5 @@ void group_event_notify(struct group_event *event);
 uint32_t group_event_prepare(struct group_event *event);
 void group_event_sleep(struct group_event *event, uint32_t sequence); /* may return early */
 void group_event_done(struct group_event *event);                     /* ends what prepare began */
-void group_event_pause(void);                                         /* one turn of a spin */
 
 #endif

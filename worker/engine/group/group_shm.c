@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "worker/engine/group/group_event.h"
+#include "worker/engine/threads/pool.h"
 
 enum { RING_BYTES = 256 << 10, LINE = 64, FRAME_BYTES_MAX = 1 << 30 };
 static const uint64_t MAGIC = 0x73686f616c677031; /* "shoalgp1" */
@@ -102,7 +103,7 @@ static enum status wait_for(struct group_shm *shm, struct group_event *event, co
     for (unsigned i = 0; i < (shm->spin ? GROUP_EVENT_SPINS : 1); i++) {
         if (holds(shm, value))
             return STATUS_OK;
-        group_event_pause();
+        pool_pause();
     }
     for (;;) {
         const uint32_t sequence = group_event_prepare(event);
@@ -261,20 +262,6 @@ static enum status shm_complete(struct group *group)
     return STATUS_OK;
 }
 
-static enum status shm_no_stages(struct group *group, float *x, size_t count)
-{
-    (void)group;
-    (void)x;
-    (void)count;
-    UNREACHABLE();
-}
-
-static enum status shm_send(struct group *group, const float *x, size_t count)
-{
-    (void)x;
-    return shm_no_stages(group, NULL, count);
-}
-
 /* ── opening ─────────────────────────────────────────────────────────────────────────────────────────────────── */
 
 /* The largest frame that the limits allow, by pipe_codec.h's layout. */
@@ -289,8 +276,8 @@ enum status group_shm_open(void *mapping, size_t bytes, unsigned rank, unsigned 
 {
     static const struct group_ops ops = {.shared = shm_shared,
                                          .gather = shm_gather,
-                                         .send = shm_send,
-                                         .receive = shm_no_stages,
+                                         .send = group_never_send,
+                                         .receive = group_never_receive,
                                          .publish = shm_publish,
                                          .next = shm_next,
                                          .complete = shm_complete};

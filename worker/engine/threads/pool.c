@@ -31,7 +31,7 @@ struct worker {
     pthread_t thread;
 };
 
-static void pause_briefly(void)
+void pool_pause(void)
 {
 #if defined(__x86_64__)
     __builtin_ia32_pause();
@@ -65,7 +65,7 @@ void pool_barrier_wait(struct pool_barrier *barrier)
     for (unsigned i = 0; i < barrier->spins; i++) {
         if (atomic_load_explicit(&barrier->generation, memory_order_acquire) != generation)
             return;
-        pause_briefly();
+        pool_pause();
     }
     atomic_fetch_add(&barrier->sleepers, 1);
     while (atomic_load(&barrier->generation) == generation)

@@ -44,6 +44,7 @@ struct pool_range {
 struct pool_range pool_share(size_t count, unsigned thread, unsigned threads);
 struct pool_range pool_take(_Atomic size_t *counter, size_t count, size_t chunk); /* empty at the end */
 
+void pool_pause(void);     /* one turn of a spin */
 unsigned pool_cores(void); /* that the process may use */
 /* Before a rank is bound to some of its group's cores: pool_cores goes on counting them all, since it is compared with the threads
  * of all ranks. */

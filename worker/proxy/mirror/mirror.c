@@ -381,8 +381,8 @@ static void end_guess(struct mirror *mirror, struct ours *block)
     release(mirror, block);
 }
 
-void mirror_guess_images(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
-                         uint32_t image_tokens)
+void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
+                  uint32_t image_tokens)
 {
     const size_t count = MIN_OF(ids_count / PREFIX_BLOCK_TOKENS, mirror->held_max);
     struct route_chain chain = {0};
@@ -414,11 +414,6 @@ void mirror_guess_images(struct mirror *mirror, const uint8_t cache_key[32], con
         find(mirror, hashes[(images_end - 1) / PREFIX_BLOCK_TOKENS])->image_tokens = image_tokens;
     route_chain_keep(&chain, mirror->chains, ids, ids_count);
     route_chain_free(&chain);
-}
-
-void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count)
-{
-    mirror_guess_images(mirror, cache_key, ids, ids_count, 0);
 }
 
 void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_tokens)

@@ -52,11 +52,10 @@ size_t mirror_whole_blocks(const struct mirror *mirror, size_t tokens); /* round
 MUST_CHECK enum status mirror_apply(struct mirror *mirror, struct bytes batch, struct error *error);
 /* Events were lost: forgets every block. */
 void mirror_clear(struct mirror *mirror);
-/* The server has just computed these ids. The least recently used blocks make room, the ends of a text first. */
-void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count);
-/* Likewise where images have added image_tokens, which mirror_cached_tokens then counts. */
-void mirror_guess_images(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
-                         uint32_t image_tokens);
+/* The server has just computed these ids. The least recently used blocks make room, the ends of a text first. 
+ * Images have added image_tokens, which mirror_cached_tokens then counts. */
+void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
+                  uint32_t image_tokens);
 /* The server has computed so many tokens. A guess ends when a pool's worth were computed since it was last made. */
 void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_tokens);
 

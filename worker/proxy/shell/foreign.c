@@ -78,7 +78,6 @@ struct foreign {
     struct proxy *proxy;            /* NULL in a stage that follows */
     struct grammar_maker *grammars; /* NULL until READY was reported */
     struct sleeper sleeper;
-    struct http1_pooled *sleeper_call;
     /* What the shell is still to hear. */
     bool has_news, owes_asleep;
     uint64_t handle_last, stepped_us;
@@ -176,6 +175,9 @@ static void fail_quoting(struct foreign *foreign, const struct error *error)
 static void judge_remote(struct foreign *foreign, unsigned status, const struct error *broken)
 {
     struct error error = {0};
+    if (!is_attached(foreign)) {
+        return;
+    }
     if (foreign_remote_check_key(&foreign->remote, status, &error) != STATUS_OK) {
         end(foreign, &error);
     } else if (broken != NULL && broken->status == STATUS_UNREACHABLE) {
@@ -189,9 +191,7 @@ static void on_received(void *context, unsigned status, struct bytes part)
 {
     struct call *call = context;
     struct foreign *foreign = call->foreign;
-    if (is_attached(foreign)) {
-        judge_remote(foreign, status, NULL);
-    }
+    judge_remote(foreign, status, NULL);
     wake_shell_for(call);
     proxy_received(foreign->proxy, call->number, status, part, now_us(foreign));
     perform(foreign);
@@ -201,9 +201,7 @@ static void on_ended(void *context, unsigned status, const struct error *error)
 {
     const struct call *call = context;
     struct foreign *foreign = call->foreign;
-    if (is_attached(foreign)) {
-        judge_remote(foreign, status, error);
-    }
+    judge_remote(foreign, status, error);
     wake_shell(foreign);
     proxy_ended(foreign->proxy, call->number, status, error, now_us(foreign));
     perform(foreign);
@@ -301,41 +299,6 @@ static void probe_remote(struct foreign *foreign)
         struct error error = {0};
         (void)error_set(&error, STATUS_TIMEOUT, "no answer for %d s", (int)stall_s);
         end(foreign, &error);
-    }
-}
-
-/* ---- sleep ---- */
-
-static void on_sleeper_received(void *context, unsigned status, struct bytes part)
-{
-    (void)context;
-    (void)status;
-    (void)part;
-}
-
-static void on_sleeper_answered(void *context, unsigned status, const struct error *broken)
-{
-    struct foreign *foreign = context;
-    sleeper_answered(&foreign->sleeper, status, broken, now_us(foreign));
-    perform(foreign);
-    http1_pool_close(foreign->sleeper_call);
-    foreign->sleeper_call = NULL;
-    wake_shell(foreign);
-}
-
-static void step_sleeper(struct foreign *foreign)
-{
-    const struct http1_call_config config = {.address = foreign->launch.socket_path,
-                                             .path = sleeper_step(&foreign->sleeper, now_us(foreign)),
-                                             .body = BYTES_LITERAL("{}"),
-                                             .context = foreign,
-                                             .received = on_sleeper_received,
-                                             .ended = on_sleeper_answered};
-    perform(foreign);
-    if (foreign->sleeper.phase == SLEEPER_BROKEN) {
-        fail_quoting(foreign, &foreign->sleeper.failure);
-    } else if (config.path != NULL && foreign->sleeper_call == NULL) {
-        foreign->sleeper_call = http1_pool_open(&foreign->pool, &config);
     }
 }
 
@@ -529,8 +492,7 @@ static void start_proxy(struct foreign *foreign)
                                          .data_ranks = (uint32_t)options->data_ranks,
                                          .streams = (uint32_t)options->streams});
     follow_kv_events(foreign);
-    foreign->sleeper = (struct sleeper){
-        .proxy = foreign->proxy, .target = &foreign->target, .limit_us = (uint64_t)options->stall_s * 1000000};
+    foreign->sleeper.proxy = foreign->proxy;
 }
 
 /* Once the model is open and all stages are there. */
@@ -758,12 +720,9 @@ static struct report *next_report(struct foreign *foreign)
 /* A stage that follows is ready when its server runs: the first stage is not until that one has loaded, too. */
 static struct report *report_following(const struct foreign *foreign)
 {
-    struct report *report = NULL;
-    if (*foreign->config.phase == PROTO_ENGINE_LOADING) {
-        report = report_new(REPORT_READY);
-        report->info.weights = "foreign";
-        snprintf(report->info.cpu_path, sizeof(report->info.cpu_path), "%s", foreign->target.kind->name);
-    }
+    struct report *report = report_new(REPORT_READY);
+    report->info.weights = "foreign";
+    snprintf(report->info.cpu_path, sizeof(report->info.cpu_path), "%s", foreign->target.kind->name);
     return report;
 }
 
@@ -771,7 +730,7 @@ static struct report *receive_report(void *state)
 {
     struct foreign *foreign = state;
     if (foreign->phase == RUNNING && foreign->proxy == NULL) {
-        return report_following(foreign);
+        return *foreign->config.phase == PROTO_ENGINE_LOADING ? report_following(foreign) : NULL;
     }
     if (foreign->phase == RUNNING && foreign->proxy->phase == PROXY_BROKEN) {
         fail_quoting(foreign, &foreign->proxy->failure);
@@ -780,7 +739,11 @@ static struct report *receive_report(void *state)
         return !is_attached(foreign) || foreign->is_identified ? report_ready(foreign) : NULL;
     }
     if (foreign->phase == RUNNING && foreign->sleeper.phase != SLEEPER_AWAKE) {
-        step_sleeper(foreign);
+        sleeper_step(&foreign->sleeper, now_us(foreign));
+        perform(foreign);
+        if (foreign->sleeper.phase == SLEEPER_BROKEN) {
+            fail_quoting(foreign, &foreign->sleeper.failure);
+        }
         if (foreign->sleeper.phase == SLEEPER_AWAKE) {
             return report_ready(foreign);
         }
@@ -815,9 +778,6 @@ static void join(void *state)
         http1_pool_close(foreign->probe);
     }
     buf_free(&foreign->probe_reply);
-    if (foreign->sleeper_call != NULL) {
-        http1_pool_close(foreign->sleeper_call);
-    }
     sleeper_free(&foreign->sleeper);
     bus_feed_close(foreign->feed);
     if (foreign->proxy != NULL) {

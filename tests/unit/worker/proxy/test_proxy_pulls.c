@@ -191,7 +191,7 @@ static void blocks_count_while_the_device_or_the_host_has_them(void **state)
 static void show(const char *file, uint8_t tenant)
 {
     struct engine_request request = long_request();
-    struct upload upload = {0};
+    struct submit_upload upload = {0};
     struct request_extras extras = {0};
     const uint8_t digest[IMAGE_DIGEST_BYTES] = {(uint8_t)file[0]};
     struct proto_image image = {
@@ -205,14 +205,14 @@ static void show(const char *file, uint8_t tenant)
                                         .cache_key = bytes_of(request.stream.cache_key, 32)};
     request.stream.cache_key[0] = tenant;
     prompt[1] = image_id(digest);
-    assert_false(upload_claim(&upload, &wanted));
-    upload_add(&upload, &image); /* of another stream */
-    assert_false(upload_claim(&upload, &wanted));
+    assert_false(submit_upload_claim(&upload, &wanted));
+    submit_upload_add(&upload, &image); /* of another stream */
+    assert_false(submit_upload_claim(&upload, &wanted));
     image.stream = wanted.stream;
-    upload_add(&upload, &image);
-    assert_true(upload_claim(&upload, &wanted));
-    upload_take(&upload, &wanted, &extras);
-    upload_free(&upload);
+    submit_upload_add(&upload, &image);
+    assert_true(submit_upload_claim(&upload, &wanted));
+    submit_upload_take(&upload, &wanted, &extras);
+    submit_upload_free(&upload);
     lab_submit(&lab, request, extras);
     prompt[1] = 0;
 }
