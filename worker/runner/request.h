@@ -86,7 +86,7 @@ struct engine_load {
     uint32_t adapters_count;
 };
 
-/* For who watches the engine. */
+/* How full the KV offload tier is. */
 struct tier_use {
     uint64_t blocks, taken; /* places, and those that have a block */
     uint64_t got;           /* blocks that came back to the pool, ever */

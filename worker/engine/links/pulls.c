@@ -2,7 +2,6 @@
 #include "worker/engine/links/pulls.h"
 
 #include <stdio.h>
-#include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 

@@ -1,6 +1,6 @@
 /* What the proxy's unit tests share: one lab, and its requests and results as text. main() makes and frees `text`. */
-#ifndef SHOAL_TESTS_UNIT_WORKER_PROXY_CHECKS_H
-#define SHOAL_TESTS_UNIT_WORKER_PROXY_CHECKS_H
+#ifndef SHOAL_TESTS_UNIT_WORKER_PROXY_PROXY_CHECKS_H
+#define SHOAL_TESTS_UNIT_WORKER_PROXY_PROXY_CHECKS_H
 
 #include <setjmp.h>
 #include <stdarg.h>

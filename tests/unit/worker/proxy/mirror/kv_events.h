@@ -1,6 +1,6 @@
 /* kv_events: batches for the tests of worker/proxy/mirror: those recorded from real servers, and new ones. */
-#ifndef SHOAL_TESTS_UNIT_WORKER_KV_EVENTS_H
-#define SHOAL_TESTS_UNIT_WORKER_KV_EVENTS_H
+#ifndef SHOAL_TESTS_UNIT_WORKER_PROXY_MIRROR_KV_EVENTS_H
+#define SHOAL_TESTS_UNIT_WORKER_PROXY_MIRROR_KV_EVENTS_H
 
 #include <setjmp.h>
 #include <stdarg.h>
