@@ -99,25 +99,30 @@ static bool has_tail_at(const struct resume_point *point, struct bytes text, siz
 }
 
 /* Returns the end of its last occurrence, or 0. A short tail is the whole text, so it does not begin inside a word. Before stop strings
- * a server holds back any text, which may look like the tail. */
-static size_t find_tail(const struct resume_point *point, struct bytes text, bool must_be_unique)
+ * a server holds back as many characters as the longest has, so two occurrences that are closer leave the place open. */
+static size_t find_tail(const struct resume_point *point, struct bytes text, const struct json *stops)
 {
     size_t found = 0;
-    size_t count = 0;
+    size_t before = 0;
     for (size_t at = 0; at + point->tail_length <= text.length; at++) {
         const bool is_in_word = at > 0 && point->tail_length < sizeof(point->tail) && isalnum(text.data[at - 1]);
         if (!is_in_word && has_tail_at(point, text, at + point->tail_length)) {
+            before = found;
             found = at + point->tail_length;
-            count++;
         }
     }
-    return must_be_unique && count > 1 ? 0 : found;
+    for (size_t i = 0; before > 0 && i < json_count(stops); i++) {
+        if (found - before < CHARACTER_BYTES * json_string(json_at(stops, i)).length) {
+            return 0;
+        }
+    }
+    return found;
 }
 
-/* The new call will not see what was held back, so that must not begin a marker, a character or a stop string. */
+/* The new call will not see what was held back, so that must not begin a character or a stop string. */
 static bool is_plain(const struct buf *held, const struct json *stops)
 {
-    bool is = strpbrk(buf_text(held), "<[{") == NULL && !bytes_contains(buf_bytes(held), REPLACEMENT);
+    bool is = !bytes_contains(buf_bytes(held), REPLACEMENT);
     for (size_t i = 0; json_text(json_at(stops, i)) != NULL; i++) {
         is &= strchr(buf_text(held), json_text(json_at(stops, i))[0]) == NULL;
     }
@@ -127,7 +132,7 @@ static bool is_plain(const struct buf *held, const struct json *stops)
 static const char *locate(struct resume *resume, struct bytes text, const struct json *stops)
 {
     const bool is_first = resume->tail_end == 0;
-    resume->tail_end = is_first ? find_tail(&resume->point, text, json_count(stops) > 0) : resume->tail_end;
+    resume->tail_end = is_first ? find_tail(&resume->point, text, stops) : resume->tail_end;
     if (resume->tail_end == 0) {
         return "the end of its text was not found among its tokens";
     }
@@ -140,7 +145,7 @@ static const char *locate(struct resume *resume, struct bytes text, const struct
         }
     }
     resume->step = RESUME_RENDERING;
-    return is_plain(&resume->held, stops) ? NULL : "its last token may begin a tool call or a stop string";
+    return is_plain(&resume->held, stops) ? NULL : "its last token may begin a character or a stop string";
 }
 
 const char *resume_prepare(struct resume *resume, const struct json *answer, const struct json *stops)
@@ -217,6 +222,12 @@ static bool moves_on(struct resume *resume, const struct json *choice, struct by
     return raw.length == 0 || !isalnum(raw.data[0]) || json_kind(json_get(choice, "stop_reason")) != JSON_NULL;
 }
 
+/* The "<" of "a < b" is text. That of "<tool_call>" would be missing from the marker that the new parser sees. */
+static bool may_split_marker(const struct resume *resume)
+{
+    return strpbrk(buf_text(&resume->held), "<[{") != NULL && strspn(buf_text(&resume->raw), " =0123456789") == 0;
+}
+
 static bool check(struct resume *resume, const struct json *choice, struct buf *piece)
 {
     const struct json *delta = json_get(choice, "delta");
@@ -230,6 +241,9 @@ static bool check(struct resume *resume, const struct json *choice, struct buf *
     if (same.length + other.length + json_count(json_get(delta, "tool_calls")) == 0 &&
         json_text(json_get(choice, "finish_reason")) == NULL) {
         return true;
+    }
+    if (may_split_marker(resume)) {
+        return false;
     }
     const bool is_right = same.length > 0 ? goes_on(resume, same, tokens) : moves_on(resume, choice, other);
     resume->step = RESUME_FOLLOWING;
