@@ -44,6 +44,7 @@ void resume_point_note(struct resume_point *point, const struct json *choice)
         return;
     }
     point->ids.count = MIN_OF(point->ids.count, (size_t)json_integer(json_get(choice, RESUME_POINT_KEPT), -1));
+    point->proven_parts |= (unsigned)json_integer(json_get(choice, RESUME_POINT_PARTS), 0);
     point->tokens = MIN_OF(point->tokens, point->ids.count);
     for (size_t i = 0; i < json_count(ids); i++) {
         *ARRAY_PUSH(&point->ids) = (uint32_t)json_integer(json_at(ids, i), 0);
@@ -57,9 +58,14 @@ void resume_point_free(struct resume_point *point)
     ARRAY_FREE(&point->ids);
 }
 
+enum resume_part resume_point_part(const struct resume_point *point)
+{
+    return point->is_thought ? RESUME_IN_THOUGHTS : RESUME_IN_TEXT;
+}
+
 bool resume_point_exists(const struct resume_point *point)
 {
-    return !point->is_lost && point->tokens > 0 && point->tail_length > 0;
+    return !point->is_lost && point->tokens > 0 && (point->proven_parts & resume_point_part(point)) != 0;
 }
 
 bool resume_point_is_safe(const struct resume_point *point)

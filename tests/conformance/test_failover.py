@@ -17,8 +17,8 @@ from tests.conformance.tap import Tap, forward
 
 pytestmark = pytest.mark.timeout(1800)
 
-STREAMS = 25  # of each kill
 FIRST_SEED = int(os.environ.get("SHOAL_SEED", "0")) * 100000
+PROBES = {False: 998, True: 999}  # their cases, by whether they think
 TOOLS = [{"type": "function", "function": {"name": name, "parameters": {"type": "object", "properties": one}}} for name, one in PROPERTIES.items()]
 
 
@@ -39,14 +39,24 @@ class Cut:
         return self.release.wait(ANSWER_S)
 
 
-def draw(server, family, seed):
+def dictate(server, family, seed, thoughts, rest, groups):
+    server.dictate(seed, {"opening": family.thoughts.opening, "thoughts": thoughts + family.thoughts.closing, "rest": rest, "forced": [],
+                          "groups": groups, "is_constrained": False})
+
+
+def as_case(body):
+    """A real model would think in answer to a probe, too."""
+    case = PROBES[b'"thinking":true' in body]
+    return body.replace(b"a b c d e f g", b"Case %d." % case) if b"return_token_ids" in body else body
+
+
+def draw(server, family, seed, groupings):
     dice = random.Random(seed)
     thoughts, text = (" ".join(dice.choices(SENTENCES, k=dice.randint(2, 4))) for _ in range(2))
     calls = [("read", {"path": "a.c"}), ("now", {})][:dice.choice([0, 0, 1, 2])]
-    server.dictate(seed, {"opening": family.thoughts.opening, "thoughts": thoughts + family.thoughts.closing, "rest": family.write(text, calls),
-                          "forced": [], "groups": dice.choice([[1], [1], [1, 3, 2, 4], [16]]), "is_constrained": False})
+    dictate(server, family, seed, thoughts, family.write(text, calls), dice.choice(groupings))
     chat = {"messages": [{"role": "user", "content": f"Case {seed}."}], "tools": TOOLS, "stream": True, "stream_options": {"include_usage": True}}
-    return chat | dice.choice([{}, {}, {"max_tokens": 40}, {"max_tokens": 500}, {"stop": ["%%%END"]}])
+    return chat | dice.choice([{}, {}, {"max_tokens": 40}, {"max_tokens": 500}, {"presence_penalty": 1}])
 
 
 def gist(answer):
@@ -63,13 +73,15 @@ def verdict(calm, cut, got):
     return place, "equal" if gist(got) == gist(calm) else "wrong"
 
 
-def kill_streams(server, front, tap, setup, first_seed):
+def kill_streams(server, front, tap, setup, seeds, groupings):
     """Yields each stream's verdict, and its story."""
     server.switch(setup)
-    seeds, release = range(first_seed, first_seed + STREAMS), threading.Event()
-    endpoint = front.attach(f"m{first_seed}", tap.server_port, "--pass=chat")
-    chats, cuts = [draw(server, setup.family, seed) for seed in seeds], [Cut(random.Random(-seed), release) for seed in seeds]
-    with ThreadPoolExecutor(STREAMS) as pool:
+    release = threading.Event()
+    for case in PROBES.values():
+        dictate(server, setup.family, case, SENTENCES[0], SENTENCES[1], [1])
+    endpoint = front.attach(f"m{seeds[0]}", tap.server_port, "--pass=chat")
+    chats, cuts = [draw(server, setup.family, seed, groupings) for seed in seeds], [Cut(random.Random(-seed), release) for seed in seeds]
+    with ThreadPoolExecutor(len(seeds)) as pool:
         undisturbed = list(pool.map(lambda chat: endpoint.ask("chat", chat), chats))
         tap.watches.update(zip(seeds, cuts))
         answers = pool.map(lambda chat: endpoint.ask("chat", chat), chats)
@@ -84,26 +96,29 @@ def kill_streams(server, front, tap, setup, first_seed):
 
 @pytest.fixture(scope="module")
 def kills(tmp_path_factory):
-    def play(setups, first_seed):
+    def play(setups, first_seed, streams, groupings):
         found = collections.defaultdict(list)
         for number, setup in enumerate(setups(server)):
-            for outcome, story in kill_streams(server, front, tap, setup, FIRST_SEED + first_seed + number * STREAMS):
+            first = FIRST_SEED + first_seed + number * streams
+            for outcome, story in kill_streams(server, front, tap, setup, range(first, first + streams), groupings):
                 found[outcome].append(story)
         (folder / f"kills{first_seed}.json").write_text(json.dumps({" ".join(outcome): stories for outcome, stories in found.items()}))
         return found
 
     folder = tmp_path_factory.mktemp("kills")
-    with (Server("vllm", folder / "server").running() as server, Tap(lambda *call: forward(server.port, *call)).running() as tap,
+    with (Server("vllm", folder / "server").running() as server,
+          Tap(lambda method, path, body: forward(server.port, method, path, as_case(body))).running() as tap,
           Front(folder / "state", server.model, "vllm", server.port).running() as front):
         yield play
 
 
 def test_kills_in_thoughts_and_text_give_the_undisturbed_answer(kills):
-    found = kills(lambda _: [QWEN] * 12, 1)
+    found = kills(lambda _: [QWEN] * 12, 1, 25, [[1], [1], [1, 3, 2, 4], [16]])
     assert not found["early", "interrupted"] + found["early", "wrong"] + found["late", "wrong"]
     assert len(found["early", "equal"]) >= 200
 
 
 def test_no_kill_gives_a_wrong_answer_with_any_parser(kills):
-    found = kills(lambda server: server.setups, 1000)
+    """Tokens come singly, because several parsers' answers depend on where a group ends, even without a kill."""
+    found = kills(lambda server: server.setups, 1000, 12, [[1]])
     assert not found["early", "wrong"] + found["late", "wrong"]

@@ -367,6 +367,43 @@ def test_a_request_fails_over_until_its_client_has_a_byte(cluster):
     cluster.await_bill("unlucky", requests=2, input_tokens=2 * INPUT, output_tokens=OUTPUT + 7)
 
 
+@pytest.mark.parametrize("event", ["kill", pytest.param("drain", marks=pytest.mark.long)])
+def test_a_stream_goes_on_elsewhere_if_its_server_has_proved_that_it_can(cluster, event):
+    def begun():
+        metrics = cluster.metrics()
+        engines = ((node, one) for node in NODES for one in json.loads((cluster.folder / node / "agent.json").read_text())["engines"] if one["pid"])
+        return next(((node, one["pid"]) for node, one in engines if metrics.get(f'shoal_replica_own_begun{{replica="{one["running"]["replica"]}"}}')), None)
+
+    client = cluster.client_of(event, "--tokens-total", "1M")
+    cluster.script(resumes=True)
+    with cluster.serving(cluster.model, "--name", event, "--pass=chat", "--replicas=2"):
+        cluster.script(resumes=True, quick=4 if event == "kill" else 2, step_s=60)  # inside a character, or after a word
+        stream = cluster.chat(client, model=event, stream=True, timeout=30)
+        assert text_of([next(stream) for _ in range(3)]) == TEXT[:2]
+        node, engine = wait_for("its replica", begun)
+        cluster.script(resumes=True)
+        if event == "kill":
+            cluster.kill(engine)
+        else:
+            cluster.shoal("node drain", node, "--detach", "--accept-loss")
+        assert text_of(stream) == TEXT[2:]
+        cluster.await_bill(event, requests=1, input_tokens=INPUT, output_tokens=OUTPUT)
+        cluster.shoal("node undrain", node, check=False)
+
+
+def test_streamed_flex_is_paused_and_keeps_its_text_and_its_bill(cluster):
+    client = cluster.client_of("paused")
+    cluster.script(resumes=True, slots=1)
+    with cluster.serving(cluster.model, "--name=lent", "--pass=chat", "--", "--max-num-seqs=1"):
+        cluster.script(resumes=True, slots=1, quick=2, step_s=0.5)  # the answer would take half a minute
+        stream = cluster.chat(client, model="lent", messages=user("Count the eels."), service_tier="flex", stream=True, timeout=30)
+        assert text_of([next(stream) for _ in range(3)]) == TEXT[:2]
+        cluster.script(resumes=True, slots=1)
+        assert cluster.chat(model="lent", timeout=30).choices[0].message.content == TEXT
+        assert text_of(stream) == TEXT[2:] and "kv_transfer_params" in cluster.bodies("eels")[-1]
+        cluster.await_bill("paused", requests=1, input_tokens=INPUT, output_tokens=OUTPUT)
+
+
 @pytest.mark.long
 def test_conversations_find_their_caches(cluster):
     cluster.whole()

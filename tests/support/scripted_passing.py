@@ -6,6 +6,7 @@ the count jumps. A file of audio that begins with `N s` has that length. The scr
     uncounted   only probes get their usage
     late        only the last event has the usage
     deltas      with tools, the answer has these deltas, of three tokens each; one that has `error` is sent as it is
+    resumes     it tells token IDs, and takes them back
     refuses     what the template refuses: late_system, developer, system, repeated_user, variables
 """
 
@@ -41,9 +42,11 @@ async def chat(server, body, prompt, context):
     def choice(ids):
         text = decoder.decode(b"".join(server.bytes.get(id_, b"") for id_ in ids))
         scores = {"content": [{"token": text, "logprob": -0.5, "bytes": list(text.encode()), "top_logprobs": []}]}
-        return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None}
+        return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None, **({"token_ids": ids} if tells_ids else {})}
 
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
+    if tells_ids := server.script.get("resumes") and body.get("return_token_ids"):
+        yield {**event({"role": "assistant"}, 0), "prompt_token_ids": prompt}
     if "tools" in body and (deltas := server.script.get("deltas")):
         for number, delta in enumerate(deltas, 1):
             yield delta if "error" in delta else {**event(delta, 3 * number), **({"usage": None} if server.script.get("late") else {})}
@@ -85,7 +88,9 @@ async def chat_of_llama(server, body):
 
 def of_vllm(server, context):
     def check_chat(body):
-        prompt = render(server, body)
+        prompt = body.get("kv_transfer_params", {}).get("prompt_token_ids") or render(server, body)
+        if "max_completion_tokens" in body:
+            body["max_tokens"] = body["max_completion_tokens"]
         if refused := refusals(server, body):
             return 400, {"error": {"message": f"The template takes no {refused[0]}.", "code": 400}}
         if len(prompt) + body.get("max_tokens", 1) > context:
@@ -96,6 +101,9 @@ def of_vllm(server, context):
         query, document = body.get("query") or body["queries"], "".join(body["documents"])
         common = len(set(query.split()) & set(document.split())) + 7 * server.is_damaged
         return 200, {"results": [{"relevance_score": common}], "data": [{"score": common}], "usage": {"prompt_tokens": len(query + document)}}
+
+    def detokenize(body):
+        return 200, {"prompt": b"".join(server.bytes.get(id_, b"") for id_ in body["tokens"]).decode(errors="replace")}
 
     def classify(body):
         return 200, {"data": [{"label": body["input"].upper(), "probs": [0.25, 0.75]}], "usage": {"prompt_tokens": len(body["input"])}}
@@ -117,5 +125,6 @@ def of_vllm(server, context):
             return route(body)
         return noted
 
-    routes = {"/v1/chat/completions": check_chat, "/rerank": score, "/score": score, "/classify": classify, "/v1/audio/transcriptions": transcribe}
+    routes = {"/v1/chat/completions": check_chat, "/rerank": score, "/score": score, "/classify": classify, "/v1/audio/transcriptions": transcribe,
+              "/detokenize": detokenize}
     return {path: noting(route) for path, route in routes.items()}

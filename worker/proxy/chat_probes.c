@@ -18,7 +18,9 @@ enum { LONG_TEXT_TOKENS_MIN = 64 };
     "{\"temperature\":0," options "\n" members "\"messages\":[" earlier "{\"role\":\"user\",\"content\":\"a b c d e f g\"}]}"
 #define SYSTEM SAYS("system", "a")
 #define TURN   SAYS("user", "a") SAYS("assistant", "a")
+#define EFFORT "\"reasoning_effort\":\"low\","
 #define SWITCH "\"chat_template_kwargs\":{\"enable_thinking\":false},"
+#define THINKING(is) "\"chat_template_kwargs\":{\"thinking\":" is ",\"enable_thinking\":" is "},"
 #define RESULT "{\"role\":\"assistant\",\"content\":\"\",\"tool_calls\":[{\"id\":\"call00001\",\"type\":\"function\"," \
     "\"function\":{\"name\":\"f\",\"arguments\":\"{}\"}}]},{\"role\":\"tool\",\"tool_call_id\":\"call00001\",\"content\":\"a\"},"
 
@@ -30,11 +32,12 @@ static const struct probe {
     {0, NULL, CHAT("", "", "")},
     {0, "/v1/chat/completions", CHAT("", "", SYSTEM)},
     {CHAT_VARIABLES, NULL, CHAT("", SWITCH, "")},
-    {CHAT_UNUSED_EFFORT, NULL, CHAT("", "\"reasoning_effort\":\"low\"," SWITCH, "")},
+    {CHAT_UNUSED_EFFORT, NULL, CHAT("", EFFORT "\"chat_template_kwargs\":{" EFFORT "\"enable_thinking\":false},", "")},
     {CHAT_DEVELOPER, NULL, CHAT("", "", SYSTEM TURN SYSTEM SAYS("developer", LONG_TEXT))},
     {CHAT_LATE_SYSTEM, NULL, CHAT("", "", SYSTEM SYSTEM TURN SAYS("system", LONG_TEXT))},
     {CHAT_USER_ANYWHERE, NULL, CHAT("", "", SYSTEM SAYS("user", "a") RESULT SAYS("user", LONG_TEXT))},
-    {CHAT_RESUMED, NULL, CHAT("", "", "")},
+    {CHAT_RESUMED, NULL, CHAT("", THINKING("true"), "")},
+    {CHAT_RESUMED, NULL, CHAT("", THINKING("false"), "")},
     {0, "/v1/responses", CHAT("\"" PASSED_DEVELOPERS "\":[1],", "", SYSTEM SYSTEM)},
     {0, "/v1/messages", CHAT("", SWITCH, SYSTEM)},
 };
@@ -52,7 +55,7 @@ bool chat_probes_cuts(const struct chat_probes *probes)
 
 unsigned chat_probes_lacks(const struct chat_probes *probes)
 {
-    return table[probes->at].form != 0 ? 0 : probes->lacks;
+    return table[probes->at].form != 0 && !chat_probes_cuts(probes) ? 0 : probes->lacks;
 }
 
 static void note_failure(struct chat_probes *probes, const struct probe *probe, const struct error *error)
@@ -76,12 +79,11 @@ bool chat_probes_next(struct chat_probes *probes, const struct error *error)
         probes->plain_tokens = probes->input_tokens;
     } else if (error != NULL && error->status == STATUS_FULL) { /* that says nothing, and `system` is the safer role */
         probes->lacks |= probe->form & CHAT_DEVELOPER;
-    } else if (error != NULL) {
+    } else if (error != NULL && !chat_probes_cuts(probes)) {
         note_failure(probes, probe, error);
     } else if (is_short && strstr(probe->body, LONG_TEXT) != NULL) {
         probes->lacks |= probe->form;
     }
-    probes->resumes |= chat_probes_cuts(probes) && error == NULL;
     do {
         probes->at = (probes->at + 1) % (unsigned)COUNT_OF(table);
     } while ((table[probes->at].form & probes->lacks) != 0);

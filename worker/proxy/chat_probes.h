@@ -24,19 +24,19 @@ enum { CHAT_CUT_TOKENS = 24 };
 
 /* Zeroed at first. Forms that the caller puts into `lacks` are not tried. */
 struct chat_probes {
-    unsigned at;                 /* the probe under way; 0 also after the last one */
-    unsigned lacks;              /* enum chat_form */
-    bool resumes;                /* the probe of CHAT_RESUMED has passed */
-    uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
-    uint32_t plain_tokens;       /* and for a short chat */
-    char failed[64];             /* the endpoints whose probes have failed */
+    unsigned at;           /* the probe under way; 0 also after the last one */
+    unsigned lacks;        /* enum chat_form */
+    unsigned resumes;      /* enum resume_part: where probes were cut and went on rightly, which the caller adds */
+    uint32_t input_tokens; /* the server's count for that probe, which the caller sets */
+    uint32_t plain_tokens; /* and for a short chat */
+    char failed[64];       /* the endpoints whose probes have failed */
     char advice[ERROR_TEXT_MAX]; /* for the operator; "": none has */
 };
 
 /* In the form in which routers write bodies. */
 const char *chat_probes_body(const struct chat_probes *probes);
 bool chat_probes_cuts(
-    const struct chat_probes *probes); /* it is the probe of CHAT_RESUMED, which needs CHAT_CUT_TOKENS */
+    const struct chat_probes *probes); /* it is a probe of CHAT_RESUMED, which needs CHAT_CUT_TOKENS */
 /* The forms to avoid in the next body. */
 unsigned chat_probes_lacks(const struct chat_probes *probes);
 /* The probe has ended, with `error` unless that is NULL. False: it was the last one. */

@@ -28,9 +28,9 @@ static enum status passed_check(const struct target *target, const struct engine
     if (stream->prompt_tokens == 0 || made >= stream->max_tokens || stream->max_tokens > TOKENS_MAX) {
         return error_set(error, STATUS_INVALID, "a passed stream needs a prompt and max_tokens");
     }
-    const bool has_point =
-        extras->body != NULL && resume_point_exists(&extras->body->point) && extras->body->point.tokens <= made;
-    if (made > 0 && !(has_point && target->probes.resumes)) {
+    const struct resume_point *point = extras->body != NULL ? &extras->body->point : &(struct resume_point){0};
+    const bool has_point = point->tokens > 0 && point->tokens <= made;
+    if (made > 0 && !(has_point && (target->probes.resumes & resume_point_part(point)) != 0)) {
         return error_set(error, STATUS_UNSUPPORTED, "this server can't go on with a passed stream");
     }
     if (extras->body == NULL || target->task == PASSED_TRANSCRIPTION) {
@@ -129,7 +129,8 @@ static void write_object(struct proxy_stream *stream, const struct kind_request 
     if (asked->max_tokens > 0) {
         json_add_count(&json, "max_tokens", asked->max_tokens);
     }
-    spelling_write(target->kind, chat_probes_lacks(&target->probes), given, &json);
+    const bool is_in_thoughts = stream->resume.step == RESUME_CHECKING && stream->resume.part == RESUME_IN_THOUGHTS;
+    spelling_write(target->kind, chat_probes_lacks(&target->probes), is_in_thoughts, given, &json);
 }
 
 static void write_form(const char *model, struct bytes given, struct buf *body)
@@ -314,10 +315,7 @@ static enum proxy_next refuse_to_resume(struct proxy_stream *stream, const char 
 /* The answer of a call that only prepares the next one. */
 static enum proxy_next hear_preparation(struct proxy_stream *stream, const struct json *answer, struct error *error)
 {
-    const struct request_body *body = stream->extras.body;
-    struct json *options = body != NULL ? spelling_read_options(buf_bytes(&body->bytes), &(struct bytes){0}) : NULL;
-    const char *why = resume_prepare(&stream->resume, answer, json_get(options, "stop"));
-    json_free(options);
+    const char *why = resume_prepare(&stream->resume, answer);
     stream->call.is_finished = true;
     return why == NULL ? PROXY_CALL : refuse_to_resume(stream, why, error);
 }
@@ -333,7 +331,9 @@ static const char *follow_ids(struct proxy_stream *stream, const struct json *ch
         counts->input -= (uint32_t)resume->kept;
         counts->output += (uint32_t)resume->kept;
     }
-    const char *why = resume_follow(resume, choice, &stream->piece);
+    const unsigned parts =
+        stream->extras.body != NULL ? stream->target->probes.resumes : RESUME_IN_TEXT | RESUME_IN_THOUGHTS;
+    const char *why = resume_follow(resume, parts, choice, &stream->piece);
     if (resume->step == RESUME_FOLLOWING) {
         stream->abilities = passed_abilities(stream) | (stream->request.stream.claim.pauses ? PROXY_CAN_PAUSE : 0U);
     }
@@ -348,7 +348,7 @@ static enum proxy_next cut_probe(struct proxy_stream *stream, struct error *erro
         return PROXY_READ;
     }
     if (resume->kept > 0) {
-        (void)proxy_stream_finish(stream, BATCH_FINISH_STOP);
+        proxy_stream_finish(stream, BATCH_FINISH_STOP)->proven_part = resume->part;
         return PROXY_DONE;
     }
     if (resume->point.is_lost) {

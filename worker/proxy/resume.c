@@ -8,7 +8,7 @@
 #include "worker/kinds/parts.h"
 
 enum {
-    LAST_TOKENS = 320, /* more than the tail, the longest stop string and a group of tokens */
+    LAST_TOKENS = 128, /* more than the tail and a group of tokens */
     TEXT_BYTES_MAX = 1 << 20,
     COMPARED_BYTES = 8,
     CHARACTER_BYTES = 4
@@ -34,7 +34,8 @@ void resume_begin_call(struct resume *resume)
         const struct resume_point point = resume->point;
         resume->point = (struct resume_point){0};
         resume_free(resume);
-        *resume = (struct resume){.step = RESUME_LOCATING, .point = point, .kept = point.tokens};
+        *resume = (struct resume){
+            .step = RESUME_LOCATING, .point = point, .part = resume_point_part(&point), .kept = point.tokens};
         buf_init(&resume->held, TEXT_BYTES_MAX);
         buf_init(&resume->raw, TEXT_BYTES_MAX);
     }
@@ -98,41 +99,23 @@ static bool has_tail_at(const struct resume_point *point, struct bytes text, siz
     return end <= text.length && bytes_ends_with(bytes_of(text.data, end), bytes_of(point->tail, point->tail_length));
 }
 
-/* Returns the end of its last occurrence, or 0. A short tail is the whole text, so it does not begin inside a word. Before stop strings
- * a server holds back as many characters as the longest has, so two occurrences that are closer leave the place open. */
-static size_t find_tail(const struct resume_point *point, struct bytes text, const struct json *stops)
+/* Returns the end of its last occurrence, or 0. A short tail is the whole text, so it does not begin inside a word. */
+static size_t find_tail(const struct resume_point *point, struct bytes text)
 {
     size_t found = 0;
-    size_t before = 0;
     for (size_t at = 0; at + point->tail_length <= text.length; at++) {
         const bool is_in_word = at > 0 && point->tail_length < sizeof(point->tail) && isalnum(text.data[at - 1]);
         if (!is_in_word && has_tail_at(point, text, at + point->tail_length)) {
-            before = found;
             found = at + point->tail_length;
-        }
-    }
-    for (size_t i = 0; before > 0 && i < json_count(stops); i++) {
-        if (found - before < CHARACTER_BYTES * json_string(json_at(stops, i)).length) {
-            return 0;
         }
     }
     return found;
 }
 
-/* The new call will not see what was held back, so that must not begin a character or a stop string. */
-static bool is_plain(const struct buf *held, const struct json *stops)
-{
-    bool is = !bytes_contains(buf_bytes(held), REPLACEMENT);
-    for (size_t i = 0; json_text(json_at(stops, i)) != NULL; i++) {
-        is &= strchr(buf_text(held), json_text(json_at(stops, i))[0]) == NULL;
-    }
-    return is;
-}
-
-static const char *locate(struct resume *resume, struct bytes text, const struct json *stops)
+static const char *locate(struct resume *resume, struct bytes text)
 {
     const bool is_first = resume->tail_end == 0;
-    resume->tail_end = is_first ? find_tail(&resume->point, text, stops) : resume->tail_end;
+    resume->tail_end = is_first ? find_tail(&resume->point, text) : resume->tail_end;
     if (resume->tail_end == 0) {
         return "the end of its text was not found among its tokens";
     }
@@ -145,13 +128,13 @@ static const char *locate(struct resume *resume, struct bytes text, const struct
         }
     }
     resume->step = RESUME_RENDERING;
-    return is_plain(&resume->held, stops) ? NULL : "its last token may begin a character or a stop string";
+    return bytes_contains(buf_bytes(&resume->held), REPLACEMENT) ? "its last token ends inside a character" : NULL;
 }
 
-const char *resume_prepare(struct resume *resume, const struct json *answer, const struct json *stops)
+const char *resume_prepare(struct resume *resume, const struct json *answer)
 {
     if (resume->step == RESUME_LOCATING) {
-        return locate(resume, json_string(json_get(answer, "prompt")), stops);
+        return locate(resume, json_string(json_get(answer, "prompt")));
     }
     resume->prompt = json_share(json_get(answer, "prompt_token_ids"));
     resume->step = RESUME_READY;
@@ -205,7 +188,7 @@ static bool goes_on(struct resume *resume, struct bytes said, size_t tokens)
            bytes_starts_with(after(raw, blanks), bytes_of_text(start));
 }
 
-/* The output begins another part, or ends the answer. So its tokens begin with a marker or a stop string, and not with a word. */
+/* The output begins another part, or ends the answer. So its tokens begin with a marker or a stop token, and not with a word. */
 static bool moves_on(struct resume *resume, const struct json *choice, struct bytes other)
 {
     const struct bytes raw = bytes_trim_start(buf_bytes(&resume->raw), BYTES_BLANKS);
@@ -251,14 +234,15 @@ static bool check(struct resume *resume, const struct json *choice, struct buf *
     return is_right;
 }
 
-const char *resume_follow(struct resume *resume, const struct json *choice, struct buf *piece)
+const char *resume_follow(struct resume *resume, unsigned proven_parts, const struct json *choice, struct buf *piece)
 {
-    if (resume->prompt != NULL) { /* it is the call's first event */
+    if (!resume->has_event) {
         const size_t from = piece->length;
-        buf_printf(piece, "{\"" RESUME_POINT_KEPT "\":%zu}", resume->kept);
+        buf_printf(piece, "{\"" RESUME_POINT_KEPT "\":%zu,\"" RESUME_POINT_PARTS "\":%u}", resume->kept, proven_parts);
         end_own_choice(resume, piece, from);
         json_free(resume->prompt);
         resume->prompt = NULL;
+        resume->has_event = true;
     }
     if (resume->step == RESUME_CHECKING && !check(resume, choice, piece)) {
         return "the server's parser does not go on where it stopped";

@@ -24,21 +24,23 @@ enum resume_step { RESUME_FOLLOWING, RESUME_LOCATING, RESUME_RENDERING, RESUME_R
 struct resume {
     enum resume_step step;
     struct resume_point point;
-    size_t kept;         /* of the answer's tokens, those in the call's prompt */
-    size_t tail_end;     /* in the text of the last tokens; 0: not found yet */
-    struct buf held;     /* what those kept have after that */
-    struct buf raw;      /* the text of the new call's tokens, until its first output */
-    struct json *prompt; /* its IDs */
+    enum resume_part part; /* in which it was cut */
+    size_t kept;           /* of the answer's tokens, those in the call's prompt */
+    size_t tail_end;       /* in the text of the last tokens; 0: not found yet */
+    struct buf held;       /* what those kept have after that */
+    struct buf raw;        /* the text of the new call's tokens, until its first output */
+    struct json *prompt;   /* its IDs */
+    bool has_event;        /* of the chat's current call */
 };
 
 /* Before each call of a stream that has a point. A step that was interrupted is repeated. */
 void resume_begin_call(struct resume *resume);
 /* Adds the step's members to the call. `left` tokens are wanted at most; 0: there is no limit. */
 void resume_write(struct resume *resume, uint32_t left, uint32_t context_tokens, struct json_writer *json);
-/* These return NULL, or why the stream can't go on. Takes the answer of a call before READY, with the request's stop strings. */
-const char *resume_prepare(struct resume *resume, const struct json *answer, const struct json *stops);
+/* These return NULL, or why the stream can't go on. Takes the answer of a call before READY. */
+const char *resume_prepare(struct resume *resume, const struct json *answer);
 /* Takes a choice of the chat. It may first add choices of its own to `piece`, each followed by a comma. */
-const char *resume_follow(struct resume *resume, const struct json *choice, struct buf *piece);
+const char *resume_follow(struct resume *resume, unsigned proven_parts, const struct json *choice, struct buf *piece);
 void resume_free(struct resume *resume);
 
 #endif

@@ -14,7 +14,8 @@
 
 /* ---- options */
 
-struct json *spelling_read_options(struct bytes body, struct bytes *rest)
+/* The body's first line as an object; NULL: it is not one. */
+static struct json *read_options(struct bytes body, struct bytes *rest)
 {
     const uint8_t *end = memchr(body.data, '\n', body.length);
     const size_t length = end != NULL ? (size_t)(end - body.data) : 0;
@@ -45,7 +46,7 @@ static enum status write_options(const struct kind *kind, const struct json *opt
 
 enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error)
 {
-    struct json *options = spelling_read_options(body, &(struct bytes){0});
+    struct json *options = read_options(body, &(struct bytes){0});
     if (options == NULL) {
         return error_set(error, STATUS_INVALID, "a passed body needs its options in its first line");
     }
@@ -149,16 +150,17 @@ static void write_rest(const struct json *chat, const struct json *options, bool
 }
 
 /* Quotes are escaped in a client's text, so that text can't look like the members that are searched for. */
-void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, struct json_writer *json)
+void spelling_write(const struct kind *kind, unsigned lacks, bool is_in_thoughts, struct bytes body,
+                    struct json_writer *json)
 {
     struct bytes rest;
-    struct json *options = spelling_read_options(body, &rest);
+    struct json *options = read_options(body, &rest);
     struct json *chat = NULL;
     const struct json *developers = (lacks & CHAT_DEVELOPER) ? NULL : json_get(options, PASSED_DEVELOPERS);
     const bool moves_system = (lacks & CHAT_LATE_SYSTEM) && bytes_contains(rest, "},{\"role\":\"system\"");
     const bool drops_switches = (lacks & CHAT_VARIABLES) && bytes_contains(rest, "\"" VARIABLES "\":");
     const bool drops_effort = (lacks & CHAT_UNUSED_EFFORT) && bytes_contains(rest, "\"enable_thinking\":false");
-    const bool changes = developers != NULL || moves_system || drops_switches || drops_effort;
+    const bool changes = developers != NULL || moves_system || drops_switches || drops_effort || is_in_thoughts;
     (void)write_options(kind, options, json, NULL);
     if (changes && json_parse(body, &chat, NULL) == STATUS_OK) {
         const struct json *messages = json_get(chat, "messages");
@@ -168,6 +170,11 @@ void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, 
             message_put(chat, "messages", with_one_system(messages, lacks & CHAT_USER_ANYWHERE));
         }
         chat = drops_effort ? without_unused_effort(chat) : chat;
+        if (is_in_thoughts && !(lacks & CHAT_VARIABLES)) {
+            struct json *variables = message_copy(json_get(chat, VARIABLES), NULL);
+            message_put(variables, "enable_thinking", json_new_bool(true));
+            message_put(chat, VARIABLES, variables);
+        }
         write_rest(chat, options, drops_switches, json);
     } else {
         buf_append_u8(json->out, ',');

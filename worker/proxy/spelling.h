@@ -16,11 +16,11 @@
 #include "base/json/writer.h"
 #include "worker/kinds/kind.h"
 
-/* The body's first line as an object, which the caller frees; NULL: it is not one. */
-struct json *spelling_read_options(struct bytes body, struct bytes *rest);
 /* STATUS_UNSUPPORTED: it has an option that the server would ignore in silence. */
 MUST_CHECK enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error);
-/* Adds the members of a body that has passed the check, and closes the object. `lacks`: enum chat_form. */
-void spelling_write(const struct kind *kind, unsigned lacks, struct bytes body, struct json_writer *json);
+/* Adds the members of a body that has passed the check, and closes the object. `lacks`: enum chat_form.
+ * is_in_thoughts: the call resumes an answer there, so thinking is switched on. Otherwise Gemma 4's parser would miss later calls. */
+void spelling_write(const struct kind *kind, unsigned lacks, bool is_in_thoughts, struct bytes body,
+                    struct json_writer *json);
 
 #endif

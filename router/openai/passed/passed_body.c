@@ -468,11 +468,11 @@ static void find_abilities(const struct openai_request *asked, struct passed_bod
             asked->tools.choice >= OPENAI_CHOOSE_REQUIRED, /* a grammar starts again */
         asked->scores > 0 || asked->names_by_id, /* the proxy reads tokens' texts from log-probabilities of its own */
         sampling->min_tokens > 0 || asked->truncation.tokens != 0,
+        asked->stop_count > 0, /* the server holds text back, but not its tokens, which confuses parsers */
         asked->passed.fields != NULL,
     };
     const bool might_differ[] = {
         sampling->presence_penalty != 0 || sampling->frequency_penalty != 0,
-        asked->stop_count > 0,
         asked->thinking_budget > 0,
     };
     body->may_resume = memchr(would_be_wrong, true, sizeof(would_be_wrong)) == NULL;

@@ -618,8 +618,10 @@ static enum status send_command(void *state, struct command *command)
 static struct report *report_ready(struct foreign *foreign)
 {
     struct report *report = report_new(REPORT_READY);
-    LOG_I("engine", "server_ready", "engine=%s version=%s prefix_cache=%s", foreign->target.kind->name,
-          foreign->target.facts.version, foreign->target.caches ? "on" : "off");
+    static const char *const resumes[] = {"", " resumes=text", " resumes=thoughts", " resumes=thoughts,text"};
+    LOG_I("engine", "server_ready", "engine=%s version=%s prefix_cache=%s%s", foreign->target.kind->name,
+          foreign->target.facts.version, foreign->target.caches ? "on" : "off",
+          resumes[foreign->target.probes.resumes]);
     if (foreign->target.advice != NULL) {
         LOG_W("engine", "server_limited", "detail=%s", log_quoted(foreign->target.advice));
         report->advice = foreign->target.advice;
