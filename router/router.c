@@ -496,15 +496,6 @@ static bool authorize(const struct router *router, const struct api_call *call, 
                        "shoal key create --scope view.");
 }
 
-/* Some clients look for a request's id in a header of their own. */
-static void name_request(struct router *router, const struct router_event *event, const char *header)
-{
-    const struct bytes id = event->http->request_id;
-    actions_open(router->actions, ROUTER_ADD_HEADER, event->target);
-    buf_printf(&router->actions->payload, "%s: %.*s\r\n", header, (int)id.length, (const char *)id.data);
-    actions_close(router->actions);
-}
-
 /* What the head alone tells. False: the request is answered. */
 static bool judge(struct router *router, const struct router_event *event, struct api_call *call)
 {
@@ -513,7 +504,9 @@ static bool judge(struct router *router, const struct router_event *event, struc
                          (!call->needs_key || authenticate(router, event, &call->caller, &error)) &&
                          authorize(router, call, &error);
     if (call->dialect->request_id_header != NULL && (!is_fine || event->kind == ROUTER_REQUEST)) {
-        name_request(router, event, call->dialect->request_id_header);
+        const struct bytes id = event->http->request_id;
+        actions_add_header(router->actions, event->target, "%s: %.*s", call->dialect->request_id_header, (int)id.length,
+                           (const char *)id.data);
     }
     if (!is_fine) {
         replies_refuse(router, event, call, &error);

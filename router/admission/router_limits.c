@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -280,13 +279,10 @@ bool limits_answered(struct router *router, const struct proto_limit_answer *ans
 void limits_ask(struct router *router)
 {
     struct proto_limit_ask ask;
-    struct error error;
     if (router->prepares || !shares_ask(&router->shares, router->now_us, &ask)) {
         return;
     }
     ask.router = bytes_of_text(router->config.name);
     ask.is_successor = router->config.is_successor;
-    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-    CHECK(proto_encode(&router->actions->payload, PROTO_LIMIT_ASK, &ask, &error) == STATUS_OK);
-    actions_close(router->actions);
+    actions_ask_leader(router->actions, PROTO_LIMIT_ASK, &ask);
 }

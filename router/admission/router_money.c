@@ -173,9 +173,10 @@ static uint32_t next_step(const struct stream *stream)
 {
     const bool works = stream_on_replica(stream) || stream->state == STREAM_WAITING ||
                        stream->state == STREAM_FOLLOWING || stream->money.is_lacking ||
-                       (stream->state == STREAM_PARKED && stream_holds_parts(stream));
+                       (stream->state == STREAM_PARKED && stream->money.made_max > 0);
+    const uint64_t made = MAX_OF(stream_new_tokens(stream), (uint64_t)stream->money.made_max);
     return !works || embeds(stream->request) || stream->money.covered >= stream->max_tokens ||
-                   stream->money.covered > stream_new_tokens_max(stream) + STEP_TOKENS / 2
+                   stream->money.covered > made + STEP_TOKENS / 2
                ? 0
                : MIN_OF(stream->max_tokens - stream->money.covered, (uint32_t)STEP_TOKENS);
 }
@@ -193,7 +194,7 @@ static bool reserve_next(struct router *router, struct money *money)
     if (!wallet_reserve(&router->wallet, &money->hold, sum, router->now_us)) {
         return false;
     }
-    money->request->image_tokens += request_is_passed(request) ? 0 : money->uncovered_tokens;
+    money->request->image_tokens += request->asked.images.are_shown ? money->uncovered_tokens : 0;
     money->uncovered_tokens = 0;
     for (size_t i = 0; i < request->streams_count; i++) {
         request->streams[i]->money.covered += next_step(request->streams[i]);
@@ -228,7 +229,7 @@ uint64_t money_room(const struct stream *stream)
 bool money_goes_on(struct router *router, struct stream *stream)
 {
     struct money *money = stream->request->money;
-    if (money == NULL || embeds(stream->request) || request_is_passed(stream->request)) {
+    if (money == NULL || embeds(stream->request) || !stream->request->path->reserves_ahead) {
         return true;
     }
     if (money->uncovered_tokens > 0) { /* until money_retry, which lets all of its streams go on */
@@ -252,7 +253,6 @@ void money_park(struct router *router, struct stream *stream)
 {
     shared_leave(router, stream);
     stream_move(stream, STREAM_PARKED, router->now_us);
-    stream->since_us = router->now_us;
     money_rest(router, stream);
     begin_to_lack(router, stream);
 }
@@ -271,18 +271,17 @@ void money_correct_input(struct router *router, struct request *request, uint64_
     }
 }
 
-bool money_cover_uncounted(struct router *router, const struct stream *stream)
+bool money_cover_margin(struct router *router, struct request *request, uint64_t tokens)
 {
-    struct money *money = stream->request->money;
-    const struct passed_body *body = stream_body(stream);
-    if (money == NULL || body->is_counted || money->margin_tokens == body->margin_tokens) {
+    struct money *money = request->money;
+    if (money == NULL || money->margin_tokens == tokens) {
         return true;
     }
-    const struct wallet_sum sum = prompt_sum(stream->request, body->margin_tokens);
+    const struct wallet_sum sum = prompt_sum(request, tokens);
     if (money->hold.waits || !wallet_reserve(&router->wallet, &money->hold, sum, router->now_us)) {
         return false;
     }
-    money->margin_tokens = body->margin_tokens;
+    money->margin_tokens = tokens;
     return true;
 }
 
@@ -712,7 +711,6 @@ bool money_answered(struct router *router, const struct proto_purse_answer *answ
 void money_ask(struct router *router)
 {
     struct proto_purse_ask ask;
-    struct error error;
     const bool ending = router->ending && router->admit.used[ADMIT_PLACES] == 0; /* the process waits for this */
     router->wallet.urgent = router->wallet.urgent || (ending && !router->wallet.ending);
     router->wallet.ending = ending;
@@ -723,7 +721,5 @@ void money_ask(struct router *router)
         return;
     }
     ask.router = bytes_of_text(router->config.name);
-    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-    CHECK(proto_encode(&router->actions->payload, PROTO_PURSE_ASK, &ask, &error) == STATUS_OK);
-    actions_close(router->actions);
+    actions_ask_leader(router->actions, PROTO_PURSE_ASK, &ask);
 }

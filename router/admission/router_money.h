@@ -31,8 +31,8 @@ void money_correct_input(struct router *router, struct request *request, uint64_
 /* Reserves for all that has come. If that fails the stream is_lacking, until money_retry. */
 void money_follow(struct router *router, struct stream *stream);
 bool money_covers(const struct stream *stream, uint64_t new_tokens); /* with its prompt */
-/* Reserves for the most that a prompt without a count can be. False: its answer must wait for the count. */
-bool money_cover_uncounted(struct router *router, const struct stream *stream);
+/* Reserves so much beyond the guess for a prompt without a count. False: its answer must wait for the count. */
+bool money_cover_margin(struct router *router, struct request *request, uint64_t tokens);
 uint64_t money_bound_input(const struct request *request, uint64_t tokens); /* of its prompt: no more than is covered */
 /* So many more ids may be taken. */
 uint64_t money_room(const struct stream *stream);

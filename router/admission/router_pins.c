@@ -73,7 +73,6 @@ static bool any_has_price(const struct proto_view *view)
 void paid_pins_tick(struct router *router, uint64_t wall_s)
 {
     struct paid_pins *pins = &router->pins;
-    struct error error;
     pins->wall_s = wall_s;
     if (router->now_us < pins->ask_us || !any_has_price(&router->view.now)) {
         return;
@@ -85,9 +84,7 @@ void paid_pins_tick(struct router *router, uint64_t wall_s)
     ask.paid_count = prepaid_list(&pins->shared, &ask.sent);
     ask.paid = pins->shared.message;
     pins->ask_us = router->now_us + ASK_US;
-    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-    CHECK(proto_encode(&router->actions->payload, PROTO_PINS_ASK, &ask, &error) == STATUS_OK);
-    actions_close(router->actions);
+    actions_ask_leader(router->actions, PROTO_PINS_ASK, &ask);
 }
 
 /* A late answer only sets the exchange back. */

@@ -265,27 +265,14 @@ static bool check_model(const struct router *router, const struct request *reque
     return false;
 }
 
-/* Its server activates scores, scales embeddings and finds calls. */
-static void settle_passed(const struct router *router, struct request *request, struct openai_ignored *ignored)
-{
-    struct openai_request *asked = &request->asked;
-    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
-    asked->passed.has_token_limits = version == NULL || passed_has_token_limits(version);
-    passed_body_name_ignored(asked, ignored);
-    asked->rerank.activates = asked->pipeline.keeps_norm = false;
-    asked->clamps_max_tokens |= request->answer.dialect->clamps_max_tokens;
-    request->answer.may_call = asked->tools.choice != OPENAI_CHOOSE_NONE;
-}
-
 /* The built-in templates can only switch thinking on or off. */
 static void warn_of_effort(struct router *router, const struct request *request)
 {
     const struct json *effort = json_get(request->asked.context, "reasoning_effort");
     if (effort != NULL && !json_is_string(effort, "none") && builtin_templates_is_used(request->words->desc)) {
-        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-        buf_append_text(&router->actions->payload, "x-shoal-warning: the model's built-in chat template has one level "
-                                                   "of reasoning effort; see its pass setting\r\n");
-        actions_close(router->actions);
+        actions_add_header(router->actions, request->number,
+                           "x-shoal-warning: the model's built-in chat template has one level "
+                           "of reasoning effort; see its pass setting");
     }
 }
 
@@ -298,10 +285,7 @@ static enum gate_verdict settle_pipeline(struct router *router, struct request *
         return GATE_REFUSE;
     }
     const bool is_settled = openai_pipeline_settle(request->words, &request->asked, &ignored, error) &&
-                            images_settle(router, request, &ignored, error);
-    if (request_is_passed(request)) {
-        settle_passed(router, request, &ignored);
-    }
+                            request->path->settle(router, request, &ignored, error);
     const enum gate_verdict verdict = is_settled ? judge_ignored(router, request, &ignored, error) : GATE_REFUSE;
     openai_ignored_free(&ignored);
     warn_of_effort(router, request);
@@ -327,7 +311,8 @@ enum gate_verdict prepare_gate_tokenizer(struct router *router, struct request *
         return GATE_REFUSE;
     }
     request->words = text_model_hold(text_model_as(model->texts.words, request->asked.pipeline.is_legacy));
-    request->asked.passed.task = request->words->task;
+    request->sizes.vector_length = model_vector_length(request->words->desc);
+    request->path = model->texts.request_path;
     request->shared.words_number = model->texts.number;
     request->asked.context_tokens = versions_capacity(router, request->host);
     openai_rerank_settle(&request->asked, request->words->desc);

@@ -135,7 +135,7 @@ void shared_begin(struct router *router, struct request *request)
     for (size_t i = 0; i < request->streams_count; i++) {
         struct stream *stream = request->streams[i];
         tokens += stream_weight(stream);
-        stream->shared.is_on = !request_is_passed(request) && tokens <= KEYED_TOKENS_MAX &&
+        stream->shared.is_on = request->path->is_cacheable && tokens <= KEYED_TOKENS_MAX &&
                                !request->shared.wants_no_copy && has_one_answer(stream) &&
                                write_key(stream, stream->shared.key);
         const bool takes = stream->shared.is_on && shared_takes_others(request);
@@ -148,9 +148,7 @@ void shared_begin(struct router *router, struct request *request)
     }
     const char *from = computes ? "miss" : waits ? "shared" : "hit";
     metric_add(count_of(router, from), 1);
-    actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-    buf_printf(&router->actions->payload, "x-shoal-cache: %s\r\n", from);
-    actions_close(router->actions);
+    actions_add_header(router->actions, request->number, "x-shoal-cache: %s", from);
 }
 
 /* ---- leaders */

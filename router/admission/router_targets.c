@@ -106,9 +106,8 @@ static void add_backlog(const struct router *router, const struct replica *repli
 static size_t prompt_bytes(const struct request *request)
 {
     const struct openai_images *images = &request->asked.images;
-    const struct openai_passed *passed = &request->asked.passed;
-    return request->body_bytes - MIN_OF(images->text_bytes + passed->audio.length, request->body_bytes) +
-           (images->count + passed->media_count) * SETTING_IMAGE_TOKENS * BYTES_PER_TOKEN;
+    return request->body_bytes - MIN_OF(images->text_bytes, request->body_bytes) +
+           (images->count + request->asked.passed.media_count) * SETTING_IMAGE_TOKENS * BYTES_PER_TOKEN;
 }
 
 static struct outlook look_ahead(struct router *router, const struct router_model *model, struct request *request)
@@ -198,10 +197,8 @@ void targets_report_fallback(struct router *router, const struct request *reques
                                   labels, 2),
                    1);
     }
-    actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-    buf_printf(&router->actions->payload, "x-shoal-fallback-from: %.*s\r\n", (int)called.length,
-               (const char *)called.data);
-    actions_close(router->actions);
+    actions_add_header(router->actions, request->number, "x-shoal-fallback-from: %.*s", (int)called.length,
+                       (const char *)called.data);
 }
 
 static void fall_back(struct request *request, const struct proto_view_model *entry)

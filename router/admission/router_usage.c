@@ -46,7 +46,7 @@ static void count_prompt(struct router *router, struct stream *stream)
 }
 
 /* Of the answer, so many new ids have come altogether. What another router has counted of it is in output_counted. */
-static void count_output(struct router *router, struct stream *stream, uint64_t total)
+void usage_output(struct router *router, struct stream *stream, uint64_t total)
 {
     if (total <= stream->usage.output_counted || stream->request->is_internal) {
         return;
@@ -92,30 +92,10 @@ void usage_passed_input(struct router *router, struct stream *stream, uint64_t t
     }
 }
 
-void usage_passed_output(struct router *router, struct stream *stream, uint64_t total)
-{
-    count_output(router, stream, total);
-}
-
-void usage_abandon(struct router *router, struct request *request)
-{
-    for (size_t i = 0; request->asked.passed.task == PASSED_CHAT && i < request->streams_count; i++) {
-        struct stream *stream = request->streams[i];
-        if (stream->state != STREAM_FINISHED && money_covers(stream, 0)) {
-            count_output(router, stream, money_bound(stream, stream_new_tokens(stream)));
-        }
-    }
-}
-
-void usage_ids(struct router *router, struct stream *stream)
-{
-    count_output(router, stream, stream_new_tokens(stream));
-}
-
 void usage_end(struct router *router, struct stream *stream)
 {
     count_prompt(router, stream);
-    count_output(router, stream, stream->completion_tokens);
+    usage_output(router, stream, stream->completion_tokens);
 }
 
 /* Several answers to one prompt find each other's blocks, so the one that found least counts. */
@@ -132,8 +112,8 @@ void usage_settle(struct router *router, struct request *request)
 {
     struct meter_cached sum = {0};
     bool has_guessed = false;
-    for (size_t i = 0; request_is_passed(request) && i < request->streams_count; i++) {
-        if (request->streams[i]->usage.output_counted > 0) {
+    for (size_t i = 0; i < request->streams_count; i++) {
+        if (request->streams[i]->usage.output_counted > 0) { /* its prompt may have waited for a count */
             count_prompt(router, request->streams[i]);
         }
     }

@@ -10,17 +10,14 @@
 
 #include "router/core/router_internal.h"
 
-void usage_ids(struct router *router, struct stream *stream);      /* some were taken */
+void usage_output(struct router *router, struct stream *stream, uint64_t total); /* of its new ids, all covered */
 void usage_end(struct router *router, struct stream *stream);      /* its completion_tokens are known; may come again */
 void usage_settle(struct router *router, struct request *request); /* no more ids will come; may come again */
 void usage_tick(struct router *router);
 void usage_taken(struct router *router, const struct proto_usage_taken *taken);
 /* Before its first id is taken: its images, if any, add so many tokens to the prompt. False: as for money_goes_on. */
 bool usage_images(struct router *router, struct stream *stream, uint64_t image_tokens);
-/* Of a passed stream: its server has counted its prompt; and so many of its tokens, which are covered, are to be paid. */
+/* Of a passed stream: its server has counted its prompt. */
 void usage_passed_input(struct router *router, struct stream *stream, uint64_t tokens);
-void usage_passed_output(struct router *router, struct stream *stream, uint64_t total);
-void usage_abandon(struct router *router,
-                   struct request *request); /* its client has left, and pays for what was held, too */
 
 #endif

@@ -151,10 +151,7 @@ void wake_ask(struct router *router)
     }
     *wakes = (struct wakes){.any_waits = any_waits, .asked_us = router->now_us, .ask_us = router->now_us + ASK_US};
     if (ask.wakes_count > 0) {
-        struct error error;
-        actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-        CHECK(proto_encode(&router->actions->payload, PROTO_WAKE_ASK, &ask, &error) == STATUS_OK);
-        actions_close(router->actions);
+        actions_ask_leader(router->actions, PROTO_WAKE_ASK, &ask);
     }
     mem_free(ask.wakes);
 }

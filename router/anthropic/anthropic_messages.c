@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "proto/settings.h"
 #include "router/anthropic/anthropic_tools.h"
 #include "router/openai/openai_pins.h"
 #include "router/openai/openai_translate.h"
@@ -433,18 +434,13 @@ static bool read_system_members(struct turns *it, const struct json *message, si
 static bool read_message(struct turns *it, const struct json *message, size_t index)
 {
     static const char *const known[] = {"role", "content", /* of system messages: */ "clear_at", "output_config"};
-    static const char *const roles[] = {"user", "assistant", "system"};
     char at[32], param[64];
     (void)snprintf(at, sizeof(at), "messages[%zu]", index);
     if (json_kind(message) != JSON_OBJECT) {
         return openai_wrong_type(it->error, at, "an object", openai_kind_name(message));
     }
     const struct json *role = json_get(message, "role"), *content = json_get(message, "content");
-    size_t found = 0;
-    while (found < COUNT_OF(roles) && !json_is_string(role, roles[found])) {
-        found++;
-    }
-    if (found == COUNT_OF(roles)) {
+    if (setting_word_position("user|assistant|system", json_string(role)) < 0) {
         (void)snprintf(param, sizeof(param), "%s.role", at);
         return openai_fail(it->error, 400, "invalid_value", param,
                            "Invalid value of '%s': '%.64s'. Supported values are: 'user', 'assistant', and 'system'.",
@@ -463,10 +459,11 @@ static bool read_message(struct turns *it, const struct json *message, size_t in
     if (json_kind(content) == JSON_NULL) {
         return openai_missing(it->error, param);
     }
-    if (found == 0 || it->summary.is_last) { /* a summary is to be answered, not continued as a prefill */
+    if (json_is_string(role, "user") ||
+        it->summary.is_last) { /* a summary is to be answered, not continued as a prefill */
         return read_user(it, content, param);
     }
-    begin_turn(it, roles[found]);
+    begin_turn(it, json_text(role));
     return read_content(it, content, param);
 }
 

@@ -215,18 +215,14 @@ void requests_encoded(struct router *router, const struct router_event *event)
     encoded->bodies = NULL;
     request->pins.prefixes = request->is_internal ? (struct openai_pins){0} : encoded->pins;
     prepare_name_ignored(router, request, &request->bound.loose); /* and of what its schema can't make sure of */
-    if (request->asked.tools.choice != OPENAI_CHOOSE_NONE && !request_is_passed(request) &&
-        text_model_calls(request->words, &request->asked) == TOOLCALL_NONE) {
-        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-        buf_append_text(&router->actions->payload,
-                        "x-shoal-warning: tool calls are not parsed; see the model's tool_calls setting\r\n");
-        actions_close(router->actions);
+    if (request->asked.tools.choice != OPENAI_CHOOSE_NONE && !request->answer.may_call) {
+        actions_add_header(router->actions, request->number,
+                           "x-shoal-warning: tool calls are not parsed; see the model's tool_calls setting");
     }
     if (encoded->spells_specials) {
-        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-        buf_append_text(&router->actions->payload, "x-shoal-warning: special tokens in the prompt were read as text; "
-                                                   "see the model's client_specials setting\r\n");
-        actions_close(router->actions);
+        actions_add_header(router->actions, request->number,
+                           "x-shoal-warning: special tokens in the prompt were read as text; "
+                           "see the model's client_specials setting");
     }
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);

@@ -156,7 +156,7 @@ static void open_streams(struct router *router, struct request *request, const s
 static bool take(struct router *router, struct stream *stream, uint32_t id)
 {
     const enum stream_took took = stream_take(stream, stream->ids.count, &id, 1);
-    usage_ids(router, stream);
+    usage_output(router, stream, stream_new_tokens(stream));
     if (stream->parts.count > 0 || !stream->begun) {
         ends_write(router, stream);
     }
@@ -299,12 +299,13 @@ static void begin(struct router *router, struct request *request)
     if (model != NULL && model->texts.state == WORDS_LOADING && router->now_us - request->arrived_us < WORDS_US) {
         return; /* this router has only just begun */
     }
-    if (model == NULL || model->texts.state != WORDS_READY || model->texts.words->task != PASSED_NONE) {
+    if (model == NULL || model->texts.state != WORDS_READY || !model->texts.request_path->may_change_router) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The router can't read the model's tokenizer.");
         ends_refuse(router, request, &error);
         return;
     }
     request->words = text_model_hold(model->texts.words);
+    request->path = model->texts.request_path;
     request_settle_answer(request);
     open_streams(router, request, first_found(request->resume), record);
     if (request->events.choices != request->streams_count) { /* the client did not say where it was */

@@ -248,10 +248,9 @@ static bool can_score(const struct router *router, struct shadow_phase *phase, c
 }
 
 /* What was made of its body lacks something. */
-static bool needs_original(const struct openai_request *asked)
+static bool needs_original(const struct request *request)
 {
-    return asked->rerank.is_asked || asked->images.are_shown || asked->passed.shows_images ||
-           asked->passed.only != PASSED_NONE;
+    return request->asked.rerank.is_asked || request->has_media || request->asked.passed.only != PASSED_NONE;
 }
 
 /* The body of another dialect's request was rewritten as one of these. */
@@ -260,7 +259,7 @@ static const struct dialect_endpoint *endpoint_of(const struct request *request,
     static const char *const paths[] = {[OPENAI_CHAT] = "/v1/chat/completions",
                                         [OPENAI_COMPLETION] = "/v1/completions",
                                         [OPENAI_EMBEDDING] = "/v1/embeddings"};
-    return needs_original(&request->asked)
+    return needs_original(request)
                ? request->endpoint
                : dialects_find_endpoint(bytes_of_text(paths[is_scored ? OPENAI_COMPLETION : request->asked.kind]));
 }
@@ -280,7 +279,7 @@ void shadows_draw(struct router *router, struct request *request)
         return;
     }
     if (phase->count == SHADOWS_MAX || request->endpoint->takes_form ||
-        ((request->asked.images.are_shown || request_is_passed(request)) && request->body_bytes > BODY_BYTES_MAX)) {
+        (request->has_files && request->body_bytes > BODY_BYTES_MAX)) {
         phase->counts.shed++;
         return;
     }
@@ -309,6 +308,6 @@ void shadows_draw(struct router *router, struct request *request)
     } else {
         const struct openai_request *asked = &request->asked;
         json_write_value(&shadow->body,
-                         needs_original(asked) && asked->original != NULL ? asked->original : asked->root);
+                         needs_original(request) && asked->original != NULL ? asked->original : asked->root);
     }
 }

@@ -9,6 +9,8 @@
 #include "base/mem.h"
 #include "router/calls/router_gates.h"
 #include "router/core/router_counts.h"
+#include "router/streams/router_answers.h"
+#include "router/streams/router_passed.h"
 
 enum { WORDS_AGAIN_US = 10000000 };
 
@@ -33,13 +35,20 @@ void tokenizers_close(struct router *router)
     }
 }
 
+static void set_words(struct model_texts *texts, struct text_model *words)
+{
+    texts->words = words;
+    texts->state = words != NULL ? WORDS_READY : WORDS_FAILED;
+    texts->request_path = words != NULL && words->task != PASSED_NONE ? &router_passed_path : &router_tokens_path;
+}
+
 static void load_words(struct router *router, struct router_model *model)
 {
     model->texts.number = ++router->model_last;
-    if (passed_task_named(model->texts.pass) != PASSED_NONE) {
+    struct text_model *blank = passed_body_model(model->texts.pass);
+    if (blank != NULL) {
         text_model_drop(model->texts.words);
-        model->texts.words = text_model_passed(passed_task_named(model->texts.pass));
-        model->texts.state = WORDS_READY;
+        set_words(&model->texts, blank);
         return;
     }
     model->texts.state = WORDS_LOADING;
@@ -138,9 +147,8 @@ void tokenizers_loaded(struct router *router, const struct router_event *event)
         }
         mem_free(model->texts.why);
         model->texts.why = event->words == NULL ? mem_strdup(event->why) : NULL;
-        model->texts.words = event->words;
+        set_words(&model->texts, event->words);
         model->texts.counted = (struct text_reuse_stats){0};
-        model->texts.state = event->words != NULL ? WORDS_READY : WORDS_FAILED;
         model->texts.failed_us = event->now_us;
         if (model->texts.why != NULL) {
             LOG_E("router", "text_failed", "model=%s error=%s", model->name, log_quoted(model->texts.why));

@@ -88,22 +88,18 @@ struct footprint footprint_of(const struct request *request)
     const size_t streams = openai_request_prompts(asked) * asked->best_of;
     struct footprint sum = {
         .memory_bytes = footprint_of_body(request->body_bytes) + request->sizes.tree_bytes +
-                        2 * asked->stored.input.length + census_tree_bytes(&asked->arguments) +
-                        streams * (sizeof(struct stream) + STREAM_BYTES),
+                        request->sizes.bodies_bytes + 2 * asked->stored.input.length +
+                        census_tree_bytes(&asked->arguments) + streams * (sizeof(struct stream) + STREAM_BYTES),
         .response_bytes = asked->rerank.returns_documents ? request->body_bytes : 0,
     };
     for (size_t i = 0; i < asked->stop_count; i++) {
         sum.memory_bytes += asked->stop[i].length * STOP_NODE_BYTES;
     }
-    if (asked->kind == OPENAI_EMBEDDING && request->words != NULL) {
-        const size_t length =
-            request_is_passed(request) ? request->passed.vector_length : model_vector_length(request->words->desc);
+    if (asked->kind == OPENAI_EMBEDDING) {
+        const size_t length = request->sizes.vector_length;
         const size_t shown = asked->rerank.is_asked ? 0 : asked->dimensions > 0 ? asked->dimensions : length;
         sum.memory_bytes += streams * length * sizeof(float);
         sum.response_bytes += streams * shown * (asked->base64 ? BASE64_BYTES : NUMBER_BYTES);
-    }
-    if (request_is_passed(request)) { /* its bodies, of which each repeats the query */
-        sum.memory_bytes += request->body_bytes + asked->rerank.documents_count * asked->rerank.query.length * 2;
     }
     if (request->streams_count == 0) {
         sum.memory_bytes += footprint_text_bytes(asked) * sizeof(uint32_t);

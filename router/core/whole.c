@@ -3,8 +3,6 @@
 
 #include "base/mem.h"
 #include "router/openai/answer/openai_embeddings.h"
-#include "router/openai/answer/openai_ranking.h"
-#include "router/openai/answer/openai_tasks.h"
 #include "router/request/stream.h"
 
 enum { HEADERS_BYTES_MAX = 4096 };
@@ -36,7 +34,8 @@ static void write_texts(struct whole *whole, const struct request *request, cons
         choices[i] = stream_choice(chosen[i], i);
     }
     if (request->endpoint->write != NULL) {
-        const struct dialect_result result = {.choices = choices, .count = count, .usage = usage};
+        const struct dialect_result result = {
+            .asked = &request->asked, .choices = choices, .count = count, .usage = usage};
         whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
     } else {
         request->answer.dialect->whole(&whole->body, &request->answer, choices, count, usage);
@@ -48,28 +47,25 @@ static void write_texts(struct whole *whole, const struct request *request, cons
 static void write_vectors(struct whole *whole, const struct request *request, const struct openai_usage *usage)
 {
     struct openai_vector *vectors = mem_new_array(struct openai_vector, request->streams_count);
-    const struct json **answers = mem_new_array(const struct json *, request->streams_count);
+    const struct json **details = mem_new_array(const struct json *, request->streams_count);
     for (size_t i = 0; i < request->streams_count; i++) {
         vectors[i] = (struct openai_vector){request->streams[i]->vector, request->streams[i]->vector_length};
-        answers[i] = request->streams[i]->passed.answer;
+        details[i] = request->streams[i]->details;
     }
-    if (request->asked.passed.only != PASSED_NONE) {
-        whole->content_type =
-            openai_tasks_write(&whole->body, &request->asked, &request->answer, vectors, answers, usage->prompt_tokens);
+    if (request->endpoint->write != NULL) {
+        const struct dialect_result result = {.asked = &request->asked,
+                                              .vectors = vectors,
+                                              .details = details,
+                                              .count = request->streams_count,
+                                              .usage = usage};
+        whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
     } else if (request->asked.rerank.is_asked) {
         openai_rerank_write(&whole->body, &request->asked, &request->answer, vectors, usage->prompt_tokens);
-    } else if (request->endpoint->write != NULL) {
-        const struct dialect_result result = {.vectors = vectors, .count = request->streams_count, .usage = usage};
-        whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
     } else {
-        openai_write_embeddings_begin(&whole->body);
-        for (size_t i = 0; i < request->streams_count; i++) {
-            openai_write_embedding(&whole->body, i, vectors[i].values, vectors[i].length, &request->asked);
-        }
-        openai_write_embeddings_end(&whole->body, &request->answer, usage->prompt_tokens);
+        openai_write_embeddings(&whole->body, &request->asked, &request->answer, vectors, usage->prompt_tokens);
     }
     mem_free(vectors);
-    mem_free((void *)answers);
+    mem_free((void *)details);
 }
 
 void whole_write(const struct request *request)

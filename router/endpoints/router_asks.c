@@ -89,13 +89,6 @@ static struct ask *find(const struct router *router, uint64_t number)
     return NULL;
 }
 
-static void send_to_leader(struct router *router, enum proto_opcode opcode, const void *message)
-{
-    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-    CHECK(proto_encode(&router->actions->payload, opcode, message, NULL) == STATUS_OK);
-    actions_close(router->actions);
-}
-
 static void ask_peers(struct router *router, struct ask *ask, size_t count)
 {
     struct buf question;
@@ -107,7 +100,7 @@ static void ask_peers(struct router *router, struct ask *ask, size_t count)
                                               .name = bytes_of_text(ask->peers[ask->peer_next].name),
                                               .question = buf_bytes(&question)};
         if (!ask->peers[ask->peer_next].has_answered) {
-            send_to_leader(router, PROTO_RELAY_ASK, &relay);
+            actions_ask_leader(router->actions, PROTO_RELAY_ASK, &relay);
             count--;
         }
     }
@@ -121,7 +114,7 @@ static void send_question(struct router *router, struct ask *ask)
         ask->peer_next = 0;
         ask_peers(router, ask, PEERS_AT_ONCE);
     } else {
-        send_to_leader(router, ask->question.opcode, &ask->question.any);
+        actions_ask_leader(router->actions, ask->question.opcode, &ask->question.any);
     }
 }
 

@@ -71,13 +71,6 @@ static const union proto_any *answer_of(const struct console *console, enum answ
     return console->kept[answer] != NULL ? &console->kept[answer]->message.any : &none;
 }
 
-static void ask(struct router *router, enum proto_opcode opcode, const void *question)
-{
-    actions_open(router->actions, ROUTER_ASK_LEADER, 0);
-    CHECK(proto_encode(&router->actions->payload, opcode, question, NULL) == STATUS_OK);
-    actions_close(router->actions);
-}
-
 void console_tick(struct router *router)
 {
     struct console *console = router->console;
@@ -90,15 +83,16 @@ void console_tick(struct router *router)
     } else if (console->asked_us == 0 || router->now_us - console->asked_us >= pause_us) {
         const struct proto_changes *known = &answer_of(console, CHANGES)->changes;
         console->asked_us = router->now_us;
-        ask(router, PROTO_NODES_ASK, &(struct proto_nodes_ask){0});
-        ask(router, PROTO_LATENCY_ASK, &(struct proto_latency_ask){0});
-        ask(router, PROTO_CHANGES_ASK,
+        actions_ask_leader(router->actions, PROTO_NODES_ASK, &(struct proto_nodes_ask){0});
+        actions_ask_leader(router->actions, PROTO_LATENCY_ASK, &(struct proto_latency_ask){0});
+        actions_ask_leader(
+            router->actions, PROTO_CHANGES_ASK,
             &(struct proto_changes_ask){.incarnation = known->incarnation, .wanted_index = known->wanted_index});
-        ask(router, PROTO_BUDGETS_ASK, &(struct proto_budgets_ask){0});
+        actions_ask_leader(router->actions, PROTO_BUDGETS_ASK, &(struct proto_budgets_ask){0});
         if (console->kept[STATUS] == NULL || answer_of(console, STATUS)->status.relays) { /* not a leader of 0.3.0 */
-            ask(router, PROTO_PLACEMENTS_ASK, &(struct proto_placements_ask){0});
+            actions_ask_leader(router->actions, PROTO_PLACEMENTS_ASK, &(struct proto_placements_ask){0});
         }
-        ask(router, PROTO_STATUS_ASK, &(struct proto_status_ask){0});
+        actions_ask_leader(router->actions, PROTO_STATUS_ASK, &(struct proto_status_ask){0});
     }
 }
 
@@ -141,18 +135,11 @@ static void watch(struct router *router)
     console_tick(router);
 }
 
-static void add_headers(struct router *router, const struct router_event *event, const char *lines)
-{
-    actions_open(router->actions, ROUTER_ADD_HEADER, event->target);
-    buf_append_text(&router->actions->payload, lines);
-    actions_close(router->actions);
-}
-
 static void reply(struct router *router, const struct router_event *event, const char *type, struct buf *body)
 {
-    add_headers(router, event,
-                CONSOLE_POLICY
-                "X-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\nCache-Control: no-store\r\n");
+    actions_add_header(router->actions, event->target, "%s",
+                       CONSOLE_POLICY
+                       "X-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\nCache-Control: no-store");
     replies_ok(router, event, type, body);
 }
 
@@ -173,7 +160,7 @@ void console_page(struct router *router, const struct router_event *event, const
 /* The page's links are relative, so that a proxy may serve it under any prefix. */
 static void redirect(struct router *router, const struct router_event *event, const char *location)
 {
-    add_headers(router, event, location);
+    actions_add_header(router->actions, event->target, "%s", location);
     struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, event->target);
     action->http_status = 308;
     action->content_type = "text/plain";
@@ -182,7 +169,7 @@ static void redirect(struct router *router, const struct router_event *event, co
 void console_home(struct router *router, const struct router_event *event, const struct api_call *call)
 {
     (void)call;
-    redirect(router, event, "Location: ui\r\nCache-Control: no-store\r\n");
+    redirect(router, event, "Location: ui\r\nCache-Control: no-store");
 }
 
 /* Where people get a key, so this needs none. */
@@ -220,7 +207,7 @@ void console_file(struct router *router, const struct router_event *event, const
         return;
     }
     if (call->rest.length == 0) {
-        redirect(router, event, "Location: ../ui\r\n");
+        redirect(router, event, "Location: ../ui");
         return;
     }
     struct openai_error error;

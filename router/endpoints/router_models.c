@@ -209,7 +209,7 @@ static const struct text_model *find_words(struct router *router, const struct a
         return NULL;
     }
     const struct text_model *words = words_of(router, model, error);
-    if (words != NULL && words->task != PASSED_NONE) {
+    if (words != NULL && words->tokenizer == NULL) {
         openai_fail(error, 400, "invalid_value", "model",
                     "The model is served with --pass, so only its server has its tokenizer.");
         return NULL;

@@ -53,6 +53,24 @@ void actions_close(struct router_actions *actions)
     action->payload_length = actions->payload.length - action->payload_begin;
 }
 
+void actions_add_header(struct router_actions *actions, uint64_t request, const char *format, ...)
+{
+    va_list args;
+    actions_open(actions, ROUTER_ADD_HEADER, request);
+    va_start(args, format);
+    buf_vprintf(&actions->payload, format, args);
+    va_end(args);
+    buf_append_text(&actions->payload, "\r\n");
+    actions_close(actions);
+}
+
+void actions_ask_leader(struct router_actions *actions, enum proto_opcode opcode, const void *message)
+{
+    actions_open(actions, ROUTER_ASK_LEADER, 0);
+    CHECK(proto_encode(&actions->payload, opcode, message, NULL) == STATUS_OK);
+    actions_close(actions);
+}
+
 void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message)
 {
     CHECK(opcode == PROTO_ATTACH || opcode == PROTO_CANCEL || opcode == PROTO_KV_SNAPSHOT_ASK);

@@ -106,6 +106,9 @@ struct bytes router_action_payload(const struct router_actions *actions, const s
  * pointer is good until the next call. */
 struct router_action *actions_open(struct router_actions *actions, enum router_action_kind kind, uint64_t target);
 void actions_close(struct router_actions *actions);
+/* ADD_HEADER of one line, which is given without its end. */
+void actions_add_header(struct router_actions *actions, uint64_t request, const char *format, ...) PRINTF_LIKE(3, 4);
+void actions_ask_leader(struct router_actions *actions, enum proto_opcode opcode, const void *message);
 /* SEND of one message that has nothing of a tenant's. All others go by replica_send (fleet.h), */
 void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message);
 /* which alone may call this. */

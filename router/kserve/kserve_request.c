@@ -364,11 +364,8 @@ static bool read_prompt(struct reading *reading, bool streams, struct openai_err
 {
     static const char *const known[] = {"id", "parameters", KSERVE_PROMPT};
     const struct json *prompt = json_get(reading->body, KSERVE_PROMPT);
-    if (json_kind(prompt) == JSON_NULL) {
-        return openai_missing(error, KSERVE_PROMPT);
-    }
-    if (json_kind(prompt) != JSON_STRING) {
-        return openai_wrong_type(error, KSERVE_PROMPT, "a string", openai_kind_name(prompt));
+    if (!openai_read_string(&(struct bytes){0}, KSERVE_PROMPT, prompt, error)) {
+        return false;
     }
     openai_put(reading->made, "prompt", json_share(prompt));
     openai_put(reading->made, "stream", json_new_bool(streams));

@@ -139,15 +139,7 @@ static bool get_string(const struct json *object, const char *name, const char *
 {
     char param[OPENAI_PARAM_MAX];
     (void)format_into(param, sizeof(param), "%.70s.%.20s", at, name);
-    const struct json *value = json_get(object, name);
-    if (json_kind(value) == JSON_NULL) {
-        return openai_missing(error, param);
-    }
-    if (json_kind(value) != JSON_STRING) {
-        return openai_wrong_type(error, param, "a string", openai_kind_name(value));
-    }
-    *out = json_string(value);
-    return true;
+    return openai_read_string(out, param, json_get(object, name), error);
 }
 
 static bool add_call(const struct json *call, const char *at, struct json *list, struct openai_ignored *ignored,

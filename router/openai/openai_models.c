@@ -8,11 +8,7 @@
 bool openai_read_model(struct openai_request *request, const char *name, const struct json *value,
                        struct openai_error *error)
 {
-    if (json_kind(value) != JSON_STRING) {
-        return openai_wrong_type(error, name, "a string", openai_kind_name(value));
-    }
-    request->model = json_string(value);
-    return true;
+    return openai_read_string(&request->model, name, value, error);
 }
 
 bool openai_read_models(struct openai_request *request, const char *name, const struct json *value,

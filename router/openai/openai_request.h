@@ -99,7 +99,7 @@ struct openai_passed {
     char media_at[OPENAI_PARAM_MAX]; /* of the last */
     struct json *fields;             /* of a chat: those that only a server can apply; NULL: none */
     const struct json *queries;      /* score: one for each document; NULL: all have rerank.query */
-    struct buf audio;                /* transcription: the file. The form's other fields are in `original` */
+    struct buf audio;                /* transcription: the file. The form's other fields are in `root` */
     /* Once the model is chosen: */
     enum passed_task task; /* the model's; NONE: the request takes the token path */
     bool shows_images;

@@ -1,8 +1,6 @@
 /* openai_rerank: see openai_rerank.h. */
 #include "router/openai/openai_rerank.h"
 
-#include <inttypes.h>
-
 #include "base/check.h"
 #include "base/mem.h"
 #include "router/openai/openai_truncate.h"
@@ -30,10 +28,9 @@ bool openai_rerank_begin_v2(struct openai_request *request, struct openai_error 
 bool openai_read_query(struct openai_request *request, const char *name, const struct json *value,
                        struct openai_error *error)
 {
-    if (json_kind(value) != JSON_STRING) {
-        return openai_wrong_type(error, name, "a string", openai_kind_name(value));
+    if (!openai_read_string(&request->rerank.query, name, value, error)) {
+        return false;
     }
-    request->rerank.query = json_string(value);
     return request->rerank.query.length > 0 || openai_fail(error, 400, "invalid_value", name, "The query is empty.");
 }
 

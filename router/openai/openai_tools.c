@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/check.h"
 #include "base/mem.h"
 #include "router/openai/openai_request.h"
 #include "router/openai/openai_values.h"
@@ -40,13 +39,9 @@ static bool read_name(struct openai_tools *tools, const struct json *value, cons
 {
     char param[OPENAI_PARAM_MAX];
     (void)snprintf(param, sizeof(param), "%s.name", at);
-    if (json_kind(value) == JSON_NULL) {
-        return openai_missing(error, param);
+    if (!openai_read_string(out, param, value, error)) {
+        return false;
     }
-    if (json_kind(value) != JSON_STRING) {
-        return openai_wrong_type(error, param, "a string", openai_kind_name(value));
-    }
-    *out = json_string(value);
     if (!is_name(*out)) {
         return openai_fail(error, 400, "invalid_value", param,
                            "Invalid '%s': string does not match pattern. Expected a string that matches the pattern "

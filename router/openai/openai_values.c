@@ -25,18 +25,22 @@ const char *openai_kind_name(const struct json *value)
     UNREACHABLE();
 }
 
-static bool is_bool(const struct json *value)
-{
-    return json_kind(value) == JSON_TRUE || json_kind(value) == JSON_FALSE;
-}
-
 bool openai_read_bool(bool *out, const char *name, const struct json *value, struct openai_error *error)
 {
-    if (!is_bool(value)) {
+    if (json_kind(value) != JSON_TRUE && json_kind(value) != JSON_FALSE) {
         return openai_wrong_type(error, name, "a boolean", openai_kind_name(value));
     }
     *out = json_bool(value, false);
     return true;
+}
+
+bool openai_read_string(struct bytes *out, const char *name, const struct json *value, struct openai_error *error)
+{
+    if (json_kind(value) == JSON_NULL) {
+        return openai_missing(error, name);
+    }
+    *out = json_string(value);
+    return json_kind(value) == JSON_STRING || openai_wrong_type(error, name, "a string", openai_kind_name(value));
 }
 
 bool openai_read_integer(int64_t *out, int64_t min, int64_t max, const char *name, const struct json *value,

@@ -12,6 +12,7 @@
 /* "an array", "a string", ... for sentences about types. */
 const char *openai_kind_name(const struct json *value);
 bool openai_read_bool(bool *out, const char *name, const struct json *value, struct openai_error *error);
+bool openai_read_string(struct bytes *out, const char *name, const struct json *value, struct openai_error *error);
 /* 16.0 is an integer, too. */
 bool openai_read_integer(int64_t *out, int64_t min, int64_t max, const char *name, const struct json *value,
                          struct openai_error *error);

@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "model/builtin_templates.h"
 #include "model/formats/config.h"
-#include "model/passed.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_truncate.h"
 #include "router/openai/text_pool.h"
@@ -158,16 +157,6 @@ enum status text_model_open_with(struct text_pool *pool, const char *path, struc
         (*out)->difference = openai_pipeline_difference(*out, (*out)->legacy);
     }
     return status;
-}
-
-struct text_model *text_model_passed(enum passed_task task)
-{
-    struct text_model *text = mem_new(struct text_model);
-    *text = (struct text_model){.desc = model_passed_blank(""), .task = task, .users = 1};
-    if (task != PASSED_CHAT) {
-        text->desc->pooling = task == PASSED_EMBEDDINGS ? MODEL_POOLING_LAST : MODEL_POOLING_SCORE;
-    }
-    return text;
 }
 
 struct text_model *text_model_as(struct text_model *text, bool is_legacy)

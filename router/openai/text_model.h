@@ -58,7 +58,6 @@ MUST_CHECK enum status text_model_open(const char *path, struct text_model **out
 /* With a model's chat_template setting, and a pool (or NULL) that outlives it. */
 MUST_CHECK enum status text_model_open_with(struct text_pool *pool, const char *path, struct bytes chat_template,
                                             struct text_model **out, struct error *error);
-struct text_model *text_model_passed(enum passed_task task);
 /* The one for a model with that embedding pipeline. */
 struct text_model *text_model_as(struct text_model *text, bool is_legacy);
 struct text_model *text_model_hold(struct text_model *text); /* returns it */

@@ -81,6 +81,8 @@ struct stream_failover {
     bool is_cleared;      /* it has made progress, and has not been at a death since */
     bool is_alone;        /* its last submit said so */
     uint64_t apart_link;  /* where it should go next, away from those that were harmless; 0: anywhere */
+    bool may_be_silent;   /* its server may work for long without a word, as within a tool call */
+    size_t reached_ids;   /* the most that it had before it began again */
     unsigned faults, rescues;
     uint64_t timed_us;                          /* its pace is measured from then, */
     size_t timed_ids;                           /* when it had so many ids */

@@ -6,8 +6,9 @@
 #include <stdint.h>
 
 struct stream_money {
-    uint32_t covered; /* so many of its new ids have their money; where its request has budgets */
-    bool is_lacking;  /* PARKED for that, not for its client */
+    uint32_t covered;  /* so many of its new ids have their money; where its request has budgets */
+    uint32_t made_max; /* where tokens come before their money: at most so many have come */
+    bool is_lacking;   /* PARKED for that, not for its client */
 };
 
 #endif

@@ -52,13 +52,12 @@ void request_rewind(struct request *request)
     request->streams = NULL;
     request->streams_count = request->streams_open = request->streams_entered = 0;
     request->is_started = false;
-    request->sizes.echo_bytes = 0;
+    request->sizes.echo_bytes = request->sizes.bodies_bytes = request->sizes.vector_length = 0;
     request->held_us = 0;
     request->words = NULL;
     request->bound = (struct bound){0};
     request->prediction = (struct ids){0};
     request->passed = (struct request_passed){0};
-    request->asked.passed.task = PASSED_NONE;
     request->adapter = (struct request_adapter){0};
     request->signals = (struct request_signals){.alias = request->signals.alias};
     request->watch = (struct request_watch){0};

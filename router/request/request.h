@@ -56,6 +56,8 @@ struct request_sizes {
     size_t tree_bytes;       /* of its parsed body */
     size_t first_tree_bytes; /* of those, the ones from before stored responses were loaded for it */
     size_t echo_bytes;       /* of all its prompts as JSON, if they are echoed */
+    size_t bodies_bytes;     /* of what is written for its server */
+    size_t vector_length;    /* of each of its results; 0: not known yet */
 };
 
 /* The LoRA adapter that a request's model is. */
@@ -114,10 +116,13 @@ struct request {
     uint8_t key_hash[32]; /* whose models it may use */
     enum fair_class class;
     struct text_model *words;
-    struct bound bound;    /* what the answers are bound to */
-    struct ids prediction; /* what the client expects them to be; lost when another router resumes them */
+    const struct request_path *path; /* its model's: stream.h */
+    struct bound bound;              /* what the answers are bound to */
+    struct ids prediction;           /* what the client expects them to be; lost when another router resumes them */
     struct request_pins pins;
     struct request_passed passed;
+    bool has_files;          /* images or a body precede each of its submits */
+    bool has_media;          /* its model gets images, audio or video in a chat */
     uint64_t image_tokens;   /* that its images add to the ids of its prompt: a guess, */
     bool knows_image_tokens; /* until a server has counted them */
     uint64_t arrived_us;
@@ -160,11 +165,6 @@ void request_open(struct request *request, struct ids *prompts);
 static inline bool request_has_client(const struct request *request)
 {
     return !request->is_internal && request->batch_charge == NULL;
-}
-
-static inline bool request_is_passed(const struct request *request)
-{
-    return request->asked.passed.task != PASSED_NONE;
 }
 
 /* Its answer takes the parts as they come: a stream's, a stored one, or one whose items have the log-probabilities of their own tokens. */

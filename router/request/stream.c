@@ -34,6 +34,7 @@ void stream_move(struct stream *stream, enum stream_state to, uint64_t now_us)
     stream->request->streams_waiting += to == STREAM_WAITING;
     stream->request->streams_waiting -= stream->state == STREAM_WAITING;
     stream->state = to;
+    stream->since_us = now_us;
     if (to == STREAM_FOLLOWING || to == STREAM_PARKED || to == STREAM_FINISHED) {
         fair_leave(&stream->hold.seat);
     }
@@ -62,31 +63,7 @@ struct stream *stream_new(struct request *request, size_t choice, struct ids *pr
         *prompt = (struct ids){0};
     }
     buf_init(&stream->text, STREAM_TEXT_BYTES_MAX);
-    buf_init(&stream->passed.text, STREAM_TEXT_BYTES_MAX);
     return stream;
-}
-
-static void free_passed(struct stream_passed *passed)
-{
-    ARRAY_FREE(&passed->held);
-    buf_free(&passed->text);
-    resume_point_free(&passed->point);
-    deltas_free(&passed->deltas);
-    json_free(passed->answer);
-}
-
-void stream_forget_answer(struct stream *stream)
-{
-    CHECK(stream_can(stream, STREAM_RESTART));
-    stream->abilities |= STREAM_RESUME | STREAM_PAUSE;
-    free_passed(&stream->passed);
-    stream->passed = (struct stream_passed){.reached_ids = MAX_OF(stream->passed.reached_ids, stream->ids.count)};
-    buf_init(&stream->passed.text, STREAM_TEXT_BYTES_MAX);
-    mem_free(stream->vector);
-    stream->vector = NULL;
-    stream->ids.count = stream->prompt_tokens;
-    stream->reasoning_tokens = stream->failover.timed_ids = stream->class_id = 0;
-    stream->money.is_lacking = stream->cached_known = false;
 }
 
 void stream_free(struct stream *stream)
@@ -108,7 +85,8 @@ void stream_free(struct stream *stream)
     logprobs_free(&stream->logprobs);
     ids_free(&stream->closing);
     mem_free(stream->tool_names);
-    free_passed(&stream->passed);
+    passed_state_free(&stream->passed);
+    json_free(stream->details);
     mem_free(stream->vector);
     mem_free(stream);
 }
@@ -201,46 +179,11 @@ void stream_expose(struct stream *stream, unsigned deaths)
     stream->failover.is_cleared = false;
 }
 
-/* Only its server can tell whether it fits, so its stand-ins are cut to what does. */
-static void fit_passed(struct stream *stream, uint64_t capacity)
-{
-    const uint64_t wanted = stream->request->asked.max_tokens;
-    const uint64_t most = capacity > 1 ? MIN_OF(capacity, (uint64_t)TEXT_MODEL_IDS_MAX) - 1 : TEXT_MODEL_IDS_MAX;
-    stream->abilities |= STREAM_RESTART;
-    stream->ids.count = MIN_OF(stream->ids.count, most);
-    stream->prompt_tokens = (uint32_t)stream->ids.count;
-    stream->max_tokens = (uint32_t)(wanted > 0 ? MIN_OF(wanted, most) : most);
-}
-
 bool stream_fit(struct stream *stream, const struct fleet *fleet, struct openai_error *error)
 {
-    const struct request *request = stream->request;
-    uint64_t prompt = stream->ids.count;
-    uint64_t capacity = fleet_version_capacity(fleet, request->host, stream->version, request->residency.within);
-    if (request_is_passed(request)) {
-        fit_passed(stream, capacity);
-        return true;
-    }
-    if (capacity == 0) {
-        capacity = request->words->desc->context_tokens;
-    }
-    if (capacity == 0) { /* a family whose files we can't read this from: only its engine can tell */
-        return openai_unavailable(error, 1, "The model `%s` has no replica that is ready.", request->model);
-    }
-    const bool embeds = request->asked.kind == OPENAI_EMBEDDING; /* nothing follows the prompt */
-    const uint64_t wanted = embeds ? 0 : request->asked.max_tokens;
-    const struct dialect *dialect = request->answer.dialect;
-    const bool clamps = dialect->clamps_max_tokens || request->asked.clamps_max_tokens;
-    if (prompt + (embeds ? 0 : MAX_OF(clamps ? 0 : wanted, 1U)) <= capacity) {
-        stream->prompt_tokens = (uint32_t)prompt;
-        stream->max_tokens =
-            embeds ? 1 : (uint32_t)(wanted != 0 ? MIN_OF(wanted, capacity - prompt) : capacity - prompt);
-        return true;
-    }
-    char param[OPENAI_PARAM_MAX];
-    (void)openai_prompt_param(&request->asked, stream->choice / request->asked.best_of, param);
-    dialect->too_long(error, param, prompt, request->asked.clamps_max_tokens ? 0 : wanted, capacity);
-    return false;
+    const uint64_t capacity =
+        fleet_version_capacity(fleet, stream_model(stream), stream->version, stream_within(stream));
+    return stream->request->path->fit(stream, capacity, error);
 }
 
 /* Tool calls and thinking are looked for in chats only; calls only where there are tools. */
@@ -306,8 +249,10 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
         stream->stop = NULL;
         return openai_fail(error, 400, "invalid_value", "stop", "Invalid 'stop': %.300s", why.text);
     }
-    if (!request_is_passed(stream->request)) {
+    if (stream->request->words->tokenizer != NULL) {
         detok_init(&stream->detok, stream->request->words->tokenizer, asked->kind == OPENAI_COMPLETION);
+        stream->goes_on =
+            stream->request->streams_count == 1 && next_turn_is_likely(asked, stream->request->body_bytes);
     }
     begin_parts(stream);
     parts_init(&stream->said, &(struct parts_options){0});
@@ -317,8 +262,6 @@ bool stream_begin_text(struct stream *stream, struct openai_error *error)
         stream->logprobs.names_by_id = asked->names_by_id;
         stream->logprobs.has_ids = dialect != NULL && dialect->scores_have_ids;
     }
-    stream->goes_on = stream->request->streams_count == 1 && !request_is_passed(stream->request) &&
-                      next_turn_is_likely(asked, stream->request->body_bytes);
     return true;
 }
 
@@ -361,6 +304,7 @@ struct fleet_need stream_need(struct stream *stream)
 {
     const uint64_t asked_ms = stream->request->asked.first_token_ms;
     const double target_s = asked_ms > 0 ? (double)asked_ms / 1e3 : (double)stream->request->target_us / 1e6;
+    const bool needs_room = stream->request->path->reserves_ahead && stream->request->asked.kind != OPENAI_EMBEDDING;
     return (struct fleet_need){
         .model = stream->request->host,
         .within = stream_within(stream),
@@ -376,10 +320,7 @@ struct fleet_need stream_need(struct stream *stream)
         .ids = stream->ids.data,
         .ids_count = stream->ids.count,
         .image_tokens = stream->request->image_tokens,
-        .capacity_tokens = (uint64_t)stream->prompt_tokens +
-                           (stream->request->asked.kind == OPENAI_EMBEDDING || request_is_passed(stream->request)
-                                ? 0
-                                : stream->max_tokens),
+        .capacity_tokens = (uint64_t)stream->prompt_tokens + (needs_room ? stream->max_tokens : 0),
         .class_id = stream->class_id,
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
         .late_s = stream_new_tokens(stream) == 0 ? target_s : 0,
@@ -390,9 +331,7 @@ struct fleet_need stream_need(struct stream *stream)
                      openai_pipeline_unpooled(stream->request->words, &stream->request->asked, stream->choice) > 0
                  ? PROTO_FEATURE_POOLING
                  : 0U) |
-            (stream->request->asked.images.are_shown ? PROTO_FEATURE_IMAGES : 0U) |
-            (request_is_passed(stream->request) ? PROTO_FEATURE_PASSES : 0U) |
-            (stream_holds_parts(stream) && stream_can(stream, STREAM_RESUME) ? PROTO_FEATURE_RESUMES : 0U) |
+            (stream->request->asked.images.are_shown ? PROTO_FEATURE_IMAGES : 0U) | stream->features |
             (stream->request->adapter.path != NULL ? PROTO_FEATURE_ADAPTERS : 0U),
         .pins = stream->request->pins.prefixes.count > 0,
         .cache_key = stream->request->keys.blocks,
@@ -471,25 +410,6 @@ static bool needs_each_token(const struct stream *stream)
            stream->parts.toolcall.options.calls_max > 0;
 }
 
-/* Flex loses its work only once, so that it finishes. */
-static void add_passed(const struct stream *stream, struct proto_submit *submit)
-{
-    const struct request *request = stream->request;
-    const struct resume_point *point = &stream->passed.point;
-    const bool is_lent =
-        request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->passed.reached_ids == 0);
-    submit->takes_groups = false;
-    submit->takes_any_piece = true;
-    submit->images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
-    submit->may_restart = is_lent && !request->asked.stream;
-    submit->may_resume = stream_body(stream)->may_resume;
-    submit->may_pause = stream_body(stream)->may_pause;
-    submit->answer_ids = point->ids.items;
-    submit->answer_ids_count = point->tokens;
-    submit->answer_tail = bytes_of(point->tail, point->tail_length);
-    submit->ends_in_thought = point->is_thought;
-}
-
 struct proto_submit stream_submission(const struct stream *stream, const struct fleet_choice *choice)
 {
     const struct request *request = stream->request;
@@ -508,9 +428,6 @@ struct proto_submit stream_submission(const struct stream *stream, const struct 
     submit.prediction = request->prediction.data;
     submit.prediction_count = request->prediction.count;
     submit.takes_groups = !needs_each_token(stream);
-    if (request_is_passed(request)) {
-        add_passed(stream, &submit);
-    }
     submit.alone = stream_is_suspect(stream);
     submit.traceparent = bytes_of_text(request->access.trace.own);
     submit.tracestate = bytes_of_text(request->access.trace.state);
@@ -597,7 +514,7 @@ enum stream_took stream_take(struct stream *stream, uint64_t position, const uin
 
 void stream_flush(struct stream *stream, const char *reason)
 {
-    if (request_is_passed(stream->request)) {
+    if (stream->request->words->tokenizer == NULL) { /* its text came in parts */
         return;
     }
     if (!stop_hit(stream->stop)) {
@@ -666,13 +583,6 @@ uint64_t stream_new_tokens(const struct stream *stream)
     return stream->ids.count - stream->prompt_tokens;
 }
 
-uint64_t stream_new_tokens_max(const struct stream *stream)
-{
-    const struct stream_passed *passed = &stream->passed;
-    const uint64_t most = passed->counted_tokens + (passed->deltas.bytes - passed->counted_bytes);
-    return MAX_OF(stream_new_tokens(stream), MIN_OF(most, (uint64_t)stream->max_tokens));
-}
-
 uint64_t stream_input_tokens(const struct stream *stream)
 {
     const struct passed_body *body = stream_body(stream);
@@ -691,11 +601,6 @@ bool stream_can(const struct stream *stream, unsigned abilities)
     return (stream->abilities & abilities) != 0;
 }
 
-bool stream_holds_parts(const struct stream *stream)
-{
-    return request_is_passed(stream->request) && stream_new_tokens(stream) > 0;
-}
-
 bool stream_is_suspect(const struct stream *stream)
 {
     const struct request_failover *failover = &stream->request->failover;
@@ -709,7 +614,7 @@ bool stream_is_over(const struct stream *stream)
 
 const char *stream_ended_by_ids(const struct stream *stream)
 {
-    uint64_t made = stream_holds_parts(stream) ? 0 : stream_new_tokens(stream); /* stand-ins end nothing */
+    const uint64_t made = stream_new_tokens(stream);
     const struct openai_sampling *sampling = &stream->request->asked.sampling;
     const uint32_t last = made > 0 ? stream->ids.data[stream->ids.count - 1] : 0;
     if (made > 0 &&

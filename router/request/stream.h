@@ -57,6 +57,37 @@ enum stream_ability {
     STREAM_HEDGE = 8    /* a second replica may race for its first token */
 };
 
+/* How a model's requests are served: as token IDs (router_tokens.c), or passed to its server (router_passed.h). */
+struct request_path {
+    bool is_cacheable;      /* its answers may be kept, and shared between equal requests */
+    bool may_split;         /* one replica may compute the prompt for another */
+    bool may_change_router; /* another router may take over its streams */
+    bool reserves_ahead;    /* an answer needs its room and its money before it is made */
+
+    /* Fits the request to its model, before it is encoded. False: it is refused. */
+    bool (*settle)(struct router *router, struct request *request, struct openai_ignored *ignored,
+                   struct openai_error *error);
+    /* Sets prompt_tokens and max_tokens, for replicas of that capacity (0: not known). False: it does not fit. */
+    bool (*fit)(struct stream *stream, uint64_t capacity, struct openai_error *error);
+    /* It enters the queue, at first or after it has left a replica. False: it has ended instead. */
+    bool (*enter)(struct router *router, struct stream *stream);
+    /* Completes the submit, and sends the files that precede it. */
+    void (*submit)(struct router *router, const struct stream *stream, struct replica *replica,
+                   struct proto_submit *submit);
+
+    /* What its replica says. `finish` gets no cancellation, and `refused` returns false for a reason that it does not know. */
+    void (*take)(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens);
+    void (*finish)(struct router *router, struct stream *stream, const struct proto_finished *message);
+    bool (*refused)(struct router *router, struct stream *stream, const struct proto_refused *message);
+
+    /* Its client has stopped reading or reads again, or the money that it lacked has come. */
+    void (*flow)(struct router *router, struct stream *stream);
+    /* That money will not come. */
+    void (*cut)(struct router *router, struct stream *stream, const struct openai_error *error);
+    /* Optional: its client has left before its end. */
+    void (*abandon)(struct router *router, struct stream *stream);
+};
+
 struct stream {
     struct list node;       /* in the router's list */
     struct list on_replica; /* SUBMITTED, STREAMING, ENDING: in replica->streams */
@@ -65,13 +96,14 @@ struct stream {
     uint64_t number; /* on the wire: the first one's is the request's */
     enum stream_state state;
     unsigned abilities;       /* enum stream_ability */
+    unsigned features;        /* enum proto_feature: what its path needs of a replica */
     bool begun;               /* the client knows of it */
     struct ids ids;           /* the prompt's, then every id that came, and */
     struct route_chain chain; /* the names of their blocks */
     bool borrows_ids;         /* from its prompt's last candidate, until stream_take_prompt */
     uint32_t prompt_tokens;
     uint32_t max_tokens;
-    uint64_t since_us;   /* PARKED, ENDING, FOLLOWING: since when */
+    uint64_t since_us;   /* in its state */
     uint64_t heard_us;   /* last submit or id */
     uint64_t last_id_us; /* 0: none yet */
     size_t counted_ids;  /* so many are in its model's work: router_traffic.h */
@@ -107,9 +139,10 @@ struct stream {
     size_t text_from;       /* of its ids: the first that has some of its text, and not of a thinking section alone */
     uint64_t cached_tokens; /* of the prompt, as the first attempt that brought ids found them */
     bool cached_known;      /* it came with those ids; engines of release 44adf0e tell it at the end */
-    float *vector;          /* an embedding */
+    float *vector;          /* an embedding, a score, or each class's probability */
     size_t vector_length;
-    const char *finish; /* FINISHED: why, as clients are told */
+    struct json *details; /* what a result has besides numbers: a label, or a transcription */
+    const char *finish;   /* FINISHED: why, as clients are told */
     uint64_t completion_tokens;
     struct proto_draft_verdicts drafts;
 
@@ -189,13 +222,8 @@ void stream_find_flaws(struct stream *stream);
 uint64_t stream_new_tokens(const struct stream *stream);
 /* Its prompt as it is billed: prompt_tokens has only one position for each image. */
 uint64_t stream_input_tokens(const struct stream *stream);
-/* As stream_new_tokens, with a token for each byte that its server has sent and not yet counted. */
-uint64_t stream_new_tokens_max(const struct stream *stream);
 struct passed_body *stream_body(const struct stream *stream);     /* NULL: it is not passed */
 bool stream_can(const struct stream *stream, unsigned abilities); /* any of them */
-/* It has parts from a server, and holds them for its client or its budget instead of leaving its replica: router_passed.h. */
-bool stream_holds_parts(const struct stream *stream);
-void stream_forget_answer(struct stream *stream); /* of a passed one, which then begins again */
 bool stream_is_suspect(const struct stream *stream);
 /* Nothing happens to it any more: it ended, or the request did. */
 bool stream_is_over(const struct stream *stream);

@@ -16,9 +16,10 @@ struct model_texts {
     char files[PROTO_FILES_ID_BYTES]; /* "": nobody has listed them */
     enum words_state state;
     struct text_model *words;
-    char *why;                       /* FAILED */
-    uint64_t failed_us;              /* tried again some time later */
-    struct text_reuse_stats counted; /* by the metrics */
+    const struct request_path *request_path; /* READY: which its requests take */
+    char *why;                               /* FAILED */
+    uint64_t failed_us;                      /* tried again some time later */
+    struct text_reuse_stats counted;         /* by the metrics */
 };
 
 #endif

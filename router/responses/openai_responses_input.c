@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "proto/settings.h"
 #include "router/openai/openai_pins.h"
 #include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
@@ -145,15 +146,10 @@ static bool put_content(struct conversation *it, struct json *message, const cha
 
 static bool add_text(struct conversation *it, const struct json *item, const char *at)
 {
-    static const char *const roles[] = {"user", "system", "developer", "assistant"};
     static const char *const known[] = {"type", "role", "content", "id", "status", "phase"};
     char param[OPENAI_PARAM_MAX - 32];
     const struct json *role = json_get(item, "role");
-    size_t found = 0;
-    while (found < COUNT_OF(roles) && !json_is_string(role, roles[found])) {
-        found++;
-    }
-    if (found == COUNT_OF(roles)) {
+    if (setting_word_position("user|system|developer|assistant", json_string(role)) < 0) {
         (void)snprintf(param, sizeof(param), "%s.role", at);
         return openai_fail(it->error, 400, "invalid_value", param,
                            "Invalid value: '%.64s'. Supported values are: 'assistant', 'system', 'developer', and "
@@ -166,7 +162,7 @@ static bool add_text(struct conversation *it, const struct json *item, const cha
     if (is_assistant && (it->has_text || it->calls != NULL)) {
         end_turn(it); /* it has spoken already */
     }
-    struct json *message = is_assistant ? assistant(it) : add_message(it, roles[found]);
+    struct json *message = is_assistant ? assistant(it) : add_message(it, json_text(role));
     it->has_text = is_assistant;
     return put_content(it, message, "content", json_get(item, "content"), param);
 }
@@ -177,10 +173,7 @@ static bool get_text(struct conversation *it, const struct json *item, const cha
     char param[OPENAI_PARAM_MAX];
     (void)snprintf(param, sizeof(param), "%s.%s", at, name);
     *out = json_get(item, name);
-    if (json_kind(*out) == JSON_NULL) {
-        return openai_missing(it->error, param);
-    }
-    return json_kind(*out) == JSON_STRING || openai_wrong_type(it->error, param, "a string", openai_kind_name(*out));
+    return openai_read_string(&(struct bytes){0}, param, *out, it->error);
 }
 
 /* Takes the name and the arguments. */

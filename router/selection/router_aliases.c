@@ -133,10 +133,8 @@ void aliases_note_name(struct router *router, struct request *request, const str
     if (retires_s != 0 && request_has_client(request)) {
         (void)utc_text(retires_s, date);
         const size_t month = (size_t)((date[5] - '0') * 10 + date[6] - '1');
-        actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-        buf_printf(&router->actions->payload, "Sunset: %.3s, %.2s %.3s %.4s %.8s GMT\r\n",
-                   &"ThuFriSatSunMonTueWed"[retires_s / 86400 % 7 * 3], date + 8,
-                   &"JanFebMarAprMayJunJulAugSepOctNovDec"[month * 3], date, date + 11);
-        actions_close(router->actions);
+        actions_add_header(router->actions, request->number, "Sunset: %.3s, %.2s %.3s %.4s %.8s GMT",
+                           &"ThuFriSatSunMonTueWed"[retires_s / 86400 % 7 * 3], date + 8,
+                           &"JanFebMarAprMayJunJulAugSepOctNovDec"[month * 3], date, date + 11);
     }
 }

@@ -105,12 +105,10 @@ static void load_text(struct job *job)
     if (find_files(job, job->path, &opens) == STATUS_OK) {
         while (sem_wait(&job->words->opening) != 0) { /* a signal */
         }
-        const enum passed_task task = passed_task_named(model_passed_task(opens, job->may_pass ? "auto" : ""));
-        if (task != PASSED_NONE) {
-            job->event.words = text_model_passed(task);
-        } else if (is_closing(job->words) ||
-                   text_model_open_with(&job->words->shell->texts, opens, bytes_of_text(job->chat_template),
-                                        &job->event.words, &job->error) != STATUS_OK) {
+        job->event.words = passed_body_model(model_passed_task(opens, job->may_pass ? "auto" : ""));
+        if (job->event.words == NULL && !is_closing(job->words) &&
+            text_model_open_with(&job->words->shell->texts, opens, bytes_of_text(job->chat_template), &job->event.words,
+                                 &job->error) != STATUS_OK) {
             job->event.words = NULL;
         }
         (void)malloc_trim(0);

@@ -1,8 +1,6 @@
 /* router_ends: see router_ends.h. */
 #include "router/streams/router_ends.h"
 
-#include <inttypes.h>
-
 #include "base/check.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -186,7 +184,11 @@ static void end(struct router *router, struct request *request, unsigned http_st
 
 void ends_abort(struct router *router, struct request *request)
 {
-    usage_abandon(router, request);
+    for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
+        if (request->path->abandon != NULL && request->streams[i]->state != STREAM_FINISHED) {
+            request->path->abandon(router, request->streams[i]);
+        }
+    }
     signals_end(router, request, NULL);
     end(router, request, 499, NULL);
 }
@@ -231,9 +233,7 @@ void ends_begin(struct router *router, struct request *request)
     if (!request->head_sent) {
         request->head_sent = true;
         if (request->events.is_on) {
-            actions_open(router->actions, ROUTER_ADD_HEADER, request->number);
-            buf_printf(&router->actions->payload, "x-shoal-stream: %s\r\n", request->answer_id);
-            actions_close(router->actions);
+            actions_add_header(router->actions, request->number, "x-shoal-stream: %s", request->answer_id);
         }
         actions_open(router->actions, ROUTER_STREAM_BEGIN, request->number);
     }

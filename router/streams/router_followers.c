@@ -50,7 +50,7 @@ static bool give(struct router *router, struct stream *stream, const uint32_t *i
         const size_t room = (size_t)MIN_OF(count - had, money_room(stream));
         note_cached(stream);
         took = stream_take(stream, stream->ids.count, ids + had, room);
-        usage_ids(router, stream);
+        usage_output(router, stream, stream_new_tokens(stream));
         counts_ids(router, stream, stream_new_tokens(stream) - had);
         goes_on = took == STREAM_TOOK && stream_new_tokens(stream) > had && stream_ended_by_ids(stream) == NULL &&
                   money_goes_on(router, stream);
@@ -109,7 +109,6 @@ static void catch_up(struct router *router, struct stream *stream, const struct 
 static void follow(struct router *router, struct stream *stream, struct flight *flight)
 {
     stream_move(stream, STREAM_FOLLOWING, router->now_us);
-    stream->since_us = router->now_us;
     stream->shared.flight = flight;
     list_push_back(&flight->followers, &stream->shared.in_flight);
     catch_up(router, stream, flight->leader);

@@ -4,10 +4,7 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "router/admission/router_images.h"
-#include "router/admission/router_overload.h"
 #include "router/admission/router_shared.h"
-#include "router/request/record.h"
 #include "router/request/spans.h"
 #include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
@@ -76,24 +73,18 @@ struct replica *hedges_pick(struct router *router, struct stream *stream, struct
 static void submit(struct router *router, struct stream *stream, struct replica *replica,
                    const struct fleet_choice *choice)
 {
-    struct record_note note;
     struct proto_submit message = stream_submission(stream, choice);
-    images_send(router, stream, replica, stream->attempt + 1);
     stream->hedge = (struct stream_hedge){.link = replica->link,
                                           .epoch = replica->epoch,
                                           .incarnation = replica->incarnation,
                                           .attempt = stream->attempt + 1,
-                                          .submit = ++replica->submits,
+                                          .submit = replica->submits + 1,
                                           .load_tokens = choice->uncached_tokens};
     route_load_sent(&replica->load, stream->hedge.submit, stream->hedge.load_tokens);
     message.attempt = stream->hedge.attempt;
     message.epoch = replica->epoch;
     message.class_id = 0; /* nothing was said yet */
-    message.beside_tokens = overload_beside_tokens(router, stream);
-    message.deadline_ms = overload_left_ms(router, stream);
-    record_attach(stream, &message, &note);
     submits_send(router, stream, replica, choice->uncached_tokens, &message);
-    buf_free(&note.record);
     LOG_I("router", "hedge", "replica=%s second=%s waited_ms=%llu req=%s", stream->replica->name, replica->name,
           (unsigned long long)((router->now_us - stream->heard_us) / 1000), log_quoted(stream->request->access.id));
 }
@@ -118,7 +109,7 @@ void hedges_tick(struct router *router)
             continue;
         }
         struct replica *second = hedges_pick(router, stream, &choice);
-        if (second != NULL && images_may_send(router, stream, second)) {
+        if (second != NULL && submits_may_send(router, stream, second)) {
             hedge_spend(&model->hedge);
             retry_spend(&model->retry, router->now_us);
             submit(router, stream, second, &choice);

@@ -6,13 +6,13 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "router/admission/router_images.h"
 #include "router/request/spans.h"
 #include "router/selection/router_regions.h"
 #include "router/streams/router_copies.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_queue.h"
+#include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 
 enum { FORGOTTEN_US = 2000000, UNCOUNTED_US = 10000000, NODE_LOST_US = 3000000 /* of silence */, STEPPING_US = 300000 };
@@ -117,7 +117,7 @@ static void take_back(struct router *router, struct stream *stream)
     struct replica *to = hedges_pick(router, stream, &choice);
     if (to == NULL ||
         !hold_takes_back(&stream->hold, &stream->replica->hold, &to->hold, choice.first_s, router->now_us) ||
-        !images_may_send(router, stream, to)) {
+        !submits_may_send(router, stream, to)) {
         return;
     }
     if (seems_dropped(stream)) {
@@ -259,8 +259,7 @@ static void rescue(struct router *router, struct stream *stream)
     const double ids = (double)(stream->ids.count - MAX_OF(failover->timed_ids, stream->ids_at_submit));
     const bool has_begun = stream->state == STREAM_STREAMING;
     const uint64_t silent_us = router->now_us - stream->heard_us;
-    const bool may_parse =
-        (stream_holds_parts(stream) || stream->request->asked.passed.audio.length > 0) && silent_us < PARSING_US;
+    const bool may_parse = failover->may_be_silent && silent_us < PARSING_US;
     const bool is_dropped =
         silent_us >= (has_begun ? DROPPED_US : replica->stall_us) && !may_parse && seems_dropped(stream);
     const struct router_model *model = router_model(router, stream_model(stream));
@@ -284,7 +283,7 @@ static void rescue(struct router *router, struct stream *stream)
     struct replica *to = replica->checkup.lags && has_begun && stream_can(stream, STREAM_PAUSE)
                              ? hedges_pick(router, stream, &choice)
                              : NULL;
-    if (to != NULL && hold_is_idle(&to->hold) && images_may_send(router, stream, to) &&
+    if (to != NULL && hold_is_idle(&to->hold) && submits_may_send(router, stream, to) &&
         crawls(stream, to, choice.first_s, ids, (double)(router->now_us - since_us) / 1e6)) {
         failover->rescues++;
         log_move(stream, "slow");
@@ -320,7 +319,7 @@ static void go_on_elsewhere(struct router *router, struct stream *stream)
     stream->failover.timed_us = router->now_us;
     struct replica *to = hedges_pick(router, stream, &choice);
     if (to != NULL && has_room_for(to, stream) && to->class_id == stream->class_id &&
-        1e6 * choice.first_s <= (double)(router->now_us - stream->heard_us) && images_may_send(router, stream, to)) {
+        1e6 * choice.first_s <= (double)(router->now_us - stream->heard_us) && submits_may_send(router, stream, to)) {
         spans_move(stream->request->spans, stream->choice, "paused", stream->ids.count, router->now_us);
         move_to(router, stream, to, &choice);
     }

@@ -1,13 +1,125 @@
 /* router_passed: see router_passed.h. */
 #include "router/streams/router_passed.h"
 
-#include <string.h>
-
 #include "base/hash.h"
+#include "router/admission/router_images.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_usage.h"
-#include "router/openai/answer/openai_tasks.h"
+#include "router/core/router_counts.h"
+#include "router/openai/answer/passed_results.h"
+#include "router/selection/router_versions.h"
+#include "router/streams/router_answers.h"
 #include "router/streams/router_ends.h"
+#include "router/streams/router_moves.h"
+#include "router/streams/router_submits.h"
+
+enum { HELD_BYTES_MAX = 64 << 20 };
+
+static void deliver(struct router *router, struct stream *stream);
+
+/* ---- to the server */
+
+/* The server judges a user's media. A tool's images stay notes if it is known not to see. */
+static bool settle_media(struct router *router, struct request *request, struct openai_ignored *ignored,
+                         struct openai_error *error)
+{
+    struct openai_request *asked = &request->asked;
+    const char *engine;
+    const bool may_see =
+        (fleet_lacks(&router->fleet, request->host, request->version, &engine) & PROTO_FEATURE_IMAGES) == 0;
+    const uint64_t tokens_each = images_sift(router, request, ignored);
+    asked->passed.shows_images = asked->images.count > 0 && (may_see || asked->images.are_required);
+    const size_t count = asked->passed.media_count + (asked->passed.shows_images ? asked->images.count : 0);
+    request->image_tokens = asked->images.guessed_tokens = count * tokens_each;
+    request->has_media = count > 0;
+    if (asked->only_count) {
+        actions_add_header(router->actions, request->number,
+                           "x-shoal-warning: the count is an estimate; see the model's pass setting");
+    }
+    if (count > IMAGES_MAX || (asked->best_of > 1 && request->body_bytes * asked->best_of > IMAGES_CHOICES_BYTES_MAX)) {
+        return openai_fail(error, 400, "request_too_large", NULL,
+                           "A request may have %d media, and its size times 'n' may be at most %d MiB.", IMAGES_MAX,
+                           IMAGES_CHOICES_BYTES_MAX >> 20);
+    }
+    return asked->passed.shows_images ||
+           openai_images_omit(&asked->images, asked->model, IMAGES_NO_ENCODER, ignored, error);
+}
+
+/* Its server activates scores, scales embeddings and finds calls. */
+static bool settle(struct router *router, struct request *request, struct openai_ignored *ignored,
+                   struct openai_error *error)
+{
+    struct openai_request *asked = &request->asked;
+    const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
+    const bool is_settled = settle_media(router, request, ignored, error);
+    asked->passed.task = request->words->task;
+    asked->passed.has_token_limits = version == NULL || passed_has_token_limits(version);
+    passed_body_name_ignored(asked, ignored);
+    asked->rerank.activates = asked->pipeline.keeps_norm = false;
+    asked->clamps_max_tokens |= request->answer.dialect->clamps_max_tokens;
+    request->answer.may_call = asked->tools.choice != OPENAI_CHOOSE_NONE;
+    request->has_files = true;
+    request->sizes.vector_length = 0;
+    request->sizes.bodies_bytes =
+        request->body_bytes + asked->rerank.documents_count * asked->rerank.query.length * 2; /* each has the query */
+    return is_settled;
+}
+
+/* Forgets whatever has come so far. */
+static void begin_answer(struct stream *stream)
+{
+    passed_state_free(&stream->passed);
+    stream->passed = (struct stream_passed){0};
+    buf_init(&stream->passed.text, HELD_BYTES_MAX);
+    mem_free(stream->vector);
+    json_free(stream->details);
+    stream->vector = NULL;
+    stream->details = NULL;
+    stream->abilities |= STREAM_RESTART | STREAM_RESUME | STREAM_PAUSE;
+    stream->features = PROTO_FEATURE_PASSES;
+    stream->failover.may_be_silent = stream->request->asked.passed.audio.length > 0;
+    stream->ids.count = stream->prompt_tokens;
+    stream->reasoning_tokens = stream->class_id = stream->money.made_max = 0;
+    stream->money.is_lacking = stream->cached_known = false;
+}
+
+/* Only its server can tell whether it fits, so its stand-ins are cut to what does. */
+static bool fit(struct stream *stream, uint64_t capacity, struct openai_error *error)
+{
+    (void)error;
+    const uint64_t wanted = stream->request->asked.max_tokens;
+    const uint64_t most = capacity > 1 ? MIN_OF(capacity, (uint64_t)TEXT_MODEL_IDS_MAX) - 1 : TEXT_MODEL_IDS_MAX;
+    stream->prompt_tokens = (uint32_t)MIN_OF(stream->ids.count, most);
+    stream->max_tokens = (uint32_t)(wanted > 0 ? MIN_OF(wanted, most) : most);
+    begin_answer(stream);
+    return true;
+}
+
+/* Flex loses its work only once, so that it finishes. */
+static void send_body(struct router *router, const struct stream *stream, struct replica *replica,
+                      struct proto_submit *submit)
+{
+    static const uint8_t no_digest[IMAGE_DIGEST_BYTES]; /* the submit has the body's */
+    const struct request *request = stream->request;
+    const struct resume_point *point = &stream->passed.point;
+    const bool is_lent =
+        request->batch_charge != NULL || (request->class == FAIR_FLEX && stream->failover.reached_ids == 0);
+    submit->takes_groups = false;
+    submit->takes_any_piece = true;
+    submit->images = request->image_tokens > 0 || request->asked.passed.audio.length > 0;
+    submit->may_restart = is_lent && !request->asked.stream;
+    submit->may_resume = stream_body(stream)->may_resume;
+    submit->may_pause = stream_body(stream)->may_pause;
+    submit->answer_ids = point->ids.items;
+    submit->answer_ids_count = point->tokens;
+    submit->answer_tail = bytes_of(point->tail, point->tail_length);
+    submit->ends_in_thought = point->is_thought;
+    submits_send_file(router, stream, replica,
+                      (struct proto_image){.stream = stream->number,
+                                           .attempt = submit->attempt,
+                                           .digest = bytes_of(no_digest, sizeof(no_digest)),
+                                           .data = buf_bytes(&stream_body(stream)->bytes)});
+}
 
 /* ---- failures */
 
@@ -16,7 +128,8 @@ static int quoted_length(struct bytes why)
     return (int)MIN_OF(why.length, 240U);
 }
 
-void passed_reject(struct router *router, struct stream *stream, struct bytes why)
+/* For an answer that shoal can't carry. No replica is blamed, and no other is asked. */
+static void reject(struct router *router, struct stream *stream, struct bytes why)
 {
     struct openai_error error;
     openai_fail(&error, 500, "unsupported_answer", NULL, "The server's answer can't be passed on: %.*s.",
@@ -36,7 +149,41 @@ static void interrupt(struct router *router, struct stream *stream, struct bytes
     ends_fail(router, stream, &error);
 }
 
+/* A server that works has failed at it, and would do so again from the same point. */
+static void fault(struct router *router, struct stream *stream, struct bytes why)
+{
+    if (stream_can(stream, STREAM_RESTART)) {
+        answers_fault(router, stream, why);
+    } else {
+        checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
+        interrupt(router, stream, why);
+    }
+}
+
+static bool refused(struct router *router, struct stream *stream, const struct proto_refused *message)
+{
+    if (bytes_is(message->status, status_name(PASSED_TOO_LARGE))) {
+        reject(router, stream, message->detail);
+    } else if (stream_new_tokens(stream) == 0 || !bytes_is(message->status, status_name(STATUS_UNSUPPORTED))) {
+        return answers_fail_if_too_long(router, stream, message->detail);
+    } else if (stream_can(stream, STREAM_RESTART)) { /* its server can't resume it */
+        stream_body(stream)->may_pause = false;
+        moves_submit_again(router, stream, "refused");
+    } else {
+        interrupt(router, stream, message->detail);
+    }
+    return true;
+}
+
 /* ---- from the server */
+
+/* Its new tokens, with one for each byte that its server has sent and not yet counted. */
+static uint32_t made_max(const struct stream *stream)
+{
+    const struct stream_passed *passed = &stream->passed;
+    const uint64_t most = passed->counted_tokens + (passed->deltas.bytes - passed->counted_bytes);
+    return (uint32_t)MAX_OF(stream_new_tokens(stream), MIN_OF(most, (uint64_t)stream->max_tokens));
+}
 
 /* Holds what `text` has got since `begin`. */
 static void hold(struct stream *stream, struct held_part held, size_t begin)
@@ -44,7 +191,7 @@ static void hold(struct stream *stream, struct held_part held, size_t begin)
     held.part.begin = begin;
     held.part.length = stream->passed.text.length - begin;
     held.made = (uint32_t)stream_new_tokens(stream);
-    held.most = (uint32_t)stream_new_tokens_max(stream);
+    held.most = made_max(stream);
     if (!stream->request->asked.only_scores) {
         *ARRAY_PUSH(&stream->passed.held) = held;
     }
@@ -97,20 +244,19 @@ static void update_abilities(struct stream *stream)
     stream->abilities &= STREAM_RESTART;
     stream->abilities |= body->may_resume && resume_point_exists(point) ? STREAM_RESUME : 0U;
     stream->abilities |= body->may_pause && resume_point_is_safe(point) ? STREAM_PAUSE : 0U;
+    stream->features = PROTO_FEATURE_PASSES | (stream_can(stream, STREAM_RESUME) ? PROTO_FEATURE_RESUMES : 0U);
+    stream->failover.may_be_silent = true;
 }
 
 /* `why` is the normaliser's verdict. */
-static enum passed_took judge(struct router *router, struct stream *stream, const char *why)
+static void judge(struct router *router, struct stream *stream, const char *why)
 {
-    if (why == NULL && !stream->passed.text.overflow) {
-        return PASSED_TOOK;
+    if (why != NULL || stream->passed.text.overflow) {
+        reject(router, stream, bytes_of_text(why != NULL ? why : "it is too long"));
     }
-    passed_reject(router, stream, bytes_of_text(why != NULL ? why : "it is too long"));
-    return PASSED_ENDED;
 }
 
-static enum passed_took take_choices(struct router *router, struct stream *stream, const struct json *choices,
-                                     size_t tokens)
+static void take_choices(struct router *router, struct stream *stream, const struct json *choices, size_t tokens)
 {
     const char *why = NULL;
     bool thinks = false;
@@ -129,31 +275,27 @@ static enum passed_took take_choices(struct router *router, struct stream *strea
         why = deltas_add(&stream->passed.deltas, delta, &(struct deltas_sink){stream, hold_part});
     }
     stream->reasoning_tokens += thinks ? tokens : 0; /* for a server that doesn't count them */
-    return judge(router, stream, why);
+    judge(router, stream, why);
 }
 
-static enum passed_took take_whole(struct router *router, struct stream *stream, const struct json *answer)
+/* False: it is malformed. */
+static bool take_result(struct router *router, struct stream *stream, const struct json *answer)
 {
     struct request *request = stream->request;
-    struct openai_error error;
-    if (stream->vector != NULL) {
-        return PASSED_MALFORMED;
+    const enum passed_task task = request->asked.passed.task;
+    size_t *length = &request->sizes.vector_length;
+    if (!passed_results_read(task, answer, &stream->vector, &stream->vector_length, &stream->details) ||
+        (*length > 0 && *length != stream->vector_length)) {
+        return false;
     }
-    stream->vector = openai_tasks_read(request->asked.passed.task, answer, &stream->vector_length);
-    stream->passed.answer = request->asked.passed.only != PASSED_NONE ? json_share(answer) : NULL;
-    if (stream->vector != NULL && request->passed.vector_length == 0) {
-        request->passed.vector_length = stream->vector_length;
+    *length = stream->vector_length;
+    if (task == PASSED_EMBEDDINGS && request->asked.dimensions > *length) {
+        struct openai_error error;
+        openai_fail(&error, 400, "invalid_value", "dimensions", "Invalid 'dimensions': the model `%s` has at most %zu.",
+                    request->model, *length);
+        ends_refuse(router, request, &error);
     }
-    if (stream->vector == NULL || stream->vector_length != request->passed.vector_length) {
-        return PASSED_MALFORMED;
-    }
-    if (request->asked.passed.task != PASSED_EMBEDDINGS || request->asked.dimensions <= stream->vector_length) {
-        return PASSED_TOOK;
-    }
-    openai_fail(&error, 400, "invalid_value", "dimensions", "Invalid 'dimensions': the model `%s` has at most %zu.",
-                request->model, stream->vector_length);
-    ends_refuse(router, request, &error);
-    return PASSED_ENDED;
+    return true;
 }
 
 /* The answer so far has exactly as many tokens as it has stand-ins. */
@@ -161,7 +303,7 @@ static void settle_output(struct stream *stream)
 {
     struct stream_passed *passed = &stream->passed;
     const uint32_t made = (uint32_t)stream_new_tokens(stream);
-    passed->counted_tokens = made;
+    passed->counted_tokens = stream->money.made_max = made;
     passed->counted_bytes = passed->deltas.bytes;
     for (size_t end = passed->held.count; end > 0 && passed->held.items[end - 1].most > made; end--) {
         passed->held.items[end - 1].most = made;
@@ -181,7 +323,8 @@ static void take_counts(struct router *router, struct stream *stream, const stru
     usage_passed_input(router, stream, tokens->input_tokens);
 }
 
-enum passed_took passed_take(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
+/* Adds the piece's stand-ins and holds its parts. False: it is malformed. */
+static bool read_piece(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
 {
     const size_t had = stream->ids.count;
     const size_t had_bytes = stream->passed.text.length;
@@ -189,24 +332,48 @@ enum passed_took passed_take(struct router *router, struct stream *stream, const
     if (tokens->position <= stream->prompt_tokens ||
         tokens->position > (uint64_t)stream->prompt_tokens + stream->max_tokens ||
         json_parse(tokens->piece, &piece, &(struct error){0}) != STATUS_OK) {
-        return PASSED_MALFORMED;
+        return false;
     }
     while (stream->ids.count < tokens->position) { /* stream_fit has kept max_tokens within the array's maximum */
         CHECK(ids_push(&stream->ids, (uint32_t)stream->ids.count) == STATUS_OK);
     }
-    const enum passed_took took = stream->request->asked.kind == OPENAI_CHAT
-                                      ? take_choices(router, stream, piece, stream->ids.count - had)
-                                      : take_whole(router, stream, piece);
+    bool is_sound = true;
+    if (stream->request->asked.kind == OPENAI_CHAT) {
+        take_choices(router, stream, piece, stream->ids.count - had);
+    } else {
+        is_sound = had == stream->prompt_tokens && take_result(router, stream, piece);
+    }
     const struct buf *text = &stream->passed.text;
     for (size_t i = had; text->length > had_bytes && i < stream->ids.count; i++) { /* so that a loop shows in the ids */
         stream->ids.data[i] = (uint16_t)hash_xx64(text->data + had_bytes, text->length - had_bytes, i - had);
     }
     json_free(piece);
+    return is_sound;
+}
+
+static void take(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens)
+{
+    const size_t had = stream->ids.count;
+    if (!read_piece(router, stream, tokens)) {
+        stream_cancel(stream, router->actions);
+        fault(router, stream, BYTES_LITERAL("the server's answer is malformed"));
+        return;
+    }
+    if (stream_is_over(stream)) {
+        return;
+    }
     update_abilities(stream);
-    if (took == PASSED_TOOK && tokens->input_tokens > 0) {
+    stream->money.made_max = made_max(stream);
+    if (tokens->input_tokens > 0) {
         take_counts(router, stream, tokens);
     }
-    return took;
+    answers_take_cached(stream, tokens, had);
+    if (stream->request->asked.kind == OPENAI_CHAT) {
+        metric_add(router->metrics.tokens, stream->request->is_internal ? 0 : (double)(stream->ids.count - had));
+        counts_ids(router, stream, stream->ids.count - had);
+    }
+    answers_note_progress(router, stream);
+    deliver(router, stream);
 }
 
 /* Returns whether any text is left in the part. */
@@ -233,13 +400,19 @@ static void trim_text(struct stream_passed *passed)
     }
 }
 
-void passed_finish(struct router *router, struct stream *stream, const char *reason)
+static void finish(struct router *router, struct stream *stream, const struct proto_finished *message)
 {
     struct stream_passed *passed = &stream->passed;
-    const bool is_at_limit = strcmp(reason, "length") == 0;
+    const bool is_at_limit = message->reason == PROTO_FINISH_LENGTH;
+    const bool has_failed = message->reason == PROTO_FINISH_FAULT;
+    const char *reason = is_at_limit ? "length" : "stop";
     const struct deltas_sink sink = {stream, hold_part};
-    if (judge(router, stream, deltas_end(&passed->deltas, is_at_limit || passed->stop.length > 0, &sink)) !=
-        PASSED_TOOK) {
+    if (has_failed || stream_new_tokens(stream) == 0) {
+        fault(router, stream, has_failed ? message->detail : BYTES_LITERAL("the stream ended without an answer"));
+        return;
+    }
+    judge(router, stream, deltas_end(&passed->deltas, is_at_limit || passed->stop.length > 0, &sink));
+    if (stream_is_over(stream)) {
         return;
     }
     const bool has_calls = passed->deltas.told > 0;
@@ -248,7 +421,7 @@ void passed_finish(struct router *router, struct stream *stream, const char *rea
     }
     passed->end = has_calls && passed->ends_in_calls && !is_at_limit ? "tool_calls" : reason;
     settle_output(stream); /* no count can come any more, so the lower bound stands */
-    passed_deliver(router, stream);
+    deliver(router, stream);
 }
 
 /* ---- to the client */
@@ -262,7 +435,7 @@ static void release(struct router *router, struct stream *stream)
         if (!money_covers(stream, held->most)) {
             return;
         }
-        usage_passed_output(router, stream, held->made);
+        usage_output(router, stream, held->made);
         stream->abilities &= ~(unsigned)STREAM_RESTART;
         if (held->is_score) {
             buf_append_text(&stream->logprobs.tokens, stream->logprobs.count++ > 0 ? "," : "");
@@ -275,17 +448,20 @@ static void release(struct router *router, struct stream *stream)
     buf_clear(&passed->text);
 }
 
-void passed_deliver(struct router *router, struct stream *stream)
+/* Delivers what it may, and ends the stream if that was all. */
+static void deliver(struct router *router, struct stream *stream)
 {
     struct request *request = stream->request;
     const char *end = stream->passed.end;
+    const struct passed_body *body = stream_body(stream);
     money_follow(router, stream);
     if (end != NULL && !stream->money.is_lacking && !request->is_full) {
         release(router, stream);
         ends_finish(router, stream, end, stream_new_tokens(stream));
         return;
     }
-    if (request->asked.stream && !request->is_full && money_cover_uncounted(router, stream)) {
+    if (request->asked.stream && !request->is_full &&
+        (body->is_counted || money_cover_margin(router, request, body->margin_tokens))) {
         release(router, stream);
     }
     if (stream->parts.count > 0) {
@@ -295,11 +471,25 @@ void passed_deliver(struct router *router, struct stream *stream)
         stream_leave_replica(stream);
         fleet_release(&router->fleet, stream_model(stream), stream);
         stream_move(stream, STREAM_PARKED, router->now_us);
-        stream->since_us = router->now_us;
     }
 }
 
-void passed_cut(struct router *router, struct stream *stream, const struct openai_error *error)
+/* Before its first piece it loses nothing by leaving its replica. */
+static void flow(struct router *router, struct stream *stream)
+{
+    (stream_new_tokens(stream) > 0 ? deliver : router_tokens_path.flow)(router, stream);
+}
+
+/* Its client pays for what was held, too. */
+static void abandon(struct router *router, struct stream *stream)
+{
+    if (stream->request->asked.kind == OPENAI_CHAT && money_covers(stream, 0)) {
+        usage_output(router, stream, money_bound(stream, stream_new_tokens(stream)));
+    }
+}
+
+/* It ends with what is covered, or with `error` if even its prompt is not. */
+static void cut(struct router *router, struct stream *stream, const struct openai_error *error)
 {
     if (!money_covers(stream, 0)) {
         ends_refuse(router, stream->request, error);
@@ -314,10 +504,15 @@ void passed_cut(struct router *router, struct stream *stream, const struct opena
 }
 
 /* Beginning again gives the undisturbed answer in any case, so it comes first. */
-bool passed_go_on(struct router *router, struct stream *stream, struct bytes why)
+static bool enter(struct router *router, struct stream *stream)
 {
+    if (stream_new_tokens(stream) == 0) {
+        return true;
+    }
+    stream->failover.timed_ids = 0;
     if (stream_can(stream, STREAM_RESTART)) {
-        stream_forget_answer(stream);
+        stream->failover.reached_ids = MAX_OF(stream->failover.reached_ids, stream->ids.count);
+        begin_answer(stream);
         stream->request->until_us = 0; /* its first token has come in time */
         stream->request->has_wait_limit = false;
         return true;
@@ -325,13 +520,25 @@ bool passed_go_on(struct router *router, struct stream *stream, struct bytes why
     if (stream_can(stream, STREAM_RESUME)) { /* tokens after the point will be made again, and are not paid for */
         const size_t kept = MAX_OF(stream->passed.point.tokens, stream->usage.output_counted);
         stream->ids.count = MIN_OF(stream->ids.count, stream->prompt_tokens + kept);
-        stream->failover.timed_ids = 0;
         settle_output(stream);
         return true;
     }
-    interrupt(router, stream, why);
+    interrupt(router, stream, BYTES_LITERAL("the replica was lost."));
     return false;
 }
+
+const struct request_path router_passed_path = {
+    .settle = settle,
+    .fit = fit,
+    .enter = enter,
+    .submit = send_body,
+    .take = take,
+    .finish = finish,
+    .refused = refused,
+    .flow = flow,
+    .cut = cut,
+    .abandon = abandon,
+};
 
 /* ---- probes */
 

@@ -1,4 +1,4 @@
-/* router/streams/router_passed: a passed stream's answer, from its server's pieces to its client (proto/passed.h).
+/* router/streams/router_passed: the path (struct request_path) on which a server gets a body, and answers in pieces (proto/passed.h).
  *
  * Such an answer can go on elsewhere only at some points, so it never leaves its engine to wait. Its parts are held here instead, while its budget
  * does not cover them, while its client does not read, or until its end if it is not streamed. They are paid for when they are delivered.
@@ -14,24 +14,8 @@
 
 #include "router/core/router_internal.h"
 
-enum passed_took {
-    PASSED_TOOK,
-    PASSED_MALFORMED, /* another replica may do better */
-    PASSED_ENDED      /* any replica would answer alike, so the request has failed */
-};
+extern const struct request_path router_passed_path;
 
-/* Adds the piece's stand-ins and holds its parts. */
-enum passed_took passed_take(struct router *router, struct stream *stream, const struct proto_stream_tokens *tokens);
-/* Its server has finished, with the reason "stop" or "length". */
-void passed_finish(struct router *router, struct stream *stream, const char *reason);
-/* Fails the request for an answer that shoal can't carry. No replica is blamed, and no other is asked. */
-void passed_reject(struct router *router, struct stream *stream, struct bytes why);
-/* Delivers what it may, and ends the stream if that was all. */
-void passed_deliver(struct router *router, struct stream *stream);
-/* Its budget has no more. It ends with what is covered, or with `error` if even its prompt is not. */
-void passed_cut(struct router *router, struct stream *stream, const struct openai_error *error);
-/* It has begun, and has lost its replica for that reason. False: it can neither restart nor resume, so its request has failed. */
-bool passed_go_on(struct router *router, struct stream *stream, struct bytes why);
 /* Sound replicas may answer a chat in other words. So a probe's answer only says whether its text is empty, one byte repeated, or neither. */
 void passed_note_probe(struct checkup_answer *answer, struct bytes piece);
 

@@ -2,7 +2,6 @@
 #include "router/streams/router_probes.h"
 
 #include <math.h>
-#include <string.h>
 
 #include "base/array.h"
 #include "base/check.h"
@@ -35,17 +34,18 @@ enum {
 static bool write_prompt(const struct router *router, const struct replica *replica, size_t count, struct ids *ids,
                          bool *embeds)
 {
-    const struct router_model *words = router_words(router, replica->model, replica->weights);
-    if (words != NULL && words->texts.state == WORDS_READY && words->texts.words->task != PASSED_NONE) {
-        *embeds = words->texts.words->task != PASSED_CHAT;
-        return ids_push(ids, 0) == STATUS_OK; /* the proxy has its request */
-    }
-    if (words == NULL || words->texts.state != WORDS_READY ||
-        tokenizer_encode_prompt(words->texts.words->tokenizer, BYTES_LITERAL(PROMPT), ids, &(struct error){0}) !=
-            STATUS_OK) {
+    const struct router_model *model = router_words(router, replica->model, replica->weights);
+    if (model == NULL || model->texts.state != WORDS_READY) {
         return false;
     }
-    *embeds = words->texts.words->desc->pooling != MODEL_POOLING_NONE;
+    const struct text_model *words = model->texts.words;
+    *embeds = words->desc->pooling != MODEL_POOLING_NONE;
+    if (words->tokenizer == NULL) {
+        return ids_push(ids, 0) == STATUS_OK; /* the proxy has its request */
+    }
+    if (tokenizer_encode_prompt(words->tokenizer, BYTES_LITERAL(PROMPT), ids, &(struct error){0}) != STATUS_OK) {
+        return false;
+    }
     const size_t letters = ids->count = MIN_OF(ids->count, count);
     struct rng rng; /* a longer prompt is new each time, since some servers' caches have no salt */
     rng_init(&rng, router->config.incarnation + router->now_us);

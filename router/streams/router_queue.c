@@ -11,7 +11,6 @@
 #include "router/admission/router_overload.h"
 #include "router/admission/router_shared.h"
 #include "router/core/router_counts.h"
-#include "router/request/record.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_versions.h"
 #include "router/streams/router_copies.h"
@@ -19,7 +18,6 @@
 #include "router/streams/router_followers.h"
 #include "router/streams/router_hedges.h"
 #include "router/streams/router_holds.h"
-#include "router/streams/router_passed.h"
 #include "router/streams/router_submits.h"
 #include "router/streams/router_suspects.h"
 #include "router/streams/router_turns.h"
@@ -98,12 +96,7 @@ void queue_enter(struct router *router, struct stream *stream)
     }
     stream_leave_replica(stream);
     stream_move(stream, STREAM_WAITING, router->now_us);
-    if (stream_holds_parts(stream) && !passed_go_on(router, stream, BYTES_LITERAL("the replica was lost."))) {
-        return;
-    }
-    const char *ended = stream_ended_by_ids(stream);
-    if (ended != NULL) {
-        ends_finish(router, stream, ended, stream_new_tokens(stream));
+    if (!stream->request->path->enter(router, stream)) {
         return;
     }
     struct openai_error error;
@@ -140,7 +133,7 @@ static struct replica *pick_by_role(struct router *router, struct stream *stream
         need->roles = 0;
         return fleet_pick(&router->fleet, need, choice);
     }
-    if (stream_new_tokens(stream) > 0 || request_is_passed(stream->request)) {
+    if (stream_new_tokens(stream) > 0 || !stream->request->path->may_split) {
         return decode;
     }
     need->roles = 1U << PROTO_ROLE_PREFILL;
@@ -246,7 +239,7 @@ struct replica *queue_pick(struct router *router, struct stream *stream, struct 
                       : fleet_pick(&router->fleet, &need, choice);
     }
     replica = pick_inside(router, &fence, replica, &need, choice);
-    if (replica == NULL || !images_may_send(router, stream, replica)) {
+    if (replica == NULL || !submits_may_send(router, stream, replica)) {
         return NULL;
     }
     stream->copies.prefills = prefills;
@@ -335,15 +328,8 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     if (!stream->copies.prefills) {
         stream->copies.ahead = (struct stream_ahead){0};
     }
-    struct record_note note;
     struct proto_submit message = stream_submission(stream, choice);
-    message.beside_tokens = overload_beside_tokens(router, stream);
-    message.deadline_ms = overload_left_ms(router, stream);
-    record_attach(stream, &message, &note);
-    images_send(router, stream, replica, stream->attempt);
     submits_send(router, stream, replica, choice->uncached_tokens, &message);
-    buf_free(&note.record);
-    replica->submits++;
     stream->copies.holder[0] = '\0';
     stream_move(stream, STREAM_SUBMITTED, router->now_us);
 }

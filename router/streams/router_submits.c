@@ -5,8 +5,29 @@
 
 #include "base/check.h"
 #include "base/recall.h"
+#include "router/admission/router_overload.h"
+#include "router/request/record.h"
 
 enum { STRIDE_IDS = RECALL_STRIDE_BYTES / sizeof(uint32_t), KNOWN_IDS_MIN = 4096 };
+enum { STEP_BYTES = 8 << 20, UNCONFIRMED_BYTES = 32 << 20 };
+
+bool submits_may_send(const struct router *router, const struct stream *stream, const struct replica *replica)
+{
+    return !stream->request->has_files ||
+           (router->actions->payload.length < STEP_BYTES && replica->image_bytes < UNCONFIRMED_BYTES);
+}
+
+void submits_send_file(struct router *router, const struct stream *stream, struct replica *replica,
+                       struct proto_image message)
+{
+    const struct bytes file = message.data;
+    replica->image_bytes += file.length;
+    replica->image_submit = replica->submits + 1;
+    for (size_t at = 0; at < file.length; at += message.data.length) {
+        message.data = bytes_of(file.data + at, MIN_OF(file.length - at, (size_t)IMAGE_PIECE_BYTES));
+        replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
+    }
+}
 
 static uint64_t queued_per_replica(const struct router *router, const struct stream *stream)
 {
@@ -19,10 +40,15 @@ static uint64_t queued_per_replica(const struct router *router, const struct str
     return replicas > 0 ? count / replicas : 0;
 }
 
-void submits_send(struct router *router, const struct stream *stream, const struct replica *replica,
-                  uint64_t uncached_tokens, const struct proto_submit *whole)
+void submits_send(struct router *router, struct stream *stream, struct replica *replica, uint64_t uncached_tokens,
+                  const struct proto_submit *whole)
 {
     struct proto_submit message = *whole;
+    struct record_note note;
+    message.beside_tokens = overload_beside_tokens(router, stream);
+    message.deadline_ms = overload_left_ms(router, stream);
+    record_attach(stream, &message, &note);
+    stream->request->path->submit(router, stream, replica, &message);
     uint8_t name[RECALL_NAME_BYTES], key[sizeof(stream->request->keys.salted)];
     memcpy(key, stream->request->keys.salted, sizeof(key));
     prefix_renew_key(key, replica->cache_generation);
@@ -45,6 +71,8 @@ void submits_send(struct router *router, const struct stream *stream, const stru
     }
     message.queued_behind = queued_per_replica(router, stream);
     replica_send(replica, &stream->request->residency, PROTO_SUBMIT, &message, router->actions);
+    buf_free(&note.record);
+    replica->submits++;
 }
 
 bool submits_lacked_ids(const struct proto_refused *refused)

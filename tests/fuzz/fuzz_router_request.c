@@ -71,7 +71,7 @@ static void check_request(const struct openai_request *request)
     if (request->kind == OPENAI_CHAT) {
         CHECK(json_count(json_get(request->context, "messages")) > 0);
     } else {
-        CHECK(request->prompts_count > 0 && request->max_tokens > 0);
+        CHECK(request->prompts_count + request->passed.audio.length > 0 && request->max_tokens > 0);
     }
 }
 

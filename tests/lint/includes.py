@@ -91,7 +91,7 @@ MODULES = {
     "router/core": "whole footprint events internal counts recent replies".split(),
     "router/selection": "defaults versions regions aliases signals traffic".split(),
     "router/admission": "overload room shared limits money pins usage images prepare targets wake stored".split(),
-    "router/streams": "submits sources suspects copies turns holds hedges ends passed followers queue pacing moves answers probes".split(),
+    "router/streams": "submits sources suspects copies turns holds hedges ends followers queue pacing moves answers tokens passed probes".split(),
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
     "worker/proxy": """answer last_line pieces peers chat_probes spelling resume target proxy_stream proxy_request tokens passed

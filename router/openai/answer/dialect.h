@@ -39,10 +39,12 @@ typedef bool dialect_reader(struct openai_request *request, const struct dialect
 
 struct openai_vector;
 
-/* A whole answer: texts or embeddings. */
+/* A whole answer: texts, or a result for each input. */
 struct dialect_result {
+    const struct openai_request *asked;
     const struct openai_choice *choices; /* [count], or NULL */
     const struct openai_vector *vectors; /* [count], or NULL */
+    const struct json *const *details;   /* with those: as in a stream */
     size_t count;
     const struct openai_usage *usage;
 };

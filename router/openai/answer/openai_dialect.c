@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
+#include "router/openai/answer/passed_results.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/passed/passed_tasks.h"
 
@@ -33,28 +34,18 @@ static const struct dialect_endpoint endpoints[] = {
      .is_batchable = true,
      .is_resumable = true,
      .record_kind = 1},
-    {.path = "/v1/embeddings", .dialect = &openai_dialect, .kind = OPENAI_EMBEDDING, .id_prefix = "embd-"},
-    {.path = "/v1/rerank",
-     .dialect = &openai_dialect,
-     .kind = OPENAI_EMBEDDING,
-     .translate = openai_rerank_begin,
-     .id_prefix = "rerank-"},
-    {.path = "/rerank",
-     .dialect = &openai_dialect,
-     .kind = OPENAI_EMBEDDING,
-     .translate = openai_rerank_begin,
-     .id_prefix = "rerank-"},
-    {.path = "/v2/rerank",
-     .dialect = &openai_dialect,
-     .kind = OPENAI_EMBEDDING,
-     .translate = openai_rerank_begin_v2,
-     .id_prefix = "rerank-"},
+    TASK("/v1/embeddings", .id_prefix = "embd-"),
+    TASK("/v1/rerank", .translate = openai_rerank_begin, .id_prefix = "rerank-"),
+    TASK("/rerank", .translate = openai_rerank_begin, .id_prefix = "rerank-"),
+    TASK("/v2/rerank", .translate = openai_rerank_begin_v2, .id_prefix = "rerank-"),
     {.path = "/tokenize", .dialect = &openai_dialect, .kind = OPENAI_TOKENIZE, .id_prefix = "cmpl-"},
     {.path = "/detokenize", .dialect = &openai_dialect, .kind = OPENAI_DETOKENIZE, .id_prefix = "cmpl-"},
-    TASK("/score", .translate = passed_tasks_begin_score, .id_prefix = "score-"),
-    TASK("/v1/score", .translate = passed_tasks_begin_score, .id_prefix = "score-"),
-    TASK("/classify", .translate = passed_tasks_begin_classify, .id_prefix = "classify-"),
-    TASK("/v1/audio/transcriptions", .read = read_form, .takes_form = true, .id_prefix = "trsc-"),
+    TASK("/score", .translate = passed_tasks_begin_score, .write = passed_results_write_list, .id_prefix = "score-"),
+    TASK("/v1/score", .translate = passed_tasks_begin_score, .write = passed_results_write_list, .id_prefix = "score-"),
+    TASK("/classify", .translate = passed_tasks_begin_classify, .write = passed_results_write_list,
+         .id_prefix = "classify-"),
+    TASK("/v1/audio/transcriptions", .read = read_form, .write = passed_results_write_transcription, .takes_form = true,
+         .id_prefix = "trsc-"),
 };
 
 static void write_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage)

@@ -63,11 +63,6 @@ static void write_base64(struct buf *out, const uint8_t *data, size_t length)
     mem_free(text);
 }
 
-void openai_write_embeddings_begin(struct buf *out)
-{
-    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
-}
-
 /* What makes the first `count` numbers of length 1. */
 static double scale_of(const float *vector, size_t count)
 {
@@ -121,7 +116,7 @@ size_t openai_write_vector(struct buf *out, const float *vector, size_t length, 
     return count;
 }
 
-void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length,
+static void write_embedding(struct buf *out, size_t index, struct openai_vector vector,
                             const struct openai_request *asked)
 {
     const bool base64 = asked->base64;
@@ -129,15 +124,20 @@ void openai_write_embedding(struct buf *out, size_t index, const float *vector, 
     buf_init(&bytes, out->max);
     buf_printf(out, "%s{\"object\":\"embedding\",\"index\":%zu,\"embedding\":%s", index > 0 ? "," : "", index,
                base64 ? "\"" : "[");
-    openai_write_vector(base64 ? &bytes : out, vector, length, asked, base64);
+    openai_write_vector(base64 ? &bytes : out, vector.values, vector.length, asked, base64);
     if (base64)
         write_base64(out, bytes.data, bytes.length);
     buf_append_text(out, base64 ? "\"}" : "]}");
     buf_free(&bytes);
 }
 
-void openai_write_embeddings_end(struct buf *out, const struct openai_answer *answer, uint64_t prompt_tokens)
+void openai_write_embeddings(struct buf *out, const struct openai_request *asked, const struct openai_answer *answer,
+                             const struct openai_vector *vectors, uint64_t prompt_tokens)
 {
+    buf_append_text(out, "{\"object\":\"list\",\"data\":[");
+    for (size_t i = 0; i < asked->prompts_count; i++) {
+        write_embedding(out, i, vectors[i], asked);
+    }
     buf_append_text(out, "],\"model\":");
     json_write_string(out, answer->model);
     buf_printf(out, ",\"usage\":{\"prompt_tokens\":%" PRIu64 ",\"total_tokens\":%" PRIu64 "}}", prompt_tokens,

@@ -4,7 +4,7 @@
 #ifndef SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_EMBEDDINGS_H
 #define SHOAL_ROUTER_OPENAI_ANSWER_OPENAI_EMBEDDINGS_H
 
-#include "router/openai/answer/openai_answer.h"
+#include "router/openai/answer/openai_ranking.h"
 
 /* Takes the floats of a `finished` message, little endian; NULL: they are none. */
 float *openai_vector_read(struct bytes bytes, size_t *length);
@@ -13,9 +13,7 @@ float *openai_vector_read(struct bytes bytes, size_t *length);
 size_t openai_write_vector(struct buf *out, const float *vector, size_t length, const struct openai_request *asked,
                            bool is_binary);
 
-void openai_write_embeddings_begin(struct buf *out);
-void openai_write_embedding(struct buf *out, size_t index, const float *vector, size_t length,
-                            const struct openai_request *asked);
-void openai_write_embeddings_end(struct buf *out, const struct openai_answer *answer, uint64_t prompt_tokens);
+void openai_write_embeddings(struct buf *out, const struct openai_request *asked, const struct openai_answer *answer,
+                             const struct openai_vector *vectors, uint64_t prompt_tokens);
 
 #endif

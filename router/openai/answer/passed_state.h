@@ -21,20 +21,25 @@ struct stream_passed {
     struct deltas deltas;
     /* The answer's tokens and bytes at the server's last count. */
     size_t counted_tokens, counted_bytes;
-    struct bytes stop;   /* of the request's, the one that has ended it */
-    const char *end;     /* why its server has finished; NULL: it has not */
-    struct json *answer; /* of a class or a transcription */
-    bool ends_in_calls;  /* by the server's finish reason */
+    struct bytes stop;  /* of the request's, the one that has ended it */
+    const char *end;    /* why its server has finished; NULL: it has not */
+    bool ends_in_calls; /* by the server's finish reason */
     struct resume_point point;
-    uint64_t point_thoughts,
-        earlier_thoughts; /* reasoning tokens: at that point, and before the server's current call */
-    size_t reached_ids;   /* the most that an earlier attempt had */
+    /* Reasoning tokens: at that point, and before the server's current call. */
+    uint64_t point_thoughts, earlier_thoughts;
 };
 
 struct request_passed {
     struct passed_body *bodies; /* one for each prompt */
     size_t count, counted;
-    size_t vector_length; /* of its answers; 0: none has come */
 };
+
+static inline void passed_state_free(struct stream_passed *passed)
+{
+    ARRAY_FREE(&passed->held);
+    buf_free(&passed->text);
+    resume_point_free(&passed->point);
+    deltas_free(&passed->deltas);
+}
 
 #endif

@@ -6,6 +6,7 @@
 #include "base/crypto.h"
 #include "base/hash.h"
 #include "base/json/writer.h"
+#include "model/passed.h"
 #include "proto/settings.h"
 #include "router/openai/openai_truncate.h"
 #include "router/openai/passed/passed_tasks.h"
@@ -25,6 +26,20 @@ struct writing {
 };
 
 /* ---- what is served */
+
+struct text_model *passed_body_model(const char *task_name)
+{
+    const enum passed_task task = passed_task_named(task_name);
+    if (task == PASSED_NONE) {
+        return NULL;
+    }
+    struct text_model *text = mem_new(struct text_model);
+    *text = (struct text_model){.desc = model_passed_blank(""), .task = task, .users = 1};
+    if (task != PASSED_CHAT) {
+        text->desc->pooling = task == PASSED_EMBEDDINGS ? MODEL_POOLING_LAST : MODEL_POOLING_SCORE;
+    }
+    return text;
+}
 
 static enum passed_task task_of(const struct openai_request *asked)
 {

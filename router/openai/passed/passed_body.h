@@ -16,6 +16,7 @@ struct passed_body {
     bool may_resume, may_pause; /* as in a submit */
 };
 
+struct text_model *passed_body_model(const char *task_name); /* a blank one; NULL: that names no task */
 /* Whether a model with that task, or with none, serves the request's endpoint and fields. */
 bool passed_body_check(const struct openai_request *asked, enum passed_task task, const char *model,
                        struct openai_error *error);

@@ -97,7 +97,7 @@ static bool end_part(struct reading *it, struct openai_error *error)
                            FIELD_BYTES_MAX >> 10);
     }
     if (is_among(FORM_PASSED "|" FORM_OWN, name)) {
-        keep_field(it->request->original, it->name, bytes_of_text(buf_text(&it->value)));
+        keep_field(it->request->root, it->name, bytes_of_text(buf_text(&it->value)));
     } else if (name.length > 0 && !bytes_is(name, "file")) {
         openai_ignore(&it->request->ignored, "", name);
     }
@@ -136,8 +136,8 @@ static bool read_parts(struct reading *it, struct bytes rest, struct openai_erro
 
 static bool check_form(struct openai_request *request, struct openai_error *error)
 {
-    const struct json *format = json_get(request->original, "response_format");
-    const struct json *stream = json_get(request->original, "stream");
+    const struct json *format = json_get(request->root, "response_format");
+    const struct json *stream = json_get(request->root, "stream");
     if (request->passed.audio.overflow) {
         return openai_fail(error, 413, "request_too_large", "file",
                            "Invalid 'file': it may have at most %d MiB; compress or split it.",
@@ -153,10 +153,9 @@ static bool check_form(struct openai_request *request, struct openai_error *erro
     if (stream != NULL && !is_among("false|False|0", json_string(stream))) {
         return openai_unsupported(error, "stream", "is not supported for transcriptions");
     }
-    request->root = json_new_object();
-    message_put(request->root, "model", json_share(json_get(request->original, "model")));
-    message_put_text(request->root, "input", BYTES_LITERAL("file"));
-    return true;
+    request->model = json_string(json_get(request->root, "model"));
+    request->images.text_bytes = request->passed.audio.length;
+    return request->model.length > 0 || openai_missing(error, "model");
 }
 
 bool passed_tasks_read_form(struct openai_request *request, const char *content_type, struct bytes body,
@@ -165,11 +164,13 @@ bool passed_tasks_read_form(struct openai_request *request, const char *content_
     struct reading it = {.request = request};
     openai_request_init(request, OPENAI_EMBEDDING);
     request->passed.only = PASSED_TRANSCRIPTION;
-    request->original = json_new_object();
+    request->only_scores = true;
+    request->best_of = request->max_tokens = 1;
+    request->root = json_new_object();
     buf_init(&request->passed.audio, PASSED_AUDIO_BYTES_MAX);
     buf_init(&it.value, FIELD_BYTES_MAX);
     const bool is_read = multipart_init(&it.form, bytes_of_text(content_type))
-                             ? read_parts(&it, body, error)
+                             ? read_parts(&it, body, error) && check_form(request, error)
                              : openai_fail(error, 415, "unsupported_content_type", NULL,
                                            "Unsupported Content-Type: the body must be multipart/form-data.");
     multipart_free(&it.form);
@@ -177,7 +178,7 @@ bool passed_tasks_read_form(struct openai_request *request, const char *content_
     if (!is_read) {
         openai_request_free(request);
     }
-    return is_read && openai_request_finish(request, check_form, error);
+    return is_read;
 }
 
 static void write_field(struct buf *out, const char *boundary, const char *name, struct bytes value)
@@ -195,12 +196,12 @@ void passed_tasks_write_form(const struct openai_request *request, struct buf *o
     char boundary[2 * sizeof(hash) + 1];
     struct bytes key;
     const struct json *value;
-    json_write_value(out, request->original);
+    json_write_value(out, request->root);
     const struct bytes parts[] = {buf_bytes(out), buf_bytes(&request->passed.audio)};
     crypto_blake2b(hash, (struct bytes){0}, parts, COUNT_OF(parts));
     crypto_hex(boundary, hash, sizeof(hash));
     buf_clear(out);
-    for (void *at = NULL; json_next(request->original, &at, &key, &value);) {
+    for (void *at = NULL; json_next(request->root, &at, &key, &value);) {
         for (size_t i = 0; i < json_count(value); i++) {
             write_field(out, boundary, (const char *)key.data, json_string(json_at(value, i)));
         }
@@ -208,7 +209,7 @@ void passed_tasks_write_form(const struct openai_request *request, struct buf *o
             write_field(out, boundary, (const char *)key.data, json_string(value));
         }
     }
-    const bool is_timed = is_among(FORM_TIMED_FORMATS, json_string(json_get(request->original, "response_format")));
+    const bool is_timed = is_among(FORM_TIMED_FORMATS, json_string(json_get(request->root, "response_format")));
     write_field(out, boundary, "response_format", bytes_of_text(is_timed ? "verbose_json" : "json"));
     write_field(out, boundary, "file", buf_bytes(&request->passed.audio));
     buf_printf(out, "--%s--\r\n", boundary);

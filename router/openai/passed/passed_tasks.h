@@ -1,6 +1,6 @@
 /* router/openai/passed/passed_tasks: the requests of the endpoints that only passed models have: scores, classes and transcriptions.
  *
- * Each is read as an embedding request, which has one stream for each input and is answered whole. Pure; any thread. */
+ * Like an embedding request, each has one stream for each input and is answered whole. Pure; any thread. */
 #ifndef SHOAL_ROUTER_OPENAI_PASSED_PASSED_TASKS_H
 #define SHOAL_ROUTER_OPENAI_PASSED_PASSED_TASKS_H
 
