@@ -306,7 +306,9 @@ static void settle_output(struct stream *stream)
     passed->counted_tokens = stream->money.made_max = made;
     passed->counted_bytes = passed->deltas.bytes;
     for (size_t end = passed->held.count; end > 0 && passed->held.items[end - 1].most > made; end--) {
-        passed->held.items[end - 1].most = made;
+        struct held_part *held = &passed->held.items[end - 1];
+        held->most = made;
+        held->made = MIN_OF(held->made, made); /* it may have gone back to its resume point */
     }
 }
 
@@ -407,7 +409,7 @@ static void finish(struct router *router, struct stream *stream, const struct pr
     const bool has_failed = message->reason == PROTO_FINISH_FAULT;
     const char *reason = is_at_limit ? "length" : "stop";
     const struct deltas_sink sink = {stream, hold_part};
-    if (has_failed || stream_new_tokens(stream) == 0) {
+    if (has_failed || (stream_new_tokens(stream) == 0 && stream->max_tokens > 0)) {
         fault(router, stream, has_failed ? message->detail : BYTES_LITERAL("the stream ended without an answer"));
         return;
     }
@@ -469,6 +471,7 @@ static void deliver(struct router *router, struct stream *stream)
     }
     if (end != NULL && stream->state != STREAM_PARKED) {
         stream_leave_replica(stream);
+        list_remove(&stream->queue.node);
         fleet_release(&router->fleet, stream_model(stream), stream);
         stream_move(stream, STREAM_PARKED, router->now_us);
     }
@@ -477,7 +480,7 @@ static void deliver(struct router *router, struct stream *stream)
 /* Before its first piece it loses nothing by leaving its replica. */
 static void flow(struct router *router, struct stream *stream)
 {
-    (stream_new_tokens(stream) > 0 ? deliver : router_tokens_path.flow)(router, stream);
+    (stream_new_tokens(stream) > 0 || stream->passed.end != NULL ? deliver : router_tokens_path.flow)(router, stream);
 }
 
 /* Its client pays for what was held, too. */

@@ -1,7 +1,7 @@
 # Unit tests of router/: most drive the core through a lab (lab.c) of engines and clients without sockets.
 file(GLOB_RECURSE router_tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/test_*.c)
 shoal_cmocka()
-add_library(test_router_lab STATIC lab.c lab_engines.c lab_images.c lab_pair.c lab_said.c lab_words.c large_fleet.c)
+add_library(test_router_lab STATIC lab.c lab_engines.c lab_images.c lab_leader.c lab_pair.c lab_said.c lab_words.c large_fleet.c)
 target_link_libraries(test_router_lab PUBLIC shoal_router PkgConfig::CMOCKA)
 set(counted_by_scale router/router.c router/admission/*.c router/calls/*.c router/core/*.c router/fleet/*.c
     router/selection/*.c router/streams/*.c router/endpoints/router_facts.c)

@@ -20,7 +20,12 @@ static void encode(struct lab *lab, uint64_t number, const struct openai_request
     struct router_encoded encoded = {.ok = true,
                                      .prompts_count = request != NULL ? openai_request_prompts(request) : 1};
     encoded.prompts = mem_new_array(struct ids, encoded.prompts_count);
+    encoded.bodies = lab->pass != NULL ? mem_new_array(struct passed_body, encoded.prompts_count) : NULL;
     for (size_t i = 0; i < encoded.prompts_count; i++) {
+        if (encoded.bodies != NULL) {
+            assert_true(passed_body_write(request, i, &encoded.bodies[i], &encoded.prompts[i], &encoded.error));
+            continue;
+        }
         struct bytes text = request != NULL ? lab_prompt_text(request, i) : BYTES_LITERAL("held");
         ids_init(&encoded.prompts[i], TEXT_MODEL_IDS_MAX);
         if (request != NULL && request->images.count > 0) {
@@ -79,6 +84,7 @@ static void take_submit(struct lab_engine *engine, const struct proto_submit *su
                                 .attempt = submit->attempt,
                                 .ids_count = submit->ids_count,
                                 .prompt_tokens = submit->prompt_tokens,
+                                .answer_ids_count = submit->answer_ids_count,
                                 .max_tokens = submit->max_tokens,
                                 .priority = submit->priority,
                                 .deadline_ms = submit->deadline_ms,
@@ -128,6 +134,9 @@ static void take_frame(struct lab *lab, uint64_t link, struct bytes frame)
         buf_append_bytes(&engine->frames[engine->submits_count % 2], frame);
         break;
     case PROTO_IMAGE:
+        if (lab->pass != NULL) { /* a piece of a body */
+            break;
+        }
         engine->images++;
         engine->image_ids[engine->images_pending++] = image_id(message.any.image.digest.data);
         engine->image_attempt = message.any.image.attempt;
@@ -359,6 +368,7 @@ void lab_view(struct lab *lab, size_t engines, uint64_t state)
     models[0].aliases_count = lab->alias != NULL;
     models[1].aliases_count = lab->other_weight > 0;
     models[1].weight = lab->other_weight;
+    models[0].pass = bytes_of_text(lab->pass != NULL ? lab->pass : "");
     struct proto_view_model former = models[0];
     former.cache_generation = 0;
     models[0].version = lab->version;
@@ -454,25 +464,26 @@ void lab_up(struct lab *lab, size_t engine)
     struct lab_engine *it = &lab->engines[engine];
     struct router_event event = {.kind = ROUTER_LINK_UP, .target = it->link};
     lab_step(lab, &event);
-    const struct proto_hello hello = {.replica = bytes_of_text(names[engine]),
-                                      .model = BYTES_LITERAL("m"),
-                                      .epoch = it->epoch,
-                                      .incarnation = ++it->incarnation,
-                                      .class_id = 5,
-                                      .context_tokens = lab->context > 0 ? lab->context : LAB_CONTEXT,
-                                      .pool_tokens = LAB_CONTEXT * 10,
-                                      .block_tokens = 16,
-                                      .batch_streams = it->batch_streams,
-                                      .cache_salt = bytes_of(lab->other_weights ? other_salt : engine_salt, 32),
-                                      .submits_end = it->submits_end,
-                                      .weights_id = it->weights_id,
-                                      .lacks = lab->lacks,
-                                      .engine = bytes_of_text(lab->lacks != 0 ? "other" : ""),
-                                      .stall_ms = lab->stall_ms,
-                                      .features = (lab->old_engines ? 0U : PROTO_FEATURE_RULES) |
-                                                  (lab->sees ? PROTO_FEATURE_IMAGES : 0U) |
-                                                  (lab->takes_probes ? PROTO_FEATURE_PROBES : 0U) |
-                                                  (lab->keeps ? PROTO_FEATURE_KEEPS | PROTO_FEATURE_SCORES : 0U)};
+    const struct proto_hello hello = {
+        .replica = bytes_of_text(names[engine]),
+        .model = BYTES_LITERAL("m"),
+        .epoch = it->epoch,
+        .incarnation = ++it->incarnation,
+        .class_id = 5,
+        .context_tokens = lab->context > 0 ? lab->context : LAB_CONTEXT,
+        .pool_tokens = LAB_CONTEXT * 10,
+        .block_tokens = 16,
+        .batch_streams = it->batch_streams,
+        .cache_salt = bytes_of(lab->other_weights ? other_salt : engine_salt, 32),
+        .submits_end = it->submits_end,
+        .weights_id = it->weights_id,
+        .lacks = lab->lacks,
+        .engine = bytes_of_text(lab->lacks != 0 ? "other" : ""),
+        .stall_ms = lab->stall_ms,
+        .features = (lab->old_engines ? 0U : PROTO_FEATURE_RULES) |
+                    (lab->pass != NULL ? PROTO_FEATURE_PASSES | PROTO_FEATURE_RESUMES : 0U) |
+                    (lab->sees ? PROTO_FEATURE_IMAGES : 0U) | (lab->takes_probes ? PROTO_FEATURE_PROBES : 0U) |
+                    (lab->keeps ? PROTO_FEATURE_KEEPS | PROTO_FEATURE_SCORES : 0U)};
     lab_frame(lab, engine, PROTO_HELLO, &hello);
     if (it->only_greets) {
         return;

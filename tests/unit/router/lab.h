@@ -32,6 +32,7 @@ struct lab_submit {
     uint32_t ids[LAB_IDS_MAX];
     size_t ids_count;
     size_t prompt_tokens;
+    size_t answer_ids_count;
     uint64_t max_tokens;
     uint64_t priority, deadline_ms;
     uint64_t seed;
@@ -137,6 +138,7 @@ struct lab {
     /* With the next lab_view: */
     uint64_t version, weights; /* of "m"; unless 0, its first version is a former one, */
     bool has_no_former;        /* or gone */
+    const char *pass;          /* the task of "m"; NULL: it takes token IDs */
     bool on_trial, never_probes, ignores_flex;
     uint64_t cache_generation;
     struct proto_view_rollout rollout; /* of "m", unless its trial is 0 */

@@ -52,6 +52,26 @@ static void each_prompt_has_its_answers(void **state)
     lab_free(lab);
 }
 
+static void a_chats_choices_open_in_order(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    const uint64_t request =
+        lab_request(lab, "POST", "/v1/chat/completions", "sk-1",
+                    "{\"model\":\"m\",\"n\":3,\"stream\":true,\"messages\":[{\"role\":\"user\",\"content\":\"a\"}]}");
+    answer(lab, request, 2, "z");
+    answer(lab, request, 0, "x");
+    answer(lab, request, 1, "y");
+    assert_over(lab, request, 200);
+    char order[8] = "";
+    const char *at = buf_text(&lab_of(lab, request)->text);
+    for (size_t i = 0; i + 1 < sizeof(order) && (at = strstr(at + 1, ",\"delta\":{\"role\"")) != NULL; i++) {
+        order[i] = at[-1]; /* its index */
+    }
+    assert_string_equal(order, "012");
+    lab_free(lab);
+}
+
 static void who_fails_ends_the_others(void **state)
 {
     (void)state;
@@ -94,11 +114,9 @@ static void a_response_that_is_too_large_fails_alone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(answers_stand_in_their_order),
-        cmocka_unit_test(each_prompt_has_its_answers),
-        cmocka_unit_test(who_fails_ends_the_others),
-        cmocka_unit_test(a_client_that_goes_ends_them_all),
-        cmocka_unit_test(a_response_that_is_too_large_fails_alone),
+        cmocka_unit_test(answers_stand_in_their_order),     cmocka_unit_test(each_prompt_has_its_answers),
+        cmocka_unit_test(a_chats_choices_open_in_order),    cmocka_unit_test(who_fails_ends_the_others),
+        cmocka_unit_test(a_client_that_goes_ends_them_all), cmocka_unit_test(a_response_that_is_too_large_fails_alone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,75 +4,16 @@
 #include "router/accounting/wallet.h"
 #include "sched/quota/purse.h"
 #include "tests/unit/router/lab_images.h"
+#include "tests/unit/router/lab_leader.h"
 
-enum {
-    WALL_S = 1700000000, /* of the lab's requests */
-    HOUR = WALL_S / 3600,
-    TOTAL_TOKENS = 1 << PURSE_TOTAL_TOKENS,
-    CHOICE_SHIFT = 48
-};
-
-/* A leader for a router that is alone: it has the whole limit, of any purse. */
-struct leader {
-    struct lab *lab;
-    uint64_t limit, index;
-    uint64_t ceiling, spent; /* of the last purse that was asked for */
-    uint64_t unspent;        /* that others hold */
-    bool is_released;        /* the router's ledger, until it asks with another one */
-    uint8_t ledger[BOOK_ID_BYTES];
-};
-
-static bool answer(struct leader *leader)
-{
-    struct lab *lab = leader->lab;
-    struct arena arena;
-    struct proto_message message;
-    struct error error;
-    if (lab->purse_ask.length == 0) {
-        return false;
-    }
-    arena_init(&arena, 1 << 20);
-    assert_int_equal(proto_decode(buf_bytes(&lab->purse_ask), &arena, &message, &error), STATUS_OK);
-    buf_clear(&lab->purse_ask);
-    const struct proto_purse_ask ask = message.any.purse_ask;
-    struct proto_purse_state states[12] = {0};
-    leader->is_released = leader->is_released && memcmp(leader->ledger, ask.ledger.data, BOOK_ID_BYTES) == 0;
-    memcpy(leader->ledger, ask.ledger.data, BOOK_ID_BYTES);
-    for (size_t i = 0; i < ask.wishes_count; i++) {
-        const struct proto_purse_wish *wish = &ask.wishes[i];
-        struct proto_purse *purse = &states[i].purse;
-        const uint64_t held = leader->unspent + wish->purse.ceiling, rest = leader->limit - MIN_OF(held, leader->limit);
-        const uint64_t more = wish->wants <= rest && !leader->is_released ? MIN_OF(wish->wants + wish->ahead, rest) : 0;
-        *purse = wish->purse;
-        if (more > 0) {
-            purse->incarnation = 1;
-            purse->index = ++leader->index;
-            purse->ceiling += more;
-        }
-        states[i].exhausted = wish->wants > rest && leader->unspent == 0 && wish->purse.ceiling == wish->purse.spent;
-        leader->ceiling = purse->ceiling;
-        leader->spent = purse->spent;
-        assert_true(purse->spent <= purse->ceiling && purse->ceiling <= leader->limit);
-    }
-    const struct proto_message said = {.opcode = PROTO_PURSE_ANSWER,
-                                       .any.purse_answer = {.ledger = ask.ledger,
-                                                            .incarnation = 1,
-                                                            .hour = HOUR,
-                                                            .purses = states,
-                                                            .purses_count = ask.wishes_count,
-                                                            .is_closed = leader->is_released,
-                                                            .sequence = ask.sequence}};
-    lab_leader_says(lab, &said);
-    arena_free(&arena);
-    return true;
-}
+enum { TOTAL_TOKENS = 1 << PURSE_TOTAL_TOKENS, CHOICE_SHIFT = 48 };
 
 /* Time passes, and the leader answers. */
 static void pass(struct leader *leader, uint64_t us)
 {
     for (uint64_t end = leader->lab->now_us + us; leader->lab->now_us < end;) {
         lab_pass(leader->lab, 50000);
-        (void)answer(leader);
+        (void)lab_leader_answer(leader);
     }
 }
 
@@ -212,7 +153,7 @@ static void a_stopped_process_has_not_waited(void **state)
     struct leader leader;
     struct lab *lab = new_lab(&leader, 1000);
     const uint64_t request = lab_complete(lab, "ab", "\"max_tokens\":9");
-    (void)answer(&leader); /* the hour */
+    (void)lab_leader_answer(&leader); /* the hour */
     lab->now_us += 60000000;
     lab_pass(lab, 50000);
     assert_false(lab_of(lab, request)->over);
