@@ -45,8 +45,8 @@ async def chat(server, body, prompt, context):
         return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None, **({"token_ids": ids} if tells_ids else {})}
 
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
-    if tells_ids := server.script.get("resumes") and body.get("return_token_ids"):
-        yield {**event({"role": "assistant"}, 0), "prompt_token_ids": prompt}
+    tells_ids = server.script.get("resumes") and body.get("return_token_ids")
+    heads = [{**event({"role": "assistant"}, 0), "prompt_token_ids": prompt}] if tells_ids else []
     if "tools" in body and (deltas := server.script.get("deltas")):
         for number, delta in enumerate(deltas, 1):
             yield delta if "error" in delta else {**event(delta, 3 * number), **({"usage": None} if server.script.get("late") else {})}
@@ -62,6 +62,8 @@ async def chat(server, body, prompt, context):
     is_uncounted = server.script.get("uncounted") and not server.is_probe(prompt)
     async with contextlib.aclosing(server.run(body, prompt, {"max_tokens": context - len(prompt), **body}, choice)) as events:
         async for one in events:
+            if heads:  # with the first token, as in vLLM
+                yield heads.pop()
             lacks_count = isinstance(one, dict) and (is_uncounted or server.script.get("late") and one["choices"])
             yield {**one, "usage": None} if lacks_count else one
 
