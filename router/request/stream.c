@@ -537,7 +537,7 @@ const char *stream_finish_reason(const struct stream *stream, const char *reason
     }
     /* A call that was asked for by name is what the client expects anyway: the public API says "stop" then. */
     const bool calls = parts_calls(&stream->parts) > 0 && stream->request->asked.tools.choice != OPENAI_CHOOSE_NAMED;
-    return calls && strcmp(reason, "stop") == 0 ? "tool_calls" : reason;
+    return calls && strcmp(reason, "stop") == 0 && !deltas_break_off(&stream->passed.deltas) ? "tool_calls" : reason;
 }
 
 /* Only the server knows how long a passed prompt is, and some servers stop a few tokens before the context's end. */

@@ -145,6 +145,11 @@ def test_mixed_deltas_arrive_whole_in_all_dialects(cluster, late):
         assert [(item.call_id, json.loads(item.arguments)) for item in stream.get_final_response().output if item.type == "function_call"] == expected
 
 
+def test_a_call_that_breaks_off_keeps_the_servers_finish_reason(cluster):
+    cluster.script(deltas=[call(0, name="f", arguments='{"a": ')])
+    assert cluster.chat(tools=TOOLS).choices[0].finish_reason == "stop"
+
+
 def test_a_failed_answer_ends_once_with_its_reason(cluster):
     cluster.script(deltas=[call(0, arguments='{"a": 1}')])
     with pytest.raises(openai.InternalServerError, match="a tool call has no name"):

@@ -180,6 +180,12 @@ const char *deltas_end(struct deltas *deltas, bool is_cut, const struct deltas_s
     return has_nameless && deltas->told == 0 && !is_cut ? "a tool call has no name" : NULL;
 }
 
+bool deltas_break_off(const struct deltas *deltas)
+{
+    const struct deltas_call *call = open_call(deltas);
+    return call != NULL && call->name != NULL && call->has_arguments && !call->is_complete;
+}
+
 void deltas_free(struct deltas *deltas)
 {
     for (size_t i = 0; i < deltas->calls.count; i++) {

@@ -47,6 +47,7 @@ struct deltas_sink {
 const char *deltas_add(struct deltas *deltas, const struct json *delta, const struct deltas_sink *sink);
 /* Puts out whatever waits. is_cut: a limit or a stop string has ended the answer, so its last call may be unfinished. */
 const char *deltas_end(struct deltas *deltas, bool is_cut, const struct deltas_sink *sink);
+bool deltas_break_off(const struct deltas *deltas); /* inside the last call's arguments */
 void deltas_free(struct deltas *deltas);
 
 struct bytes deltas_thoughts(const struct json *delta); /* under either of their names */
