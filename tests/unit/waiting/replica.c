@@ -1,7 +1,4 @@
 /* world: a replica; see world.h. This file stands in for the shell's sockets and clock, and for the model. */
-#include <stdlib.h>
-
-#include "base/format.h"
 #include "base/recall.h"
 #include "sched/rating.h"
 #include "tests/support/proxy_lab.h"
@@ -9,21 +6,18 @@
 #include "worker/kinds/policy.h"
 #include "worker/shell/shell.h"
 
-enum { LOAD_US = 100000, ANSWER_ID = '~' };
+enum { LOAD_US = 100000, PROXY_TICK_US = 50000 /* as in its shell */, ANSWER_ID = '~' };
 
 struct world_replica {
     struct shell shell;
-    struct batch *batch; /* our engine's, or the other server's */
+    struct batch *batch; /* our engine's; NULL: it has a proxy */
     struct cost cost;
     uint64_t steps, until_us; /* of the step under way; 0: there is none */
     uint64_t handle_last, begun_handle;
     ARRAY(uint64_t) snapshots; /* channels that want one */
     struct target target;
     struct proxy *proxy;
-    struct map calls; /* that generate */
-    uint64_t question;
-    const char *path;
-    struct batch_load published;
+    struct simserver *server;
 };
 
 static struct world_replica replicas[WORLD_REPLICAS];
@@ -53,84 +47,28 @@ enum status __wrap_bus_server_send(struct world_replica *replica, uint64_t chann
 
 /* ---- the other server */
 
-static uint32_t number_after(const char *text, const char *name)
-{
-    return (uint32_t)strtoul(strstr(text, name) + strlen(name), NULL, 10);
-}
-
-static void open_call(void *context, uint64_t call, const char *path, struct bytes body, int data_rank)
-{
-    struct world_replica *replica = context;
-    (void)data_rank;
-    if (strcmp(path, replica->target.kind->generate_path) != 0) {
-        replica->question = call;
-        replica->path = path;
-        return;
-    }
-    uint32_t ids[WORLD_CONTEXT];
-    char *text = mem_strndup((const char *)body.data, body.length);
-    struct batch_request request = {.handle = call,
-                                    .ids = ids,
-                                    .max_tokens = number_after(text, "\"max_tokens\":"),
-                                    .priority = (uint8_t)number_after(text, "\"priority\":")};
-    for (char *at = strchr(text, '['); *at != ']';) {
-        ids[request.ids_count++] = (uint32_t)strtoul(at + 1, &at, 10);
-    }
-    request.prompt_tokens = request.ids_count;
-    CHECK(batch_submit(replica->batch, &request, NULL, &(struct error){0}) == STATUS_OK);
-    CHECK(map_put_u64(&replica->calls, call, replica) == STATUS_OK);
-    mem_free(text);
-}
-
-static void close_call(void *context, uint64_t call, bool is_finished)
-{
-    struct world_replica *replica = context;
-    (void)is_finished;
-    (void)map_remove_u64(&replica->calls, call);
-    (void)batch_cancel(replica->batch, call);
-}
-
 static void perform(struct world_replica *replica)
 {
     for (struct proxy_action action; proxy_next_action(replica->proxy, &action); buf_free(&action.body)) {
         if (action.kind == PROXY_OPEN) {
-            open_call(replica, action.call, action.path, buf_bytes(&action.body), action.data_rank);
+            simserver_open(replica->server, action.call, action.path, buf_bytes(&action.body), action.data_rank,
+                           world.now_us);
         } else {
-            close_call(replica, action.call, action.is_finished);
+            simserver_close(replica->server, action.call, world.now_us);
         }
     }
 }
 
-static void answer_question(struct world_replica *replica)
+static void hear_server(struct world_replica *replica)
 {
-    const struct batch_load *load = &replica->published;
-    const uint64_t call = replica->question;
-    char text[512] = "{\"version\":\"1.2.0\",\"tokens\":[1097],\"max_model_len\":4096}";
-    if (strcmp(replica->path, "/metrics") == 0) {
-        (void)format_into(
-            text, sizeof(text),
-            "vllm:iteration_tokens_total_count %llu\nvllm:kv_cache_usage_perc %f\nvllm:num_requests_running %u\n"
-            "vllm:num_requests_waiting %u\nvllm:cache_config_info{kv_cache_size_tokens=\"%u\"} 1\n",
-            (unsigned long long)replica->steps, (double)load->blocks_used * KV_BLOCK_TOKENS / world.pool_tokens,
-            load->running, load->waiting, world.pool_tokens);
-    }
-    replica->question = 0;
-    proxy_received(replica->proxy, call, 200, bytes_of_text(text), world.now_us);
-    perform(replica);
-    proxy_ended(replica->proxy, call, 200, NULL, world.now_us);
-    perform(replica);
-}
-
-static void send_event(struct world_replica *replica, const struct batch_event *event)
-{
-    char text[256];
-    if (event->kind == BATCH_TOKEN && map_get_u64(&replica->calls, event->handle) != NULL) {
-        (void)format_into(
-            text, sizeof(text),
-            "data: "
-            "{\"choices\":[{\"token_ids\":[%u]}],\"usage\":{\"prompt_tokens_details\":{\"cached_tokens\":%u}}}\n\n",
-            event->id, event->cached_tokens);
-        proxy_received(replica->proxy, event->handle, 200, bytes_of_text(text), world.now_us);
+    for (struct simserver_output output; simserver_next(replica->server, world.now_us, &output);) {
+        if (output.kind == SIMSERVER_PART) {
+            proxy_received(replica->proxy, output.call, output.status, output.data, world.now_us);
+        } else if (output.kind == SIMSERVER_END) {
+            proxy_ended(replica->proxy, output.call, output.status, NULL, world.now_us);
+        } else {
+            CHECK(mirror_apply(replica->proxy->mirror, output.data, NULL) == STATUS_OK);
+        }
         perform(replica);
     }
 }
@@ -194,14 +132,13 @@ static struct report *take_events(struct world_replica *replica)
     report->events = mem_dup(events, report->events_count * sizeof(*events));
     report->kv_events = mem_dup(kv_events, report->kv_events_count * sizeof(*kv_events));
     batch_events_clear(replica->batch);
-    batch_load(replica->batch, &replica->published);
     report->load = (struct engine_load){.step = replica->steps,
-                                        .batch = replica->published,
                                         .cost = replica->cost.model,
                                         .rested = replica->cost.model,
                                         .begun_handle = replica->begun_handle,
                                         .prompt_room = WORLD_STEP_TOKENS,
                                         .intake_tokens = rating_intake(&replica->cost.model, WORLD_STEP_TOKENS)};
+    batch_load(replica->batch, &report->load.batch);
     return report;
 }
 
@@ -225,14 +162,7 @@ static void step(struct world_replica *replica)
     for (size_t i = 0; i < plan.rows_count; i++) {
         replica->begun_handle = MAX_OF(replica->begun_handle, plan.rows[i].handle);
     }
-    if (!world.is_proxied) {
-        hand_over(replica, report);
-        return;
-    }
-    for (size_t i = 0; i < report->events_count; i++) {
-        send_event(replica, &report->events[i]);
-    }
-    report_free(report);
+    hand_over(replica, report);
 }
 
 void world_replica_pass(unsigned number)
@@ -245,13 +175,12 @@ void world_replica_pass(unsigned number)
         shell_take_snapshot(
             shell, &(struct report){.handle = replica->snapshots.items[replica->snapshots.count - 1], .hashes = none});
     }
-    if (world.now_us >= replica->until_us) {
+    if (world.is_proxied) {
+        hear_server(replica);
+    } else if (world.now_us >= replica->until_us) {
         step(replica);
     }
-    if (replica->question != 0) {
-        answer_question(replica);
-    }
-    if (world.is_proxied && is_tick) {
+    if (world.is_proxied && world.now_us % PROXY_TICK_US == 0) {
         proxy_tick(replica->proxy, world.now_us);
         perform(replica);
     }
@@ -270,23 +199,50 @@ void world_replica_hear(unsigned number, unsigned router, struct bytes frame)
     shell_router_received(&replicas[number].shell, &(struct bus_peer){.channel = router + 1}, frame);
 }
 
+static struct simserver *new_server(void)
+{
+    struct simserver_config config = {.kind = world.server_kind,
+                                      .slots = world.slots,
+                                      .step_tokens = WORLD_STEP_TOKENS,
+                                      .pool_tokens = world.pool_tokens,
+                                      .context_tokens = WORLD_CONTEXT,
+                                      .has_events = true,
+                                      .pace = {.step_s = WORLD_STEP_S, .token_s = WORLD_TOKEN_S}};
+    for (size_t i = 0; i < SIMSERVER_LETTERS; i++) {
+        config.vocab.letters[i] = ANSWER_ID;
+    }
+    return simserver_new(&config);
+}
+
 static void start_proxy(struct world_replica *replica, uint32_t slots)
 {
-    static uint32_t probe[] = {LAB_ASCII + 'a'};
-    replica->target = (struct target){.kind = kind_find(BYTES_LITERAL("vllm")),
+    static uint32_t probe[] = {0}; /* it has no text, like all that the server tokenizes */
+    const char *kind = world.server_kind == SIMSERVER_SGLANG ? "sglang" : "vllm";
+    replica->server = new_server();
+    replica->target = (struct target){.kind = kind_find(bytes_of_text(kind)),
                                       .desc = lab_desc(),
                                       .caches = true,
                                       .ids_end = LAB_IDS,
                                       .probe = {.data = probe, .count = 1}};
-    replica->proxy = proxy_new(&(struct proxy_config){
-        .target = &replica->target, .lacks_events = true, .stall_us = 60000000, .streams = slots});
+    replica->proxy =
+        proxy_new(&(struct proxy_config){.target = &replica->target, .stall_us = 60000000, .streams = slots});
     while (replica->proxy->phase != PROXY_SERVING) {
         CHECK(replica->proxy->phase != PROXY_BROKEN);
         world.now_us += LOAD_US;
         world_replica_pass((unsigned)(replica - replicas));
     }
     replica->shell.info = replica->proxy->info;
-    replica->shell.options.engine = "vllm";
+    replica->shell.options.engine = kind;
+}
+
+static void start_engine(struct world_replica *replica, uint32_t slots)
+{
+    replica->batch = batch_new(&(struct batch_config){.blocks = world.pool_tokens / KV_BLOCK_TOKENS,
+                                                      .slots = world.slots,
+                                                      .streams_max = (1 + WAITING_SHARE) * slots,
+                                                      .step_tokens_max = WORLD_STEP_TOKENS,
+                                                      .context_tokens = WORLD_CONTEXT});
+    cost_init(&replica->cost, (struct cost_model){.base_s = WORLD_STEP_S, .token_s = WORLD_TOKEN_S});
 }
 
 void world_replica_open(unsigned number)
@@ -296,14 +252,6 @@ void world_replica_open(unsigned number)
     struct world_replica *replica = &replicas[number];
     struct shell *shell = &replica->shell;
     memset(replica, 0, sizeof(*replica));
-    replica->batch = batch_new(&(struct batch_config){.blocks = world.pool_tokens / KV_BLOCK_TOKENS,
-                                                      .slots = world.slots,
-                                                      .streams_max = (1 + WAITING_SHARE) * told_slots,
-                                                      .step_tokens_max = WORLD_STEP_TOKENS,
-                                                      .context_tokens = WORLD_CONTEXT,
-                                                      .is_in_order = world.is_proxied});
-    cost_init(&replica->cost, (struct cost_model){.base_s = WORLD_STEP_S, .token_s = WORLD_TOKEN_S});
-    map_init(&replica->calls, SIZE_MAX);
     shell->options = (struct shell_options){.replica = number == 0 ? "m/0" : "m/1", .epoch = 1, .engine = KIND_OWN};
     shell->info = (struct engine_info){.class_id = 1,
                                        .context_tokens = WORLD_CONTEXT,
@@ -322,6 +270,8 @@ void world_replica_open(unsigned number)
     credits_init(&shell->credits, (1 + WAITING_SHARE) * told_slots);
     if (world.is_proxied) {
         start_proxy(replica, told_slots);
+    } else {
+        start_engine(replica, told_slots);
     }
     shell->phase = PROTO_ENGINE_READY;
 }
@@ -330,14 +280,17 @@ void world_replica_close(unsigned number)
 {
     struct world_replica *replica = &replicas[number];
     CHECK(replica->shell.streams.count == 0);
-    batch_check(replica->batch);
     if (world.is_proxied) {
+        const struct simserver_totals left = simserver_totals(replica->server);
+        CHECK(left.running + left.waiting == 0);
         proxy_stop(replica->proxy);
         perform(replica);
         proxy_free(replica->proxy);
+        simserver_free(replica->server);
+    } else {
+        batch_check(replica->batch);
+        batch_free(replica->batch);
     }
-    batch_free(replica->batch);
-    map_free(&replica->calls);
     ARRAY_FREE(&replica->snapshots);
     shell_forget_routers(&replica->shell);
     working_set_free(&replica->shell.working_set);

@@ -1,13 +1,14 @@
 /* world: routers, replicas and their clients on virtual time.
  *
  * The routers' core, the engine's shell, its scheduler and the proxy are the product's. A step takes 100 ms, and 0.5 ms for each token.
- * The other server speaks vLLM's protocol, serves by priority and arrival, and preempts when its KV memory is full. All that a test may
- * judge is in `struct got`, which only clients write. There is one world at a time. */
+ * The proxy's server is tests/simserver. All that a test may judge is in `struct got`, which only clients write.
+ * There is one world at a time. */
 #ifndef SHOAL_TESTS_UNIT_WAITING_WORLD_H
 #define SHOAL_TESTS_UNIT_WAITING_WORLD_H
 
 #include "base/array.h"
 #include "proto/proto.h"
+#include "tests/simserver/simserver.h"
 
 #define WORLD_STEP_S  0.1
 #define WORLD_TOKEN_S 5e-4
@@ -45,6 +46,7 @@ struct world {
     uint64_t seed;
     unsigned routers;
     bool is_proxied, hides_slots;
+    enum simserver_kind server_kind;
     bool has_one_key; /* all clients use that of the first group */
     uint32_t slots, pool_tokens;
     struct proto_view_model model; /* its settings */
