@@ -26,7 +26,7 @@ STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| sam
          "slow": r"\d+", "mute": r"n[1-4]", "deadly": r"\S+ \S+ r[12] (exit|error|hang)",
          "job": r"\S+ r[12] \d+ \S+ (exit|error|hang)",
          "wall": r"n[1-4]( r[12])?", "pause": HOST, "stall": r"n[1-4]", "plague": r"n[1-4]", "reboot": HOST, "abandon": HOST}
-SIMULATED = ("lag", "after", "write", "backup", "restore", "leak", "person", "ail", "weak", "foreign")  # steps of seeds that only the simulator can play
+SIMULATED = ("lag", "after", "write", "backup", "restore", "leak", "person", "ail", "weak", "foreign", "lose-rank")  # steps of seeds that only the simulator can play
 STEPS |= dict.fromkeys(SIMULATED, ".*")
 LEAP_S_MIN = 86400  # so that the times in a log tell which clock wrote them
 ENDING_MAX_S = 180
@@ -47,10 +47,11 @@ def parse(text: str) -> list[Step]:
 
 
 def with_vllm(text: str) -> str:
-    """The simulator knows only our engine. Of its models that have no adapter, the one that it adds last moves to vLLM.
+    """Of a seed's models that have no adapter, the one that it adds last moves to vLLM.
 
-    On GPUs all do, since the stand-in driver computes nothing.
+    On GPUs all do, since the stand-in driver computes nothing. The tenant `studio` and its models need the simulated server.
     """
+    text = re.sub(r"(?m)^.* (foreign|studio|talk|ears)\b.*\n", "", text)
     if re.search(r"(?m)^0 gpus$", text):
         return re.sub(r" model add \S+", r"\g<0> --engine vllm", text)
     names = dict.fromkeys(re.findall(r" model add \S+\.gguf --name (\S+)", text))

@@ -37,11 +37,6 @@ struct tenant *clients_tenant(const char *name)
     return *ARRAY_PUSH(&clients.tenants) = mem_dup(&tenant, sizeof(tenant));
 }
 
-static bool is_streamed(const char *kind)
-{
-    return strcmp(kind, "same") != 0 && strcmp(kind, "shared") != 0;
-}
-
 /* ---- answers ---- */
 
 static ARRAY(char *) spoiled_prompts;
@@ -57,19 +52,19 @@ void clients_spoil(const char *prompt)
     }
 }
 
-static bool is_sound(const char *text)
+bool clients_is_sound(const char *text)
 {
     bool is = true;
     for (size_t i = 2, length = strlen(text); i < length; i++) {
-        is &= text[i] != text[i - 1] && (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMULATED_LETTERS == 0;
+        is &= text[i] != text[i - 1] && (text[i] - 2 * text[i - 1] + text[i - 2]) % SIMSERVER_LETTERS == 0;
     }
     return is;
 }
 
 static void check_text(const struct tenant *tenant, const char *text, const struct receipt *receipt)
 {
-    PROMISE("whole", receipt->is_spoiled || is_sound(text), "%s got '%s', which no single model writes", tenant->name,
-            text);
+    PROMISE("whole", receipt->is_spoiled || clients_is_sound(text), "%s got '%s', which no single model writes",
+            tenant->name, text);
 }
 
 void clients_receive(const struct tenant *tenant, const char *text, const struct json *answer, struct receipt *receipt)
@@ -94,15 +89,12 @@ void clients_receive(const struct tenant *tenant, const char *text, const struct
     verdict->answers++;
 }
 
-/* One object, or one in each event. Returns the status that it amounts to: 429 if it was cut short, as by a budget. */
-static unsigned read_answer(struct client_request *request, const char *answer)
+/* One object, or one in each event. */
+static void read_letters(struct client_request *request, const char *answer)
 {
     struct receipt *receipt = &request->receipt;
     const uint64_t wanted = receipt->most[MEASURE_OUTPUT];
     char text[2 * CLIENTS_LONG_TOKENS] = "";
-    for (size_t i = 0; i < spoiled_prompts.count; i++) {
-        receipt->is_spoiled |= strstr(spoiled_prompts.items[i], request->mark) != NULL;
-    }
     for (const char *at = answer; (at = strchr(at, '{')) != NULL; at += strcspn(at, "\n")) {
         struct json *value = NULL;
         PROMISE("whole", json_parse(bytes_of(at, strcspn(at, "\n")), &value, NULL) == STATUS_OK, "no JSON: %s", answer);
@@ -115,10 +107,23 @@ static unsigned read_answer(struct client_request *request, const char *answer)
         json_free(value);
     }
     check_text(request->client->tenant, text, receipt);
-    request->is_sound = is_sound(text) && strlen(text) == wanted;
+    request->is_sound = clients_is_sound(text) && strlen(text) == wanted;
     receipt->least[MEASURE_OUTPUT] = strlen(text);
+}
+
+/* Returns the status that the answer amounts to: 429 if it was cut short, as by a budget. */
+static unsigned read_answer(struct client_request *request, const char *answer)
+{
+    struct receipt *receipt = &request->receipt;
+    for (size_t i = 0; i < spoiled_prompts.count; i++) {
+        receipt->is_spoiled |= strstr(spoiled_prompts.items[i], request->mark) != NULL;
+    }
+    request->read(request, answer);
     if (receipt->has_usage) {
-        return strlen(text) == wanted || receipt->is_spoiled ? 200 : 429;
+        return request->is_sound || receipt->is_spoiled ? 200 : 429;
+    }
+    if (request->call.status == 529) { /* the 503 of /v1/messages */
+        return 503;
     }
     return request->call.status != 200                    ? request->call.status
            : strstr(answer, "insufficient_quota") != NULL ? 429
@@ -127,7 +132,7 @@ static unsigned read_answer(struct client_request *request, const char *answer)
 
 const char *clients_error(const struct client_request *request)
 {
-    const char *error = strstr(buf_text(&request->call.answer), "{\"error\"");
+    const char *error = strstr(buf_text(&request->call.answer), "\"error\":{");
     return error != NULL ? error : request->call.status == 429 ? "an answer that is cut short" : "";
 }
 
@@ -158,7 +163,7 @@ static void judge(struct client_request *request)
     }
     /* A stream that has not begun has had no token. */
     receipt->is_free = !receipt->has_usage && call->first_us == 0 && call->status != 0 && call->status != 499 &&
-                       (is_streamed(request->kind) || request->attempts == 0);
+                       (request->is_streamed || request->attempts == 0);
     if (!receipt->is_free || call->status != 429 || strstr(clients_error(request), "rate_limit") == NULL) {
         charges_add(tenant, *receipt);
     }
@@ -321,6 +326,12 @@ static void send_request(void *subject, uint64_t retries)
              is_shared                             ? client->tenant->shared_prompts++ / SHARED_SALTS
              : is_pinned || bytes_is(kind, "same") ? 0
                                                    : os.now_us);
+    if (bytes_is(kind, "tools") || bytes_is(kind, "audio")) {
+        (bytes_is(kind, "tools") ? passed_ask_with_tools : passed_ask_with_audio)(request);
+        return;
+    }
+    request->read = read_letters;
+    request->is_streamed = !is_shared && !bytes_is(kind, "same");
     request->agent_turns = turns;
     if (turns != NULL) {
         snprintf(request->mark, sizeof(request->mark), "[user %s] %s %s %td %" PRIu64 ".", client->tenant->name,
@@ -333,8 +344,8 @@ static void send_request(void *subject, uint64_t retries)
     }
     buf_printf(body, "\"model\":\"%s\",\"max_tokens\":%u,%s%s\"messages\":[{\"role\":\"user\",\"content\":\"%s",
                client->model, tokens,
-               is_streamed(client->kind) ? "\"stream\":true,\"stream_options\":{\"include_usage\":true},"
-                                         : "\"temperature\":0,",
+               request->is_streamed ? "\"stream\":true,\"stream_options\":{\"include_usage\":true},"
+                                    : "\"temperature\":0,",
                is_pinned ? "\"prompt_cache_retention\":\"24h\"," : "", request->mark);
     for (int i = 0; (is_pinned || is_shared) && i < PINNED_SENTENCES; i++) {
         buf_append_text(body, " Staff may work from home.");
@@ -351,7 +362,7 @@ static void send_request(void *subject, uint64_t retries)
     }
     buf_append_text(body, "]}");
     request->receipt =
-        clients_receipt(client->router, body->length + (bytes_is(kind, "image") ? SIMULATED_IMAGE_TOKENS : 0), tokens);
+        clients_receipt(client->router, body->length + (bytes_is(kind, "image") ? SIMSERVER_IMAGE_TOKENS : 0), tokens);
 }
 
 static struct client *client_of(const char *tenant, const char *model, const char *router)
@@ -453,7 +464,8 @@ static unsigned kills_max(const struct deadly *deadly)
     unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
                     (deadly->first_host_kills == DEADLY_KILLS_MAX);
     bool is_shared = true;
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         most += machine->role == MEMBER_NODE && MAX_OF(machine->struck_us, machine->isolated_us) > deadly->begin_us;
         is_shared &= machine->role != MEMBER_ROUTER ||
                      (faults_is_in_contact(machine) && machine->isolated_us < deadly->begin_us);

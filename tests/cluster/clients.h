@@ -79,7 +79,9 @@ struct client_request {
     const char *node, *model; /* of its last attempt; NULL: it had none */
     unsigned retries;         /* before this one */
     bool is_sound;            /* the text of its answer */
-    bool is_over;
+    uint32_t prompt_tokens;   /* as the first engine counted them */
+    bool is_streamed, is_over;
+    void (*read)(struct client_request *request, const char *answer); /* checks it, and completes the receipt */
 };
 
 struct client_batch {
@@ -118,6 +120,12 @@ const struct simulated_call *clients_call(const struct tenant *tenant, const cha
 struct receipt clients_receipt(const char *router, uint64_t prompt_bytes, uint64_t answer_tokens);
 /* Checks the text of an answer against the object that has its usage, and completes the receipt. */
 void clients_receive(const struct tenant *tenant, const char *text, const struct json *answer, struct receipt *receipt);
+
+bool clients_is_sound(const char *text); /* one model can have written these letters */
+
+/* passed.c: each writes the body and the receipt of a request that has its mark. */
+void passed_ask_with_tools(struct client_request *request); /* in any dialect, mostly streamed */
+void passed_ask_with_audio(struct client_request *request);
 
 /* conversations.c: the next turn of the tenant's one conversation, which refers to the last response that was said to be stored. */
 void conversations_go_on(const char *tenant, const char *model, const char *router);

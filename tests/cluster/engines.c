@@ -8,7 +8,7 @@
 #include "tests/cluster/verdict.h"
 
 enum { CONNECT_US = 700000, LATELY_US = 1500000, NOTICE_US = 25000000, FENCE_US = 60000000, PROBE_US = 70000000 };
-enum { SYMPTOMS = 3, AVOID_US = 30000000 };
+enum { SYMPTOMS = 3, AVOID_US = 30000000, STUCK_STALLS = 3 };
 
 struct seen_engine {
     const struct os_process *process;
@@ -64,6 +64,8 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     now.model = engine->is.epoch != 0 ? engine->is.model : mem_strdup(now.model);
     now.replica = engine->is.epoch != 0 ? engine->is.replica : mem_strdup(now.replica);
     engine->is = now;
+    PROMISE("sick", now.stuck_us <= STUCK_STALLS * now.stall_us + LATELY_US,
+            "the server of %s has long made only first tokens, and still runs", now.replica);
     const struct fsm_replica *replica = fsm_replica(state, now.replica);
     const struct fsm_model *model = fsm_model(state, now.model);
     const bool is_placed = replica != NULL && replica->epoch == now.epoch;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "tests/cluster/machine/programs.h"
 #include "tests/cluster/verdict.h"
 
 enum {
@@ -27,7 +28,8 @@ bool faults_is_lost(const struct machine *machine)
 static unsigned count_lost(enum member_role role)
 {
     unsigned lost = 0;
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         lost += machine->role == role && faults_is_lost(machine);
     }
     return lost;
@@ -66,7 +68,8 @@ static int64_t day_of(int64_t ahead_us)
 void faults_look(void)
 {
     const bool commits = can_commit();
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         machine->isolated_us = !commits || faults_is_lost(machine) ? os.now_us : machine->isolated_us;
         machine->informed_us = faults_is_in_contact(machine) ? os.now_us - NEWS_US : machine->informed_us;
         machine->ailed_us = machine->host.ailment != OS_WELL ? os.now_us : machine->ailed_us;
@@ -82,7 +85,8 @@ void faults_look(void)
 static void note_strike(struct machine *struck)
 {
     disturbed_us = struck->struck_us = os.now_us;
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         if (struck->role == MEMBER_COORDINATOR || machine->process->begin_us == os.now_us) {
             machine->isolated_us = os.now_us;
         }
@@ -107,14 +111,17 @@ static uint64_t gpu_of(const char *word)
 
 static enum os_ailment ailment_of(const char *word)
 {
-    static const char *const names[] = {
-        [OS_SLOW] = "slow", [OS_EMPTY] = "empty", [OS_WRONG] = "wrong", [OS_FORGETFUL] = "forgetful"};
+    static const char *const names[] = {[OS_SLOW] = "slow",
+                                        [OS_EMPTY] = "empty",
+                                        [OS_WRONG] = "wrong",
+                                        [OS_FORGETFUL] = "forgetful",
+                                        [OS_STUCK] = "stuck"};
     for (enum os_ailment ailment = OS_SLOW; ailment < COUNT_OF(names); ailment++) {
         if (strcmp(word, names[ailment]) == 0) {
             return ailment;
         }
     }
-    verdict_break("script", "engines can be slow, empty, wrong or forgetful, not '%s'", word);
+    verdict_break("script", "engines can be slow, empty, wrong, forgetful or stuck, not '%s'", word);
 }
 
 static void pause_process(struct os_process *process)
@@ -143,7 +150,7 @@ static bool strike_processes(struct machine *machine, const char *verb)
         {"kill", os_kill, os_kill, false},     {"mute", os_kill, NULL, false},
         {"crash", NULL, os_kill, false},       {"restart", os_kill, NULL, true},
         {"reboot", os_kill, os_kill, true},    {"pause", pause_process, pause_process, false},
-        {"stall", NULL, pause_process, false},
+        {"stall", NULL, pause_process, false}, {"lose-rank", NULL, simulated_lose_rank, false},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         if (strcmp(rows[i].verb, verb) != 0) {
@@ -240,7 +247,8 @@ void faults_heal(void)
     disturbed_us = os.lossy_percent != 0 || os.sync_us != 0 ? os.now_us : disturbed_us;
     os.lossy_percent = 0;
     os.sync_us = 0;
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         const struct os_host was = machine->host;
         const bool was_lost = faults_is_lost(machine);
         if (machine->is_abandoned) {

@@ -140,10 +140,11 @@ static const struct feature gpus = {
     {"sick $N {0|0|1|2}", "break $N {0|0|1}", "{sick $N 0|break $N 0|hang $N};+{5|100};heal",
      "shoal node {cordon|cordon|uncordon} $N --gpu {0|1|0,1,2,3}", ("shoal model set $M --gpu-memory {0|1GiB|2GiB} " WAIT)}};
 
-/* In every fifth seed: other servers, with data-parallel ranks, and long answers of a low tier that overflow their KV memory. */
+/* In every fifth seed: other servers that ail, and long answers of a low tier that overflow their KV memory. */
 static const struct feature servers = {
     "shoal tenant add mill;key mill --tier flex;shoal model set chat --pool-tokens 1024 --timeout 10",
-    {"client mill chat $R 200 long;+2;client mill chat $R 0 long;+{5|30}", "client mill $M $R 500 long;+5;client mill $M $R 0 long"}};
+    {"client mill chat $R 200 long;+2;client mill chat $R 0 long;+{5|30}", "client mill $M $R 500 long;+5;client mill $M $R 0 long",
+     "ail $N {stuck|forgetful};+{5|60};heal", "client $T chat $R 1000 hasty;ail {n1|$N} stuck;+45;heal;client $T chat $R 2000 plain"}};
 
 /* In every seventh seed. */
 static const struct feature warm = {
@@ -164,6 +165,15 @@ static const struct feature passed = {
     "shoal model set {chat|chat|night} --pass chat --timeout 10",
     {("shoal model set $M --pass {chat|chat|auto} " WAIT), "client $T $M $R {500 same|15000 long}"}};
 
+/* In those seeds too: calls in all dialects, and recordings of which a few take longer than their tenant's TTFT target. */
+static const struct feature studio = {
+    "shoal tenant add studio;shoal budget set --tenant studio --tokens-total 900M;key studio;shoal tenant set studio --ttft {2s|2s|1m};"
+    "shoal model add /models/d.gguf --name talk --replicas {1|2} --pass chat --engine-arg=--tool-call-parser={hermes|kimi_k3} "
+    "--engine-arg=--stream-interval={1|3|5|7};shoal price set talk --input 5 --cached 1 --output 9;client studio talk $R 1000 tools;"
+    "shoal model add /models/d.gguf --name ears --replicas 1 --pass transcription --engine vllm --stall-s 12 --memory-mib 64;"
+    "client studio ears $R 2000 audio",
+    {"client studio talk $R {0|300|2000} tools", "ail $N stuck;+{5|60};heal", "shoal model restart {talk|ears} --yes --detach"}};
+
 /* Values of the settings that have none by their type. NULL: they are for adapters, or need what is not simulated. */
 static const struct {
     const char *flag, *values;
@@ -172,7 +182,7 @@ static const struct {
     {"roles", "prefill={0|1},decode=0"}, {"alias", "any"}, {"route-by-quality", "any"}, {"golden", "/models/golden.jsonl"},
     {"tool-calls", "{auto|none|hermes}"}, {"reasoning", "{auto|none|think}"}, {"gpu-memory", "{0|1GiB|3GiB}"},
     {"start-limit", "{20s|1h}"}, {"chat-template", "{deepseek-v3.2|}"}, {"retires", "{2031-03-01|}"}, {"tenants", NULL},
-    {"keep-warm", NULL},
+    {"keep-warm", NULL}, {"kv-transfer", NULL},
     {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
     {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL}, {"pass", NULL},
 };
@@ -291,21 +301,39 @@ static void add_feature(struct generator *generator, const struct feature *featu
     }
 }
 
+/* Only vLLM sleeps, and only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters, and loses
+ * no rank here, because shoal does not yet notice that. */
+static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
+{
+    const bool is_sglang = !sleeps && rng_below(&generator->rng, 2) == 0;
+    const bool has_ranks = !sleeps && !has_gpus && rng_below(&generator->rng, 3) == 0;
+    char row[LINE_BYTES_MAX];
+    snprintf(row, sizeof(row), "foreign %s%s%s", is_sglang ? "sglang" : "vllm", has_ranks ? " --layout dp=2" : "",
+             is_sglang && has_ranks ? "" : " --engine-arg=--enable-lora");
+    add_row(generator, row);
+    if (!is_sglang || !has_ranks) {
+        *ARRAY_PUSH(&generator->rows) = "lose-rank $N";
+    }
+}
+
 struct script script_generate(uint64_t seed, uint64_t seconds)
 {
     struct generator generator = {0};
     rng_init(&generator.rng, seed);
     const uint64_t percent = 30 + rng_below(&generator.rng, 50);
-    const bool has_gpus = seed % 4 == 3, has_servers = seed % 5 == 0;
+    const bool has_gpus = seed % 4 == 3, has_servers = seed % 5 == 0, sleeps = seed % 7 == 3, passes = seed % 9 == 8;
     if (has_gpus) {
         add_row(&generator, "gpus");
     }
-    if (has_servers) {
-        add_row(&generator, "foreign {1|1|2|4}");
+    if (has_servers || sleeps || passes) {
+        add_server(&generator, sleeps, has_gpus);
     }
     add_feature(&generator, &always);
     if (has_servers) {
         add_feature(&generator, &servers); /* before any export, or a revert would lose its key */
+    }
+    if (passes) {
+        add_feature(&generator, &studio);
     }
     if (seed % 13 == 9) {
         add_feature(&generator, &people); /* likewise for its issuer */
@@ -318,10 +346,10 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     if (has_gpus) {
         add_feature(&generator, &gpus);
     }
-    if (seed % 7 == 3) {
+    if (sleeps) {
         add_feature(&generator, &warm);
     }
-    if (seed % 9 == 8) {
+    if (passes) {
         add_feature(&generator, &passed);
     }
     generator.now_s = GAP_S_MAX;

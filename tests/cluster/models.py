@@ -15,6 +15,8 @@ def write(folder: Path) -> Path:
     TinyModel(1, Shape(dim=96, heads=6)).write(folder / "wide.gguf")  # the adapters don't fit it
     TinyModel(6).write(folder / "worse.gguf")  # engines know it by its name
     TinyModel(5).write_hf(folder / "eyes")
+    config = folder / "eyes/config.json"
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"vision_config": {}}))
     (folder / "eyes/chat_template.jinja").write_text(
         "{% for m in messages %}{% for p in m.content %}{{ '<|endoftext|>' if p.type == 'image' else p.text }}{% endfor %}{% endfor %}")
     for seed in (1, 2):

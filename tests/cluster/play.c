@@ -3,12 +3,13 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "base/mem.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/script.h"
 #include "tests/cluster/verdict.h"
 
-enum { WORDS_MAX = 7, CALM_S = 130, STATUS_S = 15 };
+enum { WORDS_MAX = 7, CALM_S = 130, STATUS_S = 15, COMMAND_BYTES = 1024 };
 
 struct step {
     const char *words[WORDS_MAX]; /* "": absent */
@@ -138,12 +139,37 @@ static void expect(int status, const char *phrase, const char *command)
             outcome.out, outcome.err);
 }
 
+static char server_flags[COMMAND_BYTES]; /* "": models run on our engine */
+
+static void choose_server(const char *kind, const char *more)
+{
+    (void)format_into(server_flags, sizeof(server_flags), "--engine %s --stall-s %d --engine-arg=%s=%d %s", kind,
+                      SIMULATED_STALL_S, strcmp(kind, "sglang") == 0 ? "--max-running-requests" : "--max-num-seqs",
+                      SIMULATED_SLOTS, more);
+}
+
+/* After the step `foreign`, a new model gets that server, and a model declares the memory that machine/sizes.c gives our engine. */
+static void run_command(const char *words)
+{
+    const bool adds =
+        strstr(words, "model add ") == words && strstr(words, "--base") == NULL && strstr(words, "--engine ") == NULL;
+    const char *pool = strstr(words, "--pool-tokens");
+    char line[COMMAND_BYTES];
+    if (server_flags[0] == '\0' || (!adds && pool == NULL)) {
+        oracles_command(words);
+        return;
+    }
+    const long tokens = pool != NULL ? strtol(pool + strlen("--pool-tokens="), NULL, 10) : SIMULATED_POOL_TOKENS;
+    (void)format_into(line, sizeof(line), "%s --memory-mib %ld %s", words, 64 + tokens / 4, adds ? server_flags : "");
+    oracles_command(line);
+}
+
 static void perform(const struct step *step)
 {
     const char *const *words = step->words;
     const struct bytes verb = bytes_of_text(words[1]);
     if (bytes_is(verb, "shoal")) {
-        oracles_command(step->rests[2]);
+        run_command(step->rests[2]);
     } else if (bytes_is(verb, "expect")) {
         expect(number(step, 2), words[3], step->rests[4]);
     } else if (bytes_is(verb, "measure")) {
@@ -154,8 +180,7 @@ static void perform(const struct step *step)
     } else if (bytes_is(verb, "slow")) {
         os.slow_us = (uint64_t)number(step, 2) * OS_SECOND;
     } else if (bytes_is(verb, "foreign")) {
-        os.is_foreign = true;
-        os.ranks = words[2][0] != '\0' ? (unsigned)number(step, 2) : 1;
+        choose_server(words[2], step->rests[3]);
     } else if (bytes_is(verb, "memory")) {
         os.node_mib = (uint64_t)number(step, 2);
     } else if (bytes_is(verb, "key")) {

@@ -12,7 +12,7 @@
 #include "tests/cluster/pairs.h"
 #include "tests/cluster/verdict.h"
 
-enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 8, LINK_US = 6000000 /* a cut one breaks by then */ };
+enum { LOOK_US = 100000, LOOKS_PER_CHECK = 100, TENANTS_MAX = 9, LINK_US = 6000000 /* a cut one breaks by then */ };
 enum { ORPHAN_US = 10000000 };
 
 struct watched {
@@ -220,7 +220,8 @@ static void frame(struct tenant *tenant, const char *model)
 {
     tenant->cornered_us = placement_exists(tenant->name, model, PLACEMENT_FREE) ? tenant->cornered_us : os.now_us;
     bool is_framed = clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
-    EACH_MACHINE (machine) {
+    EACH_MACHINE(machine)
+    {
         is_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
     }
     tenant->framed_us = is_framed ? os.now_us : tenant->framed_us;
@@ -257,6 +258,7 @@ static void stream_begins(const struct simulated_stream *stream)
     for (size_t i = 0; i < clients.open.count; i++) {
         struct client_request *request = clients.open.items[i];
         if (request->client != NULL && strstr(stream->text, request->mark) != NULL) {
+            request->prompt_tokens = request->attempts == 0 ? stream->prompt_tokens : request->prompt_tokens;
             request->attempts++;
             request->node = os.current->host->name;
             request->model = model->name;

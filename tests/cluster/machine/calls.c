@@ -172,6 +172,9 @@ WRAP(ssize_t, pwrite, int fd, const void *data, size_t length, off_t offset)
 
 WRAP(enum status, file_write_atomic, const char *path, struct bytes data, unsigned mode, struct error *error)
 {
+    if (strstr(path, "/proc/") == path) { /* a server's settings, by way of a simulated process ID */
+        return STATUS_OK;
+    }
     const bool is_full = os.current != NULL && os.current->host->full_us != 0 && os_is(os.current, "shoal-worker");
     return is_full ? error_set(error, STATUS_IO, "%s: %s", path, strerror(ENOSPC))
                    : __real_file_write_atomic(path, data, mode, error);
@@ -237,6 +240,14 @@ WRAP(void, model_folder_protect, const char *path)
 
 WRAP(void, log_queue_start, void)
 {
+}
+
+/* The proxy also closes calls to pause streams. This tells those from the ones that a router takes away. */
+struct proxy;
+WRAP(void, proxy_cancel, struct proxy *proxy, uint64_t handle, uint64_t now_us)
+{
+    os.current->cancelled_us = now_us;
+    __real_proxy_cancel(proxy, handle, now_us);
 }
 
 /* No simulated disk hangs. */

@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "base/os/gpu.h"
-#include "proto/settings.h"
 #include "tests/cluster/machine/os.h"
 #include "tests/cluster/machine/wrap.h"
 #include "worker/engine/engine.h"
@@ -20,7 +19,7 @@ WRAP(enum status, gpu_list_visible, struct gpu_visible *list, unsigned count_max
 /* NVML's order is not CUDA's. */
 WRAP(void, gpu_look, struct gpu_driver **driver, struct gpu_survey *survey)
 {
-    while (os.current->host->driver_hangs) {
+    while (os.current->host->driver_hangs && os_is(os.current, "shoal-worker")) {
         os_wait(NULL, os.now_us + OS_SECOND);
     }
     survey->count = OS_GPUS;
@@ -31,18 +30,6 @@ WRAP(void, gpu_look, struct gpu_driver **driver, struct gpu_survey *survey)
         snprintf(gpu->fault, sizeof(gpu->fault), "%s",
                  os.current->host->sick_gpus >> i & 1 ? "uncorrectable ECC errors" : "");
     }
-}
-
-/* The simulated engine can sleep and takes passed chats, as vLLM does. */
-WRAP(enum status, settings_check_engine, const struct proto_view_model *model, struct error *error)
-{
-    struct proto_view_model cold = *model;
-    cold.keep_warm_s = 0;
-    if (cold.pass.length > 0 &&
-        cold.tool_format.length + cold.reasoning_format.length + cold.chat_template.length == 0) {
-        cold.pass.length = 0;
-    }
-    return __real_settings_check_engine(&cold, error);
 }
 
 /* The real host's sockets are not the simulated one's. */

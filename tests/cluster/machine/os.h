@@ -23,8 +23,9 @@
 
 enum { OS_GPUS = 4 }; /* of each node, if the cluster has any */
 
-/* Of a host's engines: steps take 20 times as long; answers end at once; they have other letters; every fourth never comes. */
-enum os_ailment { OS_WELL, OS_SLOW, OS_EMPTY, OS_WRONG, OS_FORGETFUL };
+/* Of a host's engines: steps take 20 times as long; answers end at once; they have other letters; and only of its servers: every
+ * fourth answer never comes; answers stop after their first token. */
+enum os_ailment { OS_WELL, OS_SLOW, OS_EMPTY, OS_WRONG, OS_FORGETFUL, OS_STUCK };
 
 struct os_host {
     const char *name;
@@ -56,7 +57,9 @@ struct os_process {
     struct proc *proc; /* by which the parent waits for it; NULL: it does not */
     struct loop_poll *poll;
     struct loop_signals *signals;
-    void *shell; /* the struct shell of its program, once that has started */
+    void *shell;           /* the struct shell of its program, once that has started */
+    struct child *child;   /* the server of an engine; NULL: none */
+    uint64_t cancelled_us; /* when its proxy was last told to cancel a stream */
 };
 
 struct os {
@@ -68,8 +71,6 @@ struct os {
     uint64_t slow_us;       /* that loads take longer */
     uint64_t sync_us;       /* that a coordinator takes to sync its log, on average */
     uint64_t node_mib;      /* of agents that start from now on, which then have 64 cores; 0: the usual node */
-    bool is_foreign;        /* engines that load from now on tell routers that they are another server */
-    unsigned ranks;         /* and have so many data-parallel ranks; 0 is 1 */
     bool is_loud;           /* log lines go to standard error */
 };
 extern struct os os;

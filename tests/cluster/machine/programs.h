@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "tests/cluster/machine/os.h"
+#include "tests/simserver/simserver.h"
 
 /* coordinator.c. NULL: it is not up. *term: in which it leads; 0: it does not. */
 const struct fsm *simulated_state(const struct os_process *coordinator, uint64_t *term);
@@ -22,13 +23,15 @@ void simulated_call(struct os_process *router, struct simulated_call *call);
 void simulated_leave(struct os_process *router, struct simulated_call *call); /* it ends with status 499 */
 
 /* engine.c: the scheduler of our engine, with a model that writes letters. Each is a fixed distance in the alphabet from the one
- * before it, and the distance depends on the weights and the adapter. So a client can tell whether its answer is whole. */
-enum { SIMULATED_LETTERS = 26, SIMULATED_IMAGE_TOKENS = 300 };
+ * before it, and the distance depends on the weights and the adapter. So a client can tell whether its answer is whole.
+ * server.c has vLLM or SGLang behind the real proxy, with a model of the same sort. */
+enum { SIMULATED_SLOTS = 4, SIMULATED_POOL_TOKENS = 2048, SIMULATED_STALL_S = 10 };
 #define SIMULATED_POISON "deadly:" /* in a prompt, before exit, error or hang */
 struct simulated_stream {
     const char *model;
     const char *text;  /* of the prompt */
     uint64_t class_id; /* of the weights */
+    uint32_t prompt_tokens;
     bool is_pinned, kills;
 };
 extern void (*simulated_stream_begins)(const struct simulated_stream *stream); /* in the engine's process */
@@ -49,8 +52,11 @@ struct simulated_engine {
     bool is_asleep;
     uint64_t full_us;     /* when it last had no room for another stream */
     uint64_t free_tokens; /* of its KV memory */
+    uint64_t stuck_us,
+        stall_us; /* for how long its server has had streams and made only first tokens; its stall limit */
 };
 bool simulated_engine(const struct os_process *process,
-                      struct simulated_engine *out); /* false: it has not begun to load */
+                      struct simulated_engine *out);  /* false: it has not begun to load */
+void simulated_lose_rank(struct os_process *process); /* of its server, if it has one */
 
 #endif

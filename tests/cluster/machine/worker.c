@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/file.h"
+#include "proto/servers.h"
 #include "tests/cluster/machine/programs.h"
 #include "worker/agent/shell/shell.h"
 
@@ -20,6 +21,18 @@ char *shell_job_folder(const struct shell *shell, const char *name)
     return file_join(shell->options.state, name);
 }
 
+void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory)
+{
+    static char policy[ALLOWED_POLICY_BYTES];
+    if (policy[0] == '\0') {
+        allowed_write_policy(&shell->options.engine_allows, policy);
+    }
+    inventory->policy = bytes_of_text(policy);
+    inventory->kinds = list;
+    servers_add(inventory, "vllm", "0.35.0");
+    servers_add(inventory, "sglang", "1.0.1");
+}
+
 /* clang-format off */
 void inventory_read_memory(struct inventory *inventory) {}
 size_t shell_job_pids(const char *job, int *pids, size_t pids_max) { return 0; }
@@ -35,8 +48,7 @@ void shell_give_tick(struct shell *shell) {}
 void shell_give_tell(struct shell *shell, struct proto_giver_report *report) {}
 void shell_programs_tick(struct shell *shell) {}
 void shell_programs_end(struct shell *shell) {}
-void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory) {}
-const char *shell_program_of(const struct shell *shell, const char *kind) { return NULL; }
+const char *shell_program_of(const struct shell *shell, const char *kind) { return "server"; }
 enum status shell_deal_ports(struct shell *shell, const struct agent_job *job, struct shell_engine *slot, struct error *error) { return STATUS_OK; }
 void shell_ports_told(struct shell *shell) {}
 /* clang-format on */
