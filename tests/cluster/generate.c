@@ -169,7 +169,7 @@ static const struct feature passed = {
 static const struct feature studio = {
     "shoal tenant add studio;shoal budget set --tenant studio --tokens-total 900M;key studio;shoal tenant set studio --ttft {2s|2s|1m};"
     "shoal model add /models/d.gguf --name talk --replicas {1|2} --pass chat --engine-arg=--tool-call-parser={hermes|kimi_k3} "
-    "--engine-arg=--stream-interval={1|3|5|7};shoal price set talk --input 5 --cached 1 --output 9;client studio talk $R 1000 tools;"
+    "--engine-arg=--stream-interval={1|3|5|8};shoal price set talk --input 5 --cached 1 --output 9;client studio talk $R 1000 tools;"
     "shoal model add /models/d.gguf --name ears --replicas 1 --pass transcription --engine vllm --stall-s 12 --memory-mib 64;"
     "client studio ears $R 2000 audio",
     {"client studio talk $R {0|300|2000} tools", "ail $N stuck;+{5|60};heal", "shoal model restart {talk|ears} --yes --detach"}};

@@ -62,6 +62,19 @@ static bool tokenize(const struct asked *asked)
     return answer(asked);
 }
 
+/* It takes the IDs of a chat's answer. */
+static bool detokenize(const struct asked *asked)
+{
+    const struct json *ids = json_get(asked->json, "tokens");
+    buf_append_text(&asked->server->text, "{\"prompt\":\"");
+    for (size_t i = 0; i < json_count(ids); i++) {
+        buf_append_text(&asked->server->text,
+                        outputs_text_of((uint32_t)json_integer(json_at(ids, i), 0), (char[2]){0}));
+    }
+    buf_append_text(&asked->server->text, "\"}");
+    return answer(asked);
+}
+
 static bool tell_metrics(const struct asked *asked)
 {
     struct simserver *server = asked->server;
@@ -266,6 +279,7 @@ static bool chat(const struct asked *asked)
     const struct json *given = json_get(json_get(asked->json, "kv_transfer_params"), "prompt_token_ids");
     request->form = FORM_CHAT;
     request->max_tokens = count_of(asked->json, "max_completion_tokens", count_of(asked->json, "max_tokens", 0));
+    request->has_scores = is_set(asked->json, "logprobs");
     request->returns_ids = !is_sglang(asked->server) && is_set(asked->json, "return_token_ids");
     for (size_t i = 0; !is_sglang(asked->server) && i < json_count(given); i++) {
         *ARRAY_PUSH(&request->ids) = (uint32_t)json_integer(json_at(given, i), 0);
@@ -314,6 +328,7 @@ static const struct endpoint {
     {{"/version", ""}, tell_version},
     {{"", "/server_info"}, tell_info},
     {{"/tokenize", "/tokenize"}, tokenize},
+    {{"/detokenize", ""}, detokenize},
     {{"/v1/load_lora_adapter", "/load_lora_adapter"}, load_adapter},
     {{"/v1/unload_lora_adapter", "/unload_lora_adapter"}, unload_adapter},
     {{"/sleep", "/release_memory_occupation"}, fall_asleep},

@@ -193,6 +193,29 @@ static void add_sglang_ids(struct json_writer *json, const struct request *reque
 
 /* ---- chats and transcriptions */
 
+const char *outputs_text_of(uint32_t id, char letter[2])
+{
+    static const char *const markers[] = {
+        ['<'] = "<think>", ['>'] = "</think>", ['('] = "<call>", [')'] = "</call>", ['$'] = "<end>"};
+    letter[0] = (char)id;
+    letter[1] = '\0';
+    return id < COUNT_OF(markers) && markers[id] != NULL ? markers[id] : letter;
+}
+
+static void add_chat_scores(struct json_writer *json, const struct request *request)
+{
+    json_begin_object(json, "logprobs");
+    json_begin_array(json, "content");
+    for (uint32_t at = request->sent; at < request_length(request); at++) {
+        json_begin_object(json, NULL);
+        json_add_text(json, "token", outputs_text_of(request->ids.items[at], (char[2]){0}));
+        json_add_integer(json, "logprob", -1);
+        json_end(json);
+    }
+    json_end(json);
+    json_end(json);
+}
+
 static uint32_t part_after(uint32_t part, uint32_t id)
 {
     if (id == '<' || id == '(') {
@@ -246,6 +269,9 @@ static void add_delta(const struct simserver *server, struct json_writer *json, 
     begin_choice(json, request, request_made(request));
     if (request->returns_ids) {
         add_ids(json, "token_ids", request, request->sent, request_length(request));
+    }
+    if (request->has_scores) {
+        add_chat_scores(json, request);
     }
     json_begin_object(json, "delta");
     add_letters(json, is_sglang(server) ? "reasoning_content" : "reasoning", request, '<');

@@ -148,6 +148,7 @@ void blocks_release(struct request *request);
 void blocks_publish(struct rank *rank);
 
 /* outputs.c */
+const char *outputs_text_of(uint32_t id, char letter[2]); /* of an ID in a chat's answer */
 void outputs_begin(const struct simserver *server, struct request *request);
 void outputs_add_token(struct simserver *server, struct request *request);
 void outputs_refuse(struct simserver *server, const struct request *request, unsigned status, const char *message);

@@ -318,6 +318,10 @@ static void submit(struct letters_engine *engine, const struct engine_request *r
     if (death != NULL) {
         die(engine, death);
     }
+    if (os.current->host->ailment == OS_FORGETFUL && os_below(4) == 0) {
+        mem_free(text);
+        return;
+    }
     if ((request->adapter_path != NULL && check_adapter(engine, request, &error) != STATUS_OK) ||
         batch_submit(engine->batch, &stream, &at, &error) != STATUS_OK) {
         const struct report refusal = {.kind = REPORT_REFUSED, .handle = stream.handle, .error = error};

@@ -23,8 +23,8 @@
 
 enum { OS_GPUS = 4 }; /* of each node, if the cluster has any */
 
-/* Of a host's engines: steps take 20 times as long; answers end at once; they have other letters; and only of its servers: every
- * fourth answer never comes; answers stop after their first token. */
+/* Of a host's engines: steps take 20 times as long; answers end at once; they have other letters; every fourth never comes; those
+ * of servers stop after their first token. */
 enum os_ailment { OS_WELL, OS_SLOW, OS_EMPTY, OS_WRONG, OS_FORGETFUL, OS_STUCK };
 
 struct os_host {
