@@ -64,7 +64,7 @@ void proxy_stream_free(struct proxy_stream *stream)
     mem_free(stream->ids);
     mem_free(stream->held_end);
     buf_free(&stream->piece);
-    resume_free(&stream->resume);
+    resume_release(&stream->resume);
     mem_free((void *)stream->request.adapter_path);
     mem_free((void *)stream->request.stream.stop_ids);
     mem_free((void *)stream->request.rules.biases);

@@ -33,7 +33,7 @@ void resume_begin_call(struct resume *resume)
     if (resume->step == RESUME_FOLLOWING || resume->step == RESUME_CHECKING) {
         const struct resume_point point = resume->point;
         resume->point = (struct resume_point){0};
-        resume_free(resume);
+        resume_release(resume);
         *resume = (struct resume){
             .step = RESUME_LOCATING, .point = point, .part = resume_point_part(&point), .kept = point.tokens};
         buf_init(&resume->held, TEXT_BYTES_MAX);
@@ -84,7 +84,7 @@ void resume_write(struct resume *resume, uint32_t left, uint32_t context_tokens,
     }
 }
 
-void resume_free(struct resume *resume)
+void resume_release(struct resume *resume)
 {
     resume_point_free(&resume->point);
     buf_free(&resume->held);

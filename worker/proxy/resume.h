@@ -41,6 +41,6 @@ void resume_write(struct resume *resume, uint32_t left, uint32_t context_tokens,
 const char *resume_prepare(struct resume *resume, const struct json *answer);
 /* Takes a choice of the chat. It may first add choices of its own to `piece`, each followed by a comma. */
 const char *resume_follow(struct resume *resume, unsigned proven_parts, const struct json *choice, struct buf *piece);
-void resume_free(struct resume *resume);
+void resume_release(struct resume *resume);
 
 #endif
