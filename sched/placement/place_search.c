@@ -111,12 +111,15 @@ static bool should_start_outside(struct place_run *run, struct place_search sear
     return delay_us > start_us && delay_us >= wake_us - MIN_OF(start_us, wake_us) && delay_of(run, search, offer) == 0;
 }
 
-/* A new replica also meets a rule's need if it can: first of one that has just had a replica, then of one with clients. */
+/* A new replica also meets a rule's need if it can: first of one that has just had a replica, then of one with clients.
+ * During a trial, a substitute prefers the rules of the replica that it replaces. Nothing else could relieve that one (see find_move). */
 static bool find_inside(struct place_run *run, const struct place_need *need, struct offer *offer)
 {
     struct place_pool *pool = need->pool;
+    const uint64_t inherited = pool->model->on_trial && need->stand_in != NULL ? need->stand_in->inside : 0;
     for (uint64_t left = pool->unmet & ~pool->full; left != 0; left &= ~pool->full) {
         uint64_t preferred = (left & pool->had) != 0 ? left & pool->had : left;
+        preferred &= (preferred & inherited) != 0 ? inherited : UINT64_MAX;
         preferred &= (preferred & pool->model->rules->active) != 0 ? pool->model->rules->active : UINT64_MAX;
         struct place_search search = search_for(&pool->needs[pool->wanted + (uint32_t)__builtin_ctzll(preferred)]);
         search.preferred = preferred;
