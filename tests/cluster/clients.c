@@ -290,14 +290,20 @@ static void give_up(void *subject, uint64_t value)
     }
 }
 
+static size_t count_open(const struct client *client)
+{
+    size_t count = 0;
+    CLUSTER_EACH (client_request, request, clients.open) {
+        count += request->client == client;
+    }
+    return count;
+}
+
 static void send_request(void *subject, uint64_t retries)
 {
     struct client *client = subject;
     const bool is_hasty = strcmp(client->kind, "hasty") == 0;
-    size_t open = 0;
-    CLUSTER_EACH (client_request, other, clients.open) {
-        open += other->client == client && !is_hasty;
-    }
+    const size_t open = is_hasty ? 0 : count_open(client);
     if (!cluster_process(client->router)->is_alive || os.now_us < client->backs_off_us || open >= CONNECTIONS ||
         client->every_us == 0) {
         return;
@@ -464,8 +470,7 @@ static unsigned kills_max(const struct deadly *deadly)
     unsigned most = DEADLY_KILLS_MAX + (oracles_left_us(deadly->model) > deadly->begin_us) +
                     (deadly->first_host_kills == DEADLY_KILLS_MAX);
     bool is_shared = true;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         most += machine->role == MEMBER_NODE && MAX_OF(machine->struck_us, machine->isolated_us) > deadly->begin_us;
         is_shared &= machine->role != MEMBER_ROUTER ||
                      (faults_is_in_contact(machine) && machine->isolated_us < deadly->begin_us);

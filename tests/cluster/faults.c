@@ -28,8 +28,7 @@ bool faults_is_lost(const struct machine *machine)
 static unsigned count_lost(enum member_role role)
 {
     unsigned lost = 0;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         lost += machine->role == role && faults_is_lost(machine);
     }
     return lost;
@@ -68,8 +67,7 @@ static int64_t day_of(int64_t ahead_us)
 void faults_look(void)
 {
     const bool commits = can_commit();
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         machine->isolated_us = !commits || faults_is_lost(machine) ? os.now_us : machine->isolated_us;
         machine->informed_us = faults_is_in_contact(machine) ? os.now_us - NEWS_US : machine->informed_us;
         machine->ailed_us = machine->host.ailment != OS_WELL ? os.now_us : machine->ailed_us;
@@ -85,8 +83,7 @@ void faults_look(void)
 static void note_strike(struct machine *struck)
 {
     disturbed_us = struck->struck_us = os.now_us;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         if (struck->role == MEMBER_COORDINATOR || machine->process->begin_us == os.now_us) {
             machine->isolated_us = os.now_us;
         }
@@ -247,8 +244,7 @@ void faults_heal(void)
     disturbed_us = os.lossy_percent != 0 || os.sync_us != 0 ? os.now_us : disturbed_us;
     os.lossy_percent = 0;
     os.sync_us = 0;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         const struct os_host was = machine->host;
         const bool was_lost = faults_is_lost(machine);
         if (machine->is_abandoned) {

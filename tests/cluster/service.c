@@ -152,8 +152,7 @@ static bool is_steady(const struct client_request *request)
     const struct client *client = request->client;
     const uint64_t steady_us = os.now_us - request->receipt.begin_us + ORACLES_SETTLE_US;
     bool are_fit = true;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         are_fit &= faults_is_fit(machine) || faults_is_lost(machine);
     }
     return are_fit && client->last_status == 200 && os.now_us - client->served_us < steady_us &&
@@ -244,8 +243,7 @@ static bool was_interrupted(const struct client_request *request)
     const uint64_t steady_us = os.now_us - request->receipt.begin_us + REPAIR_S * OS_SECOND;
     bool has_cause =
         MIN_OF(faults_calm_us(), oracles_quiet_us()) < steady_us || clients.killed_us + steady_us > os.now_us;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         has_cause |= machine->ailed_us != 0 && machine->ailed_us + steady_us > os.now_us;
     }
     return strstr(clients_error(request), "response was interrupted") != NULL &&

@@ -220,8 +220,7 @@ static void frame(struct tenant *tenant, const char *model)
 {
     tenant->cornered_us = placement_exists(tenant->name, model, PLACEMENT_FREE) ? tenant->cornered_us : os.now_us;
     bool is_framed = clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
-    EACH_MACHINE(machine)
-    {
+    EACH_MACHINE (machine) {
         is_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
     }
     tenant->framed_us = is_framed ? os.now_us : tenant->framed_us;
