@@ -285,7 +285,9 @@ static bool chat(const struct asked *asked)
         *ARRAY_PUSH(&request->ids) = (uint32_t)json_integer(json_at(given, i), 0);
     }
     if (request->ids.count == 0) {
-        *ARRAY_PUSH(&request->ids) = json_count(json_get(asked->json, "tools")) > 0 ? ID_TOOLS : ID_WORDS;
+        const uint32_t plain =
+            is_set(json_get(asked->json, "chat_template_kwargs"), "enable_thinking") ? ID_THINKS : ID_WORDS;
+        *ARRAY_PUSH(&request->ids) = json_count(json_get(asked->json, "tools")) > 0 ? ID_TOOLS : plain;
         render(request, json_get(asked->json, "messages"));
         *ARRAY_PUSH(&request->ids) = ID_ASSISTANT;
     }

@@ -99,7 +99,9 @@ static uint32_t next_id(const struct simserver *server, struct request *request)
     if (request->flaw == SIMSERVER_EMPTY) {
         return end_id(server, request);
     }
-    if (request->form == FORM_CHAT && request->ids.items[0] == ID_TOOLS && shape[at] != '.') {
+    const uint32_t mode = request->form == FORM_CHAT ? request->ids.items[0] : ID_WORDS;
+    const bool has_shape = mode == ID_TOOLS || (mode == ID_THINKS && at <= strcspn(SIMSERVER_TOOL_ANSWER, ">"));
+    if (has_shape && shape[at] != '.') {
         return shape[at];
     }
     request->letter = (request->letter + request->distance) % SIMSERVER_LETTERS;

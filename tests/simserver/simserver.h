@@ -17,7 +17,8 @@ enum { SIMSERVER_LETTERS = 26, SIMSERVER_RANKS_MAX = 16, SIMSERVER_ANY_RANK = -1
 /* A second of a recording that is not a WAV file has so many bytes, and its transcript so many letters. */
 enum { SIMSERVER_AUDIO_BYTES = 32, SIMSERVER_AUDIO_TOKENS = 4 };
 
-/* The tokens of the answer to a chat with tools. A dot is a letter, <> enclose thoughts, () a call, and $ is the end token. */
+/* The tokens of the answer to a chat with tools. A dot is a letter, <> enclose thoughts, () a call, and $ is the end token.
+ * Another chat has only letters, after those thoughts if it sets enable_thinking. */
 #define SIMSERVER_TOOL_ANSWER "<...>...(...).(...)$"
 #define SIMSERVER_TOOL        "note" /* its arguments are {"text":"LETTERS"} */
 

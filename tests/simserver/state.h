@@ -13,7 +13,7 @@
 enum { BLOCK_TOKENS = 16, NAME_BYTES = 80, TEXT_BYTES_MAX = 1 << 30 };
 
 /* In chats and transcriptions, an answer's ID is a letter or another character of SIMSERVER_TOOL_ANSWER. A prompt has none of those. */
-enum { ID_ASSISTANT = 256, ID_TOOLS, ID_WORDS };
+enum { ID_ASSISTANT = 256, ID_TOOLS, ID_THINKS, ID_WORDS };
 
 enum form { FORM_DIRECT, FORM_IDS, FORM_CHAT, FORM_TRANSCRIPTION };
 
