@@ -8,7 +8,7 @@
 #include "tests/cluster/verdict.h"
 
 enum { CONNECT_US = 700000, LATELY_US = 1500000, NOTICE_US = 25000000, FENCE_US = 60000000, PROBE_US = 70000000 };
-enum { SYMPTOMS = 3, AVOID_US = 30000000, STUCK_STALLS = 3 };
+enum { SYMPTOMS = 3, AVOID_US = 30000000, STUCK_STALLS = 3, REPORT_US = 100000 };
 
 struct seen_engine {
     const struct os_process *process;
@@ -20,7 +20,8 @@ struct seen_engine {
     uint64_t placed_us;                    /* when it last had a placement */
     uint64_t kept_us;                      /* or a right to stay warm */
     uint64_t weights, version;
-    bool has_rollout; /* its weights' number is the version that a rollout began */
+    uint64_t filled_us, earlier_free_tokens; /* when its free KV memory last shrank, and from what */
+    bool has_rollout;                        /* its weights' number is the version that a rollout began */
     bool is_passed;
     bool is_on_trial;
     struct bad_answers {
@@ -63,6 +64,10 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     }
     now.model = engine->is.epoch != 0 ? engine->is.model : mem_strdup(now.model);
     now.replica = engine->is.epoch != 0 ? engine->is.replica : mem_strdup(now.replica);
+    if (now.free_tokens < engine->is.free_tokens) {
+        engine->earlier_free_tokens = engine->is.free_tokens;
+        engine->filled_us = os.now_us;
+    }
     engine->is = now;
     PROMISE("sick", now.stuck_us <= STUCK_STALLS * now.stall_us + LATELY_US,
             "the server of %s has long made only first tokens, and still runs", now.replica);
@@ -293,13 +298,17 @@ void engines_check_status(void)
     json_free(status);
 }
 
+/* A router knows a sibling's room only by its last report. */
 bool engines_sibling_has_room(const struct simulated_engine *engine, uint64_t tokens)
 {
     bool has = false;
-    for (size_t i = 0; i < engines.count; i++) {
-        struct simulated_engine other;
-        has |= simulated_engine(engines.items[i]->process, &other) && other.works && other.free_tokens >= tokens &&
-               strcmp(other.model, engine->model) == 0 && strcmp(other.replica, engine->replica) != 0;
+    engines_look();
+    CLUSTER_EACH (seen_engine, other, engines) {
+        const bool is_sibling =
+            strcmp(other->is.model, engine->model) == 0 && strcmp(other->is.replica, engine->replica) != 0;
+        const uint64_t reported = os.now_us <= other->filled_us + REPORT_US ? other->earlier_free_tokens : 0;
+        has |= is_sibling && other->process->is_alive && other->is.works &&
+               MAX_OF(other->is.free_tokens, reported) >= tokens;
     }
     return has;
 }
