@@ -271,7 +271,8 @@ static void stream_begins(const struct simulated_stream *stream)
     }
     check_region(stream->text);
     model->stream_us = os.now_us;
-    if (os.current->host->kills_engines) {
+    const bool will_hang = os.current->child != NULL && os.current->host->ailment == OS_STUCK;
+    if (os.current->host->kills_engines || will_hang) {
         frame(tenant, stream->model);
     }
     if (stream->kills) {
