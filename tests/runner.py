@@ -31,6 +31,7 @@ CORES = len(os.sched_getaffinity(0))
 E2E_WORKERS = min(2 * CORES, 12)  # these tests wait about half of the time
 SKIPPED = 77  # the exit status of a script that can't run here
 NEW_SEEDS = 300  # of the cluster simulator
+SERVERS = ["vllm", "sglang", "llama.cpp"]  # of the conformance test
 UBUNTU = ["22.04", "24.04", "26.04"]
 CTEST_OUTPUT_BYTES = str(1 << 20)
 # ThreadSanitizer takes the rooms that have threads, without their slow tests that start none.
@@ -152,6 +153,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "tools of long tests": lambda shard: [command for file in shard.of(files_of("tests/e2e"))
                                           for command in LONG_TESTS_NEED.get(Path(file).stem, [])],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
+    "servers to conform to": lambda shard: [*(["sh", "-c", f"tools/fetch-engine {kind} || true"] for kind in shard.of(SERVERS)), *fetch("codex", "trl")],
     "transformers": lambda _: [["sh", "-c", "tools/fetch-engine transformers || true"]],
 }
 
@@ -291,6 +293,12 @@ def engines(results: Results, *paths: str) -> None:
     pytest(results, "release", ["--timeout=900", *paths], {"SHOAL_TEST_PATIENCE": "2"})
 
 
+def conformance(results: Results, shard: Shard) -> None:
+    """A shard has whole servers, because each takes minutes to install. The tests need no network, and get none where that can be arranged."""
+    chosen = " or ".join(kind.removesuffix(".cpp") for kind in shard.of(SERVERS))
+    pytest(results, "release", ["-k", chosen, *workers(2), "tests/conformance"], shard.environment() | {"SHOAL_TEST_PATIENCE": "3"}, "conformance")
+
+
 def differential(results: Results, shard: Shard, *paths: str) -> None:
     """In the Python that has PyTorch."""
     fetched = subprocess.run([ROOT / "tools/fetch-engine", "transformers"], capture_output=True, text=True, check=False)
@@ -374,6 +382,7 @@ PARTS = {
     "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
+    "conformance": Part([RELEASE, "servers to conform to"], conformance),
     "differential": Part([RELEASE, "transformers"],
                          lambda results, shard: differential(results, shard, *files_of("tests/differential"))),
     "gpu-kernels": Part([], lambda results, _: gpu_kernels(results)),
@@ -416,7 +425,8 @@ QUICK, ALL = ",".join(DEFAULT), ",".join(PARTS)
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
           "fleet-kubernetes",
-          *(f"{part}:{number + 1}/{count}" for part, count in {"simulations": 3, "long-e2e": 5, "asan-e2e": 4, "asan-heavy": 3, "tidy": 4}.items()
+          *(f"{part}:{number + 1}/{count}" for part, count in {"simulations": 3, "long-e2e": 5, "asan-e2e": 4, "asan-heavy": 3, "tidy": 4,
+                                                               "conformance": 3}.items()
             for number in range(count))]
 
 
@@ -498,7 +508,7 @@ def parse_paths(words: Sequence[str]) -> tuple[list[str], list[str]]:
             raise ValueError(f"{file} is not a file or folder in this checkout")
         path = place.relative_to(ROOT)
         path = Path(TESTS_OF.get(path.parts[0], path))
-        if path.parts[:2] in (("tests", "e2e"), ("tests", "fleet"), ("tests", "engines"), ("tests", "differential")):
+        if path.parts[:2] in [("tests", folder) for folder in ("e2e", "fleet", "engines", "conformance", "differential")]:
             files.append(f"{path}{colons}{test}")
         elif found := ["lint"] if path.parts[:2] == ("tests", "lint") else unit_tests_of(path):
             names += found
@@ -523,7 +533,7 @@ def build_for_paths(names: list[str], files: list[str], whole: Run) -> Chosen:
     def below(folder: str) -> list[str]:
         return [one for file in files if file.startswith(folder) for one in (files_of(file) if file == folder else [file])]
 
-    of_e2e, of_fleet, of_engines = below("tests/e2e"), below("tests/fleet"), below("tests/engines")
+    of_e2e, of_fleet, of_engines = below("tests/e2e"), below("tests/fleet"), below("tests/engines") + below("tests/conformance")
     of_differential = below("tests/differential")
     marks = [] if any("::" in file for file in of_e2e) else ["-m", "not long"]
     rows = [("unit", tests, lambda results, shard: ctest(results, shard, "release", "-R", f"^({'|'.join(map(re.escape, tests))})$")),

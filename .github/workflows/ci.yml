@@ -41,7 +41,7 @@ jobs:
       fail-fast: false
       matrix:
         # Not rdma, arm64 and debian13, which take their packages from a Debian host's sources.
-        part: [long-e2e, simulations, new-seeds, planted, unprivileged, asan, tsan, fuzz, tidy, fleet, engines, differential]
+        part: [long-e2e, simulations, new-seeds, planted, unprivileged, asan, tsan, fuzz, tidy, fleet, engines, conformance, differential]
     steps:
       - uses: actions/checkout@v4
         with:

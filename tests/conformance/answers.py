@@ -71,7 +71,7 @@ class Answer:
 
     def take(self, event: Json) -> None:
         self.events.append(event)
-        if event.get("error") or event.get("type") in ("error", "response.failed"):
+        if event.get("error") or isinstance(event.get("message"), str) or event.get("type") in ("error", "response.failed"):
             self.error = json.dumps(event.get("response", {}).get("error") or event)
         else:
             {"chat": self.take_chat, "responses": self.take_responses, "messages": self.take_messages}[self.dialect](event)

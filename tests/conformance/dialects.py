@@ -1,5 +1,6 @@
 """Writes a chat request as one of the Responses or Messages API, as their SDKs would. Where there are two ways, the dice choose."""
 
+import copy
 import itertools
 import json
 import random
@@ -95,7 +96,12 @@ def joined(messages: list[Json]) -> Json:
 
 def implied_by_messages(chat: Json, thinks: bool) -> Json:
     """In Anthropic's API, messages of one role in a row are one turn, a final turn of the assistant is continued, and thinking is off
-    unless it is asked for."""
+    unless it is asked for. The API leaves open how arguments and tools are spelled, and this follows shoal."""
+    chat = copy.deepcopy(chat)
+    for call in (call["function"] for message in chat["messages"] for call in message.get("tool_calls", [])):
+        call["arguments"] = json.dumps(json.loads(call["arguments"]), ensure_ascii=False, separators=(",", ":"))
+    for tool in chat.get("tools", []):
+        tool["function"] = {key: tool["function"][key] for key in ("name", "strict", "description", "parameters") if key in tool["function"]}
     runs = [list(run) for _, run in itertools.groupby(chat["messages"], lambda one: one.get("tool_call_id", one["role"]))]
     messages = [joined(run) if len(run) > 1 else run[0] for run in runs]
     prefill = PREFILL if messages[-1]["role"] == "assistant" and "tool_calls" not in messages[-1] else {}

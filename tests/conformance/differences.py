@@ -6,7 +6,6 @@ tools/reference imports this file, so it may need only the standard library.
 
 from __future__ import annotations
 
-import dataclasses
 import itertools
 import re
 from collections.abc import Callable
@@ -20,8 +19,10 @@ if TYPE_CHECKING:
 
 PASSED, TOKENS = "passed", "tokens"  # the two paths
 BOTH = (PASSED, TOKENS)
+PROMPT = "model's prompt"
 # The fields that shoal refuses by name, unless their values are neutral.
 REFUSED = ("stop_regex", "echo", "chat_template", "custom_logit_processor", "input_ids")
+IGNORED = ("disable_any_whitespace",)  # and listed in x-shoal-ignored
 REFUSED_ON = {PASSED: ("return_token_ids",), TOKENS: ("bad_words", "allowed_token_ids", "watermarking")}
 
 
@@ -49,20 +50,26 @@ def is_translated(it: Difference) -> bool:
 
 
 def hides_thoughts(it: Difference) -> bool:
-    return it.trial.case.dialect == "messages" and not it.trial.case.shows_thoughts and (it.aspect, it.ours) == ("thoughts", "")
+    trial = it.trial
+    if trial.case.shows_thoughts:
+        return False
+    if it.aspect == "logprobs":  # where vLLM has none at all, shoal has those that follow the thoughts
+        said = streamed(it).get("logprobs", [])
+        return not it.theirs and said[-len(it.ours):] == it.ours and (len(it.ours) < len(said) or not streamed(it)["thoughts"])
+    return (it.aspect, it.ours) == ("thoughts", "")
 
 
 def has_same_words(it: Difference) -> bool:
-    """The prompts differ only in blanks and in the heads of turns. Where an assistant's messages are joined, its thoughts move, too."""
+    """The prompts differ only in blanks and in the marks of turns. Where an assistant's messages are joined, its thoughts move, too."""
     def letters_of(prompt: str) -> list[str]:
         marks = it.trial.setup.family.thoughts
         for mark in [marks.opening, marks.closing] * joins_assistants:
             prompt = prompt.replace(mark, "")
-        letters = re.sub(r"<\|im_start\|>.*|<\|im_end\|>|\s", "", prompt)
+        letters = re.sub(r"<\|im_start\|>.*|<\|im_end\|>|Result of \w+:|</?tool_response>|\s", "", prompt)
         return sorted(letters) if joins_assistants else list(letters)
 
     joins_assistants = ("assistant", "assistant") in itertools.pairwise(roles_of(it))
-    return it.aspect == "model's prompt" and letters_of(it.ours or "") == letters_of(it.in_chat or it.theirs)
+    return letters_of(it.ours or "") == letters_of(it.rendered if it.trial.path == TOKENS else it.in_chat or it.theirs)
 
 
 def roles_of(it: Difference) -> list[str]:
@@ -71,13 +78,7 @@ def roles_of(it: Difference) -> list[str]:
 
 def adapts_roles(it: Difference) -> bool:
     roles = roles_of(it)
-    if it.trial.setup.is_strict:
-        return ("developer" in roles or "system" in roles[1:]) and has_same_words(it)
-    return it.trial.path == TOKENS and "developer" in roles and it.aspect == "model's prompt" and it.ours == it.in_chat
-
-
-def renders_itself(it: Difference) -> bool:
-    return any("name" in message or isinstance(message["content"], list) for message in it.trial.case.chat["messages"]) and has_same_words(it)
+    return it.aspect == PROMPT and ("developer" in roles or it.trial.setup.is_strict and "system" in roles[1:]) and has_same_words(it)
 
 
 def handles_broken_call(it: Difference) -> bool:
@@ -93,15 +94,11 @@ def handles_broken_call(it: Difference) -> bool:
 def refuses_field(it: Difference) -> bool:
     case, ours = it.trial.case, it.trial.ours
     names = [*REFUSED, *REFUSED_ON[it.trial.path], *["ignore_eos"] * case.is_constrained]
-    return ours.status == 400 and any(case.body.get(name) and f"'{name}'" in ours.error for name in names)
+    return ours.status == 400 and any(case.body.get(name) and name in ours.error for name in names)
 
 
-def hides_tools(it: Difference) -> bool:
-    if it.aspect != "model's prompt" or it.trial.case.chat.get("tool_choice") != "none":
-        return False
-    tools = "".join(re.findall(r"(?m)^Tool: .*\n", it.theirs))
-    shown = dataclasses.replace(it, ours=it.ours.replace("<|im_start|>", tools + "<|im_start|>", 1))
-    return tools not in it.ours and (shown.ours == it.theirs or excuse_for(shown) is not None)
+def ignores_field(it: Difference) -> bool:
+    return any(it.aspect == f"model's {name}" and name in it.trial.ours.ignored for name in IGNORED)
 
 
 def listed(names: tuple[str, ...]) -> str:
@@ -127,7 +124,9 @@ ROWS = [
         "The request is translated to a chat, and gets that chat's prompt, defaults and answer. In Messages, turns of one role are joined, and a "
         "final turn of the assistant is continued",
         "A request then means what its API defines, on every server. The servers' own translations differ from each other", is_translated),
-    Row("Thinking in Messages", BOTH, "Without `thinking`, it is turned off, and any thoughts are left out",
+    Row("Hidden thoughts", BOTH,
+        "In Messages without `thinking`, it is turned off, and any thoughts are left out. With `include_reasoning: false`, the text keeps its "
+        "log-probabilities",
         "Anthropic's API does so, and its clients expect text in the first block", hides_thoughts),
     Row("Later instructions", BOTH,
         "A `system` or `developer` message stays in its place, and [gets a role](conversations.md) that the template takes",
@@ -140,14 +139,17 @@ ROWS = [
         f"on the token path, {listed(REFUSED_ON[TOKENS])}",
         "Patterns, templates and code would run in a server that tenants share. shoal can't honor the others, and won't ignore them silently",
         refuses_field),
+    Row("Ignored fields", (PASSED,), f"{listed(IGNORED)} is listed in `x-shoal-ignored`", "The output still fits its schema", ignores_field),
     Row("shoal's parsers", (TOKENS,),
         "Thoughts, text and calls are what the model wrote, without the blanks between them. Thoughts have no log-probabilities, and stop "
         "strings don't match in them. With `parallel_tool_calls: false`, the first call ends the answer",
         "The answer is the same on every engine, streamed or not, and after a failover",
         lambda it: bool(it.trial.ours.written) and Truth(it.trial).has(it.aspect, it.ours)),
     Row("shoal's prompts", (TOKENS,),
-        'Parts of a message are joined by line breaks, its `name` reaches the template, and `tool_choice: "none"` hides the tools',
-        "The prompt is the same on every engine, and the servers differ in each of these", lambda it: renders_itself(it) or hides_tools(it)),
+        "The prompt is what the template makes of the request. Parts of a message are joined by line breaks, `developer` is `system`, and "
+        '`tool_choice: "none"` hides the tools',
+        "The prompt is the same on every engine. SGLang, for example, gives a final message of the assistant to the user",
+        lambda it: it.aspect == PROMPT and it.ours == it.rendered),
     Row("Seeds", (TOKENS,), "The server gets a seed that is derived from the request's", "Each choice needs its own. The same request still gives the same answer",
         lambda it: it.aspect == "model's seed" and None not in (it.theirs, it.ours)),
 ]

@@ -76,7 +76,7 @@ class Round:
                 continue
             ours, passage = ask_passed(endpoint, self.tap, case) if path == PASSED else (endpoint.ask(case.dialect, case.body), None)
             trials.append(trial := Trial(self.server.kind, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
-            if not direct.error and (not ours.heard or question_of(trial, ours) != question_of(trial, direct)):
+            if not direct.error and question_of(trial, ours) != question_of(trial, direct):
                 trial.as_chat = as_chat = as_chat or self.ask_as_chat(case)
         return trials
 

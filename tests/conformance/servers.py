@@ -20,6 +20,7 @@ from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.fleet import free_port
 from tests.engines.servers import START_S, fetched
 from tests.support.script_model import ScriptModel
+from tests.support.tiny_model import EOS
 
 HERE = Path(__file__).parent
 CONTEXT, VOCABULARY, MODEL = 16384, 10000, "m"
@@ -74,8 +75,10 @@ def write_model(folder: Path, source: Path, context: int) -> None:
 class Server:
     """Its prefix cache is off, so that every request finds it cold."""
 
-    def __init__(self, kind: str, folder: Path, context: int = CONTEXT):
-        self.kind, self.folder, self.context, self.port = kind, folder, context, free_port()
+    context = CONTEXT
+
+    def __init__(self, kind: str, folder: Path):
+        self.kind, self.folder, self.port = kind, folder, free_port()
         self.program, self.model, self.template = fetched("fetch-engine", kind), folder / "model", folder / "template.jinja"
 
     def prepare(self) -> list[str]:
@@ -165,14 +168,17 @@ class Llama(Server):
 
     ANSWER = "Hm, fish.\n</think>\n\n" + HERMES.write("The sea is cold in 東京.", [("read", {"path": "src/main.c"}), ("now", {})])
     SAMPLING = ("temperature", "top_p", "min_p", "seed", "presence_penalty", "repetition_penalty", "chat_template_kwargs")
+    context = 2560
     setups = [Setup(HERMES, "llama-server's parser", "its template", uses_template=False)]
     parsers, fields = {}, dict.fromkeys(REQUEST_CLASSES, dict.fromkeys(SAMPLING, {}))
 
     def prepare(self) -> list[str]:
         self.model = self.folder / "model.gguf"
+        # The script's next token has a logit of about 256. With its bias, the end token follows any token that is not in the script.
         ScriptModel({"Ċ": self.ANSWER}, self.setups[0].template(), context=self.context).write_gguf(self.model)  # after a line break
         return [str(self.program), "--model", str(self.model), "--alias", MODEL, "--ctx-size", str(2 * self.context), "--parallel", "2", "--threads", "1",
-                "--top-k", "1", "--n-predict", "100", "--no-cache-prompt", "--cache-ram", "0", "--metrics", "--offline", "--no-ui"]
+                "--top-k", "1", "--logit-bias", f"{EOS}+120", "--n-predict", "100",
+                "--no-cache-prompt", "--cache-ram", "0", "--metrics", "--offline", "--no-ui"]
 
     def switch(self, setup: Setup, template: str = "") -> None:
         pass

@@ -65,7 +65,7 @@ class Watch:
             thoughts, text, calls = answer.progress()
             if answer.calls:  # text and thoughts may wait from here on
                 thoughts, text, _ = stops[-1][1]
-            is_behind_open_call = any(not isinstance(parsed(arguments), dict) for _, arguments in list(answer.calls.values())[:-1])
+            is_behind_open_call = any(not arguments or not isinstance(parsed(arguments), dict) for _, arguments in list(answer.calls.values())[:-1])
             if not is_behind_open_call and not answer.finish and not answer.error:
                 stops.append((len(answer.raw) + 1, [thoughts * self.case.shows_thoughts, text, calls]))
 

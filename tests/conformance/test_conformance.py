@@ -14,7 +14,7 @@ from tests.conformance.front import Front
 from tests.conformance.run import ROUND, run
 from tests.conformance.servers import MODEL, QWEN, Llama, Server
 from tests.e2e.cluster import PATIENCE, ROOT
-from tests.e2e.tools import CODEX_QUIET, fetched_tool
+from tests.e2e.tools import CODEX_QUIET, fetched_tool, ran_without_network
 from tests.support.examples import examples
 
 pytestmark = pytest.mark.timeout(900)
@@ -59,7 +59,11 @@ def test_drawn_requests_conform_on_llama_server(tmp_path):
         assert_conforms(server, tmp_path / "state", range(FIRST_SEED, FIRST_SEED + 100))
 
 
-def test_codex_completes_a_turn_with_two_calls(server, qwen, tmp_path):
+def test_codex_completes_a_turn_with_two_calls(request, server, qwen, tmp_path):
+    codex = fetched_tool("codex")
+    if ran_without_network(request, tmp_path):
+        return
+
     home, notes = tmp_path / "home", {"a.txt": "A cod.", "b.txt": "An eel. Case 2."}
     (home / ".codex").mkdir(parents=True)
     for name, text in notes.items():
@@ -67,7 +71,7 @@ def test_codex_completes_a_turn_with_two_calls(server, qwen, tmp_path):
     (recipe,) = [one.text for one in examples(ROOT / "docs/guides/api/clients.md") if one.language == "toml"]
     (home / ".codex/config.toml").write_text(recipe.replace("http://127.0.0.1:8000/v1", qwen.url))
     dictate_turn(server, [("exec_command", {"cmd": f"cat {name}", "login": False}) for name in notes])
-    done = subprocess.run([fetched_tool("codex"), "exec", "--json", "--skip-git-repo-check", f"--model={qwen.model_name}",
+    done = subprocess.run([codex, "exec", "--json", "--skip-git-repo-check", f"--model={qwen.model_name}",
                            *(f"--config={line}" for line in CODEX_QUIET), "Case 1."],
                           cwd=home, env={"HOME": str(home), "PATH": os.defpath, "OPENAI_API_KEY": qwen.api_key},
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60 * PATIENCE, check=False)

@@ -19,6 +19,7 @@ class Truth:
         self.case, self.family, self.ours = trial.case, trial.setup.family, trial.ours
         self.whole, self.starts = self.ours.written["text"], self.ours.written["starts"]
         self.rest_at = len(self.whole) - len(self.case.script(self.family)["rest"])  # where the thoughts end
+        self.separates = self.case.body.get("separate_reasoning", True)
         self.tokens, self.end, self.reason, self.stop_string = min(self.endings(), key=lambda ending: ending[0])
 
     def tokens_until(self, place: int) -> int:
@@ -31,7 +32,7 @@ class Truth:
         """All that may end the answer, as the counts of tokens and of characters until then, the finish reason and the stop string."""
         chat, ids, found = self.case.chat, self.ours.written["ids"], []
         for stop in chat.get("stop", []):
-            if (at := self.whole.find(stop, self.rest_at)) >= 0:
+            if (at := self.whole.find(stop, self.rest_at * self.separates)) >= 0:
                 is_kept = chat.get("include_stop_str_in_output") or chat.get("no_stop_trim")
                 found.append((self.tokens_until(at + len(stop)), at + len(stop) * bool(is_kept), "stop", stop))
         found += [(at + 1, self.place_of(at), "stop", None) for at, token in enumerate(ids) if token in chat.get("stop_token_ids", [])]
@@ -57,13 +58,15 @@ class Truth:
         return self.case.chat.get("parallel_tool_calls") is False and bool(self.ours.calls)
 
     def has_thoughts(self, thoughts: str) -> bool:
-        if not self.rest_at or not self.case.shows_thoughts:
+        if not self.rest_at or not self.separates or not self.case.shows_thoughts:
             return not thoughts
         return trimmed(thoughts) == self.written_of(self.case.thoughts, self.rest_at - len(self.case.thoughts + self.family.thoughts.closing))
 
     def has_text(self, text: str) -> bool:
         """What is left of a call that breaks off may count as text, and so does all after an end token that is ignored."""
         right = self.written_of(self.case.text, self.rest_at + self.family.text.index("$"))
+        if not self.separates:
+            right = self.written_of(self.whole[:self.rest_at] + (self.family.write(self.case.text, []) if self.case.text else ""), 0)
         more = trimmed(text).removeprefix(right).strip()
         is_remainder = self.is_cut and self.whole[:self.end].rstrip().endswith(more)
         return text.strip().startswith(right) and (not more or is_remainder or self.tokens > len(self.starts) + 1)
@@ -87,6 +90,8 @@ class Truth:
 
     def has_reasoning(self, tokens: int) -> bool:
         """The marks around the thoughts may count or not."""
+        if not self.separates:
+            return tokens == 0
         most = min(self.tokens_until(self.rest_at + self.family.text.index("$")), self.tokens) if self.rest_at else 0
         end = self.rest_at - len(self.family.thoughts.closing)
         return min(self.tokens_until(end), self.tokens - 1) - self.tokens_until(end - len(self.case.thoughts)) <= tokens <= most
@@ -101,5 +106,5 @@ class Truth:
     def has(self, aspect: str, value: Any) -> bool:
         checks = {"thoughts": self.has_thoughts, "text": self.has_text, "calls": self.has_calls, "finish": self.has_finish,
                   "output tokens": self.has_output, "reasoning tokens": self.has_reasoning, "logprobs": self.has_logprobs,
-                  "stop string": lambda stop: stop == self.stop_string}
+                  "stop string": lambda stop: stop == (None if self.ours.calls else self.stop_string)}
         return aspect in checks and checks[aspect](value / self.case.choices if aspect.endswith("tokens") else value)
