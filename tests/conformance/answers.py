@@ -84,8 +84,9 @@ class Answer:
 
     def count(self, usage: Json | None, input_: str, output: str) -> None:
         if usage:
-            self.counts = {"input": usage[input_], "output": usage[output], "cached": (usage.get(f"{input_}_details") or {}).get("cached_tokens") or 0,
-                           "reasoning": (usage.get(f"{output}_details") or usage).get("reasoning_tokens") or 0}
+            self.counts = {"input": usage[input_], "output": usage[output], "cached": (usage.get(f"{input_}_details") or {}).get("cached_tokens") or 0}
+            if (reasoning := (usage.get(f"{output}_details") or usage).get("reasoning_tokens")) is not None:
+                self.counts["reasoning"] = reasoning
 
     def take_chat(self, event: Json) -> None:
         self.count(event.get("usage"), "prompt_tokens", "completion_tokens")

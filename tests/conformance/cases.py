@@ -195,6 +195,8 @@ def draw(seed: int, fields: dict[str, Json], context: int) -> Case:
     case = Case(seed, dialect, body | extras, chat | extras, extras, dice.prose() * dice.chance(0.9), "", calls, groups)
     if dialect == "messages":
         case.chat = dialects.implied_by_messages(case.chat, case.shows_thoughts)
+    elif dialect == "responses":
+        case.chat = dialects.implied_by_responses(case.chat)
     if form or case.is_forced:
         case.text = "" if calls else FORMATTED
     else:

@@ -29,6 +29,7 @@ class Trial:
     ours: Answer
     as_chat: Answer | None = None  # the server's answer to `case.chat`, if the two answers were not made from the same prompt and parameters
     passage: Passage | None = None  # what the tap saw
+    fails_as_stream: bool = False  # the server answers the request whole, but not as a stream
 
 
 @dataclass
@@ -106,8 +107,10 @@ def compare(trial: Trial, assembles: bool = True) -> Iterator[Difference]:
         del theirs["stop string"], own["stop string"]
     if ours.heard.get("prompt") != direct.heard.get("prompt") and "input tokens" in theirs:  # the prompt is the difference, not its length
         theirs["input tokens"] = ours.written.get("after")
-    if "input tokens" not in theirs:  # SGLang's Messages may lack them
-        theirs = {name: count for name, count in own.items() if name in ("input tokens", "cached tokens")} | theirs
+    for name in direct.counts.keys() - ours.counts.keys():
+        own[f"{name} tokens"] = 0
+    for name in ours.counts.keys() - direct.counts.keys():  # shoal may tell more counts than the server
+        del own[f"{name} tokens"]
     for aspect in theirs | own:
         if theirs.get(aspect) != own.get(aspect):
             yield Difference(trial, aspect, theirs.get(aspect), own.get(aspect))

@@ -94,6 +94,16 @@ def joined(messages: list[Json]) -> Json:
     return {"role": messages[0]["role"], "content": parts, **{name: value for name, value in more.items() if value}}
 
 
+def implied_by_responses(chat: Json) -> Json:
+    """Calls are items of their own in Responses, so they belong to an assistant's message that comes right before them."""
+    messages: list[Json] = []
+    for message in chat["messages"]:
+        if messages and messages[-1]["role"] == "assistant" and items_of(message)[0]["type"] == "function_call":
+            message = joined([messages.pop(), message])
+        messages.append(message)
+    return chat | {"messages": messages}
+
+
 def implied_by_messages(chat: Json, thinks: bool) -> Json:
     """In Anthropic's API, messages of one role in a row are one turn, a final turn of the assistant is continued, and thinking is off
     unless it is asked for. The API leaves open how arguments and tools are spelled, and this follows shoal."""

@@ -43,6 +43,12 @@ def is_as_streamed(it: Difference) -> bool:
     return (it.aspect, it.ours) in streamed(it).items()
 
 
+def is_from_stream(it: Difference) -> bool:
+    if it.trial.case.is_streamed:
+        return False
+    return is_as_streamed(it) or it.aspect == "status" and it.trial.fails_as_stream
+
+
 def is_translated(it: Difference) -> bool:
     if it.trial.case.dialect == "chat":
         return False
@@ -101,6 +107,17 @@ def ignores_field(it: Difference) -> bool:
     return any(it.aspect == f"model's {name}" and name in it.trial.ours.ignored for name in IGNORED)
 
 
+def heeds_what_llama_ignores(it: Difference) -> bool:
+    case, passage = it.trial.case, it.trial.passage
+    if it.trial.server != "llama.cpp":
+        return False
+    if it.aspect != "status":
+        return "reasoning_effort" in case.body and is_as_streamed(it)
+    if passage:  # its chat endpoint fails on what its other endpoints drop
+        return case.dialect != "chat" and bool(passage.said.error) and (case.has_format or case.is_forced)
+    return isinstance(case.chat.get("tool_choice"), dict) and "tool_choice" in it.ours
+
+
 def listed(names: tuple[str, ...]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
@@ -117,9 +134,10 @@ class Row:
 ROWS = [
     Row("Unstreamed answers", (PASSED,),
         "They are put together from the server's stream, and text beside calls is trimmed. A few parsers lose or damage calls only when they "
-        "stream, such as vLLM's `phi4_mini_json`, `granite-20b-fc`, `hunyuan_a13b` and `step3`",
+        "stream, such as vLLM's `phi4_mini_json`, `granite-20b-fc`, `hunyuan_a13b` and `step3`. A request also fails if the server fails only on its stream, "
+        "as llama-server does with tools and `logprobs`",
         "Only a stream lets shoal keep a budget, bill a client that leaves, and notice a server that hangs",
-        lambda it: not it.trial.case.is_streamed and is_as_streamed(it)),
+        is_from_stream),
     Row("Responses and Messages", BOTH,
         "The request is translated to a chat, and gets that chat's prompt, defaults and answer. In Messages, turns of one role are joined, and a "
         "final turn of the assistant is continued",
@@ -128,9 +146,9 @@ ROWS = [
         "In Messages without `thinking`, it is turned off, and any thoughts are left out. With `include_reasoning: false`, the text keeps its "
         "log-probabilities",
         "Anthropic's API does so, and its clients expect text in the first block", hides_thoughts),
-    Row("Later instructions", BOTH,
+    Row("Instructions", BOTH,
         "A `system` or `developer` message stays in its place, and [gets a role](conversations.md) that the template takes",
-        "A server moves it to the front, which loses the cached prefix", adapts_roles),
+        "vLLM may move it to the front, which loses the cached prefix. SGLang gives `developer` to templates that drop it silently", adapts_roles),
     Row("Broken calls", (PASSED,),
         "A call without a name is left out. In Messages, arguments that are not a JSON object end the answer with `max_tokens`",
         "A client would otherwise run a call that is not whole", handles_broken_call),
@@ -140,6 +158,8 @@ ROWS = [
         "Patterns, templates and code would run in a server that tenants share. shoal can't honor the others, and won't ignore them silently",
         refuses_field),
     Row("Ignored fields", (PASSED,), f"{listed(IGNORED)} is listed in `x-shoal-ignored`", "The output still fits its schema", ignores_field),
+    Row("llama-server", (PASSED,), "An effort, a format or a forced call takes effect, or else the request fails. A named `tool_choice` is a 400",
+        "That server drops them silently at some endpoints", heeds_what_llama_ignores),
     Row("shoal's parsers", (TOKENS,),
         "Thoughts, text and calls are what the model wrote, without the blanks between them. Thoughts have no log-probabilities, and stop "
         "strings don't match in them. With `parallel_tool_calls: false`, the first call ends the answer",

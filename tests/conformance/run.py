@@ -39,7 +39,7 @@ def can_dictate_tokens(case: Case, family: Family) -> bool:
     """On the token path, shoal checks the output against its own grammar, and ends thoughts that use up their budget. A dictation heeds neither."""
     if "thinking_token_budget" in case.body and case.limit:
         return False
-    return family.fits_own_grammar or not case.is_constrained
+    return not case.is_constrained or family.fits_own_grammar and case.body.get("separate_reasoning", True)
 
 
 @dataclasses.dataclass
@@ -62,9 +62,9 @@ class Round:
         chat = adapted(case.chat, self.setup.is_strict) | {"stream": False}
         chat.pop("stream_options", None)
         answer = self.ask_server(case, "chat", chat)
-        for left_out in ["reasoning_effort", "chat_template_kwargs"]:
+        for left_out in [], ["chat_template_kwargs"]:
             if answer.error and case.dialect == "messages":
-                answer = self.ask_server(case, "chat", chat | {left_out: case.body.get(left_out)})
+                answer = self.ask_server(case, "chat", chat | {name: case.body.get(name) for name in ["reasoning_effort", *left_out]})
         return answer
 
     def trials(self, seed: int) -> list[Trial]:
@@ -78,6 +78,8 @@ class Round:
             trials.append(trial := Trial(self.server.kind, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
             if not direct.error and question_of(trial, ours) != question_of(trial, direct):
                 trial.as_chat = as_chat = as_chat or self.ask_as_chat(case)
+            if passage and passage.said.error and not direct.error:
+                trial.fails_as_stream = bool(self.ask_server(case, case.dialect, case.body | {"stream": True}).error)
         return trials
 
 
