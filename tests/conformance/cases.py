@@ -159,7 +159,7 @@ class Dice(random.Random):
         return {"response_format": {"type": "json_schema", "json_schema": {"name": "response", "schema": SCHEMA, **strict}}}
 
     def options(self, dialect: str, known: Json, context: int, last: Json) -> Json:
-        limits = [1, self.randint(2, 20), self.randint(20, 80), 300, 300, 400, 400, context // 2, context // 2]
+        limits = [1, self.randint(2, 20), self.randint(20, 80), 300, 300, 400, 400, context // 2, self.choice([context // 2, context - 1, 2 * context])]
         fields = {**self.maybe(0.65, stream=[True]), **self.maybe(1 if dialect == "messages" else 0.4, max_tokens=limits)}
         fields |= self.maybe(0.15, reasoning_effort=["low", "medium", "high", *(["max"] if dialect == "messages" else ["none", "minimal"])])
         if dialect != "responses" or "stop" in known:

@@ -22,6 +22,7 @@ from tests.conformance.tap import Passage, Tap, Watch
 @dataclass
 class Trial:
     server: str
+    context: int
     setup: Setup
     path: str
     case: Case

@@ -63,7 +63,7 @@ def in_blocks(message: Json) -> Json:
 
 
 def as_messages(chat: Json, dice: random.Random) -> Json:
-    body = chat | {"messages": list(map(in_blocks, chat["messages"]))}
+    body: Json = chat | {"messages": list(map(in_blocks, chat["messages"]))}
     if body["messages"][0]["role"] == "system":
         body["system"] = body["messages"].pop(0)["content"]
     if "tools" in body:

@@ -87,10 +87,14 @@ def adapts_roles(it: Difference) -> bool:
     return it.aspect == PROMPT and ("developer" in roles or it.trial.setup.is_strict and "system" in roles[1:]) and has_same_words(it)
 
 
-def handles_broken_call(it: Difference) -> bool:
+def judges_calls(it: Difference) -> bool:
     if not it.trial.passage:
         return False
     said, named = it.trial.passage.said.aspects()["calls"], streamed(it)["calls"]
+    if it.aspect == "status":
+        return bool(said) and not named and "has no name" in it.ours
+    if (it.aspect, it.ours, it.trial.passage.said.finish) == ("finish", "tool_calls", "stop") and named and isinstance(named[-1][1], dict):
+        return True
     if said != named and (it.aspect, it.ours) in (("calls", named), ("finish", "tool_calls" if named else "stop")):
         return True
     emptied = [[name, arguments if isinstance(arguments, dict) else {}] for name, arguments in named]
@@ -116,6 +120,13 @@ def heeds_what_llama_ignores(it: Difference) -> bool:
     if passage:  # its chat endpoint fails on what its other endpoints drop
         return case.dialect != "chat" and bool(passage.said.error) and (case.has_format or case.is_forced)
     return isinstance(case.chat.get("tool_choice"), dict) and "tool_choice" in it.ours
+
+
+def reserves_the_limit(it: Difference) -> bool:
+    trial = it.trial
+    if trial.direct.written.get("after", trial.context) + (trial.case.limit or 0) <= trial.context or trial.case.dialect == "messages":
+        return False
+    return "context_length_exceeded" in trial.ours.error or "truncate_prompt_tokens" in trial.case.body and not trial.ours.error
 
 
 def listed(names: tuple[str, ...]) -> str:
@@ -149,9 +160,10 @@ ROWS = [
     Row("Instructions", BOTH,
         "A `system` or `developer` message stays in its place, and [gets a role](conversations.md) that the template takes",
         "vLLM may move it to the front, which loses the cached prefix. SGLang gives `developer` to templates that drop it silently", adapts_roles),
-    Row("Broken calls", (PASSED,),
-        "A call without a name is left out. In Messages, arguments that are not a JSON object end the answer with `max_tokens`",
-        "A client would otherwise run a call that is not whole", handles_broken_call),
+    Row("Whole and broken calls", (PASSED,),
+        "Whole calls end with `tool_calls`, even if the server says `stop`. A call without a name is left out, or is an error if it is the only one. "
+        "In Messages, arguments that are not a JSON object end the answer with `max_tokens`",
+        "A client should run each whole call and no other, and learn when its call was lost", judges_calls),
     Row("Refused fields", BOTH,
         f"A 400 names {listed(REFUSED)} in a chat, and `ignore_eos` beside a grammar; when passed, {listed(REFUSED_ON[PASSED])}; "
         f"on the token path, {listed(REFUSED_ON[TOKENS])}",
@@ -170,6 +182,10 @@ ROWS = [
         '`tool_choice: "none"` hides the tools',
         "The prompt is the same on every engine. SGLang, for example, gives a final message of the assistant to the user",
         lambda it: it.aspect == PROMPT and it.ours == it.rendered),
+    Row("Limits beyond the context", (TOKENS,),
+        "If the prompt and `max_tokens` exceed the context, the request is a 400, or its prompt is [cut](api.md#truncation) if it asks for that. "
+        "vLLM lowers the limit instead",
+        "The answer always has the room that the client asked for", reserves_the_limit),
     Row("Seeds", (TOKENS,), "The server gets a seed that is derived from the request's", "Each choice needs its own. The same request still gives the same answer",
         lambda it: it.aspect == "model's seed" and None not in (it.theirs, it.ours)),
 ]

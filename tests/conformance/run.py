@@ -75,7 +75,7 @@ class Round:
             if path == TOKENS and not can_dictate_tokens(case, self.setup.family):
                 continue
             ours, passage = ask_passed(endpoint, self.tap, case) if path == PASSED else (endpoint.ask(case.dialect, case.body), None)
-            trials.append(trial := Trial(self.server.kind, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
+            trials.append(trial := Trial(self.server.kind, self.server.context, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
             if not direct.error and question_of(trial, ours) != question_of(trial, direct):
                 trial.as_chat = as_chat = as_chat or self.ask_as_chat(case)
             if passage and passage.said.error and not direct.error:

@@ -104,7 +104,8 @@ class Truth:
         return is_run and len(own) >= self.tokens_until(self.place_of(first) + len(trimmed(self.ours.text))) - first - 1
 
     def has(self, aspect: str, value: Any) -> bool:
-        checks = {"thoughts": self.has_thoughts, "text": self.has_text, "calls": self.has_calls, "finish": self.has_finish,
-                  "output tokens": self.has_output, "reasoning tokens": self.has_reasoning, "logprobs": self.has_logprobs,
-                  "stop string": lambda stop: stop == (None if self.ours.calls else self.stop_string)}
+        checks: dict[str, Any] = {
+            "thoughts": self.has_thoughts, "text": self.has_text, "calls": self.has_calls, "finish": self.has_finish,
+            "output tokens": self.has_output, "reasoning tokens": self.has_reasoning, "logprobs": self.has_logprobs,
+            "stop string": lambda stop: stop == (None if self.ours.calls else self.stop_string)}
         return aspect in checks and checks[aspect](value / self.case.choices if aspect.endswith("tokens") else value)

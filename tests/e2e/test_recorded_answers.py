@@ -7,8 +7,9 @@ from tests.conformance.cases import Case
 from tests.conformance.compare import ask_passed
 from tests.conformance.front import Front
 from tests.conformance.recorded import Player, recordings
+from tests.conformance.servers import CONTEXT
 from tests.conformance.tap import Tap
-from tests.support.tiny_model import TinyModel
+from tests.support.tiny_model import Shape, TinyModel
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +21,7 @@ def tap():
 @pytest.fixture(scope="module")
 def front(tap, tmp_path_factory):
     folder = tmp_path_factory.mktemp("recorded")
-    TinyModel().write_hf(folder / "model")
+    TinyModel(shape=Shape(context=CONTEXT)).write_hf(folder / "model")
     with Front(folder / "state", folder / "model", "vllm", tap.server_port).running() as running:
         yield running
 

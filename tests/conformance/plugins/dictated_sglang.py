@@ -11,7 +11,7 @@ from typing import Any
 import paced_sglang
 import paced_step
 import torch
-from dictation import FOLDER, dictate, likeliest
+from dictation import END, FOLDER, dictate, likeliest
 from sglang.srt.constrained.grammar_manager import GrammarManager
 from sglang.srt.entrypoints.http_server import app
 from sglang.srt.entrypoints.openai.serving_chat import OpenAIServingChat
@@ -30,6 +30,8 @@ REASONING_PARSER = FOLDER / "reasoning_parser"  # by which the front end tells t
 
 def tokens_of(request: Any) -> Iterator[int]:
     asked = request.sampling_params
+    if asked.max_new_tokens == 0:  # before several choices, SGLang computes their prompt once
+        yield END
     for group in dictate(request.origin_input_ids, {name: getattr(asked, RENAMED.get(name, name)) for name in (*SAMPLING, *RENAMED)}):
         asked.stream_interval = len(group)
         yield from group
