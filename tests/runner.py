@@ -382,7 +382,7 @@ PARTS = {
     "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
-    "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines")),
+    "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines", "tests/conformance/test_failover.py")),
     "conformance": Part([RELEASE, "servers to conform to"], conformance),
     "differential": Part([RELEASE, "transformers"],
                          lambda results, shard: differential(results, shard, *files_of("tests/differential"))),
