@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.conformance.answers import ANSWER_S, Answer
+from tests.conformance.answers import ANSWER_S, Answer, parsed
 from tests.conformance.cases import PROPERTIES, SENTENCES
 from tests.conformance.front import Front
 from tests.conformance.servers import QWEN, Server
@@ -18,6 +18,7 @@ from tests.conformance.tap import Tap, forward
 pytestmark = pytest.mark.timeout(1800)
 
 FIRST_SEED = int(os.environ.get("SHOAL_SEED", "0")) * 100000
+CALLS = [("read", {"path": "a.c"}), ("now", {})]
 PROBES = {False: 998, True: 999}  # their cases, by whether they think
 TOOLS = [{"type": "function", "function": {"name": name, "parameters": {"type": "object", "properties": one}}} for name, one in PROPERTIES.items()]
 
@@ -53,7 +54,7 @@ def as_case(body):
 def draw(server, family, seed, groupings):
     dice = random.Random(seed)
     thoughts, text = (" ".join(dice.choices(SENTENCES, k=dice.randint(2, 4))) for _ in range(2))
-    calls = [("read", {"path": "a.c"}), ("now", {})][:dice.choice([0, 0, 1, 2])]
+    calls = CALLS[:dice.choice([0, 0, 1, 2])]
     dictate(server, family, seed, thoughts, family.write(text, calls), dice.choice(groupings))
     chat = {"messages": [{"role": "user", "content": f"Case {seed}."}], "tools": TOOLS, "stream": True, "stream_options": {"include_usage": True}}
     return chat | dice.choice([{}, {}, {"max_tokens": 40}, {"max_tokens": 500}, {"presence_penalty": 1}])
@@ -70,6 +71,9 @@ def verdict(calm, cut, got):
     if got.error:
         is_beginning = calm.thoughts.startswith(got.thoughts) and calm.text.startswith(got.text)
         return place, "interrupted" if is_beginning and "can't resume" in got.error else "wrong"
+    if got.calls and not calm.calls and calm.text.startswith(got.text) and (got.thoughts, got.counts["output"]) == (calm.thoughts, calm.counts["output"]):
+        made = [(name, parsed(arguments)) for name, arguments in got.calls.values()]
+        return place, "parsed" if made == CALLS[:len(made)] else "wrong"  # a few parsers find the model's calls only at their own start
     return place, "equal" if gist(got) == gist(calm) else "wrong"
 
 

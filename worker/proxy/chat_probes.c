@@ -70,7 +70,7 @@ static void note_failure(struct chat_probes *probes, const struct probe *probe, 
     }
 }
 
-bool chat_probes_next(struct chat_probes *probes, const struct error *error)
+bool chat_probes_next(struct chat_probes *probes, unsigned cut_part, const struct error *error)
 {
     const struct probe *probe = &table[probes->at];
     const bool is_short = probes->input_tokens < probes->plain_tokens + LONG_TEXT_TOKENS_MIN;
@@ -84,6 +84,8 @@ bool chat_probes_next(struct chat_probes *probes, const struct error *error)
     } else if (is_short && strstr(probe->body, LONG_TEXT) != NULL) {
         probes->lacks |= probe->form;
     }
+    probes->misreads |= error != NULL ? cut_part : 0;
+    probes->resumes = (probes->resumes | cut_part) & ~probes->misreads;
     do {
         probes->at = (probes->at + 1) % (unsigned)COUNT_OF(table);
     } while ((table[probes->at].form & probes->lacks) != 0);

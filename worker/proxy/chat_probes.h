@@ -24,12 +24,13 @@ enum { CHAT_CUT_TOKENS = 24 };
 
 /* Zeroed at first. Forms that the caller puts into `lacks` are not tried. */
 struct chat_probes {
-    unsigned at;           /* the probe under way; 0 also after the last one */
-    unsigned lacks;        /* enum chat_form */
-    unsigned resumes;      /* enum resume_part: where probes were cut and went on rightly, which the caller adds */
-    uint32_t input_tokens; /* the server's count for that probe, which the caller sets */
-    uint32_t plain_tokens; /* and for a short chat */
-    char failed[64];       /* the endpoints whose probes have failed */
+    unsigned at;                 /* the probe under way; 0 also after the last one */
+    unsigned lacks;              /* enum chat_form */
+    unsigned resumes;            /* enum resume_part: where a probe was cut and went on rightly, */
+    unsigned misreads;           /* and where one did not, which rules that part out */
+    uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
+    uint32_t plain_tokens;       /* and for a short chat */
+    char failed[64];             /* the endpoints whose probes have failed */
     char advice[ERROR_TEXT_MAX]; /* for the operator; "": none has */
 };
 
@@ -40,6 +41,6 @@ bool chat_probes_cuts(
 /* The forms to avoid in the next body. */
 unsigned chat_probes_lacks(const struct chat_probes *probes);
 /* The probe has ended, with `error` unless that is NULL. False: it was the last one. */
-bool chat_probes_next(struct chat_probes *probes, const struct error *error);
+bool chat_probes_next(struct chat_probes *probes, unsigned cut_part, const struct error *error);
 
 #endif

@@ -348,7 +348,7 @@ static enum proxy_next cut_probe(struct proxy_stream *stream, struct error *erro
         return PROXY_READ;
     }
     if (resume->kept > 0) {
-        proxy_stream_finish(stream, BATCH_FINISH_STOP)->proven_part = resume->part;
+        (void)proxy_stream_finish(stream, BATCH_FINISH_STOP);
         return PROXY_DONE;
     }
     if (resume->point.is_lost) {

@@ -336,10 +336,9 @@ static void take_chat_probe(struct proxy *proxy, const struct proxy_result *resu
     const unsigned features = proxy->target->kind->features;
     probes->lacks |=
         ((features & KIND_RESUMES) ? 0U : CHAT_RESUMED) | ((features & KIND_DEVELOPERS) ? 0U : CHAT_DEVELOPER);
-    probes->resumes |= result->proven_part;
     if (result->event.kind != BATCH_FINISHED) {
         probes->input_tokens = result->piece.input_tokens;
-    } else if (chat_probes_next(probes, result->error)) {
+    } else if (chat_probes_next(probes, result->cut_part, result->error)) {
         proxy_send_canary(proxy, chat_probes_cuts(probes) ? CHAT_CUT_TOKENS : 1);
     } else {
         proxy->target->advice = probes->advice[0] != '\0' ? probes->advice : NULL;

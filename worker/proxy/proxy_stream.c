@@ -105,6 +105,7 @@ struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch
 {
     struct proxy_result *result = proxy_stream_add(stream, BATCH_FINISHED);
     stream->end = KIND_GOES_ON;
+    result->cut_part = stream->resume.part;
     result->event.finish = finish;
     result->event.completion_tokens = proxy_stream_made(stream);
     return result;

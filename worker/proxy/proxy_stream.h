@@ -25,8 +25,8 @@ struct proxy_result {
     struct report_piece piece; /* TOKEN */
     float *vector;             /* FINISHED: an embedding of length 1; NULL: none */
     uint32_t vector_length;
-    unsigned proven_part; /* FINISHED, of a probe that was cut: enum resume_part */
-    struct error *error;  /* FINISHED; NULL: event.finish says how */
+    unsigned cut_part;   /* FINISHED: the enum resume_part in which it was last cut; 0: none */
+    struct error *error; /* FINISHED; NULL: event.finish says how */
 };
 void proxy_result_free(struct proxy_result *result); /* takes it out of its list */
 /* The request is at fault, or there is no room for it (STATUS_FULL) or for its answer. False: the server could not go on. */
