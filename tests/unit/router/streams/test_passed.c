@@ -78,7 +78,7 @@ static void write_piece(struct buf *piece, uint64_t from, uint64_t to, bool has_
     for (uint64_t i = 2 * from; i < 2 * to; i++) {
         buf_append_u8(piece, (uint8_t)('a' + i / 2 % LETTERS));
     }
-    buf_append_text(piece, "\"}");
+    buf_printf(piece, "\"},\"" RESUME_POINT_PARTS "\":%d", has_ids ? RESUME_IN_TEXT : 0);
     for (uint64_t i = from; has_ids && i < to; i++) {
         buf_printf(piece, "%s7%s", i == from ? ",\"token_ids\":[" : ",", i + 1 == to ? "]" : "");
     }
