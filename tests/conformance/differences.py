@@ -22,7 +22,7 @@ BOTH = (PASSED, TOKENS)
 PROMPT = "model's prompt"
 # The fields that shoal refuses by name, unless their values are neutral.
 REFUSED = ("stop_regex", "echo", "chat_template", "custom_logit_processor", "input_ids")
-IGNORED = ("disable_any_whitespace",)  # and listed in x-shoal-ignored
+IGNORED = ("disable_any_whitespace", "stream_reasoning")  # and listed in x-shoal-ignored
 REFUSED_ON = {PASSED: ("return_token_ids",), TOKENS: ("bad_words", "allowed_token_ids", "watermarking")}
 
 
@@ -95,10 +95,10 @@ def judges_calls(it: Difference) -> bool:
         return bool(said) and not named and "has no name" in it.ours
     if (it.aspect, it.ours, it.trial.passage.said.finish) == ("finish", "tool_calls", "stop") and named and isinstance(named[-1][1], dict):
         return True
-    if said != named and (it.aspect, it.ours) in (("calls", named), ("finish", "tool_calls" if named else "stop")):
+    if (said != named or not said and it.trial.passage.said.finish == "tool_calls") and (it.aspect, it.ours) in (("calls", named), ("finish", "tool_calls" if named else "stop")):
         return True
     emptied = [[name, arguments if isinstance(arguments, dict) else {}] for name, arguments in named]
-    return it.trial.case.dialect == "messages" and named != emptied and (it.aspect, it.ours) in (("finish", "length"), ("calls", emptied))
+    return it.trial.case.dialect == "messages" and named != emptied and (it.aspect, it.ours) in (("finish", "length"), ("stop string", None), ("calls", emptied))
 
 
 def refuses_field(it: Difference) -> bool:
@@ -108,6 +108,8 @@ def refuses_field(it: Difference) -> bool:
 
 
 def ignores_field(it: Difference) -> bool:
+    if it.aspect == "thoughts" and "stream_reasoning" in it.trial.ours.ignored:  # without it, SGLang drops thoughts that don't end
+        return not it.theirs and is_as_streamed(it)
     return any(it.aspect == f"model's {name}" and name in it.trial.ours.ignored for name in IGNORED)
 
 
@@ -161,7 +163,8 @@ ROWS = [
         "A `system` or `developer` message stays in its place, and [gets a role](conversations.md) that the template takes",
         "vLLM may move it to the front, which loses the cached prefix. SGLang gives `developer` to templates that drop it silently", adapts_roles),
     Row("Whole and broken calls", (PASSED,),
-        "Whole calls end with `tool_calls`, even if the server says `stop`. A call without a name is left out, or is an error if it is the only one. "
+        "Whole calls end with `tool_calls`, even if the server says `stop`, and an answer without a call never does. "
+        "A call without a name is left out, or is an error if it is the only one. "
         "In Messages, arguments that are not a JSON object end the answer with `max_tokens`",
         "A client should run each whole call and no other, and learn when its call was lost", judges_calls),
     Row("Refused fields", BOTH,
@@ -169,7 +172,8 @@ ROWS = [
         f"on the token path, {listed(REFUSED_ON[TOKENS])}",
         "Patterns, templates and code would run in a server that tenants share. shoal can't honor the others, and won't ignore them silently",
         refuses_field),
-    Row("Ignored fields", (PASSED,), f"{listed(IGNORED)} is listed in `x-shoal-ignored`", "The output still fits its schema", ignores_field),
+    Row("Ignored fields", (PASSED,), f"{listed(IGNORED)} are listed in `x-shoal-ignored`",
+        "The output still fits its schema, and thoughts only come sooner", ignores_field),
     Row("llama-server", (PASSED,), "An effort, a format or a forced call takes effect, or else the request fails. A named `tool_choice` is a 400",
         "That server drops them silently at some endpoints", heeds_what_llama_ignores),
     Row("shoal's parsers", (TOKENS,),
