@@ -329,6 +329,8 @@ static uint64_t take_events(struct sim *sim, struct replica *replica)
             routers |= (uint64_t)1 << sending->index % sim->config->routers;
             routes_first_token(sim, sending);
         }
+        if (event->kind == BATCH_FINISHED && !sending->is_cancelled)
+            working_set_found(&replica->working_set, sending->conversation, event->cached_tokens);
         if (event->kind == BATCH_FINISHED)
             end_sending(sim, sending);
     }

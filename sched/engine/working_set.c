@@ -1,4 +1,4 @@
-/* working_set: counts conversations, and judges whether their misses would saturate the replica; see working_set.h. */
+/* working_set: counts conversations, and judges whether their misses are worth holding others; see working_set.h. */
 #include "sched/engine/working_set.h"
 
 #include <math.h>
@@ -12,6 +12,9 @@
 #define RETURNED_SHARE 0.25 /* of the cache, at least: first turns alone may be a burst of requests that never return */
 #define PAUSES         5.0  /* times their geometric mean, which is about half of the mean */
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
+#define MISSED_SHARE   0.1  /* of the returning turns' prefixes, from which holding begins */
+#define PROVEN_US      240e6 /* of holding, for a cache's worth of misses, and at most */
+#define DOUBLING_US    120e6 /* in which the room doubles afterwards */
 
 enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, MEAN_OF_CONVERSATIONS = 16, REWRITTEN_BLOCKS = 1 };
 enum { QUEUED_TIMES = 8 };
@@ -86,6 +89,11 @@ static struct conversation *take_continued(struct working_set *set, const uint64
             add_to_mean(&set->tokens, own_tokens(conversation), MEAN_OF_TURNS);
             add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS, MEAN_OF_TURNS);
         }
+        const uint32_t known = (uint32_t)(i + 1) * PREFIX_BLOCK_TOKENS;
+        const bool is_timely = now_us - conversation->ended_us <= waited_us + WORKING_SET_PAUSE_US;
+        if (is_timely && conversation->tokens > conversation->prompt_tokens && !is_small(set, conversation)) {
+            conversation->due_tokens = known - MIN_OF(conversation->shared_tokens, known);
+        }
         conversation->has_returned = true;
         return map_remove_u64(&set->conversations, hashes[i]);
     }
@@ -147,11 +155,27 @@ uint64_t working_set_begin(struct working_set *set, const struct working_turn *t
     return name;
 }
 
+void working_set_found(struct working_set *set, uint64_t name, uint32_t cached_tokens)
+{
+    const struct conversation *conversation = name != 0 ? map_get_u64(&set->conversations, name) : NULL;
+    set->has_hits |= cached_tokens > 0;
+    if (conversation == NULL || conversation->due_tokens == 0 || (!set->has_hits && !set->overflows)) {
+        return;
+    }
+    const double found = fmax((double)cached_tokens - conversation->shared_tokens, 0);
+    const double missed = fmax(1 - found / conversation->due_tokens, 0);
+    set->missed_share += (missed - set->missed_share) / MEAN_OF_CONVERSATIONS;
+    if (set->missed_share > MISSED_SHARE || set->proven_until_us != 0) {
+        set->missed_tokens += missed * conversation->due_tokens;
+    }
+}
+
 void working_set_end(struct working_set *set, uint64_t name, uint32_t answer_tokens, uint64_t now_us)
 {
     struct conversation *conversation = name != 0 ? map_get_u64(&set->conversations, name) : NULL;
     if (conversation != NULL) {
         conversation->running--;
+        conversation->due_tokens = 0;
         conversation->tokens += answer_tokens;
         conversation->ended_us = now_us;
         if (conversation->has_returned && !is_small(set, conversation)) {
@@ -219,6 +243,22 @@ static bool misses_would_saturate(const struct working_set *set, const struct co
     return set->log_client_s.count > 0 && (misses_s > spare_s || falls_behind(set, usable_tokens, round_s, now_us));
 }
 
+/* Returns the tokens that conversations may hold. Holding removes its own evidence, so misses count for a time that grows with their
+ * size. The room then grows slowly, because letting everybody in at once would evict all of them. */
+static double weigh_misses(struct working_set *set, double usable_tokens, uint64_t now_us)
+{
+    if (set->missed_tokens > 0) {
+        const double left_us = fmax((double)set->proven_until_us - (double)now_us, 0);
+        set->proven_until_us =
+            now_us + (uint64_t)fmin(left_us + PROVEN_US * set->missed_tokens / usable_tokens, PROVEN_US);
+        set->missed_tokens = 0;
+    }
+    if (set->proven_until_us == 0 || now_us < set->proven_until_us) {
+        return usable_tokens;
+    }
+    return usable_tokens * (1 + (double)(now_us - set->proven_until_us) / DOUBLING_US);
+}
+
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,
                         struct working_set_report *out)
 {
@@ -252,15 +292,20 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
     }
     fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
-    const bool is_filling = (double)set->account.all.tokens >= usable / 2 && returned >= RETURNED_SHARE * usable;
+    set->overflows = present > (double)pool_tokens;
+    const double allowed = weigh_misses(set, usable, now_us);
+    const bool is_filling = (double)set->account.all.tokens >= allowed / 2 && returned >= RETURNED_SHARE * usable;
+    if (!is_filling && now_us > set->proven_until_us) {
+        set->proven_until_us = 0;
+    }
     if (is_filling && misses_would_saturate(set, cost, usable, now_us)) {
         set->saturated_until_us = now_us + WORKING_SET_PAUSE_US;
     }
-    if (!is_filling || now_us >= set->saturated_until_us) {
+    if (!is_filling || set->proven_until_us == 0 || now_us >= set->saturated_until_us) {
         out->tenants_count = 0;
         return;
     }
     /* A replica with nothing to do can afford to compute again, as much as it could have meanwhile. */
-    working_set_share(set, usable, (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), out);
-    out->turn_tokens = present > usable ? (uint64_t)set->turn_tokens.value : 0;
+    working_set_share(set, allowed, (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), out);
+    out->turn_tokens = present > allowed ? (uint64_t)set->turn_tokens.value : 0;
 }

@@ -11,8 +11,9 @@
  * share are *surplus*: they lose their seats, and their next turns need room like new conversations. So is one that came in
  * while it was small, and finds no room when it grows.
  *
- * Room is reported only while computing the misses would saturate the replica: the conversations that fit into the cache come back
- * faster than it could compute them again. Otherwise it serves more turns by letting everybody in.
+ * Room is reported only after returning turns have really missed their prefixes, and while computing such misses would saturate the
+ * replica: the conversations that fit into the cache come back faster than it could compute them again. Once the misses stop, the
+ * room grows, until they return or nobody needs to wait. So a cache that is larger than the replica knows gets used.
  *
  * A conversation is forgotten WORKING_SET_MEMORY_US after its last turn. Beyond WORKING_SET_MAX, new ones are not counted. Pure. */
 #ifndef SHOAL_SCHED_ENGINE_WORKING_SET_H
@@ -42,6 +43,11 @@ struct working_set {
         double value, count;
     } tokens, turn_tokens, answer_tokens, returns;  /* small conversations count in no mean */
     struct working_mean log_pause_us, log_client_s; /* the second is without the wait in a router */
+    double missed_share;      /* of the prefixes that the last returning turns should have found */
+    uint64_t proven_until_us; /* misses justify holding until then, and the room grows afterwards; 0: nobody is held */
+    double missed_tokens;     /* since the last report, while that share was too high */
+    bool has_hits;            /* a server that has never reported one may not count cached tokens, */
+    bool overflows;           /* so its misses count only while the conversations exceed its cache */
     uint64_t saturated_until_us; /* holding removes its own evidence, and a rating takes a while to follow */
     uint32_t small_tokens;       /* as of the last report */
 };
@@ -76,6 +82,8 @@ void working_set_init(struct working_set *set);
 void working_set_free(struct working_set *set); /* zeros are fine */
 /* A turn begins. Returns its name for working_set_end. */
 uint64_t working_set_begin(struct working_set *set, const struct working_turn *turn, uint64_t now_us);
+/* Before the end of a turn that has been computed: so much of its prompt was cached. */
+void working_set_found(struct working_set *set, uint64_t name, uint32_t cached_tokens);
 void working_set_end(struct working_set *set, uint64_t name, uint32_t answer_tokens, uint64_t now_us);
 /* Also forgets what is old. */
 void working_set_report(struct working_set *set, uint64_t pool_tokens, const struct cost_model *cost, uint64_t now_us,

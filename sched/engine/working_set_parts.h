@@ -12,6 +12,7 @@ struct conversation {
     uint64_t name;
     uint32_t tokens, shared_tokens;
     uint32_t prompt_tokens; /* of its last turn, which `tokens` has with the answer */
+    uint32_t due_tokens;    /* of its own, that the running turn should find cached; 0: a miss would prove nothing */
     uint32_t running;       /* turns */
     uint64_t ended_us;
     uint32_t mark[2]; /* as in the report */

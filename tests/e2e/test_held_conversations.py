@@ -1,4 +1,4 @@
-"""New conversations wait while running ones fill the KV cache, on a scripted vLLM with 65,536 tokens of it."""
+"""New conversations wait while running ones fill the KV cache and have missed it, on a scripted vLLM with 65,536 tokens of it."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -16,7 +16,8 @@ def test_a_new_conversation_waits_for_the_running_ones_of_its_tenant_and_tier(tm
         return fleet.client(tenant).completions.create(model="tiny", prompt="", extra_body=body, **{"max_tokens": 1, **fields})
 
     program = scripted_server.install(tmp_path, "vllm")
-    scripted_server.script(tmp_path, context=20000, step_s=0.3, quick=1, token_s=3e-5)
+    pace = {"context": 20000, "step_s": 0.3, "quick": 1, "token_s": 3e-5}
+    scripted_server.script(tmp_path, cached_max=16, **pace)
     (job := tmp_path / "job").mkdir()
     fleet = Fleet(tmp_path, tiny_model, engines=1, engine_options=["--engine", "vllm", "--engine-program", program, "--job", job])
     with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
@@ -24,7 +25,11 @@ def test_a_new_conversation_waits_for_the_running_ones_of_its_tenant_and_tier(tm
         stack.callback(fleet.kill, "e0", 15)  # so that it ends its server
         running = []
         for conversation in range(4):
+            turn(conversation, 13000)
+            turn(conversation, 13500)  # it misses, like the next one
             turn(conversation, 14000)
+        scripted_server.script(tmp_path, **pace)
+        for conversation in range(4):
             running.append(turn(conversation, 15000, max_tokens=1000, stream=True))
         for _ in range(3):  # load reports come between these tokens
             next(running[-1])

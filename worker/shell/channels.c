@@ -695,6 +695,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
         struct shell_stream *stream = map_get_u64(&shell->streams, report->events[i].handle);
         if (stream == NULL || report->events[i].kind != BATCH_FINISHED)
             continue;
+        if (stream->made > 0)
+            working_set_found(&shell->working_set, stream->conversation, report->events[i].cached_tokens);
         if (report->events[i].finish == BATCH_FINISH_FAULT)
             tell_fault(shell, stream, ENGINE_NOT_FINITE);
         else if (stream->router != NULL)

@@ -7,6 +7,7 @@ enum { POOL = 10000, SHARED = 2000, TENANT = 7, SECOND_US = 1000000 };
 static struct working_set set;
 static uint64_t now_us, waited_us, key = 1;
 static uint32_t answer_tokens = 10;
+static uint32_t cached_tokens = 16; /* that each turn finds */
 
 static struct fair_claim claim_of(uint32_t tenant)
 {
@@ -28,7 +29,9 @@ static void take_turns(uint32_t tenant, uint32_t first, uint32_t count, uint32_t
         ids[SHARED] = conversation;
         ids[SHARED + own_tokens - 1] = 1; /* which the next turn rewrites */
         const struct working_turn turn = {claim_of(tenant), ids, SHARED + own_tokens, waited_us};
-        working_set_end(&set, working_set_begin(&set, &turn, now_us), answer_tokens, now_us);
+        const uint64_t name = working_set_begin(&set, &turn, now_us);
+        working_set_found(&set, name, cached_tokens);
+        working_set_end(&set, name, answer_tokens, now_us);
         ids[SHARED + own_tokens - 1] = 0;
     }
 }
@@ -87,6 +90,8 @@ static void turns_that_pile_up_show_saturation_whatever_the_rating(void **state)
     (void)state;
     static uint32_t ids[POOL];
     working_set_init(&set);
+    take_turns(TENANT, 0, 10, 600);
+    now_us += 4 * (uint64_t)SECOND_US;
     take_turns(TENANT, 0, 10, 700);
     now_us += 5 * (uint64_t)SECOND_US;
     for (ids[SHARED] = 0; ids[SHARED] < 10; ids[SHARED]++) {
@@ -205,9 +210,43 @@ static void with_more_holders_than_a_report_has_each_tier_gets_what_is_left(void
     working_set_free(&set);
 }
 
+static void holding_begins_with_misses_and_ends_some_minutes_after_them(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    cached_tokens = POOL;
+    take_turns(TENANT, 0, 10, 700);
+    take_turns(TENANT, 0, 10, 800);
+    assert_true(report_after(0).room_told == 0 && report_after(0).warm_tokens > 8000);
+    cached_tokens = 16;
+    take_turns(TENANT, 0, 10, 900);
+    assert_int_equal(report_after(0).room_told, 1);
+    unsigned seconds = 0;
+    for (; seconds < 1000 && report_after(0).room_told > 0; seconds++) {
+        take_turns(TENANT, 0, 10, 900);
+    }
+    assert_in_range(seconds, 120, 600);
+    working_set_free(&set);
+}
+
+static void a_server_that_counts_no_cached_tokens_misses_only_once_its_cache_is_exceeded(void **state)
+{
+    (void)state;
+    working_set_init(&set);
+    cached_tokens = 0;
+    for (uint32_t tokens = 500; tokens <= 900; tokens += 100) {
+        take_turns(TENANT, 0, 10, tokens);
+        assert_int_equal(report_after(0).room_told, tokens == 900);
+    }
+    cached_tokens = 16;
+    working_set_free(&set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(holding_begins_with_misses_and_ends_some_minutes_after_them),
+        cmocka_unit_test(a_server_that_counts_no_cached_tokens_misses_only_once_its_cache_is_exceeded),
         cmocka_unit_test(a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to_grow),
         cmocka_unit_test(a_second_key_gets_half_of_a_full_cache_from_the_youngest_conversations_of_the_first),
         cmocka_unit_test(with_more_holders_than_a_report_has_each_tier_gets_what_is_left),
