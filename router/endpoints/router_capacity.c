@@ -5,7 +5,7 @@
 
 enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
 
-/* Lines fill three quarters of a replica's slots, and only a quarter while it has others to serve. */
+/* Lines fill three quarters of a replica's slots, and beside clients they start only while no prompts queue there. */
 static bool is_idle(const struct replica *replica)
 {
     const uint64_t slots =
@@ -15,8 +15,12 @@ static bool is_idle(const struct replica *replica)
     LIST_FOR_EACH (node, &replica->streams) {
         lines += LIST_ENTRY(node, struct stream, on_replica)->request->batch_charge != NULL;
     }
-    const bool would_evict = replica->hold.working_set.room_told > 0;
-    return replica_open(replica) && !would_evict && 4 * streams < (streams > lines ? slots : 3 * slots);
+    /* The replica reports its room in conversations, and does not count lines. Any stream may be a line of another router. */
+    const uint64_t room_told = replica->hold.working_set.room_told;
+    if (!replica_open(replica) || (room_told > 0 && streams + 1 >= room_told - 1)) {
+        return false;
+    }
+    return 4 * streams < 3 * slots && (streams == lines || hold_is_idle(&replica->hold));
 }
 
 bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within,
