@@ -225,10 +225,10 @@ enum gate_verdict overload_gate(struct router *router, struct request *request, 
     if (its_s <= limit_s) {
         return GATE_PASS;
     }
-    openai_unavailable(
-        error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
-        "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in Retry-After.",
-        request->model, its_s);
+    openai_unavailable(error, pace_again_s(&model->pace, its_s - limit_s, router->now_us),
+                       "The model `%s` is overloaded: the request would wait for %.0f s. Try again after the time in "
+                       "Retry-After." OVERLOAD_ADVICE,
+                       request->model, its_s);
     error->code = "overloaded";
     const char *within = request->residency.within;
     if (within[0] != '\0' && fleet_prospect_of(&router->fleet, model->name, within).when < PROSPECT_FULL) {

@@ -9,6 +9,11 @@
 
 #include "router/core/router_internal.h"
 
+/* Ends the message of a request that is shed. */
+#define OVERLOAD_ADVICE                                                                                                \
+    " Work that can wait can go to /v1/batches, or an operator can allow longer waits with "                           \
+    "`shoal model set MODEL --wait-limit`."
+
 void overload_enter(struct router *router, const struct stream *stream);  /* it waits, */
 void overload_placed(struct router *router, const struct stream *stream); /* it has a place, */
 void overload_left(struct router *router, const struct stream *stream);   /* it is over, and leaves that place */

@@ -539,8 +539,9 @@ static void say_waited_in_vain(struct router *router, struct stream *stream, str
         regions_say_unserved(stream->request, error);
         return;
     }
-    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time: %s.",
-                       prospect.is_crash_looping ? "its replicas keep crashing" : prospect_text(prospect.reason));
+    openai_unavailable(error, overload_again_s(router), "No replica of the model could take the request in time: %s.%s",
+                       prospect.is_crash_looping ? "its replicas keep crashing" : prospect_text(prospect.reason),
+                       is_served ? OVERLOAD_ADVICE : "");
     error->code = is_served ? "overloaded" : error->code;
 }
 

@@ -2,6 +2,7 @@
 #include "router/streams/router_turns.h"
 
 #include "base/mem.h"
+#include "sched/routing/patience.h"
 
 #define TOKEN_S_UNKNOWN (1.0 / 1024) /* about a millisecond, and sums of it are exact: equal turns stay equal */
 
@@ -75,6 +76,26 @@ void turns_sort(struct queue *queue)
     mem_free(turns);
 }
 
+/* Where a key's newest request goes first, its patient ones would otherwise wait until the overload ends. */
+static void promote_patient(const struct router *router, struct queue *queue)
+{
+    LIST_FOR_EACH (node, &queue->streams) {
+        struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
+        struct fair_seat *seat = &stream->hold.seat;
+        const struct patience *patience = map_get_u64(&router->patience, seat->claim.key);
+        const int64_t rank = INT64_MIN + (int64_t)stream->hold.came_us;
+        if (patience == NULL || seat->rank == rank || seat->state != FAIR_WAITS) {
+            continue;
+        }
+        if (patience_is_outlived(patience, router->now_us - stream->hold.came_us, router->now_us)) {
+            fair_set(seat, FAIR_RESTS, 0);
+            seat->rank = rank;
+            fair_set(seat, FAIR_WAITS, 0);
+            queue->changes++;
+        }
+    }
+}
+
 /* The account's unit is the time of one replica. */
 void turns_tick(const struct router *router, struct queue *queue)
 {
@@ -92,6 +113,9 @@ void turns_tick(const struct router *router, struct queue *queue)
     account->slot_share = 1 / MAX_OF(slots, 1.0);
     fair_pass(account, replicas * (double)(router->now_us - queue->ticked_us) / 1e6);
     queue->ticked_us = router->now_us;
+    if (router->patience.count > 0) {
+        promote_patient(router, queue);
+    }
     queue->changes += account->keys > 1 || queue->changes > 0 ? account->all.waiting : 0;
 }
 

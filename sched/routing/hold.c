@@ -92,9 +92,9 @@ static bool has_enough(const struct hold_replica *replica, const struct hold_str
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
         sent_tokens += other->tokens;
-        if (stands_for(other, stream) && !passes(&load->report, stream, other)) {
-            own_tokens += other->tokens;
-            own_streams++;
+        if (stands_for(other, stream)) {
+            own_tokens += passes(&load->report, stream, other) ? 0 : other->tokens;
+            own_streams++; /* a short prompt needs a slot like any other */
         }
     }
     /* Beside others it needs a reserve, since whoever has none there loses the turn. A tier that gets few turns needs few. */

@@ -11,6 +11,7 @@
 
 struct patience {
     double share;       /* of its last requests, that were given up */
+    double usual_us;    /* after which they were, on the mean */
     uint64_t until_us;  /* its newest goes first */
     uint64_t forget_us; /* from then on it may be dropped */
 };
@@ -18,5 +19,7 @@ struct patience {
 /* Of a request whose client left after life_us, waited_us of them for its first token. */
 bool patience_gave_up(uint64_t waited_us, uint64_t life_us);
 void patience_note(struct patience *patience, bool gave_up, uint64_t life_us, uint64_t now_us);
+/* A request that has waited clearly longer than its key's clients usually do has a patient client. It goes before the newest. */
+bool patience_is_outlived(const struct patience *patience, uint64_t waited_us, uint64_t now_us);
 
 #endif

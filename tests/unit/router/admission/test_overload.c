@@ -50,6 +50,7 @@ static void who_would_wait_too_long_is_refused_at_once(void **state)
     assert_int_equal(lab->held_encode, encoded); /* and none since */
     assert_int_equal(lab_of(lab, refused)->status, 503);
     assert_true(said(lab, refused, "\"code\":\"overloaded\""));
+    assert_true(said(lab, refused, "--wait-limit") && said(lab, refused, "/v1/batches"));
     assert_int_equal(lab_of(lab, refused)->retry_after_s, 1);
     assert_int_equal(lab_of(lab, next)->retry_after_s, 2); /* one place later */
     lab->hold_encode = false;
