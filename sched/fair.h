@@ -67,8 +67,9 @@ struct fair_holder {
 struct fair_seat {
     /* The owner sets these. */
     struct fair_claim claim;
-    int64_t rank;  /* among its key's seats; the lowest goes first */
-    double cost_s; /* of its prompt */
+    int64_t rank;        /* among its key's seats; the lowest goes first */
+    double cost_s;       /* of its prompt */
+    bool is_paused_last; /* a pause would change its answer */
 
     struct fair *account; /* NULL: it is in none */
     struct fair_holder *key;

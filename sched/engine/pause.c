@@ -3,6 +3,10 @@
 
 #include <math.h>
 
+#define LARGE_SHARE 0.25 /* of a replica */
+
+enum { MANY_STREAMS = 8 };
+
 #define SEAT_OF(at) LIST_ENTRY(at, struct fair_seat, node)
 
 /* For which the stream may still stand. */
@@ -43,6 +47,16 @@ void pause_find_urgent(struct fair *account)
     }
 }
 
+/* Among many equals with a stream or two each, a pause only moves the wait to another of them, and wastes a prefill. */
+static bool holds_much(const struct fair_seat *holder, const struct fair_seat *waiter)
+{
+    const struct fair_holder *side = fair_side(holder, waiter);
+    if (holder->claim.tier != waiter->claim.tier || side->streams >= MANY_STREAMS) {
+        return true;
+    }
+    return side->weight * fair_share(holder, waiter, true) >= LARGE_SHARE;
+}
+
 bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *waiter, double times)
 {
     if (times <= 1 && is_urgent(waiter)) {
@@ -56,7 +70,7 @@ bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *wai
                (!is_owed_to_flex(holder, waiter) &&
                 fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
     }
-    return fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
+    return holds_much(holder, waiter) && fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
 }
 
 static bool stands_in_the_way(const struct fair_seat *holder, const struct fair_seat *waiter)
@@ -87,6 +101,9 @@ static bool is_paused_first(const struct fair_seat *younger, const struct fair_s
 {
     if (younger->claim.tier != older->claim.tier) {
         return younger->claim.tier > older->claim.tier;
+    }
+    if (younger->is_paused_last != older->is_paused_last) {
+        return older->is_paused_last;
     }
     return fair_share(younger, older, true) >= fair_share(older, younger, true);
 }

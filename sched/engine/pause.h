@@ -6,8 +6,9 @@
  *   of any other key, in the          if no room has freed for PAUSE_OTHER_S, twice what the waiter's side will
  *     waiter's tier or a lower one    and it can be computed again in that
  *
- * Flex keeps its ninth beside the default tier, whoever waits.
- * The lowest tier is paused first, then the largest holder, then its youngest stream. A stream that was paused runs for a multiple of what
+ * Flex keeps its ninth beside the default tier, whoever waits. An equal is paused only if its side has eight streams or a quarter of the replica.
+ * The lowest tier is paused first, then the largest holder, then its youngest stream. Within a tier, streams whose answers a pause would
+ * change come last. A stream that was paused runs for a multiple of what
  * that may have cost before it is paused again, so it finishes. One above flex stands still for PAUSE_MAX_S in all: after half of that it
  * takes the next free seat, and before the end it takes that of a younger stream. If no answer ends for minutes, the stream that had borrowed
  * that seat may then stand for longer, but no longer than it would have waited for its first token.
