@@ -9,7 +9,7 @@
 #define OVERDUE_S 5.0
 #define KV_SHORT  0.9 /* the share of the KV cache from which it limits the batch */
 
-enum { BLOCKED_US = 1000000, STALE_US = 10000000, EXTRA_TOKENS_MAX = 1 << 24 };
+enum { BLOCKED_US = 1000000, STALE_US = 10000000, EXTRA_TOKENS_MAX = 1 << 24, CAPPED_LOOKS = 4 };
 
 /* Each look costs vLLM's front end as much as a hundred tokens. */
 enum { LOOK_SOON_US = 250000, LOOK_US = 500000 };
@@ -80,6 +80,8 @@ void intake_groups(struct intake *intake, struct intake_stream *stream)
 static void end_prompt(struct intake *intake, struct intake_stream *stream)
 {
     list_remove(&stream->node);
+    intake->deferred_streams -= stream->is_deferred;
+    stream->is_deferred = false;
     stream->spent_s = 0;
     intake->first = NULL;
     LIST_FOR_EACH (node, &intake->prompts) {
@@ -185,11 +187,33 @@ static struct census take_census(const struct intake *intake, uint64_t asked_us)
     return prompts;
 }
 
+/* Requests also wait while steps are full of prompts, and the batch may then be at its largest by chance. A limit that is believed
+ * keeps the batch from growing, so it takes several looks, or one at which the server computes no prompt. */
+static void find_slots(struct intake *intake, const struct server_load *load, uint32_t decoding)
+{
+    const uint32_t running = count_of(load->of[SERVER_RUNNING]);
+    if (running > intake->most_running) {
+        intake->most_running = running;
+        intake->capped_looks = 0;
+        intake->is_most_all = false;
+        return;
+    }
+    if (count_of(load->of[SERVER_WAITING]) < load->ranks || load->of[SERVER_KV_USAGE] >= KV_SHORT) {
+        return;
+    }
+    if (running < intake->most_running || 4.0 * decoding < 3.0 * running) {
+        intake->capped_looks -= intake->capped_looks > 0;
+        return;
+    }
+    intake->capped_looks++;
+    intake->is_most_all |= intake->is_full || intake->capped_looks >= CAPPED_LOOKS;
+}
+
 /* It may still count the streams that have left, and not yet the newest prompts. */
 static void count_requests(struct intake *intake, const struct server_load *load, struct census prompts)
 {
     const double running = load->of[SERVER_RUNNING], waiting = load->of[SERVER_WAITING];
-    const uint32_t decoding = intake->streams - prompts.all;
+    const uint32_t decoding = intake->streams - prompts.all - intake->deferred_streams;
     const uint32_t surplus = count_of(running + waiting - intake->streams - intake->left_streams);
     intake->others = MIN_OF(surplus, intake->surplus);
     intake->surplus = surplus;
@@ -197,10 +221,7 @@ static void count_requests(struct intake *intake, const struct server_load *load
     intake->short_looks = running + waiting < decoding + prompts.old ? intake->short_looks + 1 : 0;
     const uint32_t standing = prompts.old + intake->paused;
     intake->is_full = standing >= load->ranks && waiting >= standing && running <= decoding;
-    const bool lacks_slots = waiting >= load->ranks && running == intake->most_running &&
-                             4.0 * decoding >= 3 * running && !(load->of[SERVER_KV_USAGE] >= KV_SHORT);
-    intake->is_most_all = lacks_slots || (intake->is_most_all && running <= intake->most_running);
-    intake->most_running = MAX_OF(intake->most_running, count_of(running));
+    find_slots(intake, load, decoding);
 }
 
 static void size_allowance(struct intake *intake, const struct server_load *load, struct census prompts,
@@ -221,8 +242,26 @@ static void size_allowance(struct intake *intake, const struct server_load *load
     }
 }
 
-void intake_published(struct intake *intake, const struct server_load *load, bool has_stepped, uint64_t asked_us)
+/* The server tells only how many it defers. Those are taken to be the oldest prompts that have adapters. */
+static void find_deferred(struct intake *intake, uint32_t count)
 {
+    LIST_FOR_EACH (node, &intake->prompts) {
+        struct intake_stream *stream = STREAM_OF(node);
+        if (stream->has_adapter && intake->deferred_streams < count) {
+            end_prompt(intake, stream);
+            stream->is_deferred = true;
+            intake->deferred_streams++;
+        }
+    }
+}
+
+void intake_published(struct intake *intake, const struct server_load *published, bool has_stepped, uint64_t asked_us)
+{
+    struct server_load without_deferred = *published;
+    const struct server_load *load = &without_deferred;
+    const uint32_t deferred = MIN_OF(count_of(published->deferred), count_of(published->of[SERVER_WAITING]));
+    find_deferred(intake, deferred);
+    without_deferred.of[SERVER_WAITING] -= MIN_OF(deferred, intake->deferred_streams);
     const struct census prompts = take_census(intake, asked_us);
     if (has_stepped || intake->streams == 0 || load->of[SERVER_RUNNING] == 0) {
         count_requests(intake, load, prompts);
@@ -265,7 +304,7 @@ struct cost_model intake_cost(const struct intake *intake)
 
 void intake_count(const struct intake *intake, const struct intake_stream *stream, struct batch_load *load)
 {
-    const double share = share_left(intake, stream);
+    const double share = stream->is_deferred ? 0 : share_left(intake, stream);
     load->queued_tokens += MAX_OF((uint64_t)(share * stream->tokens), (uint64_t)1);
     load->queued_kv_tokens += (uint64_t)(share * (double)cost_kv_tokens(stream->cached_tokens, stream->tokens));
 }

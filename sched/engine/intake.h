@@ -9,6 +9,9 @@
  *                                                    the further ones that it computes at once
  *   our prompts wait for long, and none passes them  is one prompt for each rank
  *
+ * A server that has no room for another adapter defers that adapter's prompts, and lets others pass them. Such prompts count neither as
+ * waiting nor against the allowance.
+ *
  * If it has other clients, as many of our prompts may wait there as they have requests, or they would shut ours out.
  *
  * The server is taken to compute prompts in their order. The time that decoding doesn't explain counts as the progress of the first
@@ -28,6 +31,8 @@ struct intake_stream {
     bool is_untimed;                /* set by the owner: its first token waits for more than computation */
     bool has_unrated_work;          /* likewise: the server may have to compile a grammar or to encode images */
     uint8_t priority;               /* likewise; the lower the sooner */
+    bool has_adapter;               /* likewise */
+    bool is_deferred;               /* it is a PROMPT, but in no list */
     bool has_groups;                /* intake_groups */
     enum { INTAKE_OUTSIDE, INTAKE_PROMPT, INTAKE_DECODING } state;
     struct list node; /* PROMPT: in intake.prompts */
@@ -40,14 +45,15 @@ struct intake {
     struct speed speed;
     struct list prompts;
     struct intake_stream *first; /* the one that is being computed; NULL: none */
-    uint32_t streams, grouped_streams;
+    uint32_t streams, grouped_streams, deferred_streams;
     uint64_t step; /* counted by the ids of its streams */
     uint64_t now_us;
     uint64_t prompted_us;  /* since when it may have worked on the open prompts */
     uint64_t passed_us;    /* when the newest prompt was sent that has had its first token */
     uint64_t extra_tokens; /* of the allowance */
     uint32_t most_running; /* at any look */
-    bool is_most_all;      /* requests have waited while just so many ran, so those are its slots */
+    uint32_t capped_looks; /* at which requests waited while just so many ran, less those at which fewer did */
+    bool is_most_all;      /* that is no coincidence, so those are its slots */
     /* Since the last look: */
     bool was_used_up;
     uint32_t left_streams;
@@ -76,7 +82,7 @@ void intake_groups(struct intake *intake, struct intake_stream *stream);
 /* How long after the last look at the server's load the next one is due; UINT64_MAX: it is idle. */
 uint64_t intake_look_us(const struct intake *intake);
 /* The server was asked at that time. has_stepped: it has computed since the last look, so the figures are new. */
-void intake_published(struct intake *intake, const struct server_load *load, bool has_stepped, uint64_t asked_us);
+void intake_published(struct intake *intake, const struct server_load *published, bool has_stepped, uint64_t asked_us);
 
 /* The rating; slower, while a sample is long overdue. */
 struct cost_model intake_cost(const struct intake *intake);

@@ -96,6 +96,8 @@ static bool tell_metrics(const struct asked *asked)
             buf_printf(&server->text, "vllm:%s{engine=\"%td\"} %" PRIu64 ".0\n", rows[i].name, rank - server->ranks,
                        rows[i].value);
         }
+        buf_printf(&server->text, "vllm:num_requests_waiting_by_reason{engine=\"%td\",reason=\"deferred\"} %u.0\n",
+                   rank - server->ranks, figures->deferred);
         buf_printf(&server->text, "vllm:kv_cache_usage_perc{engine=\"%td\"} %f\n", rank - server->ranks,
                    figures->usage);
     }

@@ -174,6 +174,7 @@ static void admit(struct rank *rank, struct request *request, struct found found
     blocks_attach(request, found);
     request->cached_tokens = request->has_begun ? request->cached_tokens : found.tokens;
     request->is_running = request->has_begun = true;
+    request->is_deferred = false;
     request->planned = MIN_OF(request_length(request) - request->computed, budget);
     CHECK(blocks_grow(request, request->computed + request->planned));
     /* In vLLM, the next prompt of the same step already finds these blocks. */
@@ -188,7 +189,11 @@ static uint32_t admit_waiting(struct rank *rank, uint32_t budget)
         if (budget == 0 || rank->running_count == rank->server->config.slots) {
             break;
         }
-        if (request->arrived_us > rank->seen_us || !has_room_for_adapter(rank, request->adapter)) {
+        if (request->arrived_us > rank->seen_us) {
+            continue;
+        }
+        if (!has_room_for_adapter(rank, request->adapter)) {
+            request->is_deferred = true;
             continue;
         }
         const struct found found = blocks_find(request);
@@ -247,6 +252,7 @@ static void publish(struct rank *rank)
         rank->published.running += request_of(node)->is_decoding || !is_sglang(rank->server);
     }
     LIST_FOR_EACH (node, &rank->waiting) {
+        rank->published.deferred += request_of(node)->is_deferred;
         rank->published.waiting += request_of(node)->arrived_us <= rank->seen_us;
     }
 }

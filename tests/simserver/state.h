@@ -39,6 +39,7 @@ struct request {
     ARRAY(uint32_t) ids;
     uint32_t prompt_tokens, max_tokens;
     /* Its steps and its KV memory. */
+    bool is_deferred; /* from the first time that it is skipped, until it runs */
     bool is_running, is_decoding, has_begun;
     uint32_t computed, planned, cached_tokens;
     ARRAY(uint64_t) hashes;       /* of its full blocks */
@@ -57,6 +58,7 @@ struct request {
 
 struct figures {
     uint32_t running, waiting;
+    uint32_t deferred; /* of the waiting ones, those that were skipped for lack of room for their adapters */
     double usage, prefill_s, decode_s;
     uint64_t prefill_steps, decode_steps, output_steps, decoded_tokens;
     uint64_t prompt_tokens, cached_tokens, computed_tokens, output_tokens, preemptions;

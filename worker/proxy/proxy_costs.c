@@ -19,7 +19,7 @@ static unsigned others_on_rank(const struct proxy *proxy, const struct entry *en
 }
 
 /* Prompts that begin alike have the same home rank in every replica, and their blocks are asked for there. A stream runs at
- * home unless that has clearly more streams than the idlest rank. No events confirm any of this, so nothing counts as cached. */
+ * home unless that has clearly more streams than the idlest rank. */
 static void choose_rank(struct proxy *proxy, struct entry *entry)
 {
     struct proxy_stream *stream = &entry->stream;
@@ -70,6 +70,9 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         choose_rank(proxy, entry);
     }
     if (!proxy_has_kv_events(proxy)) {
+        stream->lacks_events = true;
+        /* A pause or a move loses a count that comes only at the end. The guess then keeps the client's discount. */
+        stream->cached_tokens = proxy->tells_cached && proxy->target->task == PASSED_NONE ? entry->found_tokens : 0;
         return;
     }
     stream->cached_tokens = entry->found_tokens;
@@ -150,6 +153,7 @@ static bool shares_open_prompt(const struct proxy *proxy, const struct entry *en
 void proxy_note_sent(struct proxy *proxy, struct entry *entry)
 {
     entry->shares_prompt = proxy->target->caches && shares_open_prompt(proxy, entry);
+    entry->intake.has_adapter = entry->stream.request.adapter_path != NULL;
     intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
     entry->stream.group_tokens = group_tokens(proxy, &entry->stream);
     if (entry->stream.group_tokens > 1) {
@@ -200,6 +204,7 @@ void proxy_note_last_id(struct proxy *proxy, const struct entry *entry)
 {
     const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
     proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
+    proxy->tells_cached |= entry->stream.was_told_cached;
     proxy->ends_per_s += entry->first_end > 0;
     if (steps > 0) {
         guess_cached(proxy, &entry->stream, steps);
@@ -226,14 +231,17 @@ static uint32_t most_slots(const struct proxy *proxy)
 uint32_t proxy_known_slots(const struct proxy *proxy)
 {
     const struct intake *intake = &proxy->intake;
-    return intake->is_most_all ? intake->most_running : MAX_OF(most_slots(proxy), intake->most_running);
+    const bool is_inferred = intake->is_most_all && proxy->target->facts.batch_streams == 0;
+    return is_inferred ? intake->most_running : MAX_OF(most_slots(proxy), intake->most_running);
 }
 
 static uint32_t slots_now(const struct proxy *proxy)
 {
     const uint32_t shown = intake_slots(&proxy->intake);
     const uint32_t most = proxy->account.is_full ? proxy_known_slots(proxy) : most_slots(proxy);
-    return shown > 0 ? MIN_OF(shown, most) : most;
+    const uint32_t slots = shown > 0 ? MIN_OF(shown, most) : most;
+    return slots > 0 ? slots + proxy->intake.deferred_streams
+                     : 0; /* routers count those as streams, but they take no slot */
 }
 
 /* Whoever has no prompt here when the server wants one loses the turn. Equals lose alike, but a larger share needs one in reserve. */

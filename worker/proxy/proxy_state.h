@@ -105,6 +105,7 @@ struct proxy {
     double higher_until_s; /* by the same clock: a tier above flex counts as active */
     bool holds_flex;       /* so flex streams wait if they could not be paused later */
     bool may_hold_flex;    /* it has had a stream that writes text and can't resume */
+    bool tells_cached;     /* the server has told some stream how much of its prompt was cached */
     size_t uploads_bytes;  /* of the images and bodies of all entries */
     struct buf body;       /* of the request that is being written */
     /* The question to the target. */
@@ -156,8 +157,8 @@ static inline bool proxy_knows_intake(const struct proxy *proxy)
     return target_path(proxy->target, TARGET_LOAD) != NULL;
 }
 
-void proxy_guess_prefix(struct proxy *proxy, struct entry *entry); /* for the load and the rating, not for bills */
-bool proxy_has_kv_events(const struct proxy *proxy);               /* otherwise it guesses what the server has cached */
+void proxy_guess_prefix(struct proxy *proxy, struct entry *entry);
+bool proxy_has_kv_events(const struct proxy *proxy); /* otherwise it guesses what the server has cached */
 /* The call takes proxy->body. Returns its number. */
 uint64_t proxy_open_call(struct proxy *proxy, enum proxy_purpose purpose, const char *path, int data_rank);
 void proxy_close_call(struct proxy *proxy, uint64_t *call, bool is_finished); /* unless it is 0, as it is afterwards */

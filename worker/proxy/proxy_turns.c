@@ -45,6 +45,9 @@ static struct entry *first_spare(const struct proxy *proxy)
     uint64_t tokens = 0;
     LIST_FOR_EACH (node, &proxy->sent) {
         struct entry *entry = entry_of(node);
+        if (entry->intake.is_deferred) {
+            continue;
+        }
         tokens += entry->seat.tokens;
         if (exceeds_room(proxy, ++streams, tokens) || intake_stands(&proxy->intake, &entry->intake)) {
             return entry;
@@ -59,8 +62,8 @@ static bool has_all_spares(const struct proxy *proxy)
     if (proxy->target->facts.slots > 0) {
         return proxy->by_call.count >= proxy->target->facts.slots;
     }
-    const uint32_t others =
-        MIN_OF(proxy->intake.speed.last.ranks - 1 + (uint32_t)(proxy->ends_per_s * RATING_INTAKE_S / 2), all->streams);
+    const uint32_t spares = proxy->intake.speed.last.ranks - 1 + (uint32_t)(proxy->ends_per_s * RATING_INTAKE_S / 2);
+    const uint32_t others = MIN_OF(spares + proxy->intake.deferred_streams, all->streams);
     return is_limited(proxy) &&
            exceeds_room(proxy, all->streams - others, all->tokens - all->tokens * others / MAX_OF(all->streams, 1U));
 }
@@ -115,12 +118,19 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
     return other != NULL && fair_goes_before(other, &entry->seat);
 }
 
-/* The server puts a higher tier before the streams that it has preempted, and often has room for a short prompt. So one may always try. */
-static bool passes_spares(const struct proxy *proxy, const struct entry *entry)
+/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance. A small
+ * holder does not wait for all that a large equal has there. */
+static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
 {
-    const struct entry *spare = first_spare(proxy);
-    return spare != NULL && spare->intake.priority > entry->priority &&
-           spare->seat.claim.tier > entry->seat.claim.tier && fair_next(&proxy->account, starts, NULL) == NULL;
+    if (proxy->account.is_full || list_empty(&proxy->intake.prompts)) {
+        return false;
+    }
+    const struct entry *last = LIST_ENTRY(proxy->intake.prompts.prev, struct entry, intake.node);
+    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens;
+    if (!may_take_long || entry->priority == 0 || last->intake.priority != entry->priority) {
+        return false;
+    }
+    return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
 }
 
 struct entry *proxy_take_turn(struct proxy *proxy)
@@ -128,18 +138,20 @@ struct entry *proxy_take_turn(struct proxy *proxy)
     if (proxy->may_hold_flex && !list_empty(&proxy->waiting)) {
         proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
     }
-    const bool is_full = has_all_spares(proxy);
-    if (list_empty(&proxy->waiting) || (is_full && proxy->target->facts.slots > 0)) {
+    if (list_empty(&proxy->waiting) || has_all_spares(proxy)) {
         return NULL;
     }
     struct entry *entry = entry_at(fair_next(&proxy->account, can_go, proxy));
-    if (entry == NULL || (is_full && !passes_spares(proxy, entry)) || is_turn_of_another(proxy, entry)) {
+    if (entry == NULL || is_turn_of_another(proxy, entry)) {
         return NULL;
     }
     struct engine_request *request = &entry->stream.request;
     if (entry->stream.extras.beside_tokens > 0 &&
         proxy_batch(proxy, entry).beside > entry->stream.extras.beside_tokens) {
         return NULL;
+    }
+    if (passes_backlog(proxy, entry)) {
+        request->stream.priority = MIN_OF(request->stream.priority, (uint8_t)(entry->priority - 1));
     }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
         return NULL;

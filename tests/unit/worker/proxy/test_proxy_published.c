@@ -107,9 +107,31 @@ static void questions_about_one_new_text_do_not_make_the_server_look_fast(void *
     lab_close(&lab);
 }
 
+/* Some servers leave the count out if it is zero. */
+static void a_guess_without_events_is_dropped_if_the_usage_has_no_count(void **state)
+{
+    (void)state;
+    static const uint32_t prompt[40] = {7};
+    serve("completions");
+    for (uint64_t handle = 1; handle <= 2; handle++) {
+        struct engine_request request = lab_request(handle, 1);
+        request.stream.ids = prompt;
+        request.stream.ids_count = request.stream.prompt_tokens = COUNT_OF(prompt);
+        submit(request);
+        lab_send(&lab, lab.call, 200, BYTES_LITERAL(LAST_ID));
+        assert_int_equal(proxy_result(lab.proxy)->event.cached_tokens, handle == 1 ? 0 : 32);
+        lab_answer(&lab, handle == 1
+                             ? "data: {\"choices\":[],\"usage\":{\"prompt_tokens_details\":{\"cached_tokens\":0}}}\n\n"
+                             : "data: {\"choices\":[],\"usage\":{}}\n\n");
+        assert_string_equal(results(), "5 length/1");
+    }
+    lab_close(&lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_guess_without_events_is_dropped_if_the_usage_has_no_count),
         cmocka_unit_test(questions_about_one_new_text_do_not_make_the_server_look_fast),
         cmocka_unit_test(the_cached_tokens_come_after_the_last_id),
         cmocka_unit_test(groups_are_asked_only_of_a_server_with_counters),
