@@ -20,7 +20,7 @@ struct world_replica {
     struct simserver *server;
 };
 
-static struct world_replica replicas[WORLD_REPLICAS];
+static struct world_replica replicas[WORLD_REPLICAS_MAX];
 
 /* NOLINTBEGIN: the linker chooses these names. */
 uint64_t __wrap_loop_now_us(struct loop *loop);
@@ -59,10 +59,23 @@ static void perform(struct world_replica *replica)
     }
 }
 
+static void note_first_token(const struct world_replica *replica, const struct simserver_output *output)
+{
+    const struct entry *entry = map_get_u64(&replica->proxy->by_call, output->call);
+    if (entry == NULL || output->tokens == 0 || entry->intake.state != INTAKE_PROMPT) {
+        return;
+    }
+    const struct shell_stream *stream = map_get_u64(&replica->shell.streams, entry->stream.request.stream.handle);
+    if (stream != NULL && stream->router != NULL) {
+        world_note_call((unsigned)stream->router->channel - 1, stream->stream, output->cached_tokens);
+    }
+}
+
 static void hear_server(struct world_replica *replica)
 {
     for (struct simserver_output output; simserver_next(replica->server, world.now_us, &output);) {
         if (output.kind == SIMSERVER_PART) {
+            note_first_token(replica, &output);
             proxy_received(replica->proxy, output.call, output.status, output.data, world.now_us);
         } else if (output.kind == SIMSERVER_END) {
             proxy_ended(replica->proxy, output.call, output.status, NULL, world.now_us);
@@ -190,6 +203,7 @@ void world_replica_pass(unsigned number)
     if (is_tick) {
         shell_drop_late(shell);
         working_set_report(&shell->working_set, world.pool_tokens, &shell->load.cost, world.now_us, &shell->working);
+        world.has_held |= shell->working.room_told > 0;
         shell_send_loads(shell);
     }
 }
@@ -199,14 +213,22 @@ void world_replica_hear(unsigned number, unsigned router, struct bytes frame)
     shell_router_received(&replicas[number].shell, &(struct bus_peer){.channel = router + 1}, frame);
 }
 
-static struct simserver *new_server(void)
+const char *world_replica_name(unsigned number)
+{
+    static const char *const names[WORLD_REPLICAS_MAX] = {"m/0", "m/1", "m/2", "m/3", "m/4", "m/5", "m/6", "m/7"};
+    return names[number];
+}
+
+struct simserver *world_new_server(void)
 {
     struct simserver_config config = {.kind = world.server_kind,
                                       .slots = world.slots,
                                       .step_tokens = WORLD_STEP_TOKENS,
                                       .pool_tokens = world.pool_tokens,
                                       .context_tokens = WORLD_CONTEXT,
-                                      .has_events = true,
+                                      .host_tokens = world.host_tokens,
+                                      .step_adapters = world.step_adapters,
+                                      .has_events = !world.is_attached,
                                       .pace = {.step_s = WORLD_STEP_S, .token_s = WORLD_TOKEN_S}};
     for (size_t i = 0; i < SIMSERVER_LETTERS; i++) {
         config.vocab.letters[i] = ANSWER_ID;
@@ -218,14 +240,14 @@ static void start_proxy(struct world_replica *replica, uint32_t slots)
 {
     static uint32_t probe[] = {0}; /* it has no text, like all that the server tokenizes */
     const char *kind = world.server_kind == SIMSERVER_SGLANG ? "sglang" : "vllm";
-    replica->server = new_server();
+    replica->server = world_new_server();
     replica->target = (struct target){.kind = kind_find(bytes_of_text(kind)),
                                       .desc = lab_desc(),
                                       .caches = true,
                                       .ids_end = LAB_IDS,
                                       .probe = {.data = probe, .count = 1}};
-    replica->proxy =
-        proxy_new(&(struct proxy_config){.target = &replica->target, .stall_us = 60000000, .streams = slots});
+    replica->proxy = proxy_new(&(struct proxy_config){
+        .target = &replica->target, .stall_us = 60000000, .streams = slots, .is_attached = world.is_attached});
     while (replica->proxy->phase != PROXY_SERVING) {
         CHECK(replica->proxy->phase != PROXY_BROKEN);
         world.now_us += LOAD_US;
@@ -233,6 +255,10 @@ static void start_proxy(struct world_replica *replica, uint32_t slots)
     }
     replica->shell.info = replica->proxy->info;
     replica->shell.options.engine = kind;
+    if (world.step_adapters > 0) { /* with a URL, the shell looks for no files */
+        replica->shell.options.url = "http://server";
+        replica->shell.options.adapters = "/adapters";
+    }
 }
 
 static void start_engine(struct world_replica *replica, uint32_t slots)
@@ -252,7 +278,7 @@ void world_replica_open(unsigned number)
     struct world_replica *replica = &replicas[number];
     struct shell *shell = &replica->shell;
     memset(replica, 0, sizeof(*replica));
-    shell->options = (struct shell_options){.replica = number == 0 ? "m/0" : "m/1", .epoch = 1, .engine = KIND_OWN};
+    shell->options = (struct shell_options){.replica = world_replica_name(number), .epoch = 1, .engine = KIND_OWN};
     shell->info = (struct engine_info){.class_id = 1,
                                        .context_tokens = WORLD_CONTEXT,
                                        .pool_tokens = world.pool_tokens,

@@ -13,7 +13,7 @@
 #define WORLD_STEP_S  0.1
 #define WORLD_TOKEN_S 5e-4
 
-enum { WORLD_REPLICAS = 2, WORLD_ROUTERS_MAX = 4, WORLD_GROUPS = 3, WORLD_CONTEXT = 4096, WORLD_STEP_TOKENS = 512 };
+enum { WORLD_REPLICAS_MAX = 8, WORLD_ROUTERS_MAX = 4, WORLD_GROUPS = 3, WORLD_CONTEXT = 4096, WORLD_STEP_TOKENS = 512 };
 
 /* What a group's clients got since world_forget. */
 struct got {
@@ -44,15 +44,18 @@ struct client_group {
 
 struct world {
     uint64_t seed;
-    unsigned routers;
+    unsigned routers, replicas; /* world_open sets two replicas */
     bool is_proxied, hides_slots;
+    bool is_attached; /* the servers send no KV events */
     enum simserver_kind server_kind;
     bool has_one_key; /* all clients use that of the first group */
     uint32_t slots, pool_tokens;
-    struct proto_view_model model; /* its settings */
+    uint32_t host_tokens, step_adapters; /* as in simserver_config; shoal is told of neither */
+    struct proto_view_model model;       /* its settings */
     struct proto_view_tenant tenants[WORLD_GROUPS];
     struct client_group groups[WORLD_GROUPS]; /* a test may change their clients and lengths at any time */
     uint64_t now_us;
+    bool has_held; /* a replica has asked routers to hold conversations */
 };
 
 extern struct world world;
@@ -65,7 +68,10 @@ double world_ttft_s(unsigned group, double share);
 /* All clients leave. Fails unless the replicas are empty then. */
 void world_close(void);
 
-/* Between world.c and replica.c. */
+/* Between replica.c and the other files. */
+void world_note_call(unsigned router, uint64_t stream_number, uint32_t cached_tokens);
+struct simserver *world_new_server(void);
+const char *world_replica_name(unsigned number);
 void world_send_to_router(unsigned router, unsigned replica, struct bytes frame);
 bool world_is_line(uint32_t first_id);
 void world_replica_open(unsigned number);

@@ -1,0 +1,218 @@
+/* harm: see harm.h. */
+#include "tests/unit/waiting/harm.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "sched/routing/hold.h"
+#include "tests/unit/waiting/play.h"
+
+#define WORK_ALONE   0.97
+#define WORK_SHARED  0.9
+#define WORK_EXCUSES 1.2
+#define SLOWER_TIMES 1.15
+#define SLOWER_S     0.1
+#define OVERTAKEN_S  30.0 /* beyond that of the direct run */
+
+enum { JUDGED_REQUESTS = 50 };
+
+static const char *const time_names[HARM_TIMES] = {"TTFT", "gap", "finish"};
+
+/* ---- what a kind got */
+
+/* The least time that a full server needs for what the client got while the load lasted. */
+static double work_s(const struct world *fleet, const struct play_request *request)
+{
+    const double prompt_s = request->new_tokens * (WORLD_TOKEN_S + WORLD_STEP_S / WORLD_STEP_TOKENS);
+    const double share =
+        fmax(1.0 / fleet->slots, (request->prompt_tokens + request->timely_tokens / 2.0) / fleet->pool_tokens);
+    return request->timely_tokens > 0 ? prompt_s + request->timely_tokens * (WORLD_TOKEN_S + share * WORLD_STEP_S) : 0;
+}
+
+static double overtaken_s(const struct play_run *run, const struct play_request *request)
+{
+    const struct play_request *end = run->requests.items + run->requests.count;
+    double most_s = 0;
+    for (const struct play_request *later = request + 1; later < end && later->asked_s < request->first_s; later++) {
+        if (later->key == request->key && later->tokens > 0 && later->first_s < request->first_s) {
+            most_s = later->asked_s - request->asked_s;
+        }
+    }
+    return most_s;
+}
+
+static double bill_factor(const struct play_request *request)
+{
+    const double due = request->prompt_tokens - request->cached_tokens + request->tokens;
+    return request->calls > 1 ? request->billed_tokens / due : 0;
+}
+
+static struct harm_got sum_up(const struct load *load, const struct play_run *run, unsigned kind)
+{
+    const size_t count = run->requests.count;
+    struct harm_got got = {0};
+    bool has_key[LOAD_KEYS_MAX] = {false};
+    double *times_s = mem_new_array(double, (count * HARM_TIMES));
+    for (const struct play_request *it = run->requests.items; it < run->requests.items + count; it++) {
+        got.shed += it->kind == kind && it->end == PLAY_SHED;
+        if (it->kind != kind || it->end == PLAY_SHED) {
+            continue;
+        }
+        times_s[HARM_TTFT * count + got.requests] = it->first_s - it->asked_s;
+        times_s[HARM_GAP * count + got.requests] = it->gap_s;
+        times_s[HARM_FINISH * count + got.requests] = it->last_s - it->asked_s;
+        got.requests++;
+        got.mean_s += (it->last_s - it->asked_s - got.mean_s) / got.requests;
+        got.finished += it->end == PLAY_FINISHED;
+        got.interrupted += it->calls > 1;
+        got.overbilled += bill_factor(it) > 1;
+        got.keys += !has_key[it->key % LOAD_KEYS_MAX];
+        has_key[it->key % LOAD_KEYS_MAX] = true;
+        got.work_s += work_s(&load->fleet, it);
+        got.overtaken_s = fmax(got.overtaken_s, overtaken_s(run, it));
+    }
+    for (size_t i = 0; i < HARM_TIMES && got.requests > 0; i++) {
+        qsort(times_s + i * count, got.requests, sizeof(*times_s), array_compare_double);
+        got.p90_s[i] = times_s[i * count + (9 * got.requests - 1) / 10];
+        got.longest_s[i] = times_s[i * count + got.requests - 1];
+    }
+    mem_free(times_s);
+    return got;
+}
+
+/* ---- the rules */
+
+static enum fair_class class_of(const struct load_kind *kind)
+{
+    static const enum fair_class classes[] = {
+        [PROTO_TIER_PRIORITY] = FAIR_PRIORITY, [PROTO_TIER_DEFAULT] = FAIR_DEFAULT, [PROTO_TIER_FLEX] = FAIR_FLEX};
+    return kind->is_batch ? FAIR_BATCH : classes[kind->tier];
+}
+
+/* The work of the kind's holder where it meets the rival's: of its tenant, or within one tenant, of each of its keys. */
+static double holder_size(const struct load *load, const struct harm *harm, unsigned kind, unsigned rival)
+{
+    const struct load_kind *own = &load->kinds[kind];
+    const bool is_key = own->tenant == load->kinds[rival].tenant;
+    double sum_s = 0;
+    unsigned keys = 1;
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        const struct load_kind *it = &load->kinds[i];
+        if (class_of(it) == class_of(own) && (is_key ? it->owner == own->owner : it->tenant == own->tenant)) {
+            sum_s += harm->direct[i].work_s;
+            keys = MAX_OF(keys, harm->direct[i].keys);
+        }
+    }
+    return is_key ? sum_s / keys : sum_s;
+}
+
+static double gain_s(const struct harm *harm, unsigned kind)
+{
+    return (harm->direct[kind].mean_s - harm->shoal[kind].mean_s) * harm->shoal[kind].requests;
+}
+
+static bool is_for_a_gain(const struct load *load, const struct harm *harm, unsigned loser)
+{
+    const enum fair_class class = class_of(&load->kinds[loser]);
+    double smaller_s = 0;
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        const bool gives_up_less = load->kinds[i].patience_s > 0 && harm->shoal[i].finished > harm->direct[i].finished;
+        if (class_of(&load->kinds[i]) < class && (gain_s(harm, i) > 0 || gives_up_less)) {
+            return true;
+        }
+        if (class_of(&load->kinds[i]) == class &&
+            holder_size(load, harm, i, loser) < holder_size(load, harm, loser, i)) {
+            smaller_s += fmax(gain_s(harm, i), 0);
+        }
+    }
+    return harm->work >= WORK_EXCUSES || smaller_s > fmax(-gain_s(harm, loser), 0);
+}
+
+static void note_worse(struct harm *harm, double factor, const char *who, const char *what)
+{
+    if (factor > harm->factors[HARM_WORSE]) {
+        harm->factors[HARM_WORSE] = factor;
+        harm->who = who;
+        harm->what = what;
+    }
+}
+
+static void judge_kind(const struct load *load, struct harm *harm, unsigned kind, bool has_held)
+{
+    const struct harm_got *shoal = &harm->shoal[kind];
+    const struct harm_got *direct = &harm->direct[kind];
+    const char *name = load->kinds[kind].name;
+    if (MAX_OF(shoal->requests, direct->requests) < JUDGED_REQUESTS) {
+        return;
+    }
+    const double bound_s = direct->overtaken_s + OVERTAKEN_S + (has_held ? HOLD_CACHES_S : 0);
+    note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken");
+    for (size_t i = 0; i < HARM_TIMES && !is_for_a_gain(load, harm, kind); i++) {
+        note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i]);
+    }
+}
+
+struct harm harm_judge(const struct load *load)
+{
+    struct harm harm = {.who = "nobody", .what = "judged"};
+    struct play_run shoal;
+    struct play_run direct;
+    double shoal_s = 0;
+    double direct_s = 0;
+    bool has_rivals = false;
+    play_both(load, &shoal, &direct);
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        harm.shoal[i] = sum_up(load, &shoal, i);
+        harm.direct[i] = sum_up(load, &direct, i);
+        shoal_s += harm.shoal[i].work_s;
+        direct_s += harm.direct[i].work_s;
+        has_rivals |= harm.direct[i].keys > 1 || load->kinds[i].owner != load->kinds[0].owner;
+    }
+    harm.work = shoal_s / direct_s;
+    harm.factors[HARM_WASTE] = (has_rivals ? WORK_SHARED : WORK_ALONE) / harm.work;
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        judge_kind(load, &harm, i, shoal.has_held);
+    }
+    for (size_t i = 0; i < shoal.requests.count; i++) {
+        harm.factors[HARM_BILL] = fmax(harm.factors[HARM_BILL], bill_factor(&shoal.requests.items[i]));
+    }
+    ARRAY_FREE(&shoal.requests);
+    ARRAY_FREE(&direct.requests);
+    return harm;
+}
+
+void harm_print(const struct load *load, const struct harm *harm)
+{
+    load_print(load);
+    printf("  shoal/direct, with the longest after the p90; work %.2f\n", harm->work);
+    for (unsigned kind = 0; kind < load->kinds_count; kind++) {
+        const struct harm_got *shoal = &harm->shoal[kind];
+        const struct harm_got *direct = &harm->direct[kind];
+        printf("  %-11s done %u/%u", load->kinds[kind].name, shoal->finished, direct->finished);
+        for (size_t i = 0; i < HARM_TIMES; i++) {
+            printf(", %s %.1f/%.1f (%.0f/%.0f)", time_names[i], shoal->p90_s[i], direct->p90_s[i], shoal->longest_s[i],
+                   direct->longest_s[i]);
+        }
+        printf(", mean %.1f/%.1f; %u shed, %u paused, %u overbilled\n", shoal->mean_s, direct->mean_s, shoal->shed,
+               shoal->interrupted, shoal->overbilled);
+    }
+}
+
+struct load harm_shrink(struct load load, enum harm_rule rule)
+{
+    const double least = (1 + harm_judge(&load).factors[rule]) / 2;
+    for (unsigned way = 0, in_vain = 0; in_vain < LOAD_SHRINKS;) {
+        struct load smaller = load;
+        if (load_shrink(&smaller, way) && harm_judge(&smaller).factors[rule] > least) {
+            load = smaller;
+            in_vain = 0;
+        } else {
+            way = (way + 1) % LOAD_SHRINKS;
+            in_vain++;
+        }
+    }
+    return load;
+}

@@ -1,0 +1,42 @@
+/* load: a fleet and its clients, which a seed draws or a test writes.
+ *
+ * To be cheap, a load has a fifth of the tokens of a real one, and each of them takes five times as long (world.h). */
+#ifndef SHOAL_TESTS_UNIT_WAITING_LOAD_H
+#define SHOAL_TESTS_UNIT_WAITING_LOAD_H
+
+#include "tests/unit/waiting/world.h"
+
+enum { LOAD_KINDS_MAX = 5, LOAD_KEYS_MAX = 200 };
+
+/* One kind of client. Lengths and pauses vary by half of their mean. */
+struct load_kind {
+    const char *name;
+    uint32_t prompt_tokens, answer_tokens;
+    uint32_t turns, turn_tokens; /* of a conversation, and what each later turn adds to the last answer; 0: one turn */
+    double pause_s;
+    double patience_s; /* for a first token; 0: no limit */
+    unsigned clients;  /* who begin one conversation after another, */
+    double per_s;      /* or else the rate at which clients come for one */
+    bool is_batch;     /* its clients are the lines that may be open; directly, a script sends them */
+    unsigned first_adapter, adapters;
+    unsigned owner; /* below LOAD_KINDS_MAX; kinds with the same owner share their keys, tenant and tier */
+    unsigned keys;  /* 0 means 1 */
+    unsigned tenant;
+    uint64_t tier; /* enum proto_tier */
+};
+
+struct load {
+    struct world fleet;
+    double seconds; /* for which clients ask; open requests are then played to their ends */
+    struct load_kind kinds[LOAD_KINDS_MAX];
+    unsigned kinds_count;
+};
+
+struct load load_draw(uint64_t seed);
+void load_print(const struct load *load);
+
+enum { LOAD_SHRINKS = 6 + 3 * LOAD_KINDS_MAX };
+/* Makes the load simpler in one of those ways. False: that way changes nothing. */
+bool load_shrink(struct load *load, unsigned way);
+
+#endif

@@ -1,0 +1,160 @@
+/* Ordinary loads in which waiting can harm somebody, each compared with the bare servers by harm.h. */
+#include "tests/unit/router/support.h"
+#include "tests/unit/waiting/harm.h"
+
+static const struct load_kind chats = {"chats", 40, 20, .per_s = 0.5};
+
+static struct load_kind agents(unsigned clients)
+{
+    return (struct load_kind){"agents", 1900, 6, .turns = 80, .turn_tokens = 8, .pause_s = 2.5, .clients = clients};
+}
+
+static struct load one_server(struct load_kind first, struct load_kind second)
+{
+    return (struct load){
+        .fleet =
+            {.routers = 1, .replicas = 1, .is_proxied = true, .is_attached = true, .slots = 64, .pool_tokens = 30000},
+        .seconds = 150,
+        .kinds = {first, second},
+        .kinds_count = 2};
+}
+
+static struct harm judge(const struct load *load)
+{
+    const struct harm harm = harm_judge(load);
+    harm_print(load, &harm);
+    return harm;
+}
+
+static void nobody_waits_for_a_cache_in_which_all_turns_hit(void **state)
+{
+    (void)state;
+    for (unsigned owner = 0; owner < 2; owner++) {
+        const struct load load =
+            one_server(agents(11), (struct load_kind){"questions", 600, 10, .per_s = 0.2, .owner = owner});
+        const struct harm harm = judge(&load);
+        assert_true(harm.work >= 0.97);
+        for (size_t i = 0; i < 2; i++) {
+            assert_true(harm.shoal[i].longest_s[HARM_TTFT] < harm.direct[i].longest_s[HARM_TTFT] + 2);
+        }
+    }
+}
+
+static void agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held(void **state)
+{
+    (void)state;
+    struct load load = one_server(agents(24), chats);
+    load.fleet.host_tokens = 100000;
+    assert_true(judge(&load).work >= 0.97);
+}
+
+static void agents_whose_contexts_are_twice_the_cache_get_far_more_turns(void **state)
+{
+    (void)state;
+    struct load load = one_server(agents(28), chats);
+    load.seconds = 800;
+    load.kinds[0].turns = 25;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].finished > 3 * harm.direct[0].finished);
+}
+
+static void a_batch_runs_beside_agents_that_use_half_of_the_cache(void **state)
+{
+    (void)state;
+    const struct load load =
+        one_server(agents(7), (struct load_kind){"batches", 100, 30, .clients = 12, .is_batch = true, .owner = 1,
+                                                 .tier = PROTO_TIER_FLEX});
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[1].finished > 0.9 * harm.direct[1].finished);
+    assert_true(harm.shoal[0].finished >= 0.97 * harm.direct[0].finished);
+}
+
+static void a_paused_turn_keeps_its_discount_on_an_attached_server(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"agents", 1500, 100, .turns = 10, .turn_tokens = 8, .clients = 6,
+                                                     .owner = 1, .tier = PROTO_TIER_FLEX},
+                                  chats);
+    load.fleet.slots = 6;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].interrupted > 10 && harm.shoal[0].overbilled == 0);
+}
+
+static void a_request_that_waits_for_its_adapter_does_not_block_the_base_model(void **state)
+{
+    (void)state;
+    struct load load = one_server(chats, (struct load_kind){"adapter 1", 100, 100, .clients = 3, .first_adapter = 1});
+    load.kinds[load.kinds_count++] = (struct load_kind){"adapter 2", 400, 20, .per_s = 0.1, .first_adapter = 2};
+    load.fleet.step_adapters = 1;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].p90_s[HARM_TTFT] < harm.direct[0].p90_s[HARM_TTFT] + 0.2);
+}
+
+static void newest_first_does_not_strand_the_patient_requests_of_the_same_key(void **state)
+{
+    (void)state;
+    const struct load load =
+        one_server(chats, (struct load_kind){"completions", 400, 6, .patience_s = 2.5, .per_s = 5});
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].longest_s[HARM_TTFT] < 2 * harm.direct[0].longest_s[HARM_TTFT]);
+    assert_true(harm.shoal[1].finished > 2 * harm.direct[1].finished);
+}
+
+static void equals_whose_answers_outgrow_the_memory_stand_still_no_longer_than_directly(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"reasoning", 60, 650, .clients = 60, .keys = 40}, chats);
+    load.kinds[1].keys = 40;
+    load.fleet.slots = 256;
+    load.fleet.pool_tokens = 20000;
+    load.seconds = 300;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].longest_s[HARM_GAP] < 1.15 * harm.direct[0].longest_s[HARM_GAP]);
+}
+
+static void a_batch_runs_beside_clients_that_use_a_third_of_the_slots(void **state)
+{
+    (void)state;
+    struct load load = one_server(
+        (struct load_kind){"scripts", 60, 60, .clients = 6},
+        (struct load_kind){"batches", 100, 30, .clients = 6, .is_batch = true, .owner = 1, .tier = PROTO_TIER_FLEX});
+    load.fleet.slots = 18;
+    const struct harm harm = judge(&load);
+    assert_true(harm.work >= 0.97 && harm.factors[HARM_WORSE] <= 1);
+}
+
+static void prompts_that_queue_for_a_step_are_not_taken_for_a_lack_of_slots(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"labels", 150, 1, .per_s = 5.5, .keys = 8},
+                                  (struct load_kind){"questions", 400, 6, .per_s = 0.4, .keys = 8});
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    assert_true(judge(&load).factors[HARM_WORSE] <= 1);
+}
+
+static void short_prompts_do_not_take_the_slots_that_long_ones_wait_for(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"questions", 800, 30, .clients = 40},
+                                  (struct load_kind){"scripts", 30, 50, .clients = 20});
+    load.fleet.slots = 16;
+    assert_true(judge(&load).factors[HARM_WORSE] <= 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nobody_waits_for_a_cache_in_which_all_turns_hit),
+        cmocka_unit_test(agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held),
+        cmocka_unit_test(agents_whose_contexts_are_twice_the_cache_get_far_more_turns),
+        cmocka_unit_test(a_batch_runs_beside_agents_that_use_half_of_the_cache),
+        cmocka_unit_test(a_paused_turn_keeps_its_discount_on_an_attached_server),
+        cmocka_unit_test(a_request_that_waits_for_its_adapter_does_not_block_the_base_model),
+        cmocka_unit_test(newest_first_does_not_strand_the_patient_requests_of_the_same_key),
+        cmocka_unit_test(equals_whose_answers_outgrow_the_memory_stand_still_no_longer_than_directly),
+        cmocka_unit_test(a_batch_runs_beside_clients_that_use_a_third_of_the_slots),
+        cmocka_unit_test(prompts_that_queue_for_a_step_are_not_taken_for_a_lack_of_slots),
+        cmocka_unit_test(short_prompts_do_not_take_the_slots_that_long_ones_wait_for),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
