@@ -53,7 +53,7 @@ struct intake {
     uint64_t extra_tokens; /* of the allowance */
     uint32_t most_running; /* at any look */
     uint32_t capped_looks; /* at which requests waited while just so many ran, less those at which fewer did */
-    bool is_most_all;      /* that is no coincidence, so those are its slots */
+    bool is_most_all;      /* that is not by chance, so those are its slots */
     /* Since the last look: */
     bool was_used_up;
     uint32_t left_streams;

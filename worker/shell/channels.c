@@ -635,6 +635,18 @@ static void add_piece(struct shell *shell, struct shell_router *router, const st
     }
 }
 
+static void end_stream(struct shell *shell, struct shell_stream *stream, const struct batch_event *event,
+                       const struct report *report)
+{
+    if (stream->made > 0)
+        working_set_found(&shell->working_set, stream->conversation, event->cached_tokens);
+    if (event->finish == BATCH_FINISH_FAULT)
+        tell_fault(shell, stream, ENGINE_NOT_FINITE);
+    else if (stream->router != NULL)
+        send_finished(shell, stream, event, report);
+    forget_stream(shell, stream);
+}
+
 void shell_take_step(struct shell *shell, const struct report *report)
 {
     bool was_busy = shell->load.batch.running + shell->load.batch.waiting > 0;
@@ -693,15 +705,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
     mem_free(told);
     for (size_t i = 0; i < report->events_count; i++) {
         struct shell_stream *stream = map_get_u64(&shell->streams, report->events[i].handle);
-        if (stream == NULL || report->events[i].kind != BATCH_FINISHED)
-            continue;
-        if (stream->made > 0)
-            working_set_found(&shell->working_set, stream->conversation, report->events[i].cached_tokens);
-        if (report->events[i].finish == BATCH_FINISH_FAULT)
-            tell_fault(shell, stream, ENGINE_NOT_FINITE);
-        else if (stream->router != NULL)
-            send_finished(shell, stream, &report->events[i], report);
-        forget_stream(shell, stream);
+        if (stream != NULL && report->events[i].kind == BATCH_FINISHED)
+            end_stream(shell, stream, &report->events[i], report);
     }
     shell_send_kv_events(shell, report);
     if (was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
