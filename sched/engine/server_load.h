@@ -25,8 +25,8 @@ enum server_figure {
 
 struct server_load {
     double of[SERVER_FIGURES];
-    double
-        deferred; /* of the waiting requests, those that others may pass, as for lack of room for an adapter; 0 if it does not tell */
+    /* The waiting requests that others may pass, such as those without room for their adapter. 0: it does not tell. */
+    double deferred;
     uint32_t ranks;                                           /* data-parallel ones; at least 1 */
     double steps[SERVER_RANKS_MAX], busy_s[SERVER_RANKS_MAX]; /* counters of each */
 };

@@ -240,8 +240,8 @@ static uint32_t slots_now(const struct proxy *proxy)
     const uint32_t shown = intake_slots(&proxy->intake);
     const uint32_t most = proxy->account.is_full ? proxy_known_slots(proxy) : most_slots(proxy);
     const uint32_t slots = shown > 0 ? MIN_OF(shown, most) : most;
-    return slots > 0 ? slots + proxy->intake.deferred_streams
-                     : 0; /* routers count those as streams, but they take no slot */
+    /* Routers count deferred prompts as streams, but those take no slot. */
+    return slots > 0 ? slots + proxy->intake.deferred_streams : 0;
 }
 
 /* Whoever has no prompt here when the server wants one loses the turn. Equals lose alike, but a larger share needs one in reserve. */
