@@ -18,6 +18,7 @@
 #include "worker/engine/group/group.h"
 #include "worker/engine/links/crew_link.h"
 #include "worker/engine/links/pipe_link.h"
+#include "worker/engine/links/pulls.h"
 
 /* Blocks travel at this distance from the port that a stage of several reports: behind data and heartbeats. */
 enum { CHAIN_HOST_BYTES = 64, CHAIN_BLOCKS_PORT = 2 };
@@ -25,11 +26,11 @@ enum { CHAIN_HOST_BYTES = 64, CHAIN_BLOCKS_PORT = 2 };
 struct chain_config {
     struct crew_link_config crew; /* but for its callbacks */
     unsigned stage, stages;
-    const char *host, *devices; /* ours, numeric; NULL: the pipe can't be */
-    uint16_t port;              /* 0: a free one, and the next two */
-    const char *fabric_devices; /* fabric.h; NULL: TCP only */
-    bool plain;                 /* link.h */
-    uint8_t token[LINK_TOKEN_BYTES];
+    const char *host, *devices;       /* ours, numeric; NULL: the pipe can't be */
+    uint16_t port;                    /* 0: a free one, and the next two */
+    const char *fabric_devices;       /* fabric.h; NULL: TCP only */
+    bool plain;                       /* link.h */
+    uint8_t token[PULLS_TOKEN_BYTES]; /* the whole session token; the pipe uses its beginning */
     bool has_token;
     uint64_t incarnation;
     /* From chain_open. BUSY: what must lie beside the port does not fit; then another one is tried. */
