@@ -13,6 +13,7 @@ function(shoal_embed folder name header)
         string(REGEX REPLACE "\n +" "\n" text "${text}")
         string(REGEX REPLACE "\n//[^\n]*" "" text "${text}")
         string(REGEX REPLACE "([;,{]) // [^\n]*" "\\1" text "${text}")
+        string(REGEX REPLACE "\n\n+" "\n" text "${text}")
         string(HEX "${text}" hex)
         string(REGEX REPLACE "(..)" "0x\\1," bytes "${hex}")
         string(APPEND files "struct bytes ${name}_file_${type}(void)\n{\n    static const uint8_t file[] = {${bytes}};\n"
