@@ -589,6 +589,8 @@ static void engine_thread(void *argument)
     }
     if (status != STATUS_OK) {
         chain_give_up(&runner->chain, error.text);
+        if (status == STATUS_CLOSED) /* a lost rank or stage, as in serve() */
+            (void)chain_failure(&runner->chain, &error);
         push_failure(runner, &error);
         return;
     }
