@@ -11,7 +11,10 @@
 #include "router/core/router_internal.h"
 
 void usage_output(struct router *router, struct stream *stream, uint64_t total); /* of its new ids, all covered */
-void usage_end(struct router *router, struct stream *stream);      /* its completion_tokens are known; may come again */
+void usage_end(struct router *router, struct stream *stream); /* its completion_tokens are known; may come again */
+/* The answer is whole, but it has left the server that would now have told its cached tokens. A move must not raise the bill, so the
+ * whole prompt counts as cached. */
+void usage_miss_count(struct stream *stream);
 void usage_settle(struct router *router, struct request *request); /* no more ids will come; may come again */
 void usage_tick(struct router *router);
 void usage_taken(struct router *router, const struct proto_usage_taken *taken);

@@ -2,6 +2,7 @@
 #include "router/streams/router_answers.h"
 
 #include "router/admission/router_overload.h"
+#include "router/admission/router_usage.h"
 #include "router/request/spans.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_hedges.h"
@@ -27,9 +28,10 @@ void answers_note_progress(struct router *router, struct stream *stream)
 void answers_take_cached(struct stream *stream, const struct proto_stream_tokens *tokens, size_t had)
 {
     if (tokens->cached_told > 0 && had == stream->prompt_tokens && stream->ids.count > had) {
-        stream->cached_tokens =
-            stream->cached_known ? stream->cached_tokens : MIN_OF(tokens->cached_told - 1, stream_input_tokens(stream));
-        stream->usage.guess_attempt = tokens->is_cached_guess && !stream->cached_known ? stream->attempt : 0;
+        if (!stream->cached_known) {
+            stream->cached_tokens = MIN_OF(tokens->cached_told - 1, stream_input_tokens(stream));
+            stream->usage.guess_attempt = tokens->is_cached_guess ? stream->attempt : 0;
+        }
         stream->cached_known = true;
         stream->usage.pinned_tokens = MIN_OF(tokens->pinned_tokens, stream->prompt_tokens);
         stream->usage.pinned_token_hours =
@@ -142,6 +144,8 @@ void answers_finished(struct router *router, struct replica *replica, const stru
         !stream->cached_known && !stream->copies.prefilled; /* else it pulled what was computed for it */
     if (is_untold || (is_over && stream->usage.guess_attempt == stream->attempt)) {
         stream->cached_tokens = MIN_OF(message->cached_tokens, stream_input_tokens(stream));
+    } else if (is_over) {
+        usage_miss_count(stream);
     }
     if (stream->state == STREAM_ENDING) {
         ends_finish(router, stream, "stop", stream_new_tokens(stream));

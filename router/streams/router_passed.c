@@ -80,7 +80,7 @@ static void begin_answer(struct stream *stream)
     stream->failover.may_be_silent = stream->request->asked.passed.audio.length > 0;
     stream->ids.count = stream->prompt_tokens;
     stream->reasoning_tokens = stream->class_id = stream->money.made_max = 0;
-    stream->money.is_lacking = stream->cached_known = false;
+    stream->money.is_lacking = false;
 }
 
 /* Only its server can tell whether it fits, so its stand-ins are cut to what does. */

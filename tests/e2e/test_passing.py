@@ -406,7 +406,7 @@ def test_streamed_flex_is_paused_and_keeps_its_text_and_its_bill(cluster):
         cluster.script(resumes=True, slots=1)
         assert cluster.chat(model="lent", timeout=30).choices[0].message.content == TEXT
         assert text_of(stream) == TEXT[2:] and "kv_transfer_params" in cluster.bodies("eels")[-1]
-        cluster.await_bill("paused", requests=1, input_tokens=INPUT, output_tokens=OUTPUT)
+        cluster.await_bill("paused", requests=1, input_tokens=INPUT, cached_tokens=INPUT, output_tokens=OUTPUT)
 
 
 @pytest.mark.long

@@ -62,7 +62,8 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     if (entry->found_us != proxy->now_us) {
         proxy_guess_prefix(proxy, entry);
     }
-    if (entry->first_end > 0) { /* it goes on after a pause, and its bill stays as it is */
+    if (entry->first_end > 0) { /* it goes on after a pause */
+        stream->has_lost_count = !stream->was_told_cached;
         entry->intake.is_untimed = true;
         return;
     }
@@ -70,9 +71,6 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         choose_rank(proxy, entry);
     }
     if (!proxy_has_kv_events(proxy)) {
-        stream->lacks_events = true;
-        /* A pause or a move loses a count that comes only at the end. The guess then keeps the client's discount. */
-        stream->cached_tokens = proxy->tells_cached && proxy->target->task == PASSED_NONE ? entry->found_tokens : 0;
         return;
     }
     stream->cached_tokens = entry->found_tokens;
@@ -204,7 +202,6 @@ void proxy_note_last_id(struct proxy *proxy, const struct entry *entry)
 {
     const uint32_t steps = entry->first_end > 0 ? entry->stream.request.stream.ids_count - entry->first_end : 0;
     proxy->fatal_tokens = entry->stream.request.stream.handle == proxy->fatal_handle ? 0 : proxy->fatal_tokens;
-    proxy->tells_cached |= entry->stream.was_told_cached;
     proxy->ends_per_s += entry->first_end > 0;
     if (steps > 0) {
         guess_cached(proxy, &entry->stream, steps);

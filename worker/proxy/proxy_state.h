@@ -105,7 +105,6 @@ struct proxy {
     double higher_until_s; /* by the same clock: a tier above flex counts as active */
     bool holds_flex;       /* so flex streams wait if they could not be paused later */
     bool may_hold_flex;    /* it has had a stream that writes text and can't resume */
-    bool tells_cached;     /* the server has told some stream how much of its prompt was cached */
     size_t uploads_bytes;  /* of the images and bodies of all entries */
     struct buf body;       /* of the request that is being written */
     /* The question to the target. */

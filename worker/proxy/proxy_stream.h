@@ -72,7 +72,7 @@ struct proxy_stream {
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;
     bool was_told_cached;      /* by the server */
-    bool lacks_events;         /* so until then, cached_tokens is only what the server should have kept */
+    bool has_lost_count;       /* a pause has closed the call that would have told it */
     uint32_t image_tokens;     /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source; /* of its first call */
     uint64_t begun_us;

@@ -237,9 +237,6 @@ static void take_counts(struct proxy_stream *stream, const struct kind_event *ev
     if (stream->extras.images != NULL && event->prompt_tokens > stream->call.from) {
         stream->image_tokens = MIN_OF(event->prompt_tokens - stream->call.from, (uint32_t)IMAGE_TOKENS_MAX);
     }
-    if (stream->lacks_events && stream->held_end != NULL) {
-        stream->cached_tokens = 0; /* some servers leave a count of zero out of their usage */
-    }
     stream->was_told_cached |= event->tells_cached;
     stream->cached_tokens = MIN_OF(event->tells_cached ? event->cached_tokens : stream->cached_tokens,
                                    stream->call.from + stream->image_tokens);

@@ -468,7 +468,7 @@ static void the_servers_own_count_replaces_a_guess(void **state)
     }
 }
 
-static void a_guess_stands_after_a_failover(void **state)
+static void a_failover_that_loses_the_count_bills_the_prompt_as_cached(void **state)
 {
     (void)state;
     struct lab *lab = guessing_lab(2, 2);
@@ -477,7 +477,21 @@ static void a_guess_stands_after_a_failover(void **state)
     lab_down(lab, lab_where(lab, request));
     lab_pass(lab, 100000);
     lab_tokens(lab, lab_where(lab, request), request, 0, "$");
-    lab_finished(lab, lab_where(lab, request), request, PROTO_FINISH_STOP, 5);
+    lab_finished(lab, lab_where(lab, request), request, PROTO_FINISH_STOP, 1);
+    assert_used(lab, 1, 5, 5, 2);
+    lab_free(lab);
+}
+
+static void a_client_earns_no_discount_by_not_reading(void **state)
+{
+    (void)state;
+    struct lab *lab = guessing_lab(1, 2);
+    const uint64_t request = lab_complete(lab, "abcde", "\"max_tokens\":5,\"stream\":true");
+    lab_tokens(lab, 0, request, 0, "h");
+    lab_client(lab, request, ROUTER_CLIENT_FULL);
+    lab_client(lab, request, ROUTER_CLIENT_WRITABLE);
+    lab_tokens(lab, 0, request, 0, "$");
+    lab_finished(lab, 0, request, PROTO_FINISH_STOP, 5);
     assert_used(lab, 1, 5, 2, 2);
     lab_free(lab);
 }
@@ -512,7 +526,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_servers_own_count_replaces_a_guess),
-        cmocka_unit_test(a_guess_stands_after_a_failover),
+        cmocka_unit_test(a_client_earns_no_discount_by_not_reading),
+        cmocka_unit_test(a_failover_that_loses_the_count_bills_the_prompt_as_cached),
         cmocka_unit_test(answers_to_one_prompt_get_no_discount_from_each_other),
         cmocka_unit_test(each_salt_pays_for_its_own_pin),
         cmocka_unit_test(paid_time_is_not_charged_again),

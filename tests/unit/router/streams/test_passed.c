@@ -197,6 +197,9 @@ static uint64_t conclude(struct run *run)
     if (!heard.has_failed) {
         EXPECT(run, bill.input_tokens == heard.usage.input_tokens);
         EXPECT(run, bill.cached_tokens == heard.usage.cached_tokens);
+        if (run->choices == 1 && run->lab->budgets[0] == 0 && !run->has_changed_budget && tokens > 0) {
+            EXPECT(run, bill.cached_tokens >= 2); /* which the server tells at an undisturbed end */
+        }
         EXPECT(run, bill.output_tokens == heard.usage.output_tokens);
     }
     lab_free(run->lab);

@@ -107,8 +107,8 @@ static void questions_about_one_new_text_do_not_make_the_server_look_fast(void *
     lab_close(&lab);
 }
 
-/* Some servers leave the count out if it is zero. */
-static void a_guess_without_events_is_dropped_if_the_usage_has_no_count(void **state)
+/* The guess is the bill of a stream that its router ends early. */
+static void nothing_is_guessed_without_events(void **state)
 {
     (void)state;
     static const uint32_t prompt[40] = {7};
@@ -119,7 +119,7 @@ static void a_guess_without_events_is_dropped_if_the_usage_has_no_count(void **s
         request.stream.ids_count = request.stream.prompt_tokens = COUNT_OF(prompt);
         submit(request);
         lab_send(&lab, lab.call, 200, BYTES_LITERAL(LAST_ID));
-        assert_int_equal(proxy_result(lab.proxy)->event.cached_tokens, handle == 1 ? 0 : 32);
+        assert_int_equal(proxy_result(lab.proxy)->event.cached_tokens, 0);
         lab_answer(&lab, handle == 1
                              ? "data: {\"choices\":[],\"usage\":{\"prompt_tokens_details\":{\"cached_tokens\":0}}}\n\n"
                              : "data: {\"choices\":[],\"usage\":{}}\n\n");
@@ -131,7 +131,7 @@ static void a_guess_without_events_is_dropped_if_the_usage_has_no_count(void **s
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_guess_without_events_is_dropped_if_the_usage_has_no_count),
+        cmocka_unit_test(nothing_is_guessed_without_events),
         cmocka_unit_test(questions_about_one_new_text_do_not_make_the_server_look_fast),
         cmocka_unit_test(the_cached_tokens_come_after_the_last_id),
         cmocka_unit_test(groups_are_asked_only_of_a_server_with_counters),
