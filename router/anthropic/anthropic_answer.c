@@ -185,6 +185,7 @@ static void open_block(struct anthropic *anthropic, const struct openai_answer *
 {
     anthropic->open = true;
     anthropic->blocks++;
+    anthropic->has_input = false;
     anthropic->kind = kind;
     anthropic->call = call;
     anthropic->called = anthropic->called || kind == PART_CALL;
@@ -232,6 +233,11 @@ static void add_text(struct anthropic *anthropic, struct bytes text, struct buf 
     const bool is_held = events == NULL || is_sealed(anthropic);
     if (is_held || anthropic->kind == PART_CALL) {
         buf_append_bytes(&anthropic->text, text);
+    }
+    /* Anthropic's SDK fails on input that is only blanks so far, so leading blanks wait for what follows them. */
+    if (anthropic->kind == PART_CALL && !anthropic->has_input) {
+        anthropic->has_input = bytes_trim_start(text, BYTES_BLANKS).length > 0;
+        text = anthropic->has_input ? buf_bytes(&anthropic->text) : (struct bytes){0};
     }
     if (!is_held && text.length > 0) {
         write_delta(events, anthropic, deltas[anthropic->kind][0], deltas[anthropic->kind][1], text);

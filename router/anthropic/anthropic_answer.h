@@ -25,6 +25,7 @@ struct anthropic {
     enum part_kind kind; /* CONTENT, REASONING or CALL */
     size_t call;
     bool called;           /* there was one */
+    bool has_input;        /* the open call has more than blanks */
     bool has_broken_call;  /* whose arguments are not an object */
     struct buf name, text; /* of a call; of what isn't told as it comes */
     struct buf content;    /* a whole answer's blocks that are done, as JSON, with commas between them */

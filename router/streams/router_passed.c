@@ -217,6 +217,18 @@ static void hold_scores(struct stream *stream, const struct json *scores)
     }
 }
 
+/* A parser may hold text back, and send its scores at once. Scores that came without text belong to the hidden thought that follows. */
+static void drop_loose_scores(struct stream *stream)
+{
+    struct stream_passed *passed = &stream->passed;
+    while (passed->held.count > passed->delivered && passed->held.items[passed->held.count - 1].is_score) {
+        passed->held.count--;
+    }
+    if (passed->held.count == passed->delivered) {
+        logprobs_drop(&stream->logprobs);
+    }
+}
+
 static void note_stop(struct stream *stream, const struct json *matched)
 {
     const struct openai_request *asked = &stream->request->asked;
@@ -266,7 +278,9 @@ static void take_choices(struct router *router, struct stream *stream, const str
         const bool has_thoughts = deltas_thoughts(delta).length > 0;
         thinks |= has_thoughts;
         stream->passed.ends_in_calls |= json_is_string(json_get(choice, "finish_reason"), "tool_calls");
-        if (!has_thoughts || !stream->request->answer.hides_thoughts) {
+        if (has_thoughts && stream->request->answer.hides_thoughts) {
+            drop_loose_scores(stream);
+        } else {
             hold_scores(stream, json_get(json_get(choice, "logprobs"), "content"));
         }
         note_point(&stream->passed, choice);

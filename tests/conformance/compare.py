@@ -94,7 +94,9 @@ def compare(trial: Trial, assembles: bool = True) -> Iterator[Difference]:
     """What the server refuses, shoal may answer. But it must not make a failure of a client's mistake."""
     direct, ours = trial.direct, trial.ours
     if ours.error:
-        if not direct.error or ours.status == 0 or 400 <= direct.status < 500 <= ours.status:
+        # The server may refuse roles that shoal adapts, and then fail on the adapted chat for another reason.
+        fails_anyway = trial.as_chat is not None and trial.as_chat.status >= 500
+        if not direct.error or ours.status == 0 or 400 <= direct.status < 500 <= ours.status and not fails_anyway:
             yield Difference(trial, "status", f"{direct.status} {direct.error}", f"{ours.status} {ours.error}")
         return
     if objection := sdks.objection(ours, assembles):

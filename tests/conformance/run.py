@@ -76,7 +76,7 @@ class Round:
                 continue
             ours, passage = ask_passed(endpoint, self.tap, case) if path == PASSED else (endpoint.ask(case.dialect, case.body), None)
             trials.append(trial := Trial(self.server.kind, self.server.context, self.setup, path, case, direct, self.with_heard(case, ours), passage=passage))
-            if not direct.error and question_of(trial, ours) != question_of(trial, direct):
+            if 400 <= direct.status < 500 <= ours.status or not direct.error and question_of(trial, ours) != question_of(trial, direct):
                 trial.as_chat = as_chat = as_chat or self.ask_as_chat(case)
             if passage and passage.said.error and not direct.error:
                 trial.fails_as_stream = bool(self.ask_server(case, case.dialect, case.body | {"stream": True}).error)

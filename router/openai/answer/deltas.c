@@ -138,8 +138,7 @@ static const char *add_call(struct deltas *deltas, const struct json *given, con
     }
     keep_first(deltas, &call->id, json_get(given, "id"));
     keep_first(deltas, &call->name, json_get(function, "name"));
-    /* Anthropic's SDK fails on arguments that are only blanks so far. */
-    keep(deltas, &call->arguments, call->has_arguments ? arguments : bytes_trim_start(arguments, BYTES_BLANKS));
+    keep(deltas, &call->arguments, arguments);
     scan(call, arguments);
     if (call == open_call(deltas)) {
         put(&call->arguments, PART_ARGUMENTS, deltas->told - 1, sink);

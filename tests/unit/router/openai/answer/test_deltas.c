@@ -59,7 +59,7 @@ static void only_what_must_wait_is_delayed(void **state)
          false},
         {{MORE(0, "[1]"), NAME(1, "g")}, "||0:g{}", false},
         {{MORE(0, "{}")}, "|", false},
-        {{NAME(0, "f"), MORE(0, " "), MORE(0, " {"), MORE(0, " }")}, "0:f||{| }|", false},
+        {{NAME(0, "f"), MORE(0, " "), MORE(0, " {"), MORE(0, " }")}, "0:f| | {| }|", false},
         {{MORE(0, "[1]")}, "|a tool call has no name", false},
         {{NAME(0, "f"), MORE(0, "{}"), NAME(1, "g"), MORE(0, " "), MORE(0, "}")},
          "0:f|{}|1:g|||it adds arguments to a tool call that was complete",
