@@ -98,7 +98,10 @@ def judges_calls(it: Difference) -> bool:
     if (said != named or not said and it.trial.passage.said.finish == "tool_calls") and (it.aspect, it.ours) in (("calls", named), ("finish", "tool_calls" if named else "stop")):
         return True
     emptied = [[name, arguments if isinstance(arguments, dict) else {}] for name, arguments in named]
-    return it.trial.case.dialect == "messages" and named != emptied and (it.aspect, it.ours) in (("finish", "length"), ("stop string", None), ("calls", emptied))
+    stream = it.trial.passage.said
+    is_cut_after_name = bool(named and stream.stop_string) and not list(stream.calls.values())[-1][1]  # `named` shows that as {}
+    is_broken = named != emptied or is_cut_after_name
+    return it.trial.case.dialect == "messages" and is_broken and (it.aspect, it.ours) in (("finish", "length"), ("stop string", None), ("calls", emptied))
 
 
 def refuses_field(it: Difference) -> bool:
