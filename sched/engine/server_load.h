@@ -27,7 +27,8 @@ struct server_load {
     double of[SERVER_FIGURES];
     /* The waiting requests that others may pass, such as those without room for their adapter. 0: it does not tell. */
     double deferred;
-    uint32_t ranks;                                           /* data-parallel ones; at least 1 */
+    double first_tokens; /* those among SERVER_OUTPUT_TOKENS that began an answer. 0: it does not tell */
+    uint32_t ranks;      /* data-parallel ones; at least 1 */
     double steps[SERVER_RANKS_MAX], busy_s[SERVER_RANKS_MAX]; /* counters of each */
 };
 

@@ -52,6 +52,13 @@ static bool may_be_warm(const struct seen_engine *engine, const struct fsm *stat
            os.now_us < MAX_OF(engine->placed_us, engine->node->isolated_us) + model->spec->keep_warm_s * OS_SECOND;
 }
 
+static bool has_hung;
+
+bool engines_have_hung(void)
+{
+    return has_hung;
+}
+
 static void look_at(struct seen_engine *engine, const struct fsm *state)
 {
     struct simulated_engine now;
@@ -69,6 +76,7 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
         engine->filled_us = os.now_us;
     }
     engine->is = now;
+    has_hung |= now.stuck_us > now.stall_us / 2;
     PROMISE("sick", now.stuck_us <= STUCK_STALLS * now.stall_us + LATELY_US,
             "the server of %s has long made only first tokens, and still runs", now.replica);
     const struct fsm_replica *replica = fsm_replica(state, now.replica);

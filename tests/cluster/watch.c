@@ -271,7 +271,7 @@ static void stream_begins(const struct simulated_stream *stream)
     }
     check_region(stream->text);
     model->stream_us = os.now_us;
-    const bool will_hang = os.current->child != NULL && os.current->host->ailment == OS_STUCK;
+    const bool will_hang = os.current->child != NULL && os.current->host->ailment == OS_STUCK && engines_have_hung();
     if (os.current->host->kills_engines || will_hang) {
         frame(tenant, stream->model);
     }

@@ -90,6 +90,7 @@ static bool tell_metrics(const struct asked *asked)
             {"prompt_tokens_total", figures->prompt_tokens},
             {"prompt_tokens_cached_total", figures->cached_tokens},
             {"generation_tokens_total", figures->output_tokens},
+            {"time_to_first_token_seconds_count", figures->first_tokens},
             {"num_preemptions_total", figures->preemptions},
         };
         for (size_t i = 0; i < COUNT_OF(rows); i++) {

@@ -304,6 +304,7 @@ static void complete(struct request *request, struct figures *counted)
         return;
     }
     if (request_made(request) == 0) {
+        counted->first_tokens++;
         counted->prompt_tokens += request->prompt_tokens;
         counted->cached_tokens += request->cached_tokens;
     }

@@ -61,7 +61,7 @@ struct figures {
     uint32_t deferred; /* of the waiting ones, those that were skipped for lack of room for their adapters */
     double usage, prefill_s, decode_s;
     uint64_t prefill_steps, decode_steps, output_steps, decoded_tokens;
-    uint64_t prompt_tokens, cached_tokens, computed_tokens, output_tokens, preemptions;
+    uint64_t prompt_tokens, cached_tokens, computed_tokens, output_tokens, first_tokens, preemptions;
 };
 
 struct rank {

@@ -176,6 +176,7 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
         load->of[i] = parts_read_figure(metrics, figures[i]);
     }
     load->deferred = parts_read_labelled(metrics, "vllm:num_requests_waiting_by_reason", "reason=\"deferred\"");
+    load->first_tokens = fmax(parts_read_figure(metrics, "vllm:time_to_first_token_seconds_count"), 0);
     load->ranks = parts_read_ranks(metrics, "vllm:iteration_tokens_total_count", load->steps);
     load->of[SERVER_KV_USAGE] /= load->ranks;
     load->of[SERVER_COMPUTED_TOKENS] = load->of[SERVER_PROMPT_TOKENS] - load->of[SERVER_COMPUTED_TOKENS];

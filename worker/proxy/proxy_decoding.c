@@ -15,15 +15,33 @@ static bool is_our_canary(const struct entry *entry)
     return request->handle == CANARY && request->max_tokens == CANARY_TOKENS;
 }
 
+static bool answers_whole(const struct proxy *proxy)
+{
+    return proxy->target->task == PASSED_TRANSCRIPTION;
+}
+
 void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry)
 {
     struct proxy_decoding *decoding = &proxy->decoding;
-    const bool has_decoded = entry->stream.request.stream.ids_count > entry->stream.call.from + 1;
+    const bool has_decoded =
+        answers_whole(proxy) || entry->stream.request.stream.ids_count > entry->stream.call.from + 1;
     const bool is_request = entry->stream.request.stream.handle != CANARY;
     decoding->first_tokens = has_decoded ? 0 : decoding->first_tokens + is_request;
     if (has_decoded || is_our_canary(entry)) {
         decoding->stalled_us = 0;
     }
+}
+
+/* A counter that the server does not publish is NAN, which differs at each look, so such a server never seems to hang. */
+static void follow_counters(struct proxy_decoding *decoding, const struct server_load *load)
+{
+    const double decoded_tokens = load->of[SERVER_OUTPUT_TOKENS] - load->first_tokens;
+    decoding->first_tokens += load->of[SERVER_COMPUTED_TOKENS] > decoding->computed_tokens;
+    if (decoded_tokens != decoding->decoded_tokens) {
+        decoding->first_tokens = decoding->stalled_us = 0;
+    }
+    decoding->computed_tokens = load->of[SERVER_COMPUTED_TOKENS];
+    decoding->decoded_tokens = decoded_tokens;
 }
 
 /* The time that the server says it has spent in steps is taken off the clock. That also covers other clients' prompts. */
@@ -37,6 +55,9 @@ void proxy_decoding_note_load(struct proxy *proxy)
     const double excused_us = fmax(BUSY_TIMES * (busy_s - decoding->busy_s) * 1e6, 0);
     decoding->stalled_us -= (uint64_t)fmin(excused_us, (double)decoding->stalled_us);
     decoding->busy_s = busy_s;
+    if (answers_whole(proxy)) {
+        follow_counters(decoding, &proxy->target->facts.load);
+    }
 }
 
 static uint32_t count_begun_streams(const struct proxy *proxy)
@@ -60,6 +81,9 @@ static bool computes_prompt(const struct proxy *proxy, uint32_t begun)
 static bool should_decode(const struct proxy *proxy)
 {
     const struct intake *intake = &proxy->intake;
+    if (answers_whole(proxy)) {
+        return !list_empty(&proxy->sent) && proxy->target->facts.load.of[SERVER_RUNNING] > 0;
+    }
     const uint32_t begun = count_begun_streams(proxy);
     if (begun == 0 || computes_prompt(proxy, begun)) {
         return false;
@@ -78,7 +102,8 @@ bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us)
     }
     decoding->stalled_us += passed_us;
     const struct entry *canary = map_get_u64(&proxy->by_handle, CANARY);
-    if (canary != NULL && is_our_canary(canary) && canary->intake.state == INTAKE_DECODING) {
+    const bool has_canary_begun = canary != NULL && is_our_canary(canary) && canary->intake.state == INTAKE_DECODING;
+    if (has_canary_begun || answers_whole(proxy)) {
         return decoding->stalled_us < proxy->config.stall_us;
     }
     if (decoding->stalled_us >= proxy->config.stall_us / 4) {

@@ -5,6 +5,9 @@
  * long tool call, for example. So after a quarter of the stall limit the proxy sends a canary for two tokens. The server hangs if the
  * canary gets the first one, and then no stream advances for the whole limit.
  *
+ * A transcription comes whole, so there the server's counters take the place of the streams. Nothing is held back from them, and no
+ * canary is needed. A server that works for minutes on one recording counts tokens all the time.
+ *
  * The clock stops while the server has a reason not to decode. SGLang, for example, computes all waiting prompts first. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_DECODING_H
 #define SHOAL_WORKER_PROXY_PROXY_DECODING_H

@@ -78,8 +78,9 @@ struct entry {
 /* What has happened since a stream last got a token other than its first. */
 struct proxy_decoding {
     uint64_t first_tokens;
-    uint64_t stalled_us; /* in which the server should have decoded */
-    double busy_s;       /* the server's counter at the last look, summed over its ranks */
+    uint64_t stalled_us;                    /* in which the server should have decoded */
+    double busy_s;                          /* the server's counter at the last look, summed over its ranks */
+    double computed_tokens, decoded_tokens; /* likewise */
 };
 
 struct proxy {

@@ -108,17 +108,6 @@ static void deliver_part(struct http1_pooled *call, const struct simserver_outpu
     call->config.received(call->config.context, part->status, part->data);
 }
 
-/* An answer that comes whole has no first token. */
-static bool has_begun_call(const struct child *child)
-{
-    LIST_FOR_EACH (node, &child->calls) {
-        if (LIST_ENTRY(node, struct http1_pooled, node)->tokens > 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static os_event deliver;
 
 /* After whatever happens: the server gets its host's ailment, and its next output an alarm. */
@@ -129,14 +118,17 @@ static void attend(struct child *child)
     child->faults.slowdown = os.current->host->ailment == OS_SLOW ? SLOW_TIMES : 1;
     child->faults.stops_decoding = os.current->host->ailment == OS_STUCK;
     simserver_set_faults(child->server, child->faults, os.now_us);
-    const bool is_stuck = child->faults.stops_decoding && has_begun_call(child);
+    const bool is_stuck = child->faults.stops_decoding && running > 0 && shell->phase != PROTO_ENGINE_LOADING;
     child->stuck_us = is_stuck ? child->stuck_us + MIN_OF(os.now_us - child->looked_us, OS_SECOND) : 0;
     child->looked_us = os.now_us;
     if (running + 1 >= child->slots || shell->load.batch.waiting > 0) {
         child->full_us = os.now_us;
     }
-    if (simserver_due_us(child->server) < child->alarm_us) {
-        child->alarm_us = simserver_due_us(child->server);
+    /* Nobody asks a server that is stuck in its first probe, and it must still notice that its host has healed. */
+    const uint64_t look_us = child->faults.stops_decoding && running > 0 ? os.now_us + OS_SECOND : OS_NEVER;
+    const uint64_t due_us = MIN_OF(simserver_due_us(child->server), look_us);
+    if (due_us < child->alarm_us) {
+        child->alarm_us = due_us;
         os_after(os.current, child->alarm_us - os.now_us + HOP_US, deliver, child, child->alarm_us);
     }
 }
