@@ -688,6 +688,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     add_idle_flags(&answer, fsm, &arena);
     control_tell_restings(control, fsm, now_us, &arena, &answer);
     add_scalings(&answer, fsm, control, &arena);
+    scaling_tell_stalls(&control->scaling, &answer, &arena);
     scaling_tell_holdings(&control->scaling, &answer, &arena);
     control_tell_demotions(fsm, &arena, &answer);
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);

@@ -227,6 +227,7 @@ void router_report_traffic(const struct router *router, struct proto_model_traff
     out->traffic = room;
     out->traffic_count = traffic_report(router, room, router->view.now.models_count);
     regions_report(router, out);
+    batches_report(router, out);
     out->lacks_signing_key = tokens_lack_key(router->tokens, router->now_us);
 }
 

@@ -14,14 +14,14 @@
 #include "cli/common/json_output.h"
 #include "cli/common/table.h"
 
-enum { TEXT_BYTES = 1024, NOTABLE_US = 500 };
+enum { TEXT_BYTES = 1024, NOTABLE_US = 500, LONG_GAP_US = 2000000 };
 
 /* Each lasts until the end of its block. */
 #define ROOM       ((char[TEXT_BYTES]){0})
 #define TEXT(text) ((text).length > 0 ? bytes_to_text(ROOM, TEXT_BYTES, text) : "-")
 #define TIME(us)   duration(us, ROOM)
 
-/* By the gate that refused a request, or the place where a slow one waited longest. */
+/* By the gate that refused a request, the place where a slow one waited longest, or the cause of a gap. */
 static const struct place {
     const char *name, *meaning;
     const char
@@ -36,11 +36,17 @@ static const struct place {
     {"parse", "for the router to read the body", NULL},
     {"tokenize", "for the chat template and the tokenizer", NULL},
     {"router queue", "for a replica with a free slot", "status"},
+    {"full caches", "for room in the KV caches, which other conversations fill", "status"},
     {"engine queue", "behind other requests on the replica", "status"},
     {"engine", "queued or in prefill on the replica", "status"},
     {"prefill", "for the replica to compute the prompt", "status"},
     {"equal request", "for an identical request, whose response it shares", "status"},
     {"quarantine", "", "events"},
+    {"paused", "to make room for others", "status"},
+    {"preempted", "the replica went on without it, probably for lack of KV memory", "status"},
+    {"failover", "until another replica went on with it", "events"},
+    {"moved", "until a replica had computed its context again", "status"},
+    {"client", "its client did not read", NULL},
 };
 
 static struct place place_of(struct bytes name)
@@ -78,17 +84,23 @@ static const char *status_of(const struct proto_request_record *one, char out[TE
 
 void requests_view_table(const struct proto_request_record *records, size_t count)
 {
-    struct table *table = table_headed("TIME|ID|TENANT|MODEL|STATUS|#TTFT|#TOTAL|REASON");
+    struct table *table = table_headed("TIME|ID|TENANT|MODEL|STATUS|#WAIT|#TTFT|#TOTAL|REASON");
     for (size_t i = 0; i < count; i++) {
         const struct proto_request_record *one = &records[i];
         const struct proto_request_wait wait = longest_wait(one);
         char reason[TEXT_BYTES];
-        const int length = one->is_slow ? format_into(reason, sizeof(reason), "Slow: %s in %s.%s", TIME(wait.took_us),
-                                                      TEXT(wait.at), one->reason.length > 0 ? " " : "")
-                                        : 0;
+        int length = one->is_slow
+                         ? format_into(reason, sizeof(reason), "Slow: %s in %s. ", TIME(wait.took_us), TEXT(wait.at))
+                         : 0;
+        if (one->gap_us >= LONG_GAP_US) {
+            length += format_into(reason + length, sizeof(reason) - (size_t)length, "Gap: %s (%s). ", TIME(one->gap_us),
+                                  TEXT(one->gap_cause));
+        }
+        length -= length > 0 && one->reason.length == 0;
         (void)bytes_to_text(reason + length, sizeof(reason) - (size_t)length, one->reason);
         TABLE_ROW(table, utc_text(one->came_us / 1000000, ROOM), TEXT(one->id), TEXT(one->tenant), TEXT(one->model),
-                  status_of(one, ROOM), one->ttft_us > 0 ? TIME(one->ttft_us) : "-", TIME(one->total_us), reason);
+                  status_of(one, ROOM), one->wait_us > 0 ? TIME(one->wait_us) : "-",
+                  one->ttft_us > 0 ? TIME(one->ttft_us) : "-", TIME(one->total_us), reason);
     }
     table->is_whole[0] = table->is_whole[1] = table->is_whole[4] = true;
     table_print_as(
@@ -112,6 +124,9 @@ PRINTF_LIKE(2, 3) static void line(const char *label, const char *format, ...)
 static void print_next(const struct proto_request_record *one, const char *dir)
 {
     const char *command = place_of(one->gate.length == 0 && one->is_slow ? longest_wait(one).at : one->gate).command;
+    if (command == NULL && one->gap_us >= LONG_GAP_US) {
+        command = place_of(one->gap_cause).command;
+    }
     if (bytes_starts_with(one->code, BYTES_LITERAL("engine_"))) {
         command = "logs";
     } else if (one->failovers > 0) {
@@ -176,6 +191,9 @@ void requests_view_story(const struct proto_request_record *one, const char *dir
         line(shown++ == 0 ? "Waited" : "", "%-7s  %-13s  %s", TIME(one->waits[i].took_us), TEXT(one->waits[i].at),
              place_of(one->waits[i].at).meaning);
     }
+    if (one->wait_us > 0) {
+        line("Slot", "it waited %s for one, in all", TIME(one->wait_us));
+    }
     for (size_t i = 0; i < one->attempts_count; i++) {
         const struct proto_request_attempt *attempt = &one->attempts[i];
         line("Replica", "%s after %s, %s", TEXT(attempt->replica), TIME(attempt->at_us), TEXT(attempt->chosen));
@@ -188,6 +206,12 @@ void requests_view_story(const struct proto_request_record *one, const char *dir
     }
     if (one->paused_us > 0) {
         line("Paused", "%s, to make room for a higher tier or for somebody who held less", TIME(one->paused_us));
+    }
+    if (one->gap_us > 0 && bytes_is(one->gap_cause, "engine")) {
+        line("Gap", "at most %s between tokens, in the engine", TIME(one->gap_us));
+    } else if (one->gap_us > 0) {
+        line("Gap", "%s without a token (%s): %s", TIME(one->gap_us), TEXT(one->gap_cause),
+             place_of(one->gap_cause).meaning);
     }
     line("Took", "%s%s%s%s", TIME(one->total_us), one->status == 0 ? " so far" : "",
          one->ttft_us > 0 ? ", first token after " : "", one->ttft_us > 0 ? TIME(one->ttft_us) : "");
@@ -222,6 +246,9 @@ static void add_way(struct json_writer *json, const struct proto_request_record 
     json_end(json);
     json_add_count(json, "failovers", one->failovers);
     json_add_count(json, "paused_us", one->paused_us);
+    json_output_nonzero(json, "wait_us", one->wait_us);
+    json_add_count(json, "gap_us", one->gap_us);
+    json_add_optional(json, "gap_cause", one->gap_cause);
 }
 
 void requests_view_json(const struct proto_request_record *records, size_t count)

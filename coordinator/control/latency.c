@@ -19,7 +19,7 @@ enum {
 
 /* All modulo 2³². */
 struct counts {
-    uint32_t ttft[METRICS_BUCKETS], late, refused;
+    uint32_t ttft[METRICS_BUCKETS], wait[METRICS_BUCKETS], late, refused;
 };
 
 struct series {
@@ -44,6 +44,7 @@ static void add(struct counts *to, const struct counts *more, const struct count
 {
     for (size_t i = 0; i < METRICS_BUCKETS; i++) {
         to->ttft[i] += more->ttft[i] - less->ttft[i];
+        to->wait[i] += more->wait[i] - less->wait[i];
     }
     to->late += more->late - less->late;
     to->refused += more->refused - less->refused;
@@ -103,6 +104,9 @@ static void take_model(struct latency *latency, struct sender *sender, const cha
 {
     struct counts now = {.late = (uint32_t)traffic->late, .refused = (uint32_t)traffic->refused};
     memcpy(now.ttft, traffic->ttft_counts, sizeof(now.ttft));
+    if (traffic->wait_counts_count == METRICS_BUCKETS) {
+        memcpy(now.wait, traffic->wait_counts, sizeof(now.wait));
+    }
     struct reported *last = fsm_table_put(&sender->models, name, sizeof(*last));
     struct series *series = fsm_table_put(&latency->models, name, sizeof(*series));
     if (sender->step != 0 && traffic->came >= last->came) {
@@ -141,7 +145,8 @@ static struct proto_latency_sum sum_of(const struct counts *counts)
 {
     struct proto_latency_sum sum = {.requests = counts->refused,
                                     .p50_us = (uint64_t)(1e6 * metrics_quantile(counts->ttft, 0.5)),
-                                    .p99_us = (uint64_t)(1e6 * metrics_quantile(counts->ttft, 0.99))};
+                                    .p99_us = (uint64_t)(1e6 * metrics_quantile(counts->ttft, 0.99)),
+                                    .wait_p90_us = (uint64_t)(1e6 * metrics_quantile(counts->wait, 0.9))};
     for (size_t i = 0; i < METRICS_BUCKETS; i++) {
         sum.requests += counts->ttft[i];
     }

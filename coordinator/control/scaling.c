@@ -20,7 +20,7 @@
 #include "sched/prefix.h"
 
 enum { SAMPLE_US = 1000000, SILENT_US = 3000000, GONE_US = 30000000, SIZES_EVERY_S = 10 };
-enum { HOLDINGS_MAX = 8 /* of a model */ };
+enum { HOLDINGS_MAX = 8 /* of a model */, STALLS_MAX = 8 /* of a router */, STATUS_STALLS_MAX = 64 };
 enum { SENDERS_MAX = 2 * CONTROL_ROUTERS_MAX, HEADROOM_STEP_PERMILLE = 50, START_STEP_MS = 250 };
 
 #define UNREPORTED_SMOOTH_S 10.0
@@ -31,15 +31,20 @@ struct sender {
     char name[FSM_NAME_MAX + 1];
     uint64_t heard_us;
     struct fsm_table models; /* struct reported */
+    struct stall {
+        char id[41], tenant[65], model[97];
+        uint64_t stalled_s;
+    } stalls[STALLS_MAX]; /* its batches that make no progress */
+    size_t stalls_count;
 };
 
 struct reported {
     char name[FSM_NAME_MAX + 1];
     struct proto_model_traffic counts; /* without the model's name */
     struct holding {
-        char tenant[65], tier[17];
+        char tenant[65], tier[17], key[65];
         uint64_t running, waiting, paused;
-    } holdings[HOLDINGS_MAX]; /* in place of those in counts */
+    } holdings[HOLDINGS_MAX], key_holdings[HOLDINGS_MAX]; /* in place of those in counts */
     uint64_t heard_us;
 };
 
@@ -124,6 +129,28 @@ static void add_counts(struct scale_sample *sample, const struct proto_model_tra
     sample->decode_s += (double)(now->decode_us - last->decode_us) / 1e6;
 }
 
+static void keep_holdings(struct holding *kept, const struct proto_holding *told, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        kept[i] = (struct holding){.running = told[i].running, .waiting = told[i].waiting, .paused = told[i].paused};
+        FSM_SET(kept[i].tenant, told[i].tenant);
+        FSM_SET(kept[i].tier, told[i].tier);
+        FSM_SET(kept[i].key, told[i].key);
+    }
+}
+
+static void keep_stalls(struct sender *sender, const struct proto_router_report *report)
+{
+    sender->stalls_count = report->stalled_batches_count;
+    for (size_t i = 0; i < sender->stalls_count; i++) {
+        const struct proto_stalled_batch *told = &report->stalled_batches[i];
+        sender->stalls[i].stalled_s = told->stalled_s;
+        FSM_SET(sender->stalls[i].id, told->id);
+        FSM_SET(sender->stalls[i].tenant, told->tenant);
+        FSM_SET(sender->stalls[i].model, told->model);
+    }
+}
+
 /* The first report, and the first after a silence, are only where counting begins: what they add up is not of one second. */
 void scaling_take(struct scaling *scaling, const struct fsm *fsm, const struct proto_router_report *report,
                   uint64_t now_us)
@@ -138,6 +165,7 @@ void scaling_take(struct scaling *scaling, const struct fsm *fsm, const struct p
     struct sender *sender = fsm_table_put(&scaling->senders, name, sizeof(*sender));
     const bool goes_on = sender->heard_us != 0 && !is_older(sender->heard_us, now_us, SILENT_US);
     sender->heard_us = now_us;
+    keep_stalls(sender, report);
     for (size_t i = 0; i < report->traffic_count; i++) {
         fsm_text_set(name, sizeof(name), report->traffic[i].model);
         struct scaled *model = fsm_table_find(&scaling->models, name);
@@ -151,28 +179,27 @@ void scaling_take(struct scaling *scaling, const struct fsm *fsm, const struct p
         last->counts = report->traffic[i];
         last->counts.model = (struct bytes){0};
         last->heard_us = now_us;
-        for (size_t j = 0; j < last->counts.holdings_count; j++) {
-            const struct proto_holding *told = &report->traffic[i].holdings[j];
-            struct holding *kept = &last->holdings[j];
-            *kept = (struct holding){.running = told->running, .waiting = told->waiting, .paused = told->paused};
-            fsm_text_set(kept->tenant, sizeof(kept->tenant), told->tenant);
-            fsm_text_set(kept->tier, sizeof(kept->tier), told->tier);
-        }
+        keep_holdings(last->holdings, last->counts.holdings, last->counts.holdings_count);
+        keep_holdings(last->key_holdings, last->counts.key_holdings, last->counts.key_holdings_count);
     }
 }
 
 /* Returns the new count. */
-static size_t add_holdings(struct proto_holding *sums, size_t count, const struct reported *last)
+static size_t add_holdings(struct proto_holding *sums, size_t count, const struct reported *last, bool by_key)
 {
-    for (const struct holding *one = last->holdings; one < last->holdings + last->counts.holdings_count; one++) {
+    const struct holding *first = by_key ? last->key_holdings : last->holdings;
+    const struct holding *end = first + (by_key ? last->counts.key_holdings_count : last->counts.holdings_count);
+    for (const struct holding *one = first; one < end; one++) {
         struct proto_holding *sum = sums;
-        while (sum < sums + count && !(bytes_is(sum->tenant, one->tenant) && bytes_is(sum->tier, one->tier))) {
+        while (sum < sums + count && !(bytes_is(sum->tenant, one->tenant) && bytes_is(sum->tier, one->tier) &&
+                                       bytes_is(sum->key, one->key))) {
             sum++;
         }
         if (sum == sums + count) {
             sums[count++] = (struct proto_holding){.model = bytes_of_text(last->name),
                                                    .tenant = bytes_of_text(one->tenant),
-                                                   .tier = bytes_of_text(one->tier)};
+                                                   .tier = bytes_of_text(one->tier),
+                                                   .key = bytes_of_text(one->key)};
         }
         sum->running = MIN_OF(sum->running + one->running, (uint64_t)UINT32_MAX);
         sum->waiting = MIN_OF(sum->waiting + one->waiting, (uint64_t)UINT32_MAX);
@@ -187,26 +214,49 @@ static int compare_holdings(const void *left, const void *right)
                              &((const struct proto_holding *)left)->running);
 }
 
-void scaling_tell_holdings(const struct scaling *scaling, struct proto_status *status, struct arena *arena)
+/* Returns the length of the list. */
+static size_t sum_holdings(const struct scaling *scaling, bool by_key, struct arena *arena, struct proto_holding **out)
 {
-    size_t capacity = HOLDINGS_MAX;
+    size_t capacity = HOLDINGS_MAX, total = 0;
     struct proto_holding *all = mem_new_array(struct proto_holding, capacity);
     for (size_t i = 0; i < scaling->models.count; i++) {
         const struct scaled *model = FSM_AT(scaling->models, scaled, i);
         size_t count = 0;
         for (size_t j = 0; j < scaling->senders.count; j++) {
             const struct reported *last = fsm_table_find(&FSM_AT(scaling->senders, sender, j)->models, model->name);
-            ARRAY_RESERVE(all, capacity, status->holdings_count + count + HOLDINGS_MAX);
-            count = last != NULL ? add_holdings(all + status->holdings_count, count, last) : count;
+            ARRAY_RESERVE(all, capacity, total + count + HOLDINGS_MAX);
+            count = last != NULL ? add_holdings(all + total, count, last, by_key) : count;
         }
         if (count > 0) {
-            qsort(all + status->holdings_count, count, sizeof(*all), compare_holdings);
-            status->holdings_count += MIN_OF(count, (size_t)HOLDINGS_MAX);
+            qsort(all + total, count, sizeof(*all), compare_holdings);
+            total += MIN_OF(count, (size_t)HOLDINGS_MAX);
         }
     }
-    status->holdings = status->holdings_count > 0 ? arena_dup(arena, all, status->holdings_count * sizeof(*all)) : NULL;
-    status->holdings_count = status->holdings != NULL ? status->holdings_count : 0;
+    *out = total > 0 ? arena_dup(arena, all, total * sizeof(*all)) : NULL;
     mem_free(all);
+    return *out != NULL ? total : 0;
+}
+
+void scaling_tell_holdings(const struct scaling *scaling, struct proto_status *status, struct arena *arena)
+{
+    status->holdings_count = sum_holdings(scaling, false, arena, &status->holdings);
+    status->key_holdings_count = sum_holdings(scaling, true, arena, &status->key_holdings);
+}
+
+void scaling_tell_stalls(const struct scaling *scaling, struct proto_status *status, struct arena *arena)
+{
+    struct proto_stalled_batch all[STATUS_STALLS_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < scaling->senders.count; i++) {
+        const struct sender *sender = FSM_AT(scaling->senders, sender, i);
+        for (size_t j = 0; j < sender->stalls_count && count < COUNT_OF(all); j++) {
+            const struct stall *one = &sender->stalls[j];
+            all[count++] = (struct proto_stalled_batch){bytes_of_text(one->id), bytes_of_text(one->tenant),
+                                                        bytes_of_text(one->model), one->stalled_s};
+        }
+    }
+    status->stalled_batches = count > 0 ? arena_dup(arena, all, count * sizeof(*all)) : NULL;
+    status->stalled_batches_count = status->stalled_batches != NULL ? count : 0;
 }
 
 /* What waits at the routers now. */

@@ -42,5 +42,6 @@ uint64_t scaling_headroom_permille(const struct proto_view_model *model); /* as 
 const char *scaling_held(const struct scaling *scaling, const struct fsm_model *model);
 /* Adds who holds each full model to a status, by the routers' last reports. Its texts are views into `scaling`. */
 void scaling_tell_holdings(const struct scaling *scaling, struct proto_status *status, struct arena *arena);
+void scaling_tell_stalls(const struct scaling *scaling, struct proto_status *status, struct arena *arena);
 
 #endif

@@ -153,6 +153,8 @@ void status_models_narrow(struct proto_status *status, const struct status_model
     KEEP(blocked_keys, is_about(model, item.model));
     KEEP(withdrawals, is_about(model, item.model));
     KEEP(holdings, is_about(model, item.model));
+    KEEP(key_holdings, is_about(model, item.model));
+    KEEP(stalled_batches, is_about(model, item.model));
     KEEP(scalings, is_about(model, item.model));
     KEEP(rollouts, is_about(model, item.model));
     KEEP(restings, is_about(model, item.model));

@@ -37,6 +37,7 @@ enum kind {
     QUARANTINE,
     FAILED,
     LATE,
+    BATCH,
     PULL,
     KV_CACHE,
     MODEL,
@@ -61,6 +62,7 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [QUARANTINE] = {"quarantine", NULL, false},
                                             [FAILED] = {"failed_requests", NULL, false},
                                             [LATE] = {"late_requests", "Model", false},
+                                            [BATCH] = {"stalled_batch", "Model", false},
                                             [PULL] = {"kv_transfer", "Replica", true},
                                             [KV_CACHE] = {"kv_cache", "Replica", false},
                                             [MODEL] = {"model", "Model", false},
@@ -445,6 +447,16 @@ static void check_people(struct search *search, const struct proto_status *statu
     }
 }
 
+static void check_batches(struct search *search, const struct proto_status *status)
+{
+    for (size_t i = 0; i < status->stalled_batches_count; i++) {
+        const struct proto_stalled_batch *one = &status->stalled_batches[i];
+        add(search, ABOUT(BATCH, one->model, "status @", .weight = one->stalled_s),
+            "a batch of tenant %s has made no progress for %s min: %s", TEXT(one->tenant), COUNT(one->stalled_s / 60),
+            TEXT(one->id));
+    }
+}
+
 static void check_ageing(struct search *search, const struct proto_status *status)
 {
     for (size_t i = 0; i < status->tables_count; i++) {
@@ -518,6 +530,7 @@ struct status_problems status_problems_of(const struct proto_status *status, str
     check_requests(&search);
     check_models(&search, status);
     check_refusals(&search, status);
+    check_batches(&search, status);
     check_cluster(&search, status);
     check_ageing(&search, status);
     check_people(&search, status);

@@ -153,12 +153,12 @@ groups:
           summary: "{{ $labels.model }} has only {{ $value }} ready replicas"
 
       - alert: ShoalRequestsWait
-        expr: histogram_quantile(0.9, sum by (model, le) (rate(shoal_queue_seconds_bucket[5m]))) > 5
+        expr: histogram_quantile(0.9, sum by (model, le) (rate(shoal_wait_seconds_bucket{tier!~"flex|batch"}[5m]))) > 5
         for: 10m
         labels: {severity: ticket}
         annotations:
           runbook_url: '{{ or $externalLabels.shoal_runbook "file:///usr/share/doc/shoal/docs/guides/operate/alerts.md" }}#shoalrequestswait'
-          summary: "requests to {{ $labels.model }} wait {{ $value | humanizeDuration }} for a replica"
+          summary: "requests to {{ $labels.model }} wait {{ $value | humanizeDuration }} for a slot"
 
       - alert: ShoalEnginesRestart
         expr: sum by (instance) (increase(shoal_engine_restarts_total{why!="replaced"}[15m])) > 3

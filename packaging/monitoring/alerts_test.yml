@@ -22,8 +22,8 @@ tests:
       - {series: 'shoal_raft_sync_seconds_bucket{instance="c1", le="0.01"}', values: '0+60x60'}
       - {series: 'shoal_raft_sync_seconds_bucket{instance="c1", le="+Inf"}', values: '0+60x60'}
       - {series: 'shoal_contact_age_seconds{instance="r1"}', values: '0.2x60'}
-      - {series: 'shoal_queue_seconds_bucket{instance="r1", model="m", le="0.01"}', values: '0+60x60'}
-      - {series: 'shoal_queue_seconds_bucket{instance="r1", model="m", le="+Inf"}', values: '0+60x60'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="m", tier="default", le="0.01"}', values: '0+60x60'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="m", tier="default", le="+Inf"}', values: '0+60x60'}
       - {series: 'shoal_engine_restarts_total{instance="n1", why="replaced"}', values: '0+1x60'}
       - {series: 'shoal_engine_restarts_total{instance="n1", why="signal"}', values: '1x60'}
       - {series: 'shoal_nodes{instance="c1", state="down"}', values: '0x60'}
@@ -313,9 +313,13 @@ tests:
   - name: ShoalRequestsWait
     interval: 1m
     input_series:
-      - {series: 'shoal_queue_seconds_bucket{instance="r1", model="m", le="0"}', values: '0+60x10 600x30'}
-      - {series: 'shoal_queue_seconds_bucket{instance="r1", model="m", le="10"}', values: '0+60x40'}
-      - {series: 'shoal_queue_seconds_bucket{instance="r1", model="m", le="+Inf"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="m", tier="default", le="0"}', values: '0+60x10 600x30'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="m", tier="default", le="10"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="m", tier="default", le="+Inf"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="night", tier="flex", le="100"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="night", tier="flex", le="+Inf"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="night", tier="batch", le="100"}', values: '0+60x40'}
+      - {series: 'shoal_wait_seconds_bucket{instance="r1", model="night", tier="batch", le="+Inf"}', values: '0+60x40'}
     alert_rule_test:
       - {alertname: ShoalRequestsWait, eval_time: 10m}
       - alertname: ShoalRequestsWait
@@ -323,7 +327,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, model: m}
             exp_annotations:
-              summary: "requests to m wait 9s for a replica"
+              summary: "requests to m wait 9s for a slot"
               runbook_url: file:///usr/share/doc/shoal/docs/guides/operate/alerts.md#shoalrequestswait
 
   - name: ShoalEnginesRestart

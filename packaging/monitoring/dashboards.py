@@ -64,14 +64,14 @@ FLEET = Dashboard("shoal: the fleet", {
         Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code")}),
         Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", "model")),
         Panel("Inter-token latency (ITL)", "s", spread("shoal_itl_seconds")),
-        Panel("Queue time, p90", "s", {"{{model}}": quantile(0.9, "shoal_queue_seconds", "model")}),
+        Panel("Wait for a slot, p90", "s", {"{{model}} {{tier}}": quantile(0.9, "shoal_wait_seconds", "model, tier")}),
         Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type")}, description=CACHED),
     ],
     "Replicas": [
         Panel("Replicas", "short", {"{{model}} {{state}}": "max by (model, state) (shoal_replicas)",
                                     "{{model}} wanted": "max by (model) (shoal_replicas_wanted)"}),
         Panel("Open and queued requests", "short", {"open": "sum(shoal_open_streams)",
-                                                     "waiting for a replica": "sum(shoal_waiting_streams)"}),
+                                                     "waiting, {{tier}}": "sum by (tier) (shoal_waiting_requests)"}),
         Panel("KV blocks in use", "percentunit",
               {"{{replica}}": "shoal_engine_kv_blocks_used / shoal_engine_kv_blocks"}),
         Panel("Stream resubmissions per second", "short", {"{{why}}": rate("shoal_resubmissions_total", "why")}),
@@ -105,7 +105,7 @@ MODEL = Dashboard("shoal: a model", {
     "Traffic and latency": [
         Panel("Responses by HTTP status", "reqps", {"{{code}}": rate("shoal_model_requests_total", "code", OF_MODEL)}),
         Panel("Time to first token (TTFT)", "s", spread("shoal_model_ttft_seconds", where=OF_MODEL)),
-        Panel("Queue time", "s", spread("shoal_queue_seconds", where=OF_MODEL)),
+        Panel("Wait for a slot", "s", spread("shoal_wait_seconds", "tier", where=OF_MODEL)),
         Panel("Tokens per second", "short", {"{{type}}": rate("shoal_tokens_total", "type", OF_MODEL)}, description=CACHED),
         Panel("Prefix cache hit rate", "percentunit", {
             "cached": rate("shoal_tokens_total", where='{model="$model", type="cached"}') + " / "

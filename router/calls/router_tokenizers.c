@@ -72,6 +72,11 @@ static void take_model(struct router *router, const struct proto_view_model *see
     if (model != NULL && model->in_view) {
         return;
     }
+    const struct router_model *before = router_model(router, name);
+    struct wait_series waits[COUNT_OF(before->waits)] = {0}; /* the series belong to the name, and go on */
+    if (before != NULL) {
+        memcpy(waits, before->waits, sizeof(waits));
+    }
     proto_files_id(seen->files, files);
     const bool has_others =
         model != NULL && model->texts.files[0] != '\0' && files[0] != '\0' && strcmp(model->texts.files, files) != 0;
@@ -97,6 +102,7 @@ static void take_model(struct router *router, const struct proto_view_model *see
     if (!is_former) {
         const struct router_model *last = router_model(router, name);
         model->traffic = last != NULL ? last->traffic : model->traffic; /* the counts go on with other weights */
+        memcpy(model->waits, waits, sizeof(waits));
         CHECK(map_put(&router->models_by_name, seen->name, model) == STATUS_OK);
     }
     if (seen->base.length > 0) {

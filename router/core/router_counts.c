@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "router/core/router_waits.h"
 
 static const char *const move_reasons[] = {"disconnected", "new_incarnation", "new_epoch", "moved",     "unplaced",
                                            "removed",      "stalled",         "silent",    "forgotten", "slow",
@@ -79,6 +80,7 @@ static void open_series(const struct router *router, struct router_model *model)
     model->drafts_rejected = drafts(router, model->name, "rejected");
     model->queued = queued(router, model->name);
     model->first_token = first_token(router, model->name);
+    waits_open_series(router, model);
 }
 
 static const struct router_model *counted_model(const struct router *router, const char *name)
@@ -96,7 +98,7 @@ void counts_model(struct router *router, struct router_model *model)
     const struct proto_view *view = &router->view.now;
     const bool are_many = view->models_count > MANY_MODELS;
     if (are_many && model->texts.state == WORDS_OF_BASE) {
-        if (model->served != NULL) {
+        if (model->served != NULL || model->waits[FAIR_DEFAULT].seconds != NULL) {
             open_series(router, model);
         }
         return;
@@ -199,6 +201,7 @@ void counts_tick(struct router *router)
 {
     if (router->now_us - router->metrics.swept_us >= SWEEP_US) {
         counts_sweep(router);
+        waits_find_preempted(router);
     }
 }
 
@@ -274,6 +277,7 @@ void counts_ids(struct router *router, struct stream *stream, uint64_t count)
         metric_observe_many(router->metrics.itl, (double)(router->now_us - stream->last_id_us) / 1e6 / (double)count,
                             count);
     }
+    story_end_gap(stream, router->now_us);
     stream->last_id_us = router->now_us;
     stream->heard_us = router->now_us;
     stream->failover.refused_count = 0;

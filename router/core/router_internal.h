@@ -56,6 +56,9 @@ struct router_model {
     struct traffic traffic;
     struct metric *served, *queued, *first_token;     /* its series, looked up once for each view */
     struct metric *drafts_accepted, *drafts_rejected; /* likewise */
+    struct wait_series {
+        struct metric *seconds, *requests;
+    } waits[FAIR_BATCH + 1]; /* likewise, by tier; NULL: not used yet */
 };
 
 struct router_metrics {

@@ -4,6 +4,7 @@
 #include "base/format.h"
 #include "base/utc.h"
 #include "base/utf8.h"
+#include "router/core/router_waits.h"
 
 enum { REASON_BYTES = 321, OPEN_RECORDS_MAX = 1000 };
 
@@ -137,6 +138,7 @@ void recent_request(struct router *router, const struct request *request, unsign
     record.reason = text_of(error == NULL ? remark_on(request, http_status, remark) : NULL);
     record.ttft_us = request->access.first_us != 0 ? MAX_OF(request->access.first_us - request->arrived_us, 1U) : 0;
     record.total_us = MAX_OF(router->now_us - request->arrived_us, record.ttft_us);
+    record.wait_us = waits_so_far_us(router, request);
     record.prompt_tokens = usage.prompt_tokens;
     record.cached_tokens = usage.cached_tokens;
     record.output_tokens = access_new_tokens(request);

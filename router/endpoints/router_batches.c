@@ -24,6 +24,8 @@ enum {
     POLL_US = 1000000,
     FAILED_US = 10000000, /* after a failure of the folder */
     COMMIT_US = 250000,
+    STALLED_US = 60000000,
+    STALLS_MAX = 8,
     SWEEP_S = 3600,
     NEW_KEY_S = 10, /* another router may know a key before this one */
     RETRY_S_MAX = 60,
@@ -46,6 +48,7 @@ struct run {
     struct list attempts;
     size_t attempts_count;
     uint64_t ticket;        /* of its next commit: router_receipts.h */
+    uint64_t advanced_us;   /* when a line last had a token or a result, or none was due */
     uint64_t committed_us;  /* when the last commit began, */
     uint64_t checked_bytes; /* and how long the results were when the tenant's room was last measured */
     uint8_t key_hash[CRYPTO_HASH_BYTES];
@@ -70,7 +73,8 @@ struct batches {
     uint64_t wall_s, poll_us, sweep_s;
     uint64_t tickets, committing; /* the last one, and that of the commit under way; 0: none */
     bool has_begun;
-    uint64_t lost_receipt; /* of a commit that may have happened, and was not charged */
+    uint64_t lost_receipt;                         /* of a commit that may have happened, and was not charged */
+    struct proto_stalled_batch stalls[STALLS_MAX]; /* as of the last report */
     struct metric *open, *completed, *failed, *retried, *store_failures;
 };
 
@@ -235,6 +239,7 @@ static void line_ended(struct router *router, struct request *request, unsigned 
                                                .reasoning_tokens =
                                                    is_charged ? request_usage(request).reasoning_tokens : 0};
         progress_answer(&run->progress, attempt->line, &answer);
+        run->advanced_us = router->now_us;
         if (is_charged) {
             money_defer(router, request, run->ticket);
         }
@@ -665,6 +670,47 @@ void batches_tick(struct router *router, const struct router_event *tick)
         (batches->sweep.tenant[0] != '\0' || wall_s >= batches->sweep_s)) {
         batches->sweep_s = wall_s + MIN_OF(router->config.batches_keep_s, (uint64_t)SWEEP_S);
         batches_ask_store(router, &batches->sweep, STORE_SWEEP);
+    }
+}
+
+/* The lane of a line that is due, if the batch has long made no progress; otherwise NULL. */
+static const struct lane *find_stall(const struct router *router, struct run *run)
+{
+    const struct lane *due = NULL;
+    for (size_t i = 0; i < run->lanes.count; i++) {
+        const struct lane *lane = run->lanes.list[i];
+        due = lane->has_dropped || !list_empty(&lane->lines) ? lane : due;
+    }
+    LIST_FOR_EACH (node, &run->attempts) {
+        const struct attempt *attempt = LIST_ENTRY(node, struct attempt, node);
+        const struct request *request = map_get_u64(&router->requests_by_number, attempt->request);
+        const uint64_t token_us = request->streams_count > 0 ? request->streams[0]->last_id_us : 0;
+        run->advanced_us = MAX_OF(run->advanced_us, MAX_OF(token_us, request->progress_us));
+        due = attempt->lane;
+    }
+    if (due == NULL || !runs_lines(run) || run->advanced_us == 0) {
+        run->advanced_us = router->now_us;
+    }
+    return router->now_us >= run->advanced_us + STALLED_US ? due : NULL;
+}
+
+void batches_report(const struct router *router, struct proto_router_report *out)
+{
+    out->stalled_batches = router->batches->stalls;
+    out->stalled_batches_count = 0;
+    LIST_FOR_EACH (node, &router->batches->runs) {
+        struct run *run = run_at(node);
+        const struct lane *lane = find_stall(router, run);
+        struct view_caller caller;
+        const bool is_stalled = lane != NULL && find_caller(router, run, &caller);
+        const struct proto_view_model *model = is_stalled ? model_for(router, &caller, lane->model) : NULL;
+        if (model != NULL && out->stalled_batches_count < STALLS_MAX) {
+            out->stalled_batches[out->stalled_batches_count++] =
+                (struct proto_stalled_batch){.id = bytes_of_text(run->job.id),
+                                             .tenant = caller.tenant->name,
+                                             .model = model->name,
+                                             .stalled_s = (router->now_us - run->advanced_us) / 1000000};
+        }
     }
 }
 

@@ -19,6 +19,7 @@ void batches_run(struct router *router); /* after a step in which there may be s
 void batches_stored(struct router *router, struct store_job *job);
 void batches_poll_soon(struct router *router);      /* the folder has news */
 bool batches_are_idle(const struct router *router); /* it has none, and is claiming none */
+void batches_report(const struct router *router, struct proto_router_report *out); /* those that make no progress */
 
 /* For router_files, too. */
 void batches_ask_store(struct router *router, struct store_job *job, enum store_op op);

@@ -10,6 +10,7 @@
 #include "proto/settings.h"
 #include "router/core/router_counts.h"
 #include "router/core/router_replies.h"
+#include "router/core/router_waits.h"
 #include "router/endpoints/router_models.h"
 #include "router/fleet/fleet_index.h"
 #include "router/selection/router_regions.h"
@@ -260,6 +261,7 @@ void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out
         router_count_chats(router, LIST_ENTRY(node, struct router_model, node));
     }
     metric_set(router->metrics.waiting, (double)count_streams(router));
+    waits_set_gauges(router);
     fleet_index_set_metrics(&router->fleet, router->config.metrics);
     metrics_print(router->config.metrics, out);
     totals_print(&router->meter.totals, out);

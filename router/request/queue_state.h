@@ -43,7 +43,8 @@ struct stream_queue {
     uint64_t hoped_us;   /* when a replica last served its model, or was to come */
     uint64_t paused_us;  /* by its replica, in all, without the pause that lasts */
     bool is_paused;
-    uint64_t retry_us; /* WAITING: not before */
+    const char *gap_cause; /* why it has had no id since its last one; NULL: its engine has not said */
+    uint64_t retry_us;     /* WAITING: not before */
 };
 
 #endif

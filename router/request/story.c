@@ -35,7 +35,28 @@ void story_wait(struct request *request, const char *at, uint64_t now_us)
     request->story.at = at;
 }
 
-void story_moved(const struct stream *stream, uint64_t now_us)
+void story_explain_gap(struct stream *stream, const char *cause)
+{
+    if (stream->queue.gap_cause == NULL) {
+        stream->queue.gap_cause = cause;
+    }
+}
+
+static void count_gap(struct story *story, const struct stream *stream, uint64_t until_us)
+{
+    if (stream->last_id_us != 0 && until_us > stream->last_id_us + story->gap_us) {
+        story->gap_us = until_us - stream->last_id_us;
+        story->gap_cause = stream->queue.gap_cause != NULL ? stream->queue.gap_cause : "engine";
+    }
+}
+
+void story_end_gap(struct stream *stream, uint64_t now_us)
+{
+    count_gap(&stream->request->story, stream, now_us);
+    stream->queue.gap_cause = NULL;
+}
+
+void story_moved(struct stream *stream, uint64_t now_us)
 {
     static const char *const places[] = {[STREAM_WAITING] = "router queue",
                                          [STREAM_FOLLOWING] = "equal request",
@@ -44,6 +65,11 @@ void story_moved(const struct stream *stream, uint64_t now_us)
                                          [STREAM_FINISHED] = "other inputs"};
     if (stream->choice == 0 && places[stream->state] != NULL) {
         story_wait(stream->request, places[stream->state], now_us);
+    }
+    if (stream->state == STREAM_PARKED) {
+        story_explain_gap(stream, stream->request->is_full ? "client" : "budget");
+    } else if (stream->state == STREAM_WAITING) {
+        story_explain_gap(stream, "moved");
     }
 }
 
@@ -84,9 +110,10 @@ void story_placed(const struct stream *stream, const struct fleet_choice *choice
     }
 }
 
-void story_failed_over(const struct stream *stream, const char *why)
+void story_failed_over(struct stream *stream, const char *why)
 {
     stream->request->story.failovers++;
+    story_explain_gap(stream, "failover");
     story_left(stream, why);
 }
 
@@ -122,6 +149,15 @@ void story_tell(const struct request *request, uint64_t now_us, struct story_roo
     out->waits_count = story->waits_count;
     out->attempts = room->attempts;
     out->attempts_count = story->attempts_count;
-    out->paused_us = request->streams_count > 0 ? request->streams[0]->queue.paused_us : 0;
+    for (size_t i = 0; i < request->streams_count; i++) { /* a gap or a pause may last until its end, or until now */
+        const struct stream *stream = request->streams[i];
+        const uint64_t until_us = stream->state == STREAM_FINISHED ? stream->since_us : now_us;
+        const bool is_paused = stream->queue.is_paused && stream->last_id_us != 0;
+        count_gap(story, stream, until_us);
+        out->paused_us =
+            MAX_OF(out->paused_us, stream->queue.paused_us + (is_paused ? until_us - stream->last_id_us : 0));
+    }
+    out->gap_us = story->gap_us;
+    out->gap_cause = bytes_of_text(story->gap_cause != NULL ? story->gap_cause : "");
     out->failovers = story->failovers;
 }

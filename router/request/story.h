@@ -1,6 +1,6 @@
-/* router/request/story: where a request waited for its first token, and which replicas had it, for `shoal requests`.
+/* router/request/story: where a request waited for its first token, which replicas had it, and its longest gap, for `shoal requests`.
  *
- * Of several choices or inputs it follows the first. All names but the replicas' are constants. Pure. */
+ * Of several choices or inputs it follows the first, except for gaps and pauses. All names but the replicas' are constants. Pure. */
 #ifndef SHOAL_ROUTER_REQUEST_STORY_H
 #define SHOAL_ROUTER_REQUEST_STORY_H
 
@@ -24,6 +24,10 @@ struct story {
         uint64_t at_us, candidates, cached_tokens, running, expected_ms;
     } attempts[STORY_ATTEMPTS_MAX];
     size_t waits_count, attempts_count, failovers;
+    bool has_waited;  /* its wait for a slot is over (router_waits.h), */
+    uint64_t wait_us; /* and took so long */
+    uint64_t gap_us;
+    const char *gap_cause;
 };
 
 /* What a record's lists point into. */
@@ -34,14 +38,17 @@ struct story_room {
 };
 
 void story_wait(struct request *request, const char *at, uint64_t now_us);
-void story_moved(const struct stream *stream, uint64_t now_us); /* to another state */
+void story_moved(struct stream *stream, uint64_t now_us); /* to another state */
 /* With the first token, its engine says how long it was queued there. */
 void story_queued(const struct stream *stream, uint64_t queued_us, uint64_t now_us);
 /* It is on a new replica. `choice` NULL: on that of its hedge. */
 void story_placed(const struct stream *stream, const struct fleet_choice *choice, uint64_t now_us);
 void story_left(const struct stream *stream, const char *why); /* its replica, without a failure */
-void story_failed_over(const struct stream *stream, const char *why);
-/* Sets the record's waits, attempts and failovers. */
+void story_failed_over(struct stream *stream, const char *why);
+/* A reason why its next id may be late. The first one of a gap counts: a stream that is paused and then moves was "paused". */
+void story_explain_gap(struct stream *stream, const char *cause);
+void story_end_gap(struct stream *stream, uint64_t now_us); /* ids have come, and last_id_us is still the old one */
+/* Sets the record's waits, attempts, failovers, pauses and longest gap. */
 void story_tell(const struct request *request, uint64_t now_us, struct story_room *room,
                 struct proto_request_record *out);
 

@@ -17,12 +17,13 @@ struct traffic {
     uint64_t other_came; /* as in traffic_origins */
     bool has_own;        /* the router has sent it requests of its own */
     double prefill_s, decode_s;
-    double recent_prompt_tokens, recent_cached_tokens;   /* fading sums */
-    double computed_tokens;                              /* of a prompt: a fading mean */
-    double answer_tokens;                                /* a fading mean */
-    uint32_t ttft_counts[METRICS_BUCKETS];               /* as of the last report */
-    struct proto_holding holdings[TRAFFIC_HOLDINGS_MAX]; /* likewise; their names are the requests' */
-    struct proto_model_traffic *report;                  /* only while one is written */
+    double recent_prompt_tokens, recent_cached_tokens;                   /* fading sums */
+    double computed_tokens;                                              /* of a prompt: a fading mean */
+    double answer_tokens;                                                /* a fading mean */
+    uint32_t ttft_counts[METRICS_BUCKETS], wait_counts[METRICS_BUCKETS]; /* as of the last report */
+    struct proto_holding holdings[TRAFFIC_HOLDINGS_MAX];                 /* likewise; their names are the requests' */
+    struct proto_holding key_holdings[TRAFFIC_HOLDINGS_MAX];
+    struct proto_model_traffic *report; /* only while one is written */
 };
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "router/core/router_counts.h"
+#include "router/core/router_waits.h"
 #include "router/openai/openai_tier.h"
 
 #define FADE           0.99 /* of the share of cached tokens, with each prompt */
@@ -191,22 +192,61 @@ static void report_request(const struct router *router, const struct request *re
     }
 }
 
-/* The place of a seat's tenant and tier among the largest; TRAFFIC_HOLDINGS_MAX: it has none. */
-static size_t place_among(const struct fair_holder *const *largest, const struct fair_holder *tenant)
+/* The place of a holder among the largest; TRAFFIC_HOLDINGS_MAX: it has none. */
+static size_t place_among(const struct fair_holder *const *largest, const struct fair_holder *holder)
 {
     size_t at = 0;
-    while (at < TRAFFIC_HOLDINGS_MAX && largest[at] != NULL && largest[at] != tenant &&
-           largest[at]->streams >= tenant->streams) {
+    while (at < TRAFFIC_HOLDINGS_MAX && largest[at] != NULL && largest[at] != holder &&
+           largest[at]->streams >= holder->streams) {
         at++;
     }
     return at;
+}
+
+static struct bytes key_name(const struct router *router, const struct request *request)
+{
+    struct view_caller caller;
+    const bool is_known = view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller);
+    return is_known && caller.key->label.length > 0 ? caller.key->label : bytes_of_text(request->access.key);
+}
+
+/* Writes the largest tenants or keys, each in one tier, and returns their number. */
+static size_t find_largest(const struct router *router, const struct queue *queue, bool by_key,
+                           struct proto_holding *out)
+{
+    const struct fair_holder *largest[TRAFFIC_HOLDINGS_MAX] = {0};
+    size_t count = 0;
+    LIST_FOR_EACH (node, &queue->account.seats) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, hold.seat.node);
+        const struct fair_seat *seat = &stream->hold.seat;
+        const struct fair_holder *holder = by_key ? seat->key : seat->key->parent;
+        const size_t at = place_among(largest, holder);
+        if (at == TRAFFIC_HOLDINGS_MAX) {
+            continue;
+        }
+        if (largest[at] != holder) {
+            count += count < TRAFFIC_HOLDINGS_MAX;
+            for (size_t i = count - 1; i > at; i--) {
+                largest[i] = largest[i - 1];
+                out[i] = out[i - 1];
+            }
+            largest[at] = holder;
+            out[at] = (struct proto_holding){
+                .tenant = bytes_of_text(stream->request->account.whose.tenant),
+                .key = by_key ? key_name(router, stream->request) : (struct bytes){0},
+                .tier = bytes_of_text(seat->claim.tier == FAIR_BATCH ? "batch" : openai_tier_name(seat->claim.tier))};
+        }
+        out[at].paused += stream->queue.is_paused;
+        out[at].waiting += stream_new_tokens(stream) == 0;
+        out[at].running += stream_new_tokens(stream) > 0 && !stream->queue.is_paused;
+    }
+    return count;
 }
 
 /* Other routers' streams count too, so each router tells its own as soon as every replica has a queue. */
 static void report_holdings(const struct router *router, struct router_model *model)
 {
     const struct queue *queue = router_queue(router, model->name);
-    const struct fair_holder *largest[TRAFFIC_HOLDINGS_MAX] = {0};
     struct proto_model_traffic *report = model->traffic.report;
     bool is_full = queue != NULL && fleet_serving(&router->fleet, model->name) > 0;
     FLEET_FOR_EACH (replica, &router->fleet, model->name) {
@@ -216,28 +256,9 @@ static void report_holdings(const struct router *router, struct router_model *mo
         return;
     }
     report->holdings = model->traffic.holdings;
-    LIST_FOR_EACH (node, &queue->account.seats) {
-        const struct stream *stream = LIST_ENTRY(node, struct stream, hold.seat.node);
-        const struct fair_seat *seat = &stream->hold.seat;
-        const size_t at = place_among(largest, seat->key->parent);
-        if (at == TRAFFIC_HOLDINGS_MAX) {
-            continue;
-        }
-        if (largest[at] != seat->key->parent) {
-            report->holdings_count += report->holdings_count < TRAFFIC_HOLDINGS_MAX;
-            for (size_t i = report->holdings_count - 1; i > at; i--) {
-                largest[i] = largest[i - 1];
-                report->holdings[i] = report->holdings[i - 1];
-            }
-            largest[at] = seat->key->parent;
-            report->holdings[at] = (struct proto_holding){
-                .tenant = bytes_of_text(stream->request->account.whose.tenant),
-                .tier = bytes_of_text(seat->claim.tier == FAIR_BATCH ? "batch" : openai_tier_name(seat->claim.tier))};
-        }
-        report->holdings[at].paused += stream->queue.is_paused;
-        report->holdings[at].waiting += stream_new_tokens(stream) == 0;
-        report->holdings[at].running += stream_new_tokens(stream) > 0 && !stream->queue.is_paused;
-    }
+    report->holdings_count = find_largest(router, queue, false, report->holdings);
+    report->key_holdings = model->traffic.key_holdings;
+    report->key_holdings_count = find_largest(router, queue, true, report->key_holdings);
 }
 
 size_t traffic_report(const struct router *router, struct proto_model_traffic *out, size_t count_max)
@@ -269,6 +290,9 @@ size_t traffic_report(const struct router *router, struct proto_model_traffic *o
                 metric_buckets(model->first_token, traffic->ttft_counts);
             }
             report_holdings(router, model);
+            waits_buckets(model, traffic->wait_counts);
+            traffic->report->wait_counts = traffic->wait_counts;
+            traffic->report->wait_counts_count = METRICS_BUCKETS;
             traffic->report->ttft_counts = traffic->ttft_counts;
             traffic->report->ttft_counts_count = METRICS_BUCKETS;
             traffic->report->came = traffic->came;

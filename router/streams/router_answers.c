@@ -3,6 +3,7 @@
 
 #include "router/admission/router_overload.h"
 #include "router/admission/router_usage.h"
+#include "router/core/router_waits.h"
 #include "router/request/spans.h"
 #include "router/streams/router_ends.h"
 #include "router/streams/router_hedges.h"
@@ -44,7 +45,7 @@ static void note_start(struct router *router, struct stream *stream, const struc
 {
     if (tokens->waited_told > 0) {
         spans_waited(stream->request->spans, stream->choice, tokens->waited_told - 1, router->now_us);
-        story_queued(stream, tokens->waited_told - 1, router->now_us);
+        waits_note_slot(router, stream, tokens->waited_told - 1);
     }
     if (stream->state == STREAM_SUBMITTED) {
         stream_move(stream, STREAM_STREAMING, router->now_us);
@@ -61,6 +62,7 @@ static void take_tokens(struct router *router, struct stream *stream, const stru
     stream->queue.is_paused = tokens->is_paused;
     if (tokens->is_paused) {
         metric_add(router->metrics.paused, 1);
+        story_explain_gap(stream, "paused");
         return;
     }
     if (stream->request->watch.notes != NULL) {
@@ -139,6 +141,9 @@ void answers_finished(struct router *router, struct replica *replica, const stru
     }
     if (stream == NULL || !stream_awaits(stream, replica, message->epoch, message->attempt)) {
         return;
+    }
+    if (is_over && message->waited_told > 0) {
+        waits_note_slot(router, stream, message->waited_told - 1);
     }
     const bool is_untold =
         !stream->cached_known && !stream->copies.prefilled; /* else it pulled what was computed for it */

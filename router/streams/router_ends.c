@@ -16,6 +16,7 @@
 #include "router/core/router_counts.h"
 #include "router/core/router_recent.h"
 #include "router/core/router_replies.h"
+#include "router/core/router_waits.h"
 #include "router/core/whole.h"
 #include "router/openai/openai_translate.h"
 #include "router/request/spans.h"
@@ -168,6 +169,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
     }
     money_leave(router, request);
     limits_leave(request);
+    waits_end(router, request, http_status);
     if (request_has_client(request)) {
         router_count(router, http_status);
         counts_call(router, request->model, http_status);

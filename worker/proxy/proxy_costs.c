@@ -42,10 +42,26 @@ static void choose_rank(struct proxy *proxy, struct entry *entry)
     }
 }
 
+/* The server tells only how many requests wait. Those are taken to be the deferred prompts, and the newest of the others. */
+static void note_queued(struct proxy *proxy)
+{
+    const struct intake *intake = &proxy->intake;
+    double left = proxy->target->facts.load.of[SERVER_WAITING] - intake->paused - intake->deferred_streams;
+    for (struct list *node = proxy->sent.prev; node != &proxy->sent; node = node->prev) {
+        struct entry *entry = entry_of(node);
+        const bool was_open = entry->intake.state == INTAKE_PROMPT && entry->intake.sent_us < proxy->asked_us;
+        if (was_open && (entry->intake.is_deferred || left >= 1)) {
+            entry->stream.begun_us = proxy->asked_us;
+            left -= !entry->intake.is_deferred;
+        }
+    }
+}
+
 void proxy_note_load(struct proxy *proxy, bool has_stepped)
 {
     intake_tick(&proxy->intake, proxy->now_us);
     intake_published(&proxy->intake, &proxy->target->facts.load, has_stepped, proxy->asked_us);
+    note_queued(proxy);
     unsigned looks = 0;
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         if (looks++ < EVICTION_LOOKS_MAX) {
@@ -171,7 +187,7 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     const struct proxy_stream *stream = &entry->stream;
     const struct cost_model cost = intake_cost(&proxy->intake);
     const uint32_t tokens = proxy_stream_uncached(stream, stream->call.from);
-    const double took_s = (double)(proxy->now_us - stream->begun_us) / 1e6;
+    const double took_s = (double)(proxy->now_us - entry->intake.sent_us) / 1e6;
     const bool is_timed = entry->had_no_queue && proxy->phase == PROXY_SERVING && stream->extras.bytes == 0;
     entry->first_end = stream->request.stream.ids_count;
     proxy->survived_tokens = MAX_OF(proxy->survived_tokens, MIN_OF(entry->batch_tokens, proxy_batch(proxy, NULL).all));

@@ -17,7 +17,7 @@ enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
 struct proxy_result {
     struct list node;
     struct batch_event event;
-    uint64_t begun_us;         /* TOKEN: when the stream was first sent */
+    uint64_t begun_us;         /* TOKEN: as in the stream */
     uint32_t computed_tokens;  /* TOKEN: for it, the prompt included */
     uint32_t image_tokens;     /* TOKEN: as in the stream */
     struct plan_scores scores; /* TOKEN */
@@ -71,11 +71,11 @@ struct proxy_stream {
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;
-    bool was_told_cached;      /* by the server */
-    bool has_lost_count;       /* a pause has closed the call that would have told it */
-    uint32_t image_tokens;     /* by which the prompt is longer in the server; cached_tokens counts them, too */
-    struct kind_source source; /* of its first call */
-    uint64_t begun_us;
+    bool was_told_cached;          /* by the server */
+    bool has_lost_count;           /* a pause has closed the call that would have told it */
+    uint32_t image_tokens;         /* by which the prompt is longer in the server; cached_tokens counts them, too */
+    struct kind_source source;     /* of its first call */
+    uint64_t begun_us;             /* when it was sent, or last seen in the server's queue */
     uint32_t group_tokens;         /* that it asks for in each event; 0 means 1 */
     bool has_groups;               /* an event has had several ids */
     struct proxy_result *held_end; /* the FINISHED result, while it waits */

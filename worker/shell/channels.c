@@ -554,19 +554,29 @@ static struct bytes vector_of(const struct shell *shell, const struct report *re
     return (struct bytes){0};
 }
 
+/* `event` is one of the report's. */
+static uint64_t waited_told(const struct shell_stream *stream, const struct batch_event *event,
+                            const struct report *report)
+{
+    const uint64_t begun_us = report->begun_us[event - report->events];
+    return 1 + begun_us - MIN_OF(stream->came_us, begun_us);
+}
+
 static void send_finished(struct shell *shell, const struct shell_stream *stream, const struct batch_event *event,
                           const struct report *report)
 {
     static const enum proto_finish reasons[] = {[BATCH_FINISH_STOP] = PROTO_FINISH_STOP,
                                                 [BATCH_FINISH_LENGTH] = PROTO_FINISH_LENGTH,
                                                 [BATCH_FINISH_CANCELLED] = PROTO_FINISH_CANCELLED};
-    const struct proto_finished finished = {.epoch = (uint64_t)shell->options.epoch,
-                                            .stream = stream->stream,
-                                            .attempt = stream->attempt,
-                                            .reason = reasons[event->finish],
-                                            .cached_tokens = event->cached_tokens,
-                                            .completion_tokens = event->completion_tokens,
-                                            .embedding = vector_of(shell, report, stream->handle)};
+    const struct proto_finished finished = {
+        .epoch = (uint64_t)shell->options.epoch,
+        .stream = stream->stream,
+        .attempt = stream->attempt,
+        .reason = reasons[event->finish],
+        .cached_tokens = event->cached_tokens,
+        .completion_tokens = event->completion_tokens,
+        .waited_told = report != NULL && shell->info.vector_length > 0 ? waited_told(stream, event, report) : 0,
+        .embedding = vector_of(shell, report, stream->handle)};
     (void)shell_tell(shell, stream->router, PROTO_FINISHED, &finished);
 }
 
@@ -695,7 +705,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
             tokens->image_tokens = report->image_tokens != NULL ? report->image_tokens[i] : 0;
             tokens->pinned_tokens = event->pinned_tokens;
             tokens->pinned_token_hours = event->pinned_token_hours;
-            tokens->waited_told = 1 + report->begun_us[i] - MIN_OF(stream->came_us, report->begun_us[i]);
+            tokens->waited_told = waited_told(stream, event, report);
         }
         if (has_piece)
             add_piece(shell, stream->router, &report->pieces[i]);

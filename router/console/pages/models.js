@@ -100,6 +100,7 @@ function decisions(fleet, name) {
 
 const unfold = (name, length) => h("button.more", { "data-click": "go", "data-to": JSON.stringify({ [name]: "all" }) }, `Show all ${length}`);
 
+const waitStat = (minute) => ["Wait for a slot", micros(minute?.wait_p90_us), "p90, without flex", minute?.wait_p90_us > 5e6 ? "warn" : ""];
 const latencyStat = (minute) => ["Time to first token", micros(minute?.p50_us),
   minute?.p99_us ? `median · p99 ${micros(minute.p99_us)}` : "none in the last minute", toneOfShare(inTime(minute))];
 
@@ -126,7 +127,7 @@ function modelPage(fleet, name) {
   return [{ badge: pill(model.standing) },
     stats(["Replicas", model.base ? "–" : `${readyOf(model)}/${model.wanted}`, model.base ? "those of its base" : surplusOf(model) || `${percent(model.kv_permille / 1000)} of KV cache in use`, model.ready < model.wanted ? "warn" : ""],
       ...requestStats(model.counts, { model: name }),
-      ["Tokens per second", count(model.tokens_per_s), plural(model.requests, "open request")], latencyStat(model.minute)),
+      ["Tokens per second", count(model.tokens_per_s), plural(model.requests, "open request")], waitStat(model.minute), latencyStat(model.minute)),
     problemsCard(failureProblems(fleet, model.counts)),
     decisions(fleet, name),
     holdingsCard(fleet, name),

@@ -32,7 +32,7 @@ function overviewPage(fleet) {
         fleet.devices ? `${count(fleet.devices_used)} of ${plural(fleet.devices, "GPU")} in use` : plural(fleet.cores, "core"), nodesWith(fleet, "f") ? "warn" : ""],
       ...requestStats(fleet.counts.filter((one) => one.tenant || !hasFailed(one) || one.status >= 500)),
       ["Tokens per second", count(sum(fleet.models, (model) => model.tokens_per_s)), plural(sum(fleet.models, (model) => model.requests), "open request")],
-      latencyStat(fleet.latency.minute)),
+      waitStat(fleet.latency.minute), latencyStat(fleet.latency.minute)),
     problemsCard(problems),
     latencyCharts(fleet),
     fleet.models.length ? card("Models", fleet.models.length > 8 && more(`All ${count(fleet.models.length)} models`, link("models")), grid(MODEL_COLUMNS, modelsOf(fleet).slice(0, 8))) : noModels(),

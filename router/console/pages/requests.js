@@ -58,7 +58,8 @@ const story = (one) => [
       joined(plural(one.failovers, "failover"), one.paused_us && `paused ${micros(one.paused_us)} for others`)],
     ["Prompt tokens", count(one.prompt_tokens), `${count(one.cached_tokens)} cached`], ["Output tokens", count(one.output_tokens)], ["Cost", money((one.cost ?? 0) / MONEY_UNIT)]),
   h(".columns", card("Details", null, facts(["Arrived", `${utc(one.came_us / 1e6, 23)} UTC`], ["Path", one.path], ["Model", modelLink(one.model)],
-    ["Tenant", tenantLink(one.tenant)], ["Key", one.key], ["User", one.user], ["Router", one.router])), timeline(one)),
+    ["Tenant", tenantLink(one.tenant)], ["Key", one.key], ["User", one.user], ["Router", one.router],
+    ["Wait for a slot", micros(one.wait_us)], ["Longest gap", one.gap_us && `${micros(one.gap_us)} (${one.gap_cause})`])), timeline(one)),
   one.attempts && card("Attempts", null, table(["Replica", "#After", "~Why this one", "~Why it left"],
     one.attempts.map((attempt) => [replicaLink(attempt.replica), millis((attempt.at_us ?? 0) / 1000), attempt.chosen, attempt.left])))];
 

@@ -78,8 +78,49 @@ static void a_slow_request_shows_its_waits_and_replicas_while_open_and_after(voi
     assert_true(bytes_is(one.waits[2].at, "prefill") && one.waits[2].took_us == 1000000);
     assert_true(one.failovers == 1 && one.attempts_count == 2 && bytes_contains(one.attempts[0].chosen, "best of 2"));
     assert_is(one.attempts[0].left, "disconnected");
+    assert_true(one.wait_us == 2500000 && one.gap_us == 1000000 && bytes_is(one.gap_cause, "failover"));
     assert_true(one.prompt_tokens == 4 && one.cached_tokens == 1 && one.output_tokens == 3);
     assert_int_equal(one.cost, 3 * LAB_PRICE_INPUT + LAB_PRICE_CACHED + 3 * LAB_PRICE_OUTPUT);
+}
+
+static void a_gap_has_its_cause_while_it_lasts_and_after_its_client_has_left(void **state)
+{
+    struct lab *lab = *state;
+    static const char *const causes[] = {"engine", "paused", "client"};
+    lab->engines[0].running = lab->engines[1].running = 1;
+    for (size_t i = 0; i < COUNT_OF(causes); i++) {
+        const uint64_t request = lab_complete(lab, "abcd", "\"max_tokens\":3,\"stream\":true");
+        const size_t engine = lab_where(lab, request);
+        struct proto_stream_tokens pause = {.stream = request, .attempt = 1, .is_paused = true};
+        lab_tokens(lab, engine, request, 0, "x");
+        if (i == 1) {
+            lab_frame(
+                lab, engine, PROTO_TOKENS,
+                &(struct proto_tokens){.epoch = lab->engines[engine].epoch, .streams = &pause, .streams_count = 1});
+        } else if (i == 2) {
+            lab_client(lab, request, ROUTER_CLIENT_FULL);
+        }
+        lab_pass(lab, 500000);
+        assert_int_equal(take(lab).gap_us, 500000);
+        lab_pass(lab, 500000);
+        lab_client(lab, request, ROUTER_CLIENT_GONE);
+        const struct proto_request_record one = take(lab);
+        assert_is(one.gap_cause, causes[i]);
+        assert_int_equal(one.gap_us, 1000000);
+        assert_int_equal(one.paused_us, i == 1 ? 1000000 : 0);
+    }
+}
+
+static void a_wait_in_vain_counts(void **state)
+{
+    struct lab *lab = *state;
+    lab_down(lab, 0);
+    lab_down(lab, 1);
+    const uint64_t request = lab_complete(lab, "abcd", "\"max_tokens\":3");
+    lab_pass(lab, 1500000);
+    assert_int_equal(take(lab).wait_us, 1500000);
+    lab_client(lab, request, ROUTER_CLIENT_GONE);
+    assert_int_equal(take(lab).wait_us, 1500000);
 }
 
 static void a_refusal_names_its_gate(void **state)
@@ -285,6 +326,8 @@ int main(void)
         TEST(a_slow_request_shows_its_waits_and_replicas_while_open_and_after),
         TEST(a_servers_refusal_of_images_is_not_recorded),
         TEST(a_key_is_searched_before_the_list_is_cut),
+        TEST(a_gap_has_its_cause_while_it_lasts_and_after_its_client_has_left),
+        TEST(a_wait_in_vain_counts),
         TEST(a_refusal_names_its_gate),
         TEST(a_prompt_that_is_too_long_is_not_output),
         TEST(only_operators_learn_whose_key_has_ended),
