@@ -33,6 +33,22 @@ static void assert_messages(const char *members, const char *expected)
     assert_json(json_get(request.context, "messages"), expected);
 }
 
+static void leading_blanks_wait_for_a_calls_input(void **state)
+{
+    (void)state;
+    const struct openai_answer answer = {.id = "msg_0123456789abcdef0123456789abcdef"};
+    struct anthropic *anthropic = anthropic_new(&request, "req");
+    struct buf events;
+    buf_init(&events, 4096);
+    anthropic_part(anthropic, &answer, PART_CALL, 0, BYTES_LITERAL("f"), &events);
+    anthropic_part(anthropic, &answer, PART_ARGUMENTS, 0, BYTES_LITERAL(" "), &events);
+    assert_null(strstr(buf_text(&events), "partial_json"));
+    anthropic_part(anthropic, &answer, PART_ARGUMENTS, 0, BYTES_LITERAL("{"), &events);
+    assert_non_null(strstr(buf_text(&events), "\"partial_json\":\" {\""));
+    buf_free(&events);
+    anthropic_free(anthropic);
+}
+
 static void blocks_become_messages(void **state)
 {
     (void)state;
@@ -391,6 +407,7 @@ static void models_are_told_in_pages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(leading_blanks_wait_for_a_calls_input),
         cmocka_unit_test(blocks_become_messages),
         cmocka_unit_test(turns_of_one_role_are_one),
         cmocka_unit_test(the_line_for_the_vendors_accounts_is_left_out),
