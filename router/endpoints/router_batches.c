@@ -676,7 +676,7 @@ void batches_tick(struct router *router, const struct router_event *tick)
 /* The lane of a line that is due, if the batch has long made no progress; otherwise NULL. */
 static const struct lane *find_stall(const struct router *router, struct run *run)
 {
-    const struct lane *due = NULL;
+    const struct lane *due = run->lanes.count > 0 ? run->lanes.list[0] : NULL; /* all are empty between passes */
     for (size_t i = 0; i < run->lanes.count; i++) {
         const struct lane *lane = run->lanes.list[i];
         due = lane->has_dropped || !list_empty(&lane->lines) ? lane : due;

@@ -88,7 +88,7 @@ LAYERS = {
 }
 # Folder -> its modules (x.h and x.c, or router_x.h and router_x.c), lowest first. A module may include only those before it.
 MODULES = {
-    "router/core": "whole footprint events internal counts recent replies".split(),
+    "router/core": "whole footprint events internal waits counts recent replies".split(),
     "router/selection": "defaults versions regions aliases signals traffic".split(),
     "router/admission": "overload room shared limits money pins usage images prepare targets wake stored".split(),
     "router/streams": "submits sources suspects copies turns holds hedges ends followers queue pacing moves answers tokens passed probes".split(),
