@@ -32,13 +32,27 @@ static double work_s(const struct world *fleet, const struct play_request *reque
     return request->timely_tokens > 0 ? prompt_s + request->timely_tokens * (WORLD_TOKEN_S + share * WORLD_STEP_S) : 0;
 }
 
+static void add_held(const struct world *fleet, const struct play_request *request, double held_s[HARM_RESOURCES])
+{
+    const double seconds = request->last_s - request->first_s + WORLD_STEP_S;
+    if (request->tokens > 0) {
+        held_s[HARM_COMPUTE] +=
+            (request->new_tokens + request->tokens) * (WORLD_TOKEN_S + WORLD_STEP_S / WORLD_STEP_TOKENS);
+        held_s[HARM_SLOTS] += seconds / fleet->slots;
+        held_s[HARM_MEMORY] += seconds * (request->prompt_tokens + request->tokens / 2.0) / fleet->pool_tokens;
+    }
+}
+
+/* A long queue that begins all at once, in any order, has overtaken nobody for long. */
 static double overtaken_s(const struct play_run *run, const struct play_request *request)
 {
     const struct play_request *end = run->requests.items + run->requests.count;
     double most_s = 0;
+    double since_s = INFINITY;
     for (const struct play_request *later = request + 1; later < end && later->asked_s < request->first_s; later++) {
         if (later->key == request->key && later->tokens > 0 && later->first_s < request->first_s) {
-            most_s = later->asked_s - request->asked_s;
+            since_s = fmin(since_s, later->first_s);
+            most_s = fmin(later->asked_s - request->asked_s, request->first_s - since_s);
         }
     }
     return most_s;
@@ -54,6 +68,8 @@ static struct harm_got sum_up(const struct load *load, const struct play_run *ru
 {
     const size_t count = run->requests.count;
     struct harm_got got = {0};
+    double all_s = 0;
+    double vain_s = 0;
     bool has_key[LOAD_KEYS_MAX] = {false};
     double *times_s = mem_new_array(double, (count * HARM_TIMES));
     for (const struct play_request *it = run->requests.items; it < run->requests.items + count; it++) {
@@ -62,10 +78,12 @@ static struct harm_got sum_up(const struct load *load, const struct play_run *ru
             continue;
         }
         times_s[HARM_TTFT * count + got.requests] = it->first_s - it->asked_s;
-        times_s[HARM_GAP * count + got.requests] = it->gap_s;
-        times_s[HARM_FINISH * count + got.requests] = it->last_s - it->asked_s;
+        times_s[HARM_GAP * count + got.finished] = it->gap_s;
+        times_s[HARM_FINISH * count + got.finished] = it->last_s - it->asked_s;
         got.requests++;
-        got.mean_s += (it->last_s - it->asked_s - got.mean_s) / got.requests;
+        all_s += it->last_s - it->asked_s;
+        vain_s += it->end == PLAY_FINISHED ? 0 : it->last_s - it->asked_s;
+        add_held(&load->fleet, it, got.held_s);
         got.finished += it->end == PLAY_FINISHED;
         got.interrupted += it->calls > 1;
         got.overbilled += bill_factor(it) > 1;
@@ -75,10 +93,14 @@ static struct harm_got sum_up(const struct load *load, const struct play_run *ru
         got.overtaken_s = fmax(got.overtaken_s, overtaken_s(run, it));
     }
     for (size_t i = 0; i < HARM_TIMES && got.requests > 0; i++) {
-        qsort(times_s + i * count, got.requests, sizeof(*times_s), array_compare_double);
-        got.p90_s[i] = times_s[i * count + (9 * got.requests - 1) / 10];
-        got.longest_s[i] = times_s[i * count + got.requests - 1];
+        const size_t timed = i != HARM_TTFT ? MAX_OF(got.finished, 1U) : got.requests;
+        qsort(times_s + i * count, timed, sizeof(*times_s), array_compare_double);
+        got.p90_s[i] = times_s[i * count + (9 * timed - 1) / 10];
+        got.longest_s[i] = times_s[i * count + timed - 1];
     }
+    /* A request that was given up has not finished early. Its time is a price of those that do finish. */
+    got.mean_s = all_s / MAX_OF(got.finished, 1U);
+    got.p90_s[HARM_FINISH] += vain_s / MAX_OF(got.finished, 1U);
     mem_free(times_s);
     return got;
 }
@@ -92,7 +114,21 @@ static enum fair_class class_of(const struct load_kind *kind)
     return kind->is_batch ? FAIR_BATCH : classes[kind->tier];
 }
 
-/* The work of the kind's holder where it meets the rival's: of its tenant, or within one tenant, of each of its keys. */
+/* The one that the bare servers had least of to spare. */
+static size_t short_resource(const struct harm *harm)
+{
+    double all_s[HARM_RESOURCES] = {0};
+    size_t most = 0;
+    for (size_t i = 0; i < HARM_RESOURCES; i++) {
+        for (size_t kind = 0; kind < LOAD_KINDS_MAX; kind++) {
+            all_s[i] += harm->direct[kind].held_s[i];
+        }
+        most = all_s[i] > all_s[most] ? i : most;
+    }
+    return most;
+}
+
+/* What the kind's holder had of that, where it meets the rival's: its tenant, or within one tenant, each of its keys. */
 static double holder_size(const struct load *load, const struct harm *harm, unsigned kind, unsigned rival)
 {
     const struct load_kind *own = &load->kinds[kind];
@@ -102,7 +138,7 @@ static double holder_size(const struct load *load, const struct harm *harm, unsi
     for (unsigned i = 0; i < load->kinds_count; i++) {
         const struct load_kind *it = &load->kinds[i];
         if (class_of(it) == class_of(own) && (is_key ? it->owner == own->owner : it->tenant == own->tenant)) {
-            sum_s += harm->direct[i].work_s;
+            sum_s += harm->direct[i].held_s[short_resource(harm)];
             keys = MAX_OF(keys, harm->direct[i].keys);
         }
     }
@@ -111,7 +147,7 @@ static double holder_size(const struct load *load, const struct harm *harm, unsi
 
 static double gain_s(const struct harm *harm, unsigned kind)
 {
-    return (harm->direct[kind].mean_s - harm->shoal[kind].mean_s) * harm->shoal[kind].requests;
+    return (harm->direct[kind].mean_s - harm->shoal[kind].mean_s) * harm->shoal[kind].finished;
 }
 
 static bool is_for_a_gain(const struct load *load, const struct harm *harm, unsigned loser)
@@ -140,7 +176,7 @@ static void note_worse(struct harm *harm, double factor, const char *who, const 
     }
 }
 
-static void judge_kind(const struct load *load, struct harm *harm, unsigned kind, bool has_held)
+static void judge_kind(const struct load *load, struct harm *harm, unsigned kind)
 {
     const struct harm_got *shoal = &harm->shoal[kind];
     const struct harm_got *direct = &harm->direct[kind];
@@ -148,9 +184,12 @@ static void judge_kind(const struct load *load, struct harm *harm, unsigned kind
     if (MAX_OF(shoal->requests, direct->requests) < JUDGED_REQUESTS) {
         return;
     }
-    const double bound_s = direct->overtaken_s + OVERTAKEN_S + (has_held ? HOLD_CACHES_S : 0);
+    const double bound_s = direct->overtaken_s + OVERTAKEN_S + (harm->has_held ? HOLD_CACHES_S : 0);
     note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken");
     for (size_t i = 0; i < HARM_TIMES && !is_for_a_gain(load, harm, kind); i++) {
+        if (i == HARM_GAP && direct->finished < MIN_OF(direct->requests, (unsigned)JUDGED_REQUESTS)) {
+            continue; /* most were given up, and too few answers are left to compare with */
+        }
         note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i]);
     }
 }
@@ -171,10 +210,11 @@ struct harm harm_judge(const struct load *load)
         direct_s += harm.direct[i].work_s;
         has_rivals |= harm.direct[i].keys > 1 || load->kinds[i].owner != load->kinds[0].owner;
     }
+    harm.has_held = shoal.has_held;
     harm.work = shoal_s / direct_s;
     harm.factors[HARM_WASTE] = (has_rivals ? WORK_SHARED : WORK_ALONE) / harm.work;
     for (unsigned i = 0; i < load->kinds_count; i++) {
-        judge_kind(load, &harm, i, shoal.has_held);
+        judge_kind(load, &harm, i);
     }
     for (size_t i = 0; i < shoal.requests.count; i++) {
         harm.factors[HARM_BILL] = fmax(harm.factors[HARM_BILL], bill_factor(&shoal.requests.items[i]));
@@ -187,7 +227,8 @@ struct harm harm_judge(const struct load *load)
 void harm_print(const struct load *load, const struct harm *harm)
 {
     load_print(load);
-    printf("  shoal/direct, with the longest after the p90; work %.2f\n", harm->work);
+    printf("  shoal/direct, with the longest after the p90; work %.2f%s\n", harm->work,
+           harm->has_held ? " with conversations held" : "");
     for (unsigned kind = 0; kind < load->kinds_count; kind++) {
         const struct harm_got *shoal = &harm->shoal[kind];
         const struct harm_got *direct = &harm->direct[kind];

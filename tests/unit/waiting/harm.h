@@ -7,6 +7,7 @@
 #include "tests/unit/waiting/load.h"
 
 enum harm_time { HARM_TTFT, HARM_GAP, HARM_FINISH, HARM_TIMES };
+enum harm_resource { HARM_COMPUTE, HARM_SLOTS, HARM_MEMORY, HARM_RESOURCES };
 enum harm_rule { HARM_WASTE, HARM_WORSE, HARM_BILL, HARM_RULES };
 
 /* What one kind of client got in one run. */
@@ -16,6 +17,7 @@ struct harm_got {
     unsigned interrupted, overbilled; /* by a pause or a move */
     unsigned keys;
     double work_s;
+    double held_s[HARM_RESOURCES]; /* for which it had a whole server's worth */
     double p90_s[HARM_TIMES], longest_s[HARM_TIMES];
     double mean_s;      /* to finish */
     double overtaken_s; /* the most by which a request of the same key came later, and still began earlier */
@@ -25,7 +27,8 @@ struct harm {
     struct harm_got shoal[LOAD_KINDS_MAX], direct[LOAD_KINDS_MAX];
     double work;                /* over that of the direct run */
     double factors[HARM_RULES]; /* by which each rule's limit is exceeded; up to 1, the rule holds */
-    const char *who, *what;     /* the kind and the figure that decide HARM_WORSE */
+    bool has_held;
+    const char *who, *what; /* the kind and the figure that decide HARM_WORSE */
 };
 
 struct harm harm_judge(const struct load *load);

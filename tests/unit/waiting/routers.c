@@ -170,7 +170,7 @@ static void write_view(struct buf *frame)
     models[0] = world.model;
     for (size_t i = 1; i < COUNT_OF(models); i++) {
         const struct bytes name = bytes_of_text(model_names[i]);
-        (void)format_into(files[i], sizeof(files[i]), "file %064zu 1 a\n", i);
+        (void)format_into(files[i], sizeof(files[i]), "file %zu%063d 1 a\n", i, 0);
         models[i] = (struct proto_view_model){
             .name = name, .path = name, .files = bytes_of_text(files[i]), .base = world.model.name};
     }
