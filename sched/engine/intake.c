@@ -99,6 +99,7 @@ void intake_ids(struct intake *intake, struct intake_stream *stream, uint32_t po
     const bool is_first = stream->state == INTAKE_PROMPT;
     intake_tick(intake, now_us);
     if (is_first) {
+        shown.has_decoders = intake->decoding_streams++ > 0;
         stream->state = INTAKE_DECODING;
         stream->step = intake->step;
         intake->prompted_us = now_us;
@@ -134,6 +135,7 @@ void intake_left(struct intake *intake, struct intake_stream *stream, uint64_t n
     if (stream->state == INTAKE_PROMPT) {
         end_prompt(intake, stream);
     }
+    intake->decoding_streams -= stream->state == INTAKE_DECODING;
     stream->state = INTAKE_OUTSIDE;
     intake->grouped_streams -= stream->has_groups;
     stream->has_groups = false;

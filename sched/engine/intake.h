@@ -45,7 +45,7 @@ struct intake {
     struct speed speed;
     struct list prompts;
     struct intake_stream *first; /* the one that is being computed; NULL: none */
-    uint32_t streams, grouped_streams, deferred_streams;
+    uint32_t streams, decoding_streams, grouped_streams, deferred_streams;
     uint64_t step; /* counted by the ids of its streams */
     uint64_t now_us;
     uint64_t prompted_us;  /* since when it may have worked on the open prompts */

@@ -67,9 +67,17 @@ static void rate(struct speed *speed, const struct speed_sample *sample, double 
 
 /* ---- by the ids */
 
+static uint64_t spread_us(const struct speed *speed)
+{
+    return MAX_OF((speed->whole_us - speed->since_us) / STEP_SPREAD_SHARE, (uint64_t)STEP_SPREAD_US);
+}
+
 static void end_timed(struct speed *speed)
 {
     if (speed->whole_us != 0 && !speed->uses_counters) {
+        /* The ids of decoding streams count the steps. There are none in a step that only computes prompts, as SGLang's do. */
+        const bool is_uncounted = speed->timed.has_decoders && speed->stepped_us + spread_us(speed) < speed->whole_us;
+        speed->timed.work.of[RATING_STEPS] += is_uncounted;
         rate(speed, &speed->timed, (double)(speed->heard_us - speed->since_us) / 1e6);
     }
     speed->timed = (struct speed_sample){.is_void = speed->uses_counters};
@@ -79,17 +87,15 @@ static void end_timed(struct speed *speed)
 
 void speed_pass(struct speed *speed, double seconds, bool is_idle, uint64_t now_us)
 {
-    const uint64_t spread_us =
-        MAX_OF((speed->whole_us - speed->since_us) / STEP_SPREAD_SHARE, (uint64_t)STEP_SPREAD_US);
     *(is_idle ? &speed->idle_s : &speed->busy_s) += seconds;
-    if (speed->whole_us != 0 && now_us >= speed->whole_us + spread_us) {
+    if (speed->whole_us != 0 && now_us >= speed->whole_us + spread_us(speed)) {
         end_timed(speed);
     }
 }
 
 void speed_wake(struct speed *speed, uint64_t now_us)
 {
-    speed->since_us = now_us;
+    speed->since_us = speed->stepped_us = now_us;
     speed->timed = (struct speed_sample){.work.of[RATING_STEPS] = 1}; /* no stream decodes whose ids would count it */
 }
 
@@ -114,8 +120,10 @@ void speed_hear(struct speed *speed, const struct speed_sample *shown, uint32_t 
     speed->own[SERVER_OUTPUT_TOKENS] += shown->work.of[RATING_DECODE_TOKENS] + (prompt_tokens > 0);
     speed->context_tokens = prompt_tokens > 0 ? prompt_tokens : speed->context_tokens;
     speed->heard_us = now_us;
+    speed->stepped_us = shown->work.of[RATING_DECODE_TOKENS] > 0 ? now_us : speed->stepped_us;
     if (speed->whole_us == 0 && is_whole) {
         speed->whole_us = now_us;
+        speed->timed.has_decoders = shown->has_decoders;
     }
 }
 

@@ -25,6 +25,7 @@
 struct speed_sample {
     struct rating_work work; /* by the ids */
     bool is_void, has_unrated_work;
+    bool has_decoders; /* other streams were decoding when its prompt ended */
 };
 
 struct speed {
@@ -34,7 +35,7 @@ struct speed {
     bool uses_counters;
     /* The open sample of the ids. */
     struct speed_sample timed;
-    uint64_t since_us, heard_us;
+    uint64_t since_us, heard_us, stepped_us;
     uint64_t whole_us; /* when it could first be ended; 0: not yet */
     /* The open sample of the counters. */
     struct speed_sample counted;
