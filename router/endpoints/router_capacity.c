@@ -3,13 +3,13 @@
 
 #include "router/streams/router_sources.h"
 
-enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */ };
+enum { UNKNOWN_SLOTS = 16 /* of an engine that does not say */, SLOTS_PER_SPARE = 16 };
 
-/* Lines fill three quarters of a replica's slots, and beside clients they start only while no prompts queue there. */
-static bool is_idle(const struct replica *replica)
+/* Lines fill a replica's slots, or three quarters of them if they can't be paused. Beside clients, they start only while no prompts queue
+ * there. Alone, a few more wait for the next free slots. */
+static bool is_idle(const struct replica *replica, bool pauses)
 {
-    const uint64_t slots =
-        replica->batch_streams != 0 ? MIN_OF(replica->batch_streams, replica->hold.batch_streams) : UNKNOWN_SLOTS;
+    const uint64_t slots = replica->batch_streams != 0 ? replica->hold.batch_streams : UNKNOWN_SLOTS;
     const uint64_t streams = MAX_OF(route_load_streams(&replica->load), (uint64_t)replica->streams_count);
     uint64_t lines = 0;
     LIST_FOR_EACH (node, &replica->streams) {
@@ -20,7 +20,11 @@ static bool is_idle(const struct replica *replica)
     if (!replica_open(replica) || (room_told > 0 && streams + 1 >= room_told - 1)) {
         return false;
     }
-    return 4 * streams < 3 * slots && (streams == lines || hold_is_idle(&replica->hold));
+    if (!pauses && 4 * streams >= 3 * slots) {
+        return false;
+    }
+    return streams == lines ? streams <= slots + slots / SLOTS_PER_SPARE
+                            : streams < slots && hold_is_idle(&replica->hold);
 }
 
 bool capacity_is_idle(const struct router *router, const struct proto_view_model *entry, const char *within,
@@ -39,8 +43,8 @@ bool capacity_is_idle(const struct router *router, const struct proto_view_model
             continue;
         }
         if (replica->role == PROTO_ROLE_PREFILL) {
-            prefill_is_idle |= is_idle(replica);
-        } else if (is_idle(replica)) {
+            prefill_is_idle |= is_idle(replica, !host->never_pauses);
+        } else if (is_idle(replica, !host->never_pauses)) {
             return true;
         } else {
             any_decodes |= replica_open(replica);

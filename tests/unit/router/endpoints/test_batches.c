@@ -234,11 +234,11 @@ static void lines_wait_for_idle_capacity(void **state)
 {
     (void)state;
     begin(LINE("a") LINE("b"));
-    lab->engines[0].running = 12; /* three quarters of its slots */
+    lab->engines[0].running = 16; /* all of its slots */
     pass();
     expect("\"status\":\"in_progress\"");
     assert_int_equal(lab->engines[0].submits_count, 0);
-    lab->engines[0].running = 0;
+    lab->engines[0].running = 12;
     pass();
     assert_int_equal(lab->engines[0].submits_count, 2);
 }
