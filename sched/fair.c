@@ -10,6 +10,9 @@
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
 #define REFILL_S     2.0   /* within which routers send the next streams of a holder that wants more */
 #define RECENT_S     5.0   /* over which a holder's recent_s fades */
+#define GIVES_WAY_S  10.0  /* for which a new flex stream lets earlier ones of higher tiers go first */
+
+enum { HEAVY_TIMES = 4, NUMBERS_PER_MS = 4096, PRIORITY_SHIFT = 54 };
 
 #define CHILD_OF(at)  LIST_ENTRY(at, struct fair_holder, sibling)
 #define QUEUED_OF(at) LIST_ENTRY(at, struct fair_seat, in_queue)
@@ -86,6 +89,61 @@ void fair_free(struct fair *account)
     map_free(&account->holders);
 }
 
+/* ---- light and heavy keys */
+
+static uint32_t demand_of(const struct fair_holder *key)
+{
+    return MAX_OF(key->seats, key->key_streams);
+}
+
+bool fair_is_heavy(const struct fair_holder *holder)
+{
+    const struct fair_holder *parent = holder->parent;
+    if (holder->key_streams == 0 || 2 * holder->recent_s > parent->recent_s) {
+        return true;
+    }
+    return demand_of(holder) / HEAVY_TIMES >= parent->lightest;
+}
+
+bool fair_compete(const struct fair_seat *one, const struct fair_seat *another)
+{
+    return fair_is_heavy(fair_side(one, another)) || fair_is_heavy(fair_side(another, one));
+}
+
+int64_t fair_rank(const struct fair *account, const struct fair_claim *claim, uint8_t priority, uint64_t number)
+{
+    const int64_t came_ms = (int64_t)(1e3 * fmax(account->now_s - claim->waited_s, -1e6));
+    return ((int64_t)priority << PRIORITY_SHIFT) + came_ms * NUMBERS_PER_MS + (int64_t)(number % NUMBERS_PER_MS);
+}
+
+static bool ranks_before(const struct fair_seat *first, const struct fair_seat *second)
+{
+    return first->is_paused != second->is_paused ? first->is_paused : first->rank < second->rank;
+}
+
+static struct fair_seat *first_of_key(const struct fair_holder *key, fair_filter *filter, const void *context)
+{
+    LIST_FOR_EACH (node, &key->queue) {
+        if (filter == NULL || filter(QUEUED_OF(node), context)) {
+            return QUEUED_OF(node);
+        }
+    }
+    return NULL;
+}
+
+/* The only one of a tenant's light keys that competes with the heavy ones; NULL: none waits. */
+static const struct fair_holder *first_light(const struct fair_holder *tenant, fair_filter *filter, const void *context)
+{
+    const struct fair_seat *first = NULL;
+    LIST_FOR_EACH (node, &tenant->children) {
+        const struct fair_seat *seat = first_of_key(CHILD_OF(node), filter, context);
+        if (seat != NULL && !fair_is_heavy(seat->key) && (first == NULL || ranks_before(seat, first))) {
+            first = seat;
+        }
+    }
+    return first != NULL ? first->key : NULL;
+}
+
 /* ---- usage */
 
 static double share_of(const struct fair *account, double streams, double tokens)
@@ -106,6 +164,9 @@ static void use(struct fair_holder *holder, double seconds)
 static void pass_children(struct fair *account, struct fair_holder *parent, double seconds)
 {
     double least_s = parent->waiting > 0 ? INFINITY : parent->level_s + seconds;
+    const struct fair_holder *light = first_light(parent, NULL, NULL);
+    uint32_t lightest = UINT32_MAX;
+    parent->light_streams = 0;
     LIST_FOR_EACH (node, &parent->children) {
         struct fair_holder *child = CHILD_OF(node);
         const double held_s = account->is_full ? seconds * share_of(account, child->streams, (double)child->tokens) : 0;
@@ -119,15 +180,20 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
         child->recent_s = child->recent_s * fmax(1 - seconds / RECENT_S, 0) + held_s;
         const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
         child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
-        child->wants_s = child->waiting > 1 && account->is_full ? account->now_s + REFILL_S : child->wants_s;
-        const bool wants = child->waiting > 0 || account->now_s < child->wants_s;
-        least_s = wants && child->weight >= 1 ? fmin(least_s, child->usage_s - child->last_s) : least_s;
+        parent->light_streams += fair_is_heavy(child) ? 0 : child->streams;
+        lightest = child->waiting > 0 ? MIN_OF(lightest, demand_of(child)) : lightest;
+        if (child->waiting > 0 && child != light && !fair_is_heavy(child)) {
+            child->usage_s = fmax(child->usage_s, parent->level_s); /* it saves nothing up behind the first */
+        } else if (child->waiting > 0 && child->weight >= 1) {
+            least_s = fmin(least_s, child->usage_s - child->last_s);
+        }
         if (child->seats > 0) {
             pass_children(account, child, seconds);
         } else if (child->usage_s <= parent->level_s) {
             forget(account, child);
         }
     }
+    parent->lightest = lightest;
     parent->level_s = isinf(least_s) ? parent->level_s : fmax(parent->level_s, least_s);
 }
 
@@ -179,13 +245,10 @@ void fair_enter(struct fair *account, struct fair_seat *seat)
         seat->key = child_of(account, seat->key, path.branches[i]);
         seat->key->parent->active += seat->key->seats++ == 0;
     }
+    seat->key->key_streams = MAX_OF(seat->claim.key_streams, 1U);
+    seat->key->parent->lightest = MIN_OF(seat->key->parent->lightest, demand_of(seat->key));
     account->keys += seat->key->seats == 1;
     list_push_back(&account->seats, &seat->node);
-}
-
-static bool ranks_before(const struct fair_seat *first, const struct fair_seat *second)
-{
-    return first->is_paused != second->is_paused ? first->is_paused : first->rank < second->rank;
 }
 
 static void enqueue(struct fair_seat *seat)
@@ -282,20 +345,28 @@ static double turn_s(const struct fair_holder *holder, const struct fair_seat *s
     return holder->usage_s + held_s / holder->weight + (holder->is_lower ? price_s(holder, seat) : 0);
 }
 
+/* Flex's ninth keeps it from starving. It is no reason to begin before a higher tier that came earlier. */
+static bool gives_way(const struct fair_seat *seat, const struct fair_seat *other)
+{
+    return seat->claim.tier == FAIR_FLEX && other->claim.tier < FAIR_FLEX && !seat->has_begun &&
+           seat->served_s > fmax(other->served_s, seat->account->now_s - GIVES_WAY_S);
+}
+
 static struct fair_seat *next_of(const struct fair_holder *holder, fair_filter *filter, const void *context)
 {
-    LIST_FOR_EACH (node, &holder->queue) {
-        if (filter(QUEUED_OF(node), context)) {
-            return QUEUED_OF(node);
-        }
-    }
-    struct fair_turn best = {NULL, INFINITY};
+    const struct fair_holder *light = first_light(holder, filter, context);
+    struct fair_turn best = {first_of_key(holder, filter, context), INFINITY};
     uint32_t streams = 0; /* of the best one's holder */
     LIST_FOR_EACH (node, &holder->children) {
         const struct fair_holder *child = CHILD_OF(node);
-        struct fair_seat *seat = child->waiting > 0 ? next_of(child, filter, context) : NULL;
+        const bool competes = child == light || (child->waiting > 0 && fair_is_heavy(child));
+        struct fair_seat *seat = competes ? next_of(child, filter, context) : NULL;
         const double at_s = seat != NULL ? turn_s(child, seat) : INFINITY;
-        if (at_s < best.at_s || (at_s == best.at_s && child->streams < streams)) {
+        if (seat == NULL || (best.seat != NULL && gives_way(seat, best.seat))) {
+            continue;
+        }
+        if (best.seat == NULL || gives_way(best.seat, seat) || at_s < best.at_s ||
+            (at_s == best.at_s && child->streams < streams)) {
             best = (struct fair_turn){seat, at_s};
             streams = child->streams;
         }
@@ -336,6 +407,16 @@ double fair_share(const struct fair_seat *seat, const struct fair_seat *other, b
     return share_of(seat->account, side->streams + more, (double)side->tokens + more * seat->tokens) / side->weight;
 }
 
+static int compare_ranks(const void *left, const void *right)
+{
+    const struct fair_turn *a = left;
+    const struct fair_turn *b = right;
+    if (a->seat->rank != b->seat->rank) {
+        return a->seat->rank < b->seat->rank ? -1 : 1;
+    }
+    return (a->at_s > b->at_s) - (a->at_s < b->at_s);
+}
+
 static int compare_turns(const void *left, const void *right)
 {
     const struct fair_turn *a = left;
@@ -343,7 +424,19 @@ static int compare_turns(const void *left, const void *right)
     if (a->at_s != b->at_s) {
         return a->at_s < b->at_s ? -1 : 1;
     }
-    return (a->seat->rank > b->seat->rank) - (a->seat->rank < b->seat->rank);
+    return compare_ranks(a, b);
+}
+
+/* No seat of a light key has its turn before an earlier seat of another. */
+static void line_up_light(struct fair_turn *turns, size_t count)
+{
+    double last_s = -INFINITY;
+    qsort(turns, count, sizeof(*turns), compare_ranks);
+    for (size_t i = 0; i < count; i++) {
+        if (!fair_is_heavy(turns[i].seat->key)) {
+            turns[i].at_s = last_s = fmax(turns[i].at_s, nextafter(last_s, INFINITY));
+        }
+    }
 }
 
 static void order_seats(const struct fair_holder *holder, struct fair_turn *turns)
@@ -362,7 +455,10 @@ static void order_seats(const struct fair_holder *holder, struct fair_turn *turn
             before_s += price_s(child, turns[count].seat);
         }
     }
-    if (holder->active > 1) {
+    if (holder->active > 1 && count > 1) {
+        if (turns[0].seat->key->parent == holder) {
+            line_up_light(turns, count);
+        }
         qsort(turns, count, sizeof(*turns), compare_turns);
     }
 }

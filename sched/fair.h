@@ -12,6 +12,10 @@
  * next. In a full account, what its seats hold or will grow to counts too, for as long as seats usually last. A lower tier also counts the seat that it asks
  * for, so it never delays a higher one that uses little.
  *
+ * Among keys that want about the same, that order would only lengthen the longest waits. So a tenant's *light* keys go in order of arrival, and
+ * the first of them competes with the *heavy* ones. A key is heavy if it has lately used more than all the others together, or if it has four
+ * times as many streams as a key that waits. Tenants and tiers always count as heavy.
+ *
  * Whoever begins to wait starts where the sibling that waits already was before its last prompt, so nothing is saved up (Sheng et al., VTC, OSDI 2024). A holder
  * without seats is forgotten once its siblings have caught up with it, so memory follows the open streams and not the number of keys.
  *
@@ -40,6 +44,7 @@ struct fair_claim {
     uint64_t tenant, key;
     bool pauses;               /* it may be paused, and others may be for it: sched/engine/pause */
     double waited_s, paused_s; /* so far */
+    uint32_t key_streams;      /* that its key has open in its router */
 };
 
 /* A seat that STARTS holds its room, and still waits for its prompt to be computed. */
@@ -54,12 +59,15 @@ struct fair_holder {
     bool is_lower;                    /* than its sibling's tier */
     uint32_t seats, waiting, streams; /* the last are those that hold, */
     uint64_t tokens;                  /* with so many tokens */
-    double kept_tokens; /* the same, but they fall slowly, so that it can fill its own room before a sibling does */
-    double end_tokens;  /* with which its streams usually end */
-    uint32_t active;    /* children that have seats */
+    double kept_tokens;     /* the same, but they fall slowly, so that it can fill its own room before a sibling does */
+    double end_tokens;      /* with which its streams usually end */
+    uint32_t active;        /* children that have seats */
+    uint32_t key_streams;   /* as its last claim has told; 0: it is not a key */
+    uint32_t lightest;      /* the fewest streams of any of its keys that waits */
+    uint32_t light_streams; /* that its light keys hold together */
+    uint64_t oldest_us;     /* set by a router: when a key's oldest stream without a token came; 0: it has none */
     double usage_s;
     double recent_s; /* what it has used in the last seconds, whatever its weight */
-    double wants_s;  /* until then it counts as waiting: its router is about to send more */
     double last_s;   /* that its last prompt added */
     double level_s;  /* the usage with which a child begins to wait, at least */
 };
@@ -67,7 +75,7 @@ struct fair_holder {
 struct fair_seat {
     /* The owner sets these. */
     struct fair_claim claim;
-    int64_t rank;        /* among its key's seats; the lowest goes first */
+    int64_t rank;        /* among the seats of its key, and of light keys; the lowest goes first */
     double cost_s;       /* of its prompt */
     bool is_paused_last; /* a pause would change its answer */
 
@@ -110,6 +118,11 @@ void fair_leave(struct fair_seat *seat); /* this and fair_set ignore a seat that
 /* Of the waiting seats that the filter takes; NULL: there is none. */
 typedef bool fair_filter(const struct fair_seat *seat, const void *context);
 struct fair_seat *fair_next(const struct fair *account, fair_filter *filter, const void *context);
+/* Whether the account decides its turns. The light keys of a tenant go by rank among themselves. */
+bool fair_is_heavy(const struct fair_holder *holder);
+bool fair_compete(const struct fair_seat *one, const struct fair_seat *another); /* their sides are not both light */
+/* At a replica: by priority, then by the millisecond in which the stream came to its router, and then by its number. */
+int64_t fair_rank(const struct fair *account, const struct fair_claim *claim, uint8_t priority, uint64_t number);
 /* False for two seats of one key. */
 bool fair_goes_before(const struct fair_seat *first, const struct fair_seat *second);
 

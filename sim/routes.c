@@ -363,12 +363,14 @@ bool routes_submit(struct sim *sim, struct sending *sending)
     const struct trace_request *asked = &sim->trace->requests[sending->index];
     const struct pending *pending = sim->requests[sending->index].pending;
     struct replica *replica = &sim->replicas[sending->replica];
-    const struct batch_request stream = {.handle = (uintptr_t)sending,
-                                         .ids = pending->ids,
-                                         .ids_count = asked->prompt_tokens,
-                                         .prompt_tokens = asked->prompt_tokens,
-                                         .max_tokens = asked->new_tokens,
-                                         .claim.tenant = sim->config->is_proxied ? 0 : pending->hold.tenant};
+    const struct batch_request stream = {
+        .handle = (uintptr_t)sending,
+        .ids = pending->ids,
+        .ids_count = asked->prompt_tokens,
+        .prompt_tokens = asked->prompt_tokens,
+        .max_tokens = asked->new_tokens,
+        .claim.tenant = sim->config->is_proxied ? 0 : pending->hold.tenant,
+        .claim.waited_s = sim->config->is_proxied ? 0 : sim->now_s - sim->trace->requests[sending->index].at_s};
     if (batch_submit(replica->batch, &stream, NULL, &(struct error){0}) != STATUS_OK)
         return false;
     if (isinf(replica->until_s)) {

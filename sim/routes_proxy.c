@@ -20,6 +20,7 @@ void routes_proxy_take(struct sim *sim, struct sending *sending)
     struct replica *replica = &sim->replicas[sending->replica];
     find_prefix(sim, sending);
     sending->seat.claim.tenant = sim->requests[sending->index].pending->hold.tenant;
+    sending->seat.rank = (int64_t)sending->index;
     fair_enter(&replica->account, &sending->seat);
     fair_set(&sending->seat, FAIR_WAITS, 0);
     routes_proxy_send(sim, replica);

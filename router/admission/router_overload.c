@@ -152,12 +152,6 @@ void overload_tick(struct router *router)
     }
 }
 
-double overload_passed(const struct router *router, const struct router_model *model, enum fair_class class)
-{
-    return router->now_us < model->classes[class].overtaken_until_us ? pace_share_passed(&model->classes[class].share)
-                                                                     : 0;
-}
-
 /* The places that it takes to serve so many streams of a class, and one more, while others go on overtaking them. A small share is
  * a rough measurement, so up to a half is added. The first of a class is let in, or nothing would show when its share grows. */
 static uint64_t places_for(const struct router_model *model, enum fair_class class, uint64_t streams)

@@ -23,8 +23,6 @@ void overload_end(struct router *router, const struct request *request, unsigned
 bool overload_is_impatient(const struct router *router, const struct request *request); /* its key, at its model */
 void overload_close(struct router *router);
 uint64_t overload_beside_tokens(const struct router *router, const struct stream *stream); /* for its submit */
-/* The share of places that others take while that tier waits; 0 unless a higher tier has just had one. */
-double overload_passed(const struct router *router, const struct router_model *model, enum fair_class class);
 /* How long the request would wait in the router for a place at that model, by its class and cache_key. */
 double overload_wait_s(const struct router *router, const struct router_model *model, const struct request *request);
 /* Before the request is encoded. */

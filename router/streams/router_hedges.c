@@ -49,7 +49,7 @@ static bool is_due(const struct router *router, const struct stream *stream)
 {
     return stream_can(stream, STREAM_HEDGE) && stream->state == STREAM_SUBMITTED && !stream_is_over(stream) &&
            stream->predicted_s > 0 && stream->hedge.attempt == 0 && !stream->copies.prefills &&
-           suspects_may_hedge(stream->request) &&
+           suspects_may_hedge(stream->request) && stream->request->failover.batch == NULL &&
            hedge_is_due((double)(router->now_us - stream->heard_us) / 1e6, stream->predicted_s);
 }
 

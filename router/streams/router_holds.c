@@ -28,6 +28,7 @@ static uint64_t caches_wait_us(const struct router *router, const struct stream 
 void holds_enter(const struct router *router, struct stream *stream)
 {
     stream->hold.tenant = load_u32le(stream->request->keys.cache);
+    stream->hold.adapter = stream->request->adapter.path != NULL ? load_u32le(stream->request->adapter.digest) | 1 : 0;
     stream->hold.tier = stream->request->class;
     stream->hold.is_impatient = overload_is_impatient(router, stream->request);
     stream->hold.has_unrated_work = stream->request->asked.images.are_shown || stream->request->image_tokens > 0 ||
@@ -47,7 +48,6 @@ void holds_allow(const struct router *router, struct stream *stream, struct flee
         return;
     }
     need->answer_tokens = model->traffic.answer_tokens;
-    stream->hold.passed = overload_passed(router, model, stream->request->class);
     if (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !stream_is_suspect(stream)) {
         need->hold = &stream->hold;
         need->prefixes = &model->prefixes;

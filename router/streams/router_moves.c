@@ -115,7 +115,8 @@ static void take_back(struct router *router, struct stream *stream)
         return;
     }
     struct replica *to = hedges_pick(router, stream, &choice);
-    if (to == NULL ||
+    const struct fleet_fence fence = suspects_fence(&router->fleet, stream);
+    if (to == NULL || !fleet_fence_allows(&fence, to) ||
         !hold_takes_back(&stream->hold, &stream->replica->hold, &to->hold, choice.first_s, router->now_us) ||
         !submits_may_send(router, stream, to)) {
         return;
@@ -128,7 +129,7 @@ static void take_back(struct router *router, struct stream *stream)
     spans_move(stream->request->spans, stream->choice, "taken_back", stream->ids.count, router->now_us);
     story_left(stream, "taken_back");
     metric_add(router->metrics.taken_back, 1);
-    stream->hold.taken_back++;
+    stream->hold.taken_back += stream->hold.seat.claim.tier != FAIR_BATCH; /* a line has no share to fall back on */
     stream->class_id = 0;
     move_to(router, stream, to, &choice);
 }

@@ -56,6 +56,7 @@ void submits_send(struct router *router, struct stream *stream, struct replica *
     const struct fair_claim *claim = &stream->hold.seat.claim;
     message.tier = 1 + (uint64_t)claim->tier;
     message.key = claim->key;
+    message.key_streams = stream->hold.seat.key != NULL ? stream->hold.seat.key->seats : 0;
     message.weight = claim->weight;
     message.pauses = claim->pauses;
     message.paused_ms = stream->queue.paused_us / 1000;

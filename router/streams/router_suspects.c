@@ -419,7 +419,7 @@ static bool may_spread(const struct request *request)
 
 bool suspects_may_hedge(const struct request *request)
 {
-    return may_spread(request) && !request->failover.is_watched && request->failover.batch == NULL;
+    return may_spread(request) && !request->failover.is_watched;
 }
 
 bool suspects_hold(const struct stream *stream)

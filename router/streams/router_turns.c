@@ -28,7 +28,7 @@ static int64_t rank_of(struct router *router, const struct stream *stream)
         return (int64_t)router->queues.last;
     }
     router->queues.last = MAX_OF(router->queues.last, stream->request->number);
-    return (stream->hold.is_impatient ? -1 : 1) * (int64_t)stream->request->number;
+    return stream->hold.is_impatient ? INT64_MAX - (int64_t)stream->request->number : (int64_t)stream->request->number;
 }
 
 void turns_insert(struct router *router, struct queue *queue, struct stream *stream)
@@ -77,27 +77,48 @@ void turns_sort(struct queue *queue)
 }
 
 /* Where a key's newest request goes first, its patient ones would otherwise wait until the overload ends. */
-static void promote_patient(const struct router *router, struct queue *queue)
+static void promote_patient(struct router *router, struct queue *queue)
 {
     LIST_FOR_EACH (node, &queue->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
         struct fair_seat *seat = &stream->hold.seat;
         const struct patience *patience = map_get_u64(&router->patience, seat->claim.key);
-        const int64_t rank = INT64_MIN + (int64_t)stream->hold.came_us;
-        if (patience == NULL || seat->rank == rank || seat->state != FAIR_WAITS) {
+        if (patience == NULL || seat->state != FAIR_WAITS) {
             continue;
         }
-        if (patience_is_outlived(patience, router->now_us - stream->hold.came_us, router->now_us)) {
+        const bool is_impatient =
+            router->now_us < patience->until_us &&
+            !patience_is_outlived(patience, router->now_us - stream->hold.came_us, router->now_us);
+        if (is_impatient != stream->hold.is_impatient) {
+            stream->hold.is_impatient = is_impatient;
             fair_set(seat, FAIR_RESTS, 0);
-            seat->rank = rank;
+            seat->rank = rank_of(router, stream);
             fair_set(seat, FAIR_WAITS, 0);
             queue->changes++;
         }
     }
 }
 
+/* A stream that waits for the caches or for its adapter may be overtaken, and so may one whose client will not wait, or
+ * whose prompt takes that long anyway. */
+static void find_oldest(const struct fair *account)
+{
+    LIST_FOR_EACH (node, &account->seats) {
+        LIST_ENTRY(node, struct fair_seat, node)->key->oldest_us = 0;
+    }
+    LIST_FOR_EACH (node, &account->seats) {
+        const struct stream *stream = LIST_ENTRY(node, struct stream, hold.seat.node);
+        const struct hold_stream *hold = &stream->hold;
+        const bool waits =
+            hold->reason == HOLD_BACKLOG || (!list_empty(&hold->node) && hold->predicted_s < HOLD_OVERTAKES_S);
+        if (waits && hold->seat.key->oldest_us == 0 && !hold->is_impatient && hold->adapter == 0) {
+            hold->seat.key->oldest_us = hold->came_us;
+        }
+    }
+}
+
 /* The account's unit is the time of one replica. */
-void turns_tick(const struct router *router, struct queue *queue)
+void turns_tick(struct router *router, struct queue *queue)
 {
     struct fair *account = &queue->account;
     double replicas = 0;
@@ -113,6 +134,7 @@ void turns_tick(const struct router *router, struct queue *queue)
     account->slot_share = 1 / MAX_OF(slots, 1.0);
     fair_pass(account, replicas * (double)(router->now_us - queue->ticked_us) / 1e6);
     queue->ticked_us = router->now_us;
+    find_oldest(account);
     if (router->patience.count > 0) {
         promote_patient(router, queue);
     }

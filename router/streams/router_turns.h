@@ -12,7 +12,7 @@ void turns_insert(struct router *router, struct queue *queue, struct stream *str
 void turns_serve(const struct router *router, struct stream *stream,
                  uint64_t uncached_tokens); /* it goes to a replica */
 void turns_sort(struct queue *queue);       /* before a walk along it */
-void turns_tick(const struct router *router, struct queue *queue);
+void turns_tick(struct router *router, struct queue *queue);
 /* How many of a replica's last places the stream must leave to others. A tier that is being overtaken takes none that is_unbounded: in
  * which it could wait for minutes. Without a place, its wait is predicted and limited. */
 uint64_t turns_places_left(const struct router *router, const struct stream *stream, bool is_unbounded);

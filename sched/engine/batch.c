@@ -249,8 +249,9 @@ static void fill_stream(struct batch *batch, struct batch_stream *stream, const 
     };
     list_init(&stream->node);
     list_init(&stream->by_size_node);
-    stream->seat = (struct fair_seat){.claim = request->claim,
-                                      .rank = (int64_t)request->priority << 48 | (int64_t)stream->arrival};
+    stream->seat =
+        (struct fair_seat){.claim = request->claim,
+                           .rank = fair_rank(&batch->account, &request->claim, request->priority, stream->arrival)};
     fair_enter(&batch->account, &stream->seat);
     stream->ids = mem_new_array(uint32_t, total);
     memcpy(stream->ids, request->ids, sizeof(*stream->ids) * request->ids_count);

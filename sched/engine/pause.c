@@ -3,10 +3,6 @@
 
 #include <math.h>
 
-#define LARGE_SHARE 0.25 /* of a replica */
-
-enum { MANY_STREAMS = 8 };
-
 #define SEAT_OF(at) LIST_ENTRY(at, struct fair_seat, node)
 
 /* For which the stream may still stand. */
@@ -47,14 +43,12 @@ void pause_find_urgent(struct fair *account)
     }
 }
 
-/* Among many equals with a stream or two each, a pause only moves the wait to another of them, and wastes a prefill. */
-static bool holds_much(const struct fair_seat *holder, const struct fair_seat *waiter)
+/* If other light keys hold much of the replica, a pause only moves the wait to another of them, and wastes a prefill. */
+static bool holds_much(const struct fair_seat *holder, const struct fair_seat *waiter, double times)
 {
     const struct fair_holder *side = fair_side(holder, waiter);
-    if (holder->claim.tier != waiter->claim.tier || side->streams >= MANY_STREAMS) {
-        return true;
-    }
-    return side->weight * fair_share(holder, waiter, true) >= LARGE_SHARE;
+    const double others = (double)side->parent->light_streams - waiter->key->streams;
+    return fair_compete(holder, waiter) && (times <= 1 || side->streams >= times * others);
 }
 
 bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *waiter, double times)
@@ -70,7 +64,8 @@ bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *wai
                (!is_owed_to_flex(holder, waiter) &&
                 fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
     }
-    return holds_much(holder, waiter) && fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
+    return holds_much(holder, waiter, times) &&
+           fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
 }
 
 static bool stands_in_the_way(const struct fair_seat *holder, const struct fair_seat *waiter)
@@ -94,7 +89,8 @@ static bool may_pause(const struct fair_seat *holder, const struct fair_seat *wa
     }
     const double since_s = fmax(waiter->served_s, account->freed_s);
     const bool is_due = account->now_s >= since_s + PAUSE_OTHER_S && again_s <= PAUSE_OTHER_S;
-    return (is_lent(holder, waiter) || is_due) && pause_outweighs(holder, waiter, 2);
+    const bool frees_room = account->now_s < account->freed_s + PAUSE_FREED_S; /* which goes to the waiter anyway */
+    return (is_lent(holder, waiter) ? !frees_room : is_due) && pause_outweighs(holder, waiter, 2);
 }
 
 static bool is_paused_first(const struct fair_seat *younger, const struct fair_seat *older)

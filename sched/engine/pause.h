@@ -1,12 +1,13 @@
 /* sched/engine/pause: which running stream gives its seat back to one that waits at a full replica.
  *
  *   a stream                          is paused                               if without it, its side still holds, by weight
- *   of flex or a batch, for a         after PAUSE_LENT_S                      as much as the waiter's side
- *     higher tier
+ *   of flex or a batch, for a         after PAUSE_LENT_S, if no room has      as much as the waiter's side
+ *     higher tier                     freed for PAUSE_FREED_S
  *   of any other key, in the          if no room has freed for PAUSE_OTHER_S, twice what the waiter's side will
  *     waiter's tier or a lower one    and it can be computed again in that
  *
- * Flex keeps its ninth beside the default tier, whoever waits. An equal is paused only if its side has eight streams or a quarter of the replica.
+ * Flex keeps its ninth beside the default tier, whoever waits. A key is paused for another of its tenant only if it also holds twice as much
+ * as the other light keys together (sched/fair).
  * The lowest tier is paused first, then the largest holder, then its youngest stream. Within a tier, streams whose answers a pause would
  * change come last. A stream that was paused runs for a multiple of what
  * that may have cost before it is paused again, so it finishes. One above flex stands still for PAUSE_MAX_S in all: after half of that it
@@ -21,6 +22,7 @@
 #include "sched/fair.h"
 
 #define PAUSE_LENT_S   0.05
+#define PAUSE_FREED_S  0.3
 #define PAUSE_OTHER_S  2.0
 #define PAUSE_MAX_S    15.0
 #define PAUSE_ACTIVE_S 60.0

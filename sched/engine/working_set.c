@@ -12,12 +12,13 @@
 #define RETURNED_SHARE 0.25 /* of the cache, at least: first turns alone may be a burst of requests that never return */
 #define PAUSES         5.0  /* times their geometric mean, which is about half of the mean */
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
-#define MISSED_SHARE   0.1  /* of the returning turns' prefixes, from which holding begins */
+#define WASTED_SHARE   0.25 /* of the replica's time, that misses take when holding begins */
+#define RECENT_S       10.0 /* over which that is measured */
 #define PROVEN_US      240e6 /* of holding, for a cache's worth of misses, and at most */
 #define DOUBLING_US    120e6 /* in which the room doubles afterwards */
 
 enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, MEAN_OF_CONVERSATIONS = 16, REWRITTEN_BLOCKS = 1 };
-enum { QUEUED_TIMES = 8 };
+enum { QUEUED_TIMES = 8, SMALL_PARTS = 16 /* at least so many small requests fit into the cache */ };
 
 void working_set_init(struct working_set *set)
 {
@@ -46,6 +47,12 @@ static void add_to_mean(struct working_mean *mean, double value, double count_ma
     mean->value += (value - mean->value) / mean->count;
 }
 
+static void add_by_size(struct working_mean *mean, double value, uint32_t tokens)
+{
+    mean->count += tokens - mean->count / MEAN_OF_TURNS;
+    mean->value += (value - mean->value) * tokens / mean->count;
+}
+
 static struct conversation *new_conversation(struct working_set *set, const uint64_t *hashes, size_t blocks)
 {
     struct conversation *conversation = mem_new(struct conversation);
@@ -64,11 +71,9 @@ static struct conversation *new_conversation(struct working_set *set, const uint
 static void add_pause(struct working_set *set, uint32_t tokens, uint64_t pause_us, uint64_t waited_us)
 {
     const uint64_t client_us = pause_us - MIN_OF(waited_us, pause_us);
-    struct working_mean *mean = &set->log_client_s;
-    add_to_mean(&set->log_pause_us, log1p((double)pause_us), MEAN_OF_TURNS);
+    add_by_size(&set->log_pause_us, log1p((double)pause_us), tokens);
     if (client_us < waited_us || client_us >= QUEUED_TIMES * waited_us) {
-        mean->count += tokens - mean->count / MEAN_OF_TURNS;
-        mean->value += (log1p((double)client_us / 1e6) - mean->value) * tokens / mean->count;
+        add_by_size(&set->log_client_s, log1p((double)client_us / 1e6), tokens);
     }
 }
 
@@ -162,12 +167,9 @@ void working_set_found(struct working_set *set, uint64_t name, uint32_t cached_t
     if (conversation == NULL || conversation->due_tokens == 0 || (!set->has_hits && !set->overflows)) {
         return;
     }
-    const double found = fmax((double)cached_tokens - conversation->shared_tokens, 0);
-    const double missed = fmax(1 - found / conversation->due_tokens, 0);
-    set->missed_share += (missed - set->missed_share) / MEAN_OF_CONVERSATIONS;
-    if (set->missed_share > MISSED_SHARE || set->proven_until_us != 0) {
-        set->missed_tokens += missed * conversation->due_tokens;
-    }
+    const double missed =
+        fmax(conversation->due_tokens - fmax((double)cached_tokens - conversation->shared_tokens, 0), 0);
+    set->missed_tokens += missed;
 }
 
 void working_set_end(struct working_set *set, uint64_t name, uint32_t answer_tokens, uint64_t now_us)
@@ -214,45 +216,41 @@ static uint32_t find_small_tokens(const struct working_set *set, uint64_t pool_t
         sum += tokens;
         squares += tokens * tokens;
     }
-    return (uint32_t)fmin(squares / fmax(sum, 1) / SMALL_TIMES, (double)pool_tokens / WORKING_SET_SMALL_PARTS);
+    return (uint32_t)fmin(squares / fmax(sum, 1) / SMALL_TIMES, (double)pool_tokens / SMALL_PARTS);
 }
 
-/* More turns are there than fit, and less than half of what fits has ended in that time. */
-static bool falls_behind(const struct working_set *set, double usable_tokens, double seconds, uint64_t now_us)
+/* So many tokens, in conversations of the usual length. */
+static double recompute_s(const struct working_set *set, const struct cost_model *cost, double tokens)
 {
-    double running = 0, ended = 0; /* tokens */
-    LIST_FOR_EACH (node, &set->account.seats) {
-        const struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
-        running += conversation->running > 0 ? own_tokens(conversation) : 0;
-        ended += (double)(now_us - conversation->ended_us) < 1e6 * seconds ? own_tokens(conversation) : 0;
-    }
-    return running > usable_tokens && ended < usable_tokens / 2;
+    const uint64_t length = MAX_OF((uint64_t)set->tokens.value, 1U);
+    return tokens / (double)length * cost_prefill_s(cost, 0, length);
 }
 
-/* In a round, each conversation that fits takes one turn. Once every step is full of misses, a rating may book their time as that of
- * the steps, so the turns that do end count as evidence too. The end of holding lets everybody in at once, so it needs a clear margin,
+/* In a round, each conversation that fits takes one turn. The end of holding lets everybody in at once, so it needs a clear margin,
  * and only the pauses count for it: an answer fills its room in the cache either way. */
 static bool misses_would_saturate(const struct working_set *set, const struct cost_model *cost, double usable_tokens,
                                   uint64_t now_us)
 {
-    const uint64_t tokens = MAX_OF((uint64_t)set->tokens.value, 1U);
-    const double misses_s = usable_tokens / (double)tokens * cost_prefill_s(cost, 0, tokens);
+    const double misses_s = recompute_s(set, cost, usable_tokens);
     const double pauses_s = ROUND_PAUSES * expm1(set->log_client_s.value);
     const double round_s = pauses_s + set->answer_tokens.value * cost->base_s;
     const double spare_s = now_us < set->saturated_until_us ? 0.75 * pauses_s : round_s;
-    return set->log_client_s.count > 0 && (misses_s > spare_s || falls_behind(set, usable_tokens, round_s, now_us));
+    return set->log_client_s.count > 0 && misses_s > spare_s;
 }
 
 /* Returns the tokens that conversations may hold. Holding removes its own evidence, so misses count for a time that grows with their
  * size. The room then grows slowly, because letting everybody in at once would evict all of them. */
-static double weigh_misses(struct working_set *set, double usable_tokens, uint64_t now_us)
+static double weigh_misses(struct working_set *set, const struct cost_model *cost, double usable_tokens,
+                           uint64_t now_us)
 {
-    if (set->missed_tokens > 0) {
+    set->recent_tokens += set->missed_tokens;
+    const bool are_dear = recompute_s(set, cost, set->recent_tokens) > WASTED_SHARE * RECENT_S;
+    if (set->missed_tokens > 0 && (are_dear || set->proven_until_us != 0)) {
         const double left_us = fmax((double)set->proven_until_us - (double)now_us, 0);
         set->proven_until_us =
             now_us + (uint64_t)fmin(left_us + PROVEN_US * set->missed_tokens / usable_tokens, PROVEN_US);
-        set->missed_tokens = 0;
     }
+    set->missed_tokens = 0;
     if (set->proven_until_us == 0 || now_us < set->proven_until_us) {
         return usable_tokens;
     }
@@ -265,7 +263,6 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
     const double active_us = fmin(PAUSES * exp(set->log_pause_us.value), WORKING_SET_PAUSE_US);
     const bool pauses_are_short = 1e6 * ROUND_PAUSES * expm1(set->log_client_s.value) < WORKING_SET_PAUSE_US;
     double present = 0, returned = 0; /* tokens */
-    uint64_t idle_us = WORKING_SET_PAUSE_US;
     set->small_tokens = find_small_tokens(set, pool_tokens);
     *out = (struct working_set_report){0};
     LIST_FOR_EACH (node, &set->account.seats) {
@@ -273,7 +270,6 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         const uint64_t pause_us = conversation->running > 0 ? 0 : now_us - conversation->ended_us;
         const double tokens = own_tokens(conversation);
         const double weight = conversation->has_returned ? 1 : set->returns.value;
-        idle_us = MIN_OF(idle_us, pause_us);
         if (conversation->has_returned && !is_small(set, conversation)) {
             returned += tokens;
             add_tenant(out, (uint32_t)conversation->seat.claim.tenant);
@@ -290,10 +286,11 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
             conversation->is_surplus = false;
         }
     }
+    set->recent_tokens *= exp((set->account.now_s - (double)now_us / 1e6) / RECENT_S);
     fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
     set->overflows = present > (double)pool_tokens;
-    const double allowed = weigh_misses(set, usable, now_us);
+    const double allowed = weigh_misses(set, cost, usable, now_us);
     const bool is_filling = (double)set->account.all.tokens >= allowed / 2 && returned >= RETURNED_SHARE * usable;
     if (!is_filling && now_us > set->proven_until_us) {
         set->proven_until_us = 0;
@@ -305,7 +302,6 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         out->tenants_count = 0;
         return;
     }
-    /* A replica with nothing to do can afford to compute again, as much as it could have meanwhile. */
-    working_set_share(set, allowed, (double)idle_us / 1e6 / fmax(cost->token_s, 1e-9), out);
+    working_set_share(set, allowed, out);
     out->turn_tokens = present > allowed ? (uint64_t)set->turn_tokens.value : 0;
 }

@@ -11,8 +11,8 @@
  * share are *surplus*: they lose their seats, and their next turns need room like new conversations. So is one that came in
  * while it was small, and finds no room when it grows.
  *
- * Room is reported only after returning turns have really missed their prefixes, and while computing such misses would saturate the
- * replica: the conversations that fit into the cache come back faster than it could compute them again. Once the misses stop, the
+ * Room is reported only after returning turns have really missed so much of their prefixes that this took a quarter of the replica's time,
+ * and while holding can gain work: the conversations that fit into the cache come back faster than it could compute them again. Once the misses stop, the
  * room grows, until they return or nobody needs to wait. So a cache that is larger than the replica knows gets used.
  *
  * A conversation is forgotten WORKING_SET_MEMORY_US after its last turn. Beyond WORKING_SET_MAX, new ones are not counted. Pure. */
@@ -31,7 +31,8 @@ enum {
     WORKING_SET_MAX = 4096,
     WORKING_SET_PAUSE_US = 30000000,
     WORKING_SET_MEMORY_US = 120000000,
-    WORKING_SET_SMALL_PARTS = 64, /* at least so many small requests fit into the cache */
+    WORKING_SET_SMALL_PARTS =
+        64, /* so many small requests fit into the cache of a replica that does not tell their size */
     WORKING_SET_HOLDERS_MAX = 64
 };
 
@@ -43,9 +44,9 @@ struct working_set {
         double value, count;
     } tokens, turn_tokens, answer_tokens, returns;  /* small conversations count in no mean */
     struct working_mean log_pause_us, log_client_s; /* the second is without the wait in a router */
-    double missed_share;      /* of the prefixes that the last returning turns should have found */
     uint64_t proven_until_us; /* misses justify holding until then, and the room grows afterwards; 0: nobody is held */
-    double missed_tokens;     /* since the last report, while that share was too high */
+    double missed_tokens;     /* that returning turns should have found cached: since the last report, */
+    double recent_tokens;     /* and as a fading sum */
     bool has_hits;            /* a server that has never reported one may not count cached tokens, */
     bool overflows;           /* so its misses count only while the conversations exceed its cache */
     uint64_t saturated_until_us; /* holding removes its own evidence, and a rating takes a while to follow */

@@ -5,7 +5,7 @@
 #include "sched/engine/working_set.h"
 
 #define USABLE_SHARE 0.8 /* of the cache; the rest keeps conversations that pause for longer */
-#define SMALL_TIMES  8.0 /* as large as a small conversation, is the mean one */
+#define SMALL_TIMES  4.0 /* as large as a small conversation, is the mean one */
 
 struct conversation {
     struct fair_seat seat;
@@ -32,8 +32,7 @@ static inline bool is_small(const struct working_set *set, const struct conversa
 
 /* By which a router knows the conversation whose last prompt ended there. */
 uint32_t working_set_mark(const struct fair_claim *claim, const uint32_t *ids, size_t end);
-/* Reports each holder's room and the surplus conversations. Spare tokens are offered as room, but keep nobody from being surplus. */
-void working_set_share(struct working_set *set, double usable_tokens, double spare_tokens,
-                       struct working_set_report *out);
+/* Reports each holder's room and the surplus conversations. */
+void working_set_share(struct working_set *set, double usable_tokens, struct working_set_report *out);
 
 #endif

@@ -138,9 +138,8 @@ static void report_rooms(const struct working_set *set, double usable_tokens, st
     out->room_told = 1 + (uint64_t)ceil(left_tokens / fmax(set->tokens.value, 1));
 }
 
-void working_set_share(struct working_set *set, double usable_tokens, double spare_tokens,
-                       struct working_set_report *out)
+void working_set_share(struct working_set *set, double usable_tokens, struct working_set_report *out)
 {
-    report_rooms(set, fmin(usable_tokens + spare_tokens, UINT32_MAX), out);
+    report_rooms(set, fmin(usable_tokens, UINT32_MAX), out);
     report_surplus(set, usable_tokens, out); /* afterwards, since their room is not free yet */
 }

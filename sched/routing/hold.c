@@ -8,8 +8,6 @@
 #include "sched/rating.h"
 #include "sched/routing/hold_parts.h"
 
-#define LAGGING_TIMES 3.0 /* the backlog of its replica, that a stream has waited */
-
 enum {
     LOOKS_MAX = 16,    /* in one walk, at streams that stay held */
     PASSED_MAX = 128,  /* held streams in one walk */
@@ -53,61 +51,48 @@ static bool passes(const struct route_report *report, const struct hold_stream *
                                      : size_of(other->tokens) >= size_of(stream->tokens) + PASSING_SIZES;
 }
 
-/* At a replica. Many small keys of a tenant stand for each other, or none of their streams would ever be held. */
+/* At a replica. A tenant's light keys stand for each other, and so do its heavy ones, or few streams would ever be held. A server may
+ * skip the streams of one adapter, so those stand for no others. */
 static bool stands_for(const struct hold_stream *other, const struct hold_stream *stream)
 {
     const struct fair_holder *key = other->seat.key;
-    if (other->tenant != stream->tenant || other->tier != stream->tier) {
+    if (other->tenant != stream->tenant || other->tier != stream->tier || other->adapter != stream->adapter) {
         return false;
     }
-    return key == stream->seat.key || (key->parent == stream->seat.key->parent && key->seats <= SLOT_WAITERS_LEAST);
+    return key == stream->seat.key ||
+           (key->parent == stream->seat.key->parent && fair_is_heavy(key) == fair_is_heavy(stream->seat.key));
 }
 
-/* A replica's queue is in order of arrival. So impatient streams go there only as fast as they have lately come out. */
-static bool has_enough_impatient(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
+static bool would_overtake(const struct hold_stream *stream)
 {
-    double waiting = 0;
-    if (!stream->is_impatient) {
-        return false;
-    }
-    LIST_FOR_EACH (node, &replica->sent) {
-        waiting += STREAM_OF(node)->is_impatient && STREAM_OF(node)->tier == stream->tier;
-    }
-    return waiting > 1 + RATING_INTAKE_S * hold_served_per_s(replica, now_us);
+    const struct fair_holder *key = stream->seat.key;
+    return key != NULL && key->oldest_us != 0 && since_s(key->oldest_us, stream->came_us) > HOLD_OVERTAKES_S;
 }
 
-static bool has_enough(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
+bool hold_has_enough(const struct hold_replica *replica, const struct hold_stream *stream)
 {
     const struct route_load *load = replica->load;
-    if (load->report.intake_tokens > 0 && has_enough_impatient(replica, stream, now_us)) {
-        return true;
-    }
     if (load->report.intake_tokens == 0 || hold_is_idle(replica)) {
         return false;
     }
-    if (hold_would_be_evicted(replica, stream)) {
+    if (would_overtake(stream) || hold_would_be_evicted(replica, stream)) {
         return true;
     }
-    uint64_t sent_tokens = 0, own_tokens = 0, own_streams = 0;
+    uint64_t own_tokens = 0, own_streams = 0;
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
-        sent_tokens += other->tokens;
         if (stands_for(other, stream)) {
             own_tokens += passes(&load->report, stream, other) ? 0 : other->tokens;
             own_streams++; /* a short prompt needs a slot like any other */
         }
     }
-    /* Beside others it needs a reserve, since whoever has none there loses the turn. A tier that gets few turns needs few. */
+    /* Beside others it needs a reserve, since whoever has none there loses the turn. */
     const bool has_rivals = route_load_streams(load) > load->report.decode_streams + own_streams + 1;
-    const double wanted = (1 - stream->passed) * (1 + has_rivals) * slot_waiters(replica, stream);
-    if (!hold_has_slot(replica) && own_streams > 0 && (double)own_streams >= wanted) {
+    const double wanted = (1 + has_rivals) * slot_waiters(replica, stream);
+    if (!hold_has_slot(replica) && (double)own_streams >= wanted) {
         return true;
     }
-    /* Routers share a replica evenly, but one whose queue is longer than the others' catches up. */
-    const uint64_t queued = route_load_queued(load);
-    const bool lags = queued > sent_tokens + load->report.intake_tokens &&
-                      since_s(stream->came_us, now_us) > LAGGING_TIMES * load->report.cost.token_s * (double)queued;
-    return MIN_OF(own_tokens, queued) >= load->report.intake_tokens && !lags;
+    return MIN_OF(own_tokens, route_load_queued(load)) >= load->report.intake_tokens;
 }
 
 static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned, uint64_t tokens)
@@ -132,10 +117,8 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     size_t idle = ROUTE_NONE;
     double lowest = INFINITY;
     for (size_t i = 0; i < question->count; i++) {
-        const bool is_free = hold_is_idle(question->replicas[i]) &&
-                             !has_enough_impatient(question->replicas[i], stream, question->now_us);
         if (i != best && route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
-            is_free && route_score(&candidates[i], question->need) < lowest) {
+            hold_is_idle(question->replicas[i]) && route_score(&candidates[i], question->need) < lowest) {
             idle = i;
             lowest = route_score(&candidates[i], question->need);
         }
@@ -154,16 +137,18 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     return since_s(stream->passed_us, question->now_us) >= PATIENCE_S + PATIENCE_TIMES * first_s ? idle : ROUTE_NONE;
 }
 
-/* A full replica that is as good as the best, but for its queue. That is others', and the stream would have its turn beside them. */
+/* A full replica that is as good as the best, but for its queue. That is others', and the stream would have its turn beside them.
+ * Once it holds up later streams of its key, the replica need not be full. */
 static size_t find_turn(const struct hold_question *question, size_t best)
 {
     const struct route_candidate *candidates = question->candidates;
-    for (size_t i = 0; i < question->count && !hold_has_slot(question->replicas[best]); i++) {
+    const bool is_late = since_s(question->stream->came_us, question->now_us) > HOLD_OVERTAKES_S;
+    for (size_t i = 0; i < question->count && (!hold_has_slot(question->replicas[best]) || is_late); i++) {
         const bool is_as_good =
             route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
             candidates[i].cached_tokens >= candidates[best].cached_tokens && !candidates[i].lags;
-        if (is_as_good && !hold_has_slot(question->replicas[i]) &&
-            !has_enough(question->replicas[i], question->stream, question->now_us)) {
+        if (is_as_good && (!hold_has_slot(question->replicas[i]) || is_late) &&
+            !hold_has_enough(question->replicas[i], question->stream)) {
             return i;
         }
     }
@@ -246,8 +231,7 @@ size_t hold_pick(const struct hold_question *question)
     if (!stream->has_queued && !hold_is_idle(question->replicas[best])) {
         find_coming(question);
     }
-    if (stream->reason == HOLD_CACHES || has_waited ||
-        !has_enough(question->replicas[best], stream, question->now_us)) {
+    if (stream->reason == HOLD_CACHES || has_waited || !hold_has_enough(question->replicas[best], stream)) {
         return best;
     }
     size_t idle = find_idle(question, best);
@@ -270,10 +254,9 @@ bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream,
                (may_look || !hold_is_crowded(best, stream, stream->tokens) || walk->now_us >= stream->caches_until_us);
     }
     if (walk->is_tick) {
-        return may_look || !has_enough(best, stream, walk->now_us);
+        return may_look || !hold_has_enough(best, stream);
     }
-    return walk->offered != NULL && (may_look || walk->offered == best) &&
-           !has_enough(walk->offered, stream, walk->now_us);
+    return walk->offered != NULL && (may_look || walk->offered == best) && !hold_has_enough(walk->offered, stream);
 }
 
 bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due)

@@ -12,6 +12,7 @@
  *                       would need
  *
  * So each router, tenant and tier always has a prompt at a replica, whose account decides between them. So does a key beside a busier one.
+ * Unless a replica is idle, a stream does not go there while one of its key that came HOLD_OVERTAKES_S earlier still waits anywhere.
  * The limits in the last column believe the better of the two replicas' ratings, since either may be wrong. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
@@ -26,6 +27,7 @@
 
 enum hold_reason { HOLD_NONE, HOLD_BACKLOG, HOLD_CACHES, HOLD_REASONS };
 
+enum { HOLD_OVERTAKES_S = 15 };
 enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_COMING = 4096, HOLD_CACHES_S = 240 /* by default */ };
 
 /* A stream without a token. */
@@ -33,9 +35,9 @@ struct hold_stream {
     /* The owner sets these. */
     struct fair_seat seat; /* in the account of its queue, or in none */
     uint32_t tenant;       /* as the working set has it */
+    uint32_t adapter;      /* a hash of it; 0: it has none */
     unsigned tier;         /* the lower the sooner */
-    double passed;         /* the share of places that higher tiers take while its own waits */
-    bool is_impatient;     /* sched/routing/patience: all such keys share one short queue at a replica */
+    bool is_impatient;     /* sched/routing/patience */
     bool has_unrated_work; /* such as encoding images, so a prediction is only its least time */
     uint64_t came_us;
     uint64_t caches_until_us; /* it is not held for CACHES from then on */
@@ -60,9 +62,7 @@ struct hold_replica {
     uint64_t batch_streams; /* 0: not known */
     struct working_set_report working_set;
     struct list sent;
-    uint64_t served_us;  /* when the last stream that got its first token was sent */
-    double served;       /* a fading count of such streams, */
-    uint64_t counted_us; /* as of then */
+    uint64_t served_us; /* when the last stream that got its first token was sent */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
     struct hold_planned {
         uint64_t streams, tokens, kv_tokens;
@@ -117,7 +117,7 @@ void hold_sent(struct hold_replica *replica, struct hold_stream *stream, uint64_
 void hold_served(struct hold_replica *replica, const struct hold_stream *stream,
                  uint64_t now_us);          /* with its first token */
 void hold_left(struct hold_stream *stream); /* after that, or without one */
-/* Whether it is time to look for another replica; ever more rarely. */
+/* Whether it is time to look for another replica. */
 bool hold_looks_elsewhere(struct hold_stream *stream, uint64_t now_us);
 /* `there` would need first_s. */
 bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica *here,

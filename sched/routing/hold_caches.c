@@ -3,7 +3,7 @@
 #include "sched/routing/hold_parts.h"
 
 enum {
-    UNREPORTED_SMALLS = 4, /* as which a stream counts that the replica's report lacks: it may be a new conversation */
+    UNREPORTED_SMALLS = 2, /* as which a stream counts that the replica's report lacks: it may be a new conversation */
     FORK_STREAMS = 3,      /* that have left the cache at one place, from which that is the end of a system prompt */
 };
 

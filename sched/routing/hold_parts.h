@@ -15,13 +15,15 @@ static inline double since_s(uint64_t then_us, uint64_t now_us)
     return (double)(now_us - MIN_OF(then_us, now_us)) / 1e6;
 }
 
+/* hold.c */
+bool hold_has_enough(const struct hold_replica *replica, const struct hold_stream *stream);
+
 /* hold_caches.c */
 bool hold_would_be_evicted(const struct hold_replica *replica, const struct hold_stream *stream);
 bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens);
 void hold_find_crowded(const struct hold_question *question);
 
 /* hold_sent.c */
-double hold_served_per_s(const struct hold_replica *replica, uint64_t now_us);
 double hold_overdue_s(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us);
 double hold_hope(const struct route_report *one, const struct route_report *second);
 

@@ -8,19 +8,13 @@
 #define BIAS_TIMES      4.0 /* between a rating and what a stream took */
 #define OVERDUE_TIMES   2.0 /* its prediction, */
 #define OVERDUE_LEAST_S 0.5 /* and so much more */
-#define SERVED_MEMORY_S 2.0
 
-double hold_served_per_s(const struct hold_replica *replica, uint64_t now_us)
-{
-    return replica->served * exp(-since_s(replica->counted_us, now_us) / SERVED_MEMORY_S) / SERVED_MEMORY_S;
-}
-
-/* What the replica's rating fails to explain of the wait there. */
+/* What the replica's rating fails to explain of the wait there. A stream that waits for room for its adapter delays only its like. */
 double hold_overdue_s(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
 {
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *oldest = STREAM_OF(node);
-        if (oldest->tier <= stream->tier) {
+        if (oldest->tier <= stream->tier && (oldest->adapter == 0 || oldest->adapter == stream->adapter)) {
             return fmax(since_s(oldest->sent_us, now_us) - OVERDUE_TIMES * oldest->predicted_s - OVERDUE_LEAST_S, 0);
         }
     }
@@ -58,8 +52,6 @@ void hold_served(struct hold_replica *replica, const struct hold_stream *stream,
     }
     const double took_s = since_s(stream->sent_us, now_us);
     replica->served_us = stream->sent_us;
-    replica->served = SERVED_MEMORY_S * hold_served_per_s(replica, now_us) + 1;
-    replica->counted_us = now_us;
     if (took_s < stream->least_s / BIAS_TIMES) {
         replica->bias = HOLD_TOO_SLOW;
     } else if (took_s <= BIAS_TIMES * stream->most_s) {
@@ -79,7 +71,7 @@ bool hold_looks_elsewhere(struct hold_stream *stream, uint64_t now_us)
     if (list_empty(&stream->node) || stream->taken_back >= HOLD_TAKEN_BACK_MAX || now_us < stream->look_us) {
         return false;
     }
-    stream->look_us = now_us + (now_us - stream->sent_us) / 8;
+    stream->look_us = now_us + MIN_OF((now_us - stream->sent_us) / 8, (uint64_t)(1e6 * UNBEGUN_S));
     return true;
 }
 
@@ -90,7 +82,7 @@ bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica
     const double waited_s = since_s(stream->sent_us, now_us), left_s = stream->predicted_s - waited_s;
     const bool is_overdue = waited_s > OVERDUE_TIMES * stream->predicted_s + OVERDUE_LEAST_S;
     const bool is_overtaken = since_s(stream->sent_us, there->served_us) > waited_s / 2;
-    if (!hold_is_idle(there) && !(is_overdue && is_overtaken)) {
+    if (!hold_is_idle(there) && !(is_overdue && is_overtaken && !hold_has_enough(there, stream))) {
         return false;
     }
     const double hoped_s = hold_hope(report, &there->load->report) * first_s;

@@ -16,6 +16,7 @@
 
 #define NEARLY_AS_FAST 1.5
 #define RATED_ALIKE    1.3
+#define SHORT_STEPS    2.0
 #define TIED_TIMES     3.0
 
 #define LOAD_BYTES_PER_S 1e8 /* of an adapter: read, verified and packed */
@@ -95,7 +96,7 @@ static double prompt_s(const struct route_candidate *candidate, const struct rou
 }
 
 /* Equal servers are rated a tenth apart from outside. The score triples that, which would send one of them long prompts in a row, and
- * stall its streams. */
+ * stall its streams. A short prompt gains little from a right rating, and a wrong one would put most answers of a burst on one server. */
 static void level_ratings(struct route_candidate *candidates, size_t count, const struct route_need *need)
 {
     const struct route_candidate *quickest = NULL;
@@ -105,7 +106,9 @@ static void level_ratings(struct route_candidate *candidates, size_t count, cons
         }
     }
     for (struct route_candidate *it = candidates; quickest != NULL && it < candidates + count; it++) {
-        if (route_is_in_order(&it->last) && prompt_s(it, need) <= RATED_ALIKE * prompt_s(quickest, need)) {
+        const bool is_short = prompt_s(quickest, need) <= SHORT_STEPS * quickest->last.cost.base_s;
+        if (route_is_in_order(&it->last) &&
+            prompt_s(it, need) <= (is_short ? TIED_TIMES : RATED_ALIKE) * prompt_s(quickest, need)) {
             it->last.cost.token_s = quickest->last.cost.token_s;
             it->last.cost.kv_token_s = quickest->last.cost.kv_token_s;
         }

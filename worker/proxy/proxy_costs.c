@@ -1,4 +1,4 @@
-/* None: see proxy_costs.h. */
+/* proxy_costs: see proxy_costs.h. */
 #include "worker/proxy/proxy_costs.h"
 
 #include <string.h>
@@ -251,7 +251,9 @@ uint32_t proxy_known_slots(const struct proxy *proxy)
 static uint32_t slots_now(const struct proxy *proxy)
 {
     const uint32_t shown = intake_slots(&proxy->intake);
-    const uint32_t most = proxy->account.is_full ? proxy_known_slots(proxy) : most_slots(proxy);
+    const uint32_t most = proxy->account.is_full || proxy->intake.speed.last.of[SERVER_WAITING] > 0
+                              ? proxy_known_slots(proxy)
+                              : most_slots(proxy);
     const uint32_t slots = shown > 0 ? MIN_OF(shown, most) : most;
     /* Routers count deferred prompts as streams, but those take no slot. */
     return slots > 0 ? slots + proxy->intake.deferred_streams : 0;

@@ -86,8 +86,9 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
     proxy->may_hold_flex |= !proxy->target->embeds && !(entry->stream.abilities & PROXY_CAN_RESUME);
     proxy->uploads_bytes += extras->bytes;
     entry->priority = request->stream.priority;
-    entry->seat = (struct fair_seat){.claim = request->stream.claim,
-                                     .rank = (int64_t)entry->priority << 48 | (int64_t)request->stream.handle};
+    entry->seat = (struct fair_seat){
+        .claim = request->stream.claim,
+        .rank = fair_rank(&proxy->account, &request->stream.claim, entry->priority, request->stream.handle)};
     /* The next call carries a presence penalty as biases, and the server adds its own when such a token returns. */
     entry->seat.is_paused_last =
         request->rules.presence != 0 && !(proxy->target->kind->features & KIND_PROMPT_PENALTIES);

@@ -1,10 +1,12 @@
-/* None: see proxy_turns.h. */
+/* proxy_turns: see proxy_turns.h. */
 #include "worker/proxy/proxy_turns.h"
 
 #include "base/check.h"
 #include "sched/engine/pause.h"
 #include "worker/proxy/proxy_adapters.h"
 #include "worker/proxy/proxy_costs.h"
+
+enum { STALLED_STEPS = 3, STEP_WAIT_US = 1000000 };
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -115,7 +117,7 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
 {
     const struct fair_seat *other =
         proxy->account.is_full && proxy->target->facts.slots == 0 ? fair_next(&proxy->account, starts, NULL) : NULL;
-    return other != NULL && fair_goes_before(other, &entry->seat);
+    return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat);
 }
 
 /* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance. A small
@@ -133,12 +135,26 @@ static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
     return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
 }
 
+/* SGLang decodes only while it has no prompt to compute. So a stream of short requests through its last free slot would stop all answers.
+ * With most of its streams decoding, a step for them wastes nothing. */
+static bool stalls_answers(const struct proxy *proxy)
+{
+    const struct intake *intake = &proxy->intake;
+    const struct speed *speed = &intake->speed;
+    if (!proxy->account.is_full || speed->uses_counters || 3 * intake->decoding_streams < 2 * intake->streams) {
+        return false;
+    }
+    const double stalled_s = ((double)speed->heard_us - (double)speed->stepped_us) / 1e6;
+    return intake->streams > 0 && stalled_s > STALLED_STEPS * speed->rating.prices_s[RATING_STEPS] &&
+           proxy->now_us < speed->heard_us + STEP_WAIT_US;
+}
+
 struct entry *proxy_take_turn(struct proxy *proxy)
 {
     if (proxy->may_hold_flex && !list_empty(&proxy->waiting)) {
         proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
     }
-    if (list_empty(&proxy->waiting) || has_all_spares(proxy)) {
+    if (list_empty(&proxy->waiting) || has_all_spares(proxy) || stalls_answers(proxy)) {
         return NULL;
     }
     struct entry *entry = entry_at(fair_next(&proxy->account, can_go, proxy));
@@ -186,7 +202,7 @@ void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)
         node = node->next;
         const bool is_behind = entry->intake.priority > ahead->intake.priority &&
                                entry->seat.served_s <= ahead->seat.held_s &&
-                               entry->seat.claim.tier > ahead->seat.claim.tier &&
+                               (entry->seat.claim.tier > ahead->seat.claim.tier || entry->first_end == 0) &&
                                entry->seat.claim.tier != FAIR_BATCH && entry->stream.held_end == NULL;
         const bool may_run =
             proxy->target->facts.slots > 0 || (entry->intake.state == INTAKE_DECODING && proxy->intake.paused == 0);

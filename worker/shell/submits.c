@@ -96,6 +96,7 @@ static struct fair_claim claim_of(const struct proto_submit *submit)
         .tenant = load_u64le(submit->cache_key.data),
         .key = submit->key,
         .pauses = submit->pauses && !submit->alone && !submit->scores_prompt,
+        .key_streams = (uint32_t)submit->key_streams,
         .waited_s = (double)submit->waited_ms / 1e3,
         .paused_s = (double)submit->paused_ms / 1e3};
 }

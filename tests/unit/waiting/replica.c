@@ -134,6 +134,11 @@ static void report_proxy(struct world_replica *replica)
     CHECK(proxy_result(replica->proxy) == NULL);
     report->kv_events = mirror_take_changes(replica->proxy->mirror, &report->kv_events_count);
     proxy_load(replica->proxy, &report->load);
+    if (replica == replicas && world.misrated > 0) {
+        report->load.cost.token_s *= world.misrated;
+        report->load.rested.token_s *= world.misrated;
+        report->load.intake_tokens = (uint64_t)ceil((double)report->load.intake_tokens / world.misrated);
+    }
     hand_over(replica, report);
 }
 

@@ -141,9 +141,75 @@ static void short_prompts_do_not_take_the_slots_that_long_ones_wait_for(void **s
     assert_true(judge(&load).factors[HARM_WORSE] <= 1);
 }
 
+static void a_wrong_rating_does_not_split_a_burst_over_equal_servers(void **state)
+{
+    (void)state;
+    static const double wrongs[] = {0.4, 1.6, 2.5};
+    for (size_t i = 0; i < 2 * COUNT_OF(wrongs); i++) {
+        struct load load = one_server((struct load_kind){"burst", i % 2 == 0 ? 60 : 6, 60, .clients = 600}, chats);
+        load.kinds_count = 1;
+        load.seconds = 1;
+        load.fleet.replicas = 2;
+        load.fleet.slots = 512;
+        load.fleet.pool_tokens = 100000;
+        load.fleet.misrated = wrongs[i / 2];
+        const struct harm harm = judge(&load);
+        assert_true(harm.shoal[0].p90_s[HARM_FINISH] < 1.1 * harm.direct[0].p90_s[HARM_FINISH]);
+    }
+}
+
+static void keys_that_want_about_the_same_go_in_order_of_arrival(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"scripts", 50, 60, .clients = 60, .keys = 60}, chats);
+    load.kinds_count = 1;
+    load.fleet.slots = 24;
+    load.fleet.routers = 3;
+    assert_true(judge(&load).factors[HARM_WORSE] <= 1);
+}
+
+static void sixty_people_do_not_wait_for_service_keys(void **state)
+{
+    (void)state;
+    for (unsigned keys = 1; keys <= 4; keys += 3) {
+        struct load load = one_server((struct load_kind){"scripts", 60, 60, .clients = 120, .keys = keys},
+                                      (struct load_kind){"people", 100, 30, .per_s = 2, .keys = 60, .owner = 1});
+        load.fleet.slots = 32;
+        load.fleet.routers = keys;
+        const struct harm harm = judge(&load);
+        assert_true(8 * harm.shoal[1].p90_s[HARM_TTFT] < harm.direct[1].p90_s[HARM_TTFT]);
+    }
+}
+
+static void a_batch_alone_is_as_fast_as_a_script(void **state)
+{
+    (void)state;
+    struct load load = one_server(
+        (struct load_kind){"batches", 100, 30, .clients = 30, .is_batch = true, .tier = PROTO_TIER_FLEX}, chats);
+    load.kinds_count = 1;
+    load.fleet.slots = 16;
+    assert_true(judge(&load).work >= 0.97);
+}
+
+static void an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"scripts", 80, 30, .clients = 26},
+                                  (struct load_kind){"questions", 450, 6, .per_s = 2});
+    load.fleet.replicas = 3;
+    load.fleet.routers = 3;
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    assert_true(judge(&load).work >= 0.97);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_wrong_rating_does_not_split_a_burst_over_equal_servers),
+        cmocka_unit_test(keys_that_want_about_the_same_go_in_order_of_arrival),
+        cmocka_unit_test(sixty_people_do_not_wait_for_service_keys),
+        cmocka_unit_test(a_batch_alone_is_as_fast_as_a_script),
+        cmocka_unit_test(an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle),
         cmocka_unit_test(nobody_waits_for_a_cache_in_which_all_turns_hit),
         cmocka_unit_test(agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held),
         cmocka_unit_test(agents_whose_contexts_are_twice_the_cache_get_far_more_turns),

@@ -85,20 +85,15 @@ static void nobody_waits_for_conversations_whose_clients_pause_for_longer_than_t
     }
 }
 
-static void turns_that_pile_up_show_saturation_whatever_the_rating(void **state)
+static void nobody_waits_for_misses_that_take_little_of_the_time(void **state)
 {
     (void)state;
-    static uint32_t ids[POOL];
     working_set_init(&set);
-    take_turns(TENANT, 0, 10, 600);
-    now_us += 4 * (uint64_t)SECOND_US;
     take_turns(TENANT, 0, 10, 700);
-    now_us += 5 * (uint64_t)SECOND_US;
-    for (ids[SHARED] = 0; ids[SHARED] < 10; ids[SHARED]++) {
-        (void)working_set_begin(&set, &(struct working_turn){claim_of(TENANT), ids, SHARED + 900, 0}, now_us);
-    }
+    cached_tokens = SHARED + 550;
+    take_turns(TENANT, 0, 10, 900);
+    cached_tokens = 16;
     assert_int_equal(report_after(0).room_told, 0);
-    assert_int_equal(report_after(10).room_told, 1);
     working_set_free(&set);
 }
 
@@ -168,7 +163,6 @@ static void keys_with_one_conversation_each_take_nothing_from_each_other(void **
     key++;
     const struct working_set_report report = report_after(0);
     assert_true(report.room_told == 1 && report.surplus_count == 0 && room_of(report, TENANT) == 0);
-    assert_in_range(room_of(report_after(2), TENANT), 1, 2000); /* what the idle replica could have computed */
     working_set_free(&set);
 }
 
@@ -180,14 +174,14 @@ static void a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to
         working_set_init(&set);
         take_turns(TENANT, 0, 10, 700);
         take_turns(TENANT, 0, 10, 900);
-        assert_in_range(report_after(0).small_tokens, 120, 160);
+        assert_in_range(report_after(0).small_tokens, 320, 380);
         answer_tokens = answers[i];
-        take_turns(TENANT, 10, 1, 100);
+        take_turns(TENANT, 10, 1, 300);
         answer_tokens = 10;
         assert_false(is_surplus(report_after(0), 10));
-        take_turns(TENANT, 10, 1, 200);
+        take_turns(TENANT, 10, 1, 400);
         assert_true(is_surplus(report_after(0), 10));
-        take_turns(TENANT, 10, 1, 300);
+        take_turns(TENANT, 10, 1, 500);
         assert_false(is_surplus(report_after(0), 10));
         working_set_free(&set);
     }
@@ -253,7 +247,7 @@ int main(void)
         cmocka_unit_test(keys_with_one_conversation_each_take_nothing_from_each_other),
         cmocka_unit_test(returning_conversations_fill_the_cache_until_they_pause),
         cmocka_unit_test(nobody_waits_for_conversations_whose_clients_pause_for_longer_than_their_misses_take),
-        cmocka_unit_test(turns_that_pile_up_show_saturation_whatever_the_rating),
+        cmocka_unit_test(nobody_waits_for_misses_that_take_little_of_the_time),
         cmocka_unit_test(holding_goes_on_when_a_rating_books_the_misses_as_the_time_of_steps),
         cmocka_unit_test(requests_that_never_return_or_only_repeat_fill_nothing),
     };
