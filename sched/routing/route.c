@@ -1,5 +1,5 @@
 /* route: see route.h. A choice narrows the candidates down: who fits, who is of the best kind, whose score is within a
- * tie of the lowest, who has room in its batch, who alone has the most of the prompt, whom the hash names. */
+ * tie of the lowest, who has room in its batch, who alone has the most of the prompt, who has no other prompt, whom the hash names. */
 #include "sched/routing/route.h"
 
 #include <math.h>
@@ -282,6 +282,18 @@ void route_prefer_holders(struct route_candidate *candidates, size_t count, uint
     }
 }
 
+/* Another server computes its prompts in a row, so even a short one that is there delays the stream and all answers. */
+enum readiness { READY_WITHOUT_ROOM, READY_AFTER_A_PROMPT, READY_NOW };
+
+static enum readiness readiness_of(const struct route_candidate *candidate)
+{
+    if (!has_room(candidate)) {
+        return READY_WITHOUT_ROOM;
+    }
+    const bool has_prompt = !candidate->stale && route_is_in_order(&candidate->last) && queued_by_all(candidate) > 0;
+    return has_prompt ? READY_AFTER_A_PROMPT : READY_NOW;
+}
+
 /* Two of the equal ones by the hash; with seed 0 all of them take part. */
 struct draw {
     size_t first, second;
@@ -325,17 +337,19 @@ size_t route_pick(const struct route_candidate *candidates, size_t count, const 
         return ROUTE_NONE;
     }
     struct draw drawn = {.first = ROUTE_NONE, .second = ROUTE_NONE};
-    bool one_has_room = false;
+    enum readiness best = READY_WITHOUT_ROOM;
     for (size_t i = 0; i < count; i++) {
-        one_has_room = one_has_room || (is_tied(&candidates[i], need, kind, lowest) && has_room(&candidates[i]));
+        best = is_tied(&candidates[i], need, kind, lowest) ? MAX_OF(best, readiness_of(&candidates[i])) : best;
     }
     size_t holder = ROUTE_NONE; /* the only one of the equal ones that has most_cached */
     uint64_t most_cached = 0;
     for (size_t i = 0; i < count; i++) {
-        if (!is_tied(&candidates[i], need, kind, lowest) || (one_has_room && !has_room(&candidates[i]))) {
+        if (!is_tied(&candidates[i], need, kind, lowest) || (best != READY_WITHOUT_ROOM && !has_room(&candidates[i]))) {
             continue;
         }
-        draw(&drawn, candidates, i, need);
+        if (readiness_of(&candidates[i]) == best) {
+            draw(&drawn, candidates, i, need);
+        }
         if (candidates[i].cached_tokens >= most_cached) {
             holder = candidates[i].cached_tokens > most_cached ? i : ROUTE_NONE;
             most_cached = candidates[i].cached_tokens;
