@@ -95,7 +95,7 @@ static struct conversation *take_continued(struct working_set *set, const uint64
             add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS, MEAN_OF_TURNS);
         }
         const uint32_t known = (uint32_t)(i + 1) * PREFIX_BLOCK_TOKENS;
-        const bool is_timely = now_us - conversation->ended_us <= waited_us + WORKING_SET_PAUSE_US;
+        const bool is_timely = now_us - conversation->ended_us <= waited_us + set->timely_us;
         if (is_timely && conversation->tokens > conversation->prompt_tokens && !is_small(set, conversation)) {
             conversation->due_tokens = known - MIN_OF(conversation->shared_tokens, known);
         }
@@ -289,6 +289,8 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
     set->recent_tokens *= exp((set->account.now_s - (double)now_us / 1e6) / RECENT_S);
     fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
+    const double spare_s = recompute_s(set, cost, usable) - set->answer_tokens.value * cost->base_s;
+    set->timely_us = (uint64_t)fmin(1e6 * fmax(spare_s, 0), WORKING_SET_PAUSE_US);
     set->overflows = present > (double)pool_tokens;
     const double allowed = weigh_misses(set, cost, usable, now_us);
     const bool is_filling = (double)set->account.all.tokens >= allowed / 2 && returned >= RETURNED_SHARE * usable;

@@ -51,6 +51,8 @@ struct working_set {
     bool overflows;           /* so its misses count only while the conversations exceed its cache */
     uint64_t saturated_until_us; /* holding removes its own evidence, and a rating takes a while to follow */
     uint32_t small_tokens;       /* as of the last report */
+    uint64_t
+        timely_us; /* likewise: a cache full of conversations that pause for longer saves too little to hold for it */
 };
 
 struct working_turn {
