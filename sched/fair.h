@@ -13,8 +13,8 @@
  * for, so it never delays a higher one that uses little.
  *
  * Among keys that want about the same, that order would only lengthen the longest waits. So a tenant's *light* keys go in order of arrival, and
- * the first of them competes with the *heavy* ones. A key is heavy if it has lately used more than all the others together, or if it has four
- * times as many streams as a key that waits. Tenants and tiers always count as heavy.
+ * the first of them competes with the *heavy* ones. A key is heavy if it has lately used more than all the others together, or if it has
+ * four times as many streams as a key that waits. Tenants and tiers always count as heavy.
  *
  * Whoever begins to wait starts where the sibling that waits already was before its last prompt, so nothing is saved up (Sheng et al., VTC, OSDI 2024). A holder
  * without seats is forgotten once its siblings have caught up with it, so memory follows the open streams and not the number of keys.
@@ -31,7 +31,7 @@
 #include "base/list.h"
 #include "base/map.h"
 
-enum { FAIR_HIGHER = 8 };
+enum { FAIR_HIGHER = 8, FAIR_OVERTAKES_S = 15 /* by which a stream may be younger than one that it keeps waiting */ };
 
 /* The tiers that a client can have; the lower the sooner. */
 enum fair_class { FAIR_PRIORITY, FAIR_DEFAULT, FAIR_FLEX, FAIR_CLASSES };

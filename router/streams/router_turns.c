@@ -110,7 +110,7 @@ static void find_oldest(const struct fair *account)
         const struct stream *stream = LIST_ENTRY(node, struct stream, hold.seat.node);
         const struct hold_stream *hold = &stream->hold;
         const bool waits =
-            hold->reason == HOLD_BACKLOG || (!list_empty(&hold->node) && hold->predicted_s < HOLD_OVERTAKES_S);
+            hold->reason == HOLD_BACKLOG || (!list_empty(&hold->node) && hold->least_s < FAIR_OVERTAKES_S);
         if (waits && hold->seat.key->oldest_us == 0 && !hold->is_impatient && hold->adapter == 0) {
             hold->seat.key->oldest_us = hold->came_us;
         }

@@ -14,7 +14,8 @@ enum {
     PASSING_TIMES = 8, /* as long as its own, a prompt that a stream passes; */
     PASSING_SIZES = 2, /* at our own engine, in sizes of sched/engine/batch */
     COMING_STRIDE = 256,
-    SLOT_WAITERS_LEAST = 2
+    SLOT_WAITERS_LEAST = 2,
+    SKIPPED_MAX = 4 /* streams of one adapter at a replica */
 };
 
 static uint32_t size_of(uint64_t tokens)
@@ -51,12 +52,35 @@ static bool passes(const struct route_report *report, const struct hold_stream *
                                      : size_of(other->tokens) >= size_of(stream->tokens) + PASSING_SIZES;
 }
 
-/* At a replica. A tenant's light keys stand for each other, and so do its heavy ones, or few streams would ever be held. A server may
- * skip the streams of one adapter, so those stand for no others. */
-static bool stands_for(const struct hold_stream *other, const struct hold_stream *stream)
+/* A server that has no room for another adapter lets later prompts pass that adapter's. */
+static bool is_skipped(const struct hold_replica *replica, const struct hold_stream *sent)
+{
+    return sent->adapter != 0 && sent->sent_us < replica->served_us;
+}
+
+/* More of them would only take the places that other streams need, however idle the replica is. */
+static bool skips_adapter(const struct hold_replica *replica, const struct hold_stream *stream)
+{
+    unsigned skipped = 0;
+    if (stream->adapter == 0 || !route_is_in_order(&replica->load->report)) {
+        return false;
+    }
+    LIST_FOR_EACH (node, &replica->sent) {
+        const struct hold_stream *other = STREAM_OF(node);
+        skipped += other->adapter == stream->adapter && other->tier <= stream->tier && is_skipped(replica, other);
+    }
+    return skipped >= SKIPPED_MAX;
+}
+
+/* At a replica. A tenant's light keys stand for each other, and so do its heavy ones, or few streams would ever be held. */
+static bool stands_for(const struct hold_replica *replica, const struct hold_stream *other,
+                       const struct hold_stream *stream)
 {
     const struct fair_holder *key = other->seat.key;
-    if (other->tenant != stream->tenant || other->tier != stream->tier || other->adapter != stream->adapter) {
+    if (other->tenant != stream->tenant || other->tier != stream->tier) {
+        return false;
+    }
+    if (other->adapter != stream->adapter && is_skipped(replica, other)) {
         return false;
     }
     return key == stream->seat.key ||
@@ -66,12 +90,15 @@ static bool stands_for(const struct hold_stream *other, const struct hold_stream
 static bool would_overtake(const struct hold_stream *stream)
 {
     const struct fair_holder *key = stream->seat.key;
-    return key != NULL && key->oldest_us != 0 && since_s(key->oldest_us, stream->came_us) > HOLD_OVERTAKES_S;
+    return key != NULL && key->oldest_us != 0 && since_s(key->oldest_us, stream->came_us) > FAIR_OVERTAKES_S;
 }
 
 bool hold_has_enough(const struct hold_replica *replica, const struct hold_stream *stream)
 {
     const struct route_load *load = replica->load;
+    if (skips_adapter(replica, stream)) {
+        return true;
+    }
     if (load->report.intake_tokens == 0 || hold_is_idle(replica)) {
         return false;
     }
@@ -81,7 +108,7 @@ bool hold_has_enough(const struct hold_replica *replica, const struct hold_strea
     uint64_t own_tokens = 0, own_streams = 0;
     LIST_FOR_EACH (node, &replica->sent) {
         const struct hold_stream *other = STREAM_OF(node);
-        if (stands_for(other, stream)) {
+        if (stands_for(replica, other, stream)) {
             own_tokens += passes(&load->report, stream, other) ? 0 : other->tokens;
             own_streams++; /* a short prompt needs a slot like any other */
         }
@@ -117,8 +144,9 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     size_t idle = ROUTE_NONE;
     double lowest = INFINITY;
     for (size_t i = 0; i < question->count; i++) {
+        const bool is_idle = hold_is_idle(question->replicas[i]) && !skips_adapter(question->replicas[i], stream);
         if (i != best && route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
-            hold_is_idle(question->replicas[i]) && route_score(&candidates[i], question->need) < lowest) {
+            is_idle && route_score(&candidates[i], question->need) < lowest) {
             idle = i;
             lowest = route_score(&candidates[i], question->need);
         }
@@ -142,7 +170,7 @@ static size_t find_idle(const struct hold_question *question, size_t best)
 static size_t find_turn(const struct hold_question *question, size_t best)
 {
     const struct route_candidate *candidates = question->candidates;
-    const bool is_late = since_s(question->stream->came_us, question->now_us) > HOLD_OVERTAKES_S;
+    const bool is_late = since_s(question->stream->came_us, question->now_us) > FAIR_OVERTAKES_S;
     for (size_t i = 0; i < question->count && (!hold_has_slot(question->replicas[best]) || is_late); i++) {
         const bool is_as_good =
             route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&

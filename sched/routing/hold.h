@@ -12,7 +12,7 @@
  *                       would need
  *
  * So each router, tenant and tier always has a prompt at a replica, whose account decides between them. So does a key beside a busier one.
- * Unless a replica is idle, a stream does not go there while one of its key that came HOLD_OVERTAKES_S earlier still waits anywhere.
+ * Unless a replica is idle, a stream does not go there while one of its key that came FAIR_OVERTAKES_S earlier still waits anywhere.
  * The limits in the last column believe the better of the two replicas' ratings, since either may be wrong. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
@@ -27,7 +27,6 @@
 
 enum hold_reason { HOLD_NONE, HOLD_BACKLOG, HOLD_CACHES, HOLD_REASONS };
 
-enum { HOLD_OVERTAKES_S = 15 };
 enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_COMING = 4096, HOLD_CACHES_S = 240 /* by default */ };
 
 /* A stream without a token. */
@@ -62,7 +61,7 @@ struct hold_replica {
     uint64_t batch_streams; /* 0: not known */
     struct working_set_report working_set;
     struct list sent;
-    uint64_t served_us; /* when the last stream that got its first token was sent */
+    uint64_t served_us; /* when the newest stream was sent that has had its first token */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
     struct hold_planned {
         uint64_t streams, tokens, kv_tokens;

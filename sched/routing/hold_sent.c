@@ -51,7 +51,7 @@ void hold_served(struct hold_replica *replica, const struct hold_stream *stream,
         return; /* its hedge has won */
     }
     const double took_s = since_s(stream->sent_us, now_us);
-    replica->served_us = stream->sent_us;
+    replica->served_us = MAX_OF(replica->served_us, stream->sent_us);
     if (took_s < stream->least_s / BIAS_TIMES) {
         replica->bias = HOLD_TOO_SLOW;
     } else if (took_s <= BIAS_TIMES * stream->most_s) {
