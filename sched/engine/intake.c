@@ -105,6 +105,7 @@ void intake_ids(struct intake *intake, struct intake_stream *stream, uint32_t po
         intake->prompted_us = now_us;
         intake->passed_us = MAX_OF(intake->passed_us, stream->sent_us);
         end_prompt(intake, stream);
+        intake->emptied_us = list_empty(&intake->prompts) ? now_us : intake->emptied_us;
     }
     rating_count(&shown.work, RATING_DECODE_TOKENS, position, count - is_first);
     stream->step += count - is_first;

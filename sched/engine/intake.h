@@ -49,6 +49,7 @@ struct intake {
     uint64_t step; /* counted by the ids of its streams */
     uint64_t now_us;
     uint64_t prompted_us;  /* since when it may have worked on the open prompts */
+    uint64_t emptied_us;   /* when a first token last left it without a prompt */
     uint64_t passed_us;    /* when the newest prompt was sent that has had its first token */
     uint64_t extra_tokens; /* of the allowance */
     uint32_t most_running; /* at any look */

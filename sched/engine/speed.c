@@ -78,6 +78,7 @@ static void end_timed(struct speed *speed)
         /* The ids of decoding streams count the steps. There are none in a step that only computes prompts, as SGLang's do. */
         const bool is_uncounted = speed->timed.has_decoders && speed->stepped_us + spread_us(speed) < speed->whole_us;
         speed->timed.work.of[RATING_STEPS] += is_uncounted;
+        speed->prefills_first = speed->timed.has_decoders ? is_uncounted : speed->prefills_first;
         rate(speed, &speed->timed, (double)(speed->heard_us - speed->since_us) / 1e6);
     }
     speed->timed = (struct speed_sample){.is_void = speed->uses_counters};

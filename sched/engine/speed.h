@@ -33,6 +33,7 @@ struct speed {
     uint64_t prompt_samples;
     uint64_t unrated_samples; /* since the last one whose prompts had no such work */
     bool uses_counters;
+    bool prefills_first; /* the last prompt that was timed beside decoding streams has stopped them */
     /* The open sample of the ids. */
     struct speed_sample timed;
     uint64_t since_us, heard_us, stepped_us;

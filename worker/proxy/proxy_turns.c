@@ -1,12 +1,16 @@
 /* proxy_turns: see proxy_turns.h. */
 #include "worker/proxy/proxy_turns.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "sched/engine/pause.h"
 #include "worker/proxy/proxy_adapters.h"
 #include "worker/proxy/proxy_costs.h"
 
-enum { STALLED_STEPS = 3, STEP_WAIT_US = 1000000 };
+#define STALLED_STEPS_LEAST 3.0
+#define STALLED_STEPS_MOST  30.0 /* a step that is all waste then costs 3 % of the server's time */
+#define STEP_WAIT_S         1.0
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -72,12 +76,33 @@ static bool has_all_spares(const struct proxy *proxy)
 
 /* ---- to the server */
 
+/* vLLM defers an adapter's prompts for as long as streams of the running adapters keep coming. A change of
+ * adapters leaves slots empty while their streams end, so it is put off for longer than other turns. */
+static bool would_starve_adapter(const struct proxy *proxy, const struct entry *entry)
+{
+    const struct engine_request *own = &entry->stream.request;
+    if (proxy->intake.deferred_streams == 0 || own->adapter_path == NULL) {
+        return false;
+    }
+    LIST_FOR_EACH (node, &proxy->sent) {
+        const struct entry *other = entry_of(node);
+        if (other->intake.is_deferred && other->seat.claim.tier <= entry->seat.claim.tier &&
+            other->seat.served_s + 2 * FAIR_OVERTAKES_S < entry->seat.served_s) {
+            return memcmp(other->stream.request.adapter, own->adapter, sizeof(own->adapter)) != 0;
+        }
+    }
+    return false;
+}
+
 static bool can_go(const struct fair_seat *seat, const void *context)
 {
     const struct proxy *proxy = context;
     const bool can_leave = entry_at(seat)->stream.abilities & (PROXY_CAN_RESUME | PROXY_CAN_RESTART);
     const bool is_held = proxy->holds_flex && seat->claim.tier >= FAIR_FLEX && !can_leave;
-    return seat->state == FAIR_WAITS && !is_held && !proxy_lacks_adapter(proxy, entry_at(seat));
+    if (seat->state != FAIR_WAITS || is_held) {
+        return false;
+    }
+    return !proxy_lacks_adapter(proxy, entry_at(seat)) && !would_starve_adapter(proxy, entry_at(seat));
 }
 
 /* The server goes by priority alone, so a stream that has its turn before a higher tier gets that one's priority. One whose
@@ -135,18 +160,37 @@ static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
     return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
 }
 
-/* SGLang decodes only while it has no prompt to compute. So a stream of short requests through its last free slot would stop all answers.
- * With most of its streams decoding, a step for them wastes nothing. */
-static bool stalls_answers(const struct proxy *proxy)
+/* For how long prompts may keep the answers waiting. A step for the answers wastes the part of the batch that is empty. */
+static double stall_limit_s(const struct proxy *proxy, const struct cost_model *cost)
+{
+    const double slots = (double)proxy->intake.decoding_streams / MAX_OF(proxy_known_slots(proxy), 1U);
+    const double wasted = 1 - fmax(slots, proxy->intake.speed.last.of[SERVER_KV_USAGE]);
+    return cost->base_s * fmax(wasted * STALLED_STEPS_MOST, STALLED_STEPS_LEAST);
+}
+
+/* SGLang decodes only while it has no prompt to compute, so prompts in a row stop all answers. A prompt that is sent after the last
+ * open one has ended arrives during a step for the answers. */
+static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
 {
     const struct intake *intake = &proxy->intake;
     const struct speed *speed = &intake->speed;
-    if (!proxy->account.is_full || speed->uses_counters || 3 * intake->decoding_streams < 2 * intake->streams) {
+    if (!speed->prefills_first || speed->uses_counters || intake->decoding_streams == 0 || speed->last.ranks > 1) {
         return false;
     }
-    const double stalled_s = ((double)speed->heard_us - (double)speed->stepped_us) / 1e6;
-    return intake->streams > 0 && stalled_s > STALLED_STEPS * speed->rating.prices_s[RATING_STEPS] &&
-           proxy->now_us < speed->heard_us + STEP_WAIT_US;
+    struct batch_load ahead = {0};
+    LIST_FOR_EACH (node, &intake->prompts) {
+        const struct intake_stream *prompt = LIST_ENTRY(node, struct intake_stream, node);
+        if (prompt->priority <= entry->stream.request.stream.priority) {
+            intake_count(intake, prompt, &ahead);
+        }
+    }
+    const struct cost_model cost = intake_cost(intake);
+    const double stalled_s = (double)(proxy->now_us - MAX_OF(speed->stepped_us, intake->emptied_us)) / 1e6;
+    const double left_s = stall_limit_s(proxy, &cost) - stalled_s;
+    if (ahead.queued_tokens == 0) { /* a prompt that was cancelled is still computed to the end of its step */
+        return left_s < 0 && left_s > -STEP_WAIT_S;
+    }
+    return cost.token_s * (double)(ahead.queued_tokens + entry->intake.tokens) > left_s;
 }
 
 struct entry *proxy_take_turn(struct proxy *proxy)
@@ -154,7 +198,7 @@ struct entry *proxy_take_turn(struct proxy *proxy)
     if (proxy->may_hold_flex && !list_empty(&proxy->waiting)) {
         proxy->holds_flex = pause_holds_flex(&proxy->account, &proxy->higher_until_s);
     }
-    if (list_empty(&proxy->waiting) || has_all_spares(proxy) || stalls_answers(proxy)) {
+    if (list_empty(&proxy->waiting) || has_all_spares(proxy)) {
         return NULL;
     }
     struct entry *entry = entry_at(fair_next(&proxy->account, can_go, proxy));
@@ -170,6 +214,9 @@ struct entry *proxy_take_turn(struct proxy *proxy)
         request->stream.priority = MIN_OF(request->stream.priority, (uint8_t)(entry->priority - 1));
     }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
+        return NULL;
+    }
+    if (stalls_answers(proxy, entry)) {
         return NULL;
     }
     entry->intake.priority = request->stream.priority = priority_of(proxy, entry);
