@@ -660,6 +660,7 @@ static void end_stream(struct shell *shell, struct shell_stream *stream, const s
 void shell_take_step(struct shell *shell, const struct report *report)
 {
     bool was_busy = shell->load.batch.running + shell->load.batch.waiting > 0;
+    const bool had_prompts = shell->load.batch.queued_tokens > 0;
     struct told_scores *told = mem_new_array(struct told_scores, report->scores_count);
     size_t next_scores = 0, told_count = 0;
     shell->load = report->load;
@@ -719,7 +720,11 @@ void shell_take_step(struct shell *shell, const struct report *report)
             end_stream(shell, stream, &report->events[i], report);
     }
     shell_send_kv_events(shell, report);
-    if (was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
+    /* Until the next report, other routers would queue their prompts behind a new one. */
+    const bool is_in_order = shell->load.intake_tokens > 0 && shell->load.prompt_room == 0;
+    const bool misleads =
+        is_in_order && shell->routers.count > 1 && !had_prompts && shell->load.batch.queued_tokens > 0;
+    if (misleads || was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
         shell_send_loads(shell);
     else
         share_places(shell);

@@ -202,7 +202,8 @@ void world_replica_pass(unsigned number)
         proxy_tick(replica->proxy, world.now_us);
         perform(replica);
     }
-    if (world.is_proxied && shell->phase == PROTO_ENGINE_READY && (is_tick || proxy_result(replica->proxy) != NULL)) {
+    const bool has_news = is_tick || shell->load_handle != replica->handle_last;
+    if (world.is_proxied && shell->phase == PROTO_ENGINE_READY && (has_news || proxy_result(replica->proxy) != NULL)) {
         report_proxy(replica);
     }
     if (is_tick) {

@@ -202,9 +202,86 @@ static void an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle(vo
     assert_true(judge(&load).work >= 0.97);
 }
 
+static struct load adapters(unsigned step_adapters, double per_s)
+{
+    struct load load =
+        one_server((struct load_kind){"adapters", 70, 50, .per_s = per_s, .first_adapter = 1, .adapters = 3}, chats);
+    load.kinds_count = 1;
+    load.fleet.slots = 13;
+    load.fleet.step_adapters = step_adapters;
+    return load;
+}
+
+static void adapters_that_fit_into_one_step_go_in_order_of_arrival(void **state)
+{
+    (void)state;
+    const struct load load = adapters(3, 3.3);
+    assert_true(judge(&load).shoal[0].overtaken_s < 5);
+}
+
+static void a_busy_adapter_does_not_starve_another(void **state)
+{
+    (void)state;
+    struct load load = adapters(1, 0.1);
+    load.kinds[load.kinds_count++] = (struct load_kind){"busy", 70, 50, .clients = 6, .first_adapter = 1};
+    const struct harm harm = judge(&load);
+    assert_true(harm.direct[0].longest_s[HARM_TTFT] > 100 && harm.shoal[0].longest_s[HARM_TTFT] < 60);
+}
+
+static void adapters_that_wait_leave_places_for_the_base_model(void **state)
+{
+    (void)state;
+    struct load load = adapters(1, 1.5);
+    load.fleet.slots = 9;
+    load.kinds[load.kinds_count++] = (struct load_kind){"labels", 110, 1, .per_s = 3};
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[1].p90_s[HARM_TTFT] < 1.15 * harm.direct[1].p90_s[HARM_TTFT] + 0.1);
+}
+
+static void prompts_in_a_row_do_not_stop_the_answers_of_an_sglang(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"scripts", 60, 60, .clients = 10},
+                                  (struct load_kind){"questions", 600, 6, .per_s = 1});
+    load.fleet.slots = 16;
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    const struct harm harm = judge(&load);
+    assert_true(harm.work >= 0.97 && harm.shoal[0].p90_s[HARM_GAP] < 0.7 * harm.direct[0].p90_s[HARM_GAP]);
+}
+
+static void routers_do_not_queue_prompts_beside_a_server_that_has_none(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"completions", 310, 6, .per_s = 18}, chats);
+    load.kinds_count = 1;
+    load.seconds = 40;
+    load.fleet.replicas = 8;
+    load.fleet.routers = 3;
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].p90_s[HARM_TTFT] < 1.15 * harm.direct[0].p90_s[HARM_TTFT]);
+}
+
+static void misses_after_long_pauses_hold_nobody(void **state)
+{
+    (void)state;
+    struct load load =
+        one_server((struct load_kind){"chats", 90, 50, .turns = 4, .turn_tokens = 20, .pause_s = 15, .per_s = 1.25},
+                   (struct load_kind){"agents", 850, 12, .turns = 20, .turn_tokens = 40, .pause_s = 2.5, .clients = 3,
+                                      .owner = 1, .tenant = 1});
+    load.fleet.pool_tokens = 16384;
+    assert_false(judge(&load).has_held);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(adapters_that_fit_into_one_step_go_in_order_of_arrival),
+        cmocka_unit_test(a_busy_adapter_does_not_starve_another),
+        cmocka_unit_test(adapters_that_wait_leave_places_for_the_base_model),
+        cmocka_unit_test(prompts_in_a_row_do_not_stop_the_answers_of_an_sglang),
+        cmocka_unit_test(routers_do_not_queue_prompts_beside_a_server_that_has_none),
+        cmocka_unit_test(misses_after_long_pauses_hold_nobody),
         cmocka_unit_test(a_wrong_rating_does_not_split_a_burst_over_equal_servers),
         cmocka_unit_test(keys_that_want_about_the_same_go_in_order_of_arrival),
         cmocka_unit_test(sixty_people_do_not_wait_for_service_keys),
