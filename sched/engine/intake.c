@@ -10,6 +10,7 @@
 #define KV_SHORT  0.9 /* the share of the KV cache from which it limits the batch */
 
 enum { BLOCKED_US = 1000000, STALE_US = 10000000, EXTRA_TOKENS_MAX = 1 << 24, CAPPED_LOOKS = 4 };
+enum { OVERDUE_TIMES = 4 };
 
 /* Each look costs vLLM's front end as much as a hundred tokens. */
 enum { LOOK_SOON_US = 250000, LOOK_US = 500000 };
@@ -133,6 +134,7 @@ void intake_left(struct intake *intake, struct intake_stream *stream, uint64_t n
         speed_void(&intake->speed);
     }
     if (stream->state == INTAKE_PROMPT) {
+        intake->speed.own[SERVER_COMPUTED_TOKENS] += stream->tokens; /* at most */
         end_prompt(intake, stream);
     }
     intake->decoding_streams -= stream->state == INTAKE_DECODING;
@@ -173,20 +175,37 @@ static uint32_t count_of(double figure)
 /* Our open prompts. */
 struct census {
     uint32_t all, old; /* the second were sent BLOCKED_US before the look */
-    uint64_t mean_tokens;
+    uint64_t tokens, mean_tokens;
 };
 
 static struct census take_census(const struct intake *intake, uint64_t asked_us)
 {
     struct census prompts = {0};
-    uint64_t tokens = 0;
     LIST_FOR_EACH (node, &intake->prompts) {
         prompts.all++;
-        tokens += STREAM_OF(node)->tokens;
+        prompts.tokens += STREAM_OF(node)->tokens;
         prompts.old += asked_us >= STREAM_OF(node)->sent_us + BLOCKED_US;
     }
-    prompts.mean_tokens = tokens / MAX_OF(prompts.all, 1U);
+    prompts.mean_tokens = prompts.tokens / MAX_OF(prompts.all, 1U);
     return prompts;
+}
+
+/* The open prompts that the server's counts must include. One that lacks those which it computes can only be held to the prompts that
+ * are long overdue, and only while it computes none. */
+static uint32_t countable_prompts(const struct intake *intake, const struct server_load *load, struct census prompts)
+{
+    uint32_t overdue = 0;
+    if (!load->lacks_open_prompts) {
+        return prompts.old;
+    }
+    if (load->of[SERVER_COMPUTED_TOKENS] > intake->speed.last.of[SERVER_COMPUTED_TOKENS]) {
+        return 0;
+    }
+    LIST_FOR_EACH (node, &intake->prompts) {
+        const double open_s = (double)(intake->now_us - STREAM_OF(node)->sent_us) / 1e6;
+        overdue += open_s > OVERDUE_S + OVERDUE_TIMES * prompt_s(intake, STREAM_OF(node));
+    }
+    return overdue;
 }
 
 /* Requests also wait while steps are full of prompts, and the batch may then be at its largest by chance. A limit that is believed
@@ -220,7 +239,8 @@ static void count_requests(struct intake *intake, const struct server_load *load
     intake->others = MIN_OF(surplus, intake->surplus);
     intake->surplus = surplus;
     intake->paused = MIN_OF(count_of(decoding - running), count_of(waiting));
-    intake->short_looks = running + waiting < decoding + prompts.old ? intake->short_looks + 1 : 0;
+    const bool is_short = running + waiting < decoding + countable_prompts(intake, load, prompts);
+    intake->short_looks = is_short ? intake->short_looks + 1 : 0;
     const uint32_t standing = prompts.old + intake->paused;
     intake->is_full = standing >= load->ranks && waiting >= standing && running <= decoding;
     find_slots(intake, load, decoding);
@@ -277,6 +297,7 @@ void intake_published(struct intake *intake, const struct server_load *published
     const struct speed_look look = {.is_idle = intake->streams == 0,
                                     .hides_steps = intake->grouped_streams + intake->paused > 0,
                                     .has_others = intake->others > 0,
+                                    .open_tokens = (double)prompts.tokens,
                                     .half_done_s =
                                         is_prompting ? (double)(intake->now_us - intake->prompted_us) / 1e6 : 0};
     speed_published(&intake->speed, load, &look, intake->now_us);

@@ -6,9 +6,10 @@
 #define SHOAL_SCHED_ENGINE_SERVER_LOAD_H
 
 #include <math.h>
+#include <stdbool.h>
 #include <stdint.h>
 
-enum { SERVER_RANKS_MAX = 16 }; /* whose steps are followed */
+enum { SERVER_RANKS_MAX = 64 }; /* whose steps are followed */
 
 enum server_figure {
     SERVER_RUNNING,
@@ -27,8 +28,9 @@ struct server_load {
     double of[SERVER_FIGURES];
     /* The waiting requests that others may pass, such as those without room for their adapter. 0: it does not tell. */
     double deferred;
-    double first_tokens; /* those among SERVER_OUTPUT_TOKENS that began an answer. 0: it does not tell */
-    uint32_t ranks;      /* data-parallel ones; at least 1 */
+    double first_tokens;     /* those among SERVER_OUTPUT_TOKENS that began an answer. 0: it does not tell */
+    bool lacks_open_prompts; /* one that is being computed neither runs nor waits */
+    uint32_t ranks;          /* data-parallel ones; at least 1 */
     double steps[SERVER_RANKS_MAX], busy_s[SERVER_RANKS_MAX]; /* counters of each */
 };
 

@@ -117,6 +117,7 @@ void speed_hear(struct speed *speed, const struct speed_sample *shown, uint32_t 
     add_sample(&speed->timed, shown);
     add_sample(&speed->counted, shown);
     speed->own[SERVER_PROMPT_TOKENS] += prompt_tokens;
+    speed->own[SERVER_COMPUTED_TOKENS] += shown->work.of[RATING_PREFILL_TOKENS];
     speed->own[SERVER_OUTPUT_TOKENS] += shown->work.of[RATING_DECODE_TOKENS] + (prompt_tokens > 0);
     speed->context_tokens = prompt_tokens > 0 ? prompt_tokens : speed->context_tokens;
     speed->heard_us = now_us;
@@ -179,7 +180,16 @@ static double others_share(const struct speed *speed)
     return speed_has_counters(speed) ? fmin(fmin(speed->others_shares[0], speed->others_shares[1]), OTHERS_MAX) : 0;
 }
 
-static void weigh_others(struct speed *speed, const struct server_load *load, uint64_t now_us)
+/* A server that counts no whole prompts has only its computed tokens. Those include our open prompts, and whatever it computes again. */
+static double others_prompt_tokens(const struct speed *speed, const struct server_load *load, double open_tokens)
+{
+    if (!isnan(load->of[SERVER_PROMPT_TOKENS]) || speed->is_private) {
+        return others_part(speed, SERVER_PROMPT_TOKENS) * speed->all[SERVER_COMPUTED_TOKENS];
+    }
+    return fmax(speed->all[SERVER_COMPUTED_TOKENS] - speed->own[SERVER_COMPUTED_TOKENS] - open_tokens, 0);
+}
+
+static void weigh_others(struct speed *speed, const struct server_load *load, double open_tokens, uint64_t now_us)
 {
     const double kept = exp(-(double)(now_us - speed->looked_us) / 1e6 / MEMORY_S);
     for (enum server_figure figure = SERVER_PROMPT_TOKENS; figure < SERVER_FIGURES; figure++) {
@@ -187,7 +197,7 @@ static void weigh_others(struct speed *speed, const struct server_load *load, ui
         speed->own[figure] *= kept;
     }
     struct rating_work work = {{0}};
-    work.of[RATING_PREFILL_TOKENS] = others_part(speed, SERVER_PROMPT_TOKENS) * speed->all[SERVER_COMPUTED_TOKENS];
+    work.of[RATING_PREFILL_TOKENS] = others_prompt_tokens(speed, load, open_tokens);
     work.of[RATING_DECODE_TOKENS] = others_part(speed, SERVER_OUTPUT_TOKENS) * speed->all[SERVER_OUTPUT_TOKENS];
     work.of[RATING_PREFILL_KV] = work.of[RATING_PREFILL_TOKENS] * speed->context_tokens / 2;
     work.of[RATING_DECODE_KV] = work.of[RATING_DECODE_TOKENS] * speed->context_tokens;
@@ -238,7 +248,7 @@ void speed_published(struct speed *speed, const struct server_load *load, const 
     if (load->steps[0] < speed->last.steps[0]) { /* it has restarted, or its address has several servers */
         speed->doubted_until_us = now_us + DOUBT_US;
     }
-    weigh_others(speed, load, now_us);
+    weigh_others(speed, load, look->open_tokens, now_us);
     speed->last = *load;
     speed->looked_us = now_us;
     speed->is_shared = look->has_others || others_share(speed) > SHARED_FROM;

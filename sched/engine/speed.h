@@ -49,6 +49,7 @@ struct speed {
     double all[SERVER_FIGURES], own[SERVER_FIGURES]; /* fading sums of the counters' growth */
     double others_shares[2];                         /* of its time, at the last two looks */
     bool is_shared;
+    bool is_private; /* set by the owner: nobody else can reach it */
 };
 
 /* What the owner knows at a look. */
@@ -57,6 +58,7 @@ struct speed_look {
     bool hides_steps;   /* ids come in groups, or streams are preempted */
     bool has_others;    /* it has more requests than ours */
     double half_done_s; /* at most so long it has worked on prompts that are still open */
+    double open_tokens; /* that those have to compute */
 };
 
 void speed_init(struct speed *speed);
