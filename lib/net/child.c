@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "net/proc.h"
 
-enum { READ_BYTES = 16 << 10, LAST_READS_MAX = 64, EXIT_NOT_STARTED = 127 };
+enum { READ_BYTES = 16 << 10, LAST_READS_MAX = 64, EXIT_NOT_STARTED = 127, FAMILY_MAX = 1024 };
 
 struct child {
     struct loop *loop;
@@ -23,6 +23,9 @@ struct child {
     int pid;
     int pid_fd, output_fd; /* -1: closed */
     struct loop_poll exit_poll, output_poll;
+    int family[FAMILY_MAX]; /* itself, and then its descendants */
+    size_t family_count;
+    int killed; /* the one that the last call found; 0: none */
     size_t line_length;
     char line[CHILD_LINE_BYTES_MAX];
 };
@@ -171,6 +174,30 @@ void child_signal(const struct child *child, int number)
     if (child->pid > 0) {
         (void)kill(-child->pid, number);
     }
+}
+
+void child_list_descendants(struct child *child)
+{
+    child->family[0] = child->pid;
+    child->family_count = 1;
+    for (size_t i = 0; i < child->family_count; i++) {
+        child->family_count +=
+            proc_children(child->family[i], child->family + child->family_count, FAMILY_MAX - child->family_count);
+    }
+}
+
+int child_find_killed(struct child *child)
+{
+    const int before = child->killed;
+    child->killed = 0;
+    for (size_t i = 1; i < child->family_count; i++) {
+        const int signal_number = proc_zombie_signal(child->family[i]);
+        if (signal_number != 0 && signal_number != SIGTERM) {
+            child->killed = child->family[i];
+            return child->killed == before ? signal_number : 0;
+        }
+    }
+    return 0;
 }
 
 void child_close(struct child *child)

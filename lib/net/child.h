@@ -28,6 +28,10 @@ MUST_CHECK enum status child_start(struct loop *loop, const struct child_config 
                                    struct error *error);
 int child_pid(const struct child *child);                 /* 0: it has exited */
 void child_signal(const struct child *child, int number); /* to its group, unless it has exited */
+/* Notes the descendants that it has now, for child_find_killed. It reads a file for each of their threads. */
+void child_list_descendants(struct child *child);
+/* The signal, other than SIGTERM, that has ended one of those, if its parent has left it unreaped since the last call. Otherwise 0. */
+int child_find_killed(struct child *child);
 /* Kills the group if it still runs. No callback comes after it; NULL is fine. */
 void child_close(struct child *child);
 

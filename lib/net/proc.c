@@ -16,7 +16,7 @@
 #include "base/mem.h"
 
 enum { CHILDREN_BYTES_MAX = 64 << 10 };
-enum { STAT_FIELD_USER = 14, STAT_FIELD_SYSTEM = 15 };
+enum { STAT_FIELD_USER = 14, STAT_FIELD_SYSTEM = 15, STAT_FIELD_EXIT = 52 };
 enum { STAT_BYTES_MAX = 2048, STATUS_BYTES_MAX = 4096, STAT_FIELD_STATE = 3, STAT_FIELD_START = 22, LOG_MODE = 0640 };
 
 /* Apart from struct proc, so that a proc may go whenever its owner likes; freed by its close callback. */
@@ -171,6 +171,35 @@ char proc_state(int pid)
     char text[STAT_BYTES_MAX];
     const char *state = stat_field(pid, STAT_FIELD_STATE, text);
     return state == NULL ? 0 : *state;
+}
+
+int proc_zombie_signal(int pid)
+{
+    char text[STAT_BYTES_MAX];
+    const char *field = proc_state(pid) == 'Z' ? stat_field(pid, STAT_FIELD_EXIT, text) : NULL;
+    const int status = field != NULL ? (int)strtol(field, NULL, 10) : 0;
+    return WIFSIGNALED(status) ? WTERMSIG(status) : 0;
+}
+
+size_t proc_children(int pid, int *children, size_t max)
+{
+    char path[96];
+    size_t count = 0;
+    struct buf text;
+    buf_init(&text, CHILDREN_BYTES_MAX);
+    (void)snprintf(path, sizeof(path), "/proc/%d/task", pid);
+    struct file_names threads = file_list(path);
+    for (size_t i = 0; i < threads.count; i++) {
+        (void)snprintf(path, sizeof(path), "/proc/%d/task/%.16s/children", pid, threads.items[i]);
+        buf_clear(&text);
+        const char *at = file_read(path, CHILDREN_BYTES_MAX, &text, NULL) == STATUS_OK ? buf_text(&text) : "";
+        for (int used; count < max && sscanf(at, "%d %n", &children[count], &used) == 1; at += used) {
+            count++;
+        }
+    }
+    file_names_free(&threads);
+    buf_free(&text);
+    return count;
 }
 
 uint64_t proc_start_ticks(int pid)

@@ -43,6 +43,10 @@ MUST_CHECK enum status proc_kill(int pid, uint64_t start_ticks, int signal_numbe
 uint64_t proc_start_ticks(int pid);
 /* Field 3 of /proc/PID/stat (R, S, T, Z, ...); 0: no such process. */
 char proc_state(int pid);
+/* The signal that has ended a process which its parent has not reaped yet; 0: it is not such a process. */
+int proc_zombie_signal(int pid);
+/* Writes the children of all its threads, at most `max`. Returns how many. */
+size_t proc_children(int pid, int *children, size_t max);
 /* Whether a signal has stopped any of our children. One system call, however many there are. */
 bool proc_has_stopped_child(void);
 /* Processor time that all its threads have used; 0: no such process. */

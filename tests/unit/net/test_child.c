@@ -78,6 +78,26 @@ static void its_children_end_with_it(void **state)
     child_close(child);
 }
 
+/* `sleep` never reaps the child that it inherits. It has replaced the shell once the script prints. */
+static void a_descendant_that_was_killed_and_not_reaped_is_found(void **state)
+{
+    (void)state;
+    static const int signals[][2] = {{SIGKILL, SIGKILL}, {SIGTERM, 0}};
+    for (size_t i = 0; i < COUNT_OF(signals); i++) {
+        struct child *child = start(&loop, "sh -c '(until grep -q sleep /proc/$$/comm; do :; done; "
+                                           "exec sh -c \"echo \\$\\$; exec sleep 600\") & exec sleep 600' & wait");
+        WAIT_UNTIL(&loop, heard.length > 0);
+        const int descendant = (int)strtol(buf_text(&heard), NULL, 10);
+        child_list_descendants(child);
+        assert_int_equal(child_find_killed(child), 0);
+        assert_int_equal(kill(descendant, signals[i][0]), 0);
+        WAIT_UNTIL(&loop, proc_state(descendant) == 'Z');
+        assert_int_equal(child_find_killed(child), 0);
+        assert_int_equal(child_find_killed(child), signals[i][1]);
+        child_close(child);
+    }
+}
+
 static void it_ends_with_its_parent(void **state)
 {
     int ends[2];
@@ -105,6 +125,7 @@ int main(void)
         cmocka_unit_test(its_lines_come_before_its_end),
         cmocka_unit_test(a_missing_program_is_an_error),
         cmocka_unit_test(its_children_end_with_it),
+        cmocka_unit_test(a_descendant_that_was_killed_and_not_reaped_is_found),
         cmocka_unit_test(it_ends_with_its_parent),
     };
     CHECK(loop_init(&loop, NULL) == STATUS_OK);
