@@ -301,8 +301,7 @@ static void add_feature(struct generator *generator, const struct feature *featu
     }
 }
 
-/* Only vLLM sleeps, and only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters, and loses
- * no rank here, because shoal does not yet notice that. */
+/* Only vLLM sleeps, and only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters. */
 static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
 {
     const bool is_sglang = !sleeps && rng_below(&generator->rng, 2) == 0;
@@ -311,9 +310,7 @@ static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
     snprintf(row, sizeof(row), "foreign %s%s%s", is_sglang ? "sglang" : "vllm", has_ranks ? " --layout dp=2" : "",
              is_sglang && has_ranks ? "" : " --engine-arg=--enable-lora");
     add_row(generator, row);
-    if (!is_sglang || !has_ranks) {
-        *ARRAY_PUSH(&generator->rows) = "lose-rank $N";
-    }
+    *ARRAY_PUSH(&generator->rows) = "lose-rank $N";
 }
 
 struct script script_generate(uint64_t seed, uint64_t seconds)

@@ -11,8 +11,9 @@ from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import free_port
 from tests.engines.paced_cluster import START_S, Endpoint, Paced
 
-# shoal gives these flags to the servers that it starts.
-ATTACHED_FLAGS = ["--incremental-streaming-output", "--page-size=16", "--enable-priority-scheduling", "--schedule-low-priority-values-first"]
+# Those of the manual, and the page size that shoal gives to the servers that it starts.
+ATTACHED_FLAGS = ["--incremental-streaming-output", "--page-size=16", "--enable-priority-scheduling", "--schedule-low-priority-values-first",
+                  "--retraction-policy=priority", "--default-priority-value=5"]
 
 
 class Server(Endpoint):

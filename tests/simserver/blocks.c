@@ -95,7 +95,14 @@ static void tell_stored(const struct request *request, const struct tier *tier, 
     pack_text(&packer, "token_ids");
     msgpack_pack_array(&packer, BLOCK_TOKENS);
     for (size_t i = 0; i < BLOCK_TOKENS; i++) {
-        msgpack_pack_uint32(&packer, request->ids.items[index * BLOCK_TOKENS + i]);
+        const size_t at = index * BLOCK_TOKENS + i;
+        if (rank->server->config.lists_pairs) {
+            msgpack_pack_array(&packer, 2);
+            msgpack_pack_uint32(&packer, request->ids.items[at]);
+            msgpack_pack_uint32(&packer, request->ids.items[MIN_OF(at + 1, request->ids.count - 1)]);
+        } else {
+            msgpack_pack_uint32(&packer, request->ids.items[at]);
+        }
     }
     if (is_sglang(rank->server)) {
         pack_member(&packer, "lora_id", "");

@@ -42,8 +42,10 @@ static bool tell_info(const struct asked *asked)
     const struct simserver_config *config = &asked->server->config;
     buf_printf(&asked->server->text,
                "{\"version\":\"1.0.1\",\"incremental_streaming_output\":true,\"max_req_input_len\":%u,"
-               "\"max_total_num_tokens\":%u,\"page_size\":%d}",
-               config->context_tokens - 1, config->pool_tokens, BLOCK_TOKENS);
+               "\"max_total_num_tokens\":%u,\"page_size\":%d,\"enable_priority_scheduling\":true,"
+               "\"default_priority_value\":%s,\"enable_hierarchical_cache\":%s,\"hicache_ratio\":%g}",
+               config->context_tokens - 1, config->pool_tokens, BLOCK_TOKENS, config->lacks_flags ? "null" : "5",
+               config->host_tokens > 0 ? "true" : "false", (double)config->host_tokens / config->pool_tokens);
     return answer(asked);
 }
 
@@ -252,7 +254,8 @@ static bool read_common(const struct asked *asked)
     request->is_streamed = is_set(asked->json, "stream");
     request->counts_always =
         is_set(json_get(asked->json, "stream_options"), "continuous_usage_stats") && !asked->server->config.counts_late;
-    request->priority = json_integer(json_get(asked->json, "priority"), is_sglang(asked->server) ? INT64_MAX : 0);
+    const int64_t sglang_priority = asked->server->config.lacks_flags ? INT64_MAX : 5;
+    request->priority = json_integer(json_get(asked->json, "priority"), is_sglang(asked->server) ? sglang_priority : 0);
     (void)bytes_to_text(request->salt, NAME_BYTES, json_string(json_get(asked->json, "cache_salt")));
     if (adapter == NULL) {
         return json_get(asked->json, adapter_key) == NULL || refuse(asked, 404, "there is no such model or adapter");
@@ -376,7 +379,7 @@ bool endpoints_take(struct simserver *server, struct request *request, const cha
         return refuse(&asked, 400, "the body is not JSON");
     }
     asked.json = json;
-    if (is_sglang(server)) {
+    if (is_sglang(server) && endpoint->take == generate) { /* only its chats take the header */
         *rank = (int)json_integer(json_get(json, "routed_dp_rank"), SIMSERVER_ANY_RANK);
     }
     const bool has_prompt = endpoint->take(&asked);

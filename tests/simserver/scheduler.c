@@ -75,11 +75,14 @@ void scheduler_add(struct simserver *server, struct request *request, int rank)
 
 static bool has_less_output(const struct request *one, const struct request *other)
 {
+    if (one->priority != other->priority && !one->rank->server->config.lacks_flags) {
+        return one->priority > other->priority;
+    }
     return request_made(one) != request_made(other) ? request_made(one) < request_made(other)
                                                     : one->prompt_tokens >= other->prompt_tokens;
 }
 
-/* vLLM takes the youngest of the lowest priority, which keeps its place. SGLang takes the shortest output, which queues again. */
+/* vLLM takes the youngest of the lowest priority, which keeps its place. SGLang takes its shortest output, which queues again. */
 static void preempt(struct rank *rank)
 {
     struct request *victim = request_of(rank->running.next);

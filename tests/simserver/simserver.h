@@ -59,6 +59,8 @@ struct simserver_config {
     uint32_t segment_bytes;            /* that each token adds to a transcription's answer */
     bool has_events;                   /* it publishes KV events */
     bool plans_ahead; /* it plans a step while the one before it runs, as the real ones do by default */
+    bool lists_pairs; /* SGLang with EAGLE or MTP: its events have each token beside its successor */
+    bool lacks_flags; /* SGLang without --retraction-policy=priority and --default-priority-value=5 */
     bool counts_late; /* only the last event of a chat has its usage */
     struct simserver_pace pace;
     struct simserver_vocab vocab;

@@ -104,13 +104,17 @@ struct kind_facts {
     char listed[160];           /* the names of all its models, if there are several */
     uint32_t context_tokens;    /* prompt and output that one request may have; 0: not told, as for the next */
     uint64_t pool_tokens;       /* of each data-parallel rank */
-    uint32_t block_tokens;      /* in its KV events; 0: not told */
-    uint32_t slots;             /* requests that it takes at once; 0: it has a queue that knows priorities */
-    uint64_t progress;          /* changes whenever it computes, and only then */
-    uint32_t batch_streams;     /* that it runs at once, with a queue for the rest; 0: not told */
-    struct server_load load;    /* unknown before each read_load */
-    uint64_t pulled_tokens;     /* since its start */
-    char image_marker[64];      /* for KIND_IMAGE_MARKERS; "": it takes no images */
+    double host_pools;       /* how many times as much its prefix cache holds, with host memory; 0: it has none there */
+    uint32_t lockstep_ranks; /* data-parallel ones that make their steps together; 0: not told */
+    uint32_t block_tokens;   /* in its KV events; 0: not told */
+    uint32_t slots;          /* requests that it takes at once; 0: it has a queue that knows priorities */
+    uint64_t progress;       /* changes whenever it computes, and only then */
+    double rank_progress[SERVER_RANKS_MAX]; /* likewise for each data-parallel rank */
+    uint32_t batch_streams;                 /* that it runs at once, with a queue for the rest; 0: not told */
+    struct server_load load;                /* unknown before each read_load */
+    uint64_t pulled_tokens;                 /* since its start */
+    char image_marker[64];                  /* for KIND_IMAGE_MARKERS; "": it takes no images */
+    const char *harm_to_others;             /* that our requests do to its other clients, and the cure; NULL: none */
 };
 
 /* ---- one request ---- */
@@ -157,6 +161,8 @@ struct kind_request {
     uint32_t scores;    /* 0: no log-probabilities; else 1 + how many of the likeliest */
     bool scores_prompt; /* for KIND_PROMPT_SCORES */
     uint8_t priority;
+    bool has_rank; /* for a server that does not take rank_header at its generate_path */
+    uint32_t data_rank;
     uint32_t group_tokens;  /* for KIND_GROUPS: in each event after the first; 0 means 1 */
     struct bytes grammar;   /* GBNF; empty: none */
     const char *cache_salt; /* the tenant's */
@@ -230,7 +236,7 @@ struct kind {
     enum status (*read_load)(struct bytes answer, struct kind_facts *facts, struct error *error);
     /* POST; it answers with server-sent events. */
     const char *generate_path;
-    const char *rank_header; /* with KIND_PULLS: it names a request's data-parallel rank */
+    const char *rank_header; /* names a request's data-parallel rank; NULL: the server chooses */
     void (*write_request)(const struct kind_request *request, struct buf *body);
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
     /* For passed chats: adds the members that are shoal's to set. NULL: it takes none. */

@@ -10,6 +10,8 @@
 #include "worker/kinds/flag_tables.h"
 #include "worker/kinds/parts.h"
 
+enum { HOST_POOLS_MAX = 1000 };
+
 /* Its usual page of one token is too small for the mirror. Most families that need another size override ours, but these
  * get theirs only if none is given. So do hybrid models, which fail with any other. */
 static bool chooses_page_size(const char *model_class)
@@ -66,6 +68,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
         kind_words_add(arguments, "--incremental-streaming-output");
         kind_words_split(arguments, launch->passes ? "--enable-cache-report" : "--sampling-defaults=openai");
         kind_words_split(arguments, "--enable-priority-scheduling --schedule-low-priority-values-first");
+        kind_words_add(arguments, "--retraction-policy=priority"); /* or the shortest output makes room, of any tier */
         /* Beside that flag, a page size would cost it its fastest attention kernels. */
         if (!chooses_page_size(launch->model_class) && !parts_has_flag(launch, "--speculative-eagle-topk")) {
             kind_words_add(arguments, "--page-size=16");
@@ -93,6 +96,11 @@ static bool is_text_only(const char *argument)
     return strcmp(argument, "--language-model-only") == 0 || strcmp(argument, "--disable-multimodal") == 0;
 }
 
+static bool is_on(const struct json *about, const char *flag)
+{
+    return json_bool(json_get(about, flag), false);
+}
+
 /* It keeps a few tokens of the context back. After a failover all but the last token of a stream may be prompt. */
 static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
 {
@@ -103,9 +111,18 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
     facts->context_tokens = prompt_tokens + 1;
     facts->pool_tokens = parts_read_count(json_get(answer, "max_total_num_tokens"));
     facts->block_tokens = parts_read_count(json_get(answer, "page_size"));
+    facts->lockstep_ranks = parts_read_count(json_get(answer, "attn_dp_size"));
+    if (is_on(answer, "enable_hierarchical_cache")) {
+        facts->host_pools = fmin(fmax(json_number(json_get(answer, "hicache_ratio"), 0), 1), HOST_POOLS_MAX);
+    }
+    if (is_on(answer, "enable_priority_scheduling") &&
+        json_kind(json_get(answer, "default_priority_value")) == JSON_NULL) {
+        facts->harm_to_others = "its other clients wait for all of shoal's requests, even flex; start it with "
+                                "--default-priority-value=5";
+    }
     const enum status status = parts_read_about(answer, facts, error);
-    if (json_kind(json_get(answer, "incremental_streaming_output")) != JSON_TRUE &&
-        json_kind(json_get(answer, "is_embedding")) != JSON_TRUE) { /* each event would repeat all ids */
+    if (!is_on(answer, "incremental_streaming_output") &&
+        !is_on(answer, "is_embedding")) { /* each event would repeat all ids */
         return error_set(error, STATUS_UNSUPPORTED, "sglang was started without --incremental-streaming-output");
     }
     return status;
@@ -157,9 +174,11 @@ static enum status read_load(struct bytes text, struct kind_facts *facts, struct
         return error_set(error, STATUS_CORRUPT, "it has no count of steps");
     }
     facts->load.ranks = (uint32_t)json_count(loads);
+    facts->load.lacks_open_prompts = true;
     facts->batch_streams = 0;
     for (size_t i = 0; i < json_count(loads); i++) {
         add_rank(json_at(loads, i), i, &facts->load);
+        facts->rank_progress[i % SERVER_RANKS_MAX] = facts->load.steps[i % SERVER_RANKS_MAX];
         steps += facts->load.steps[i % SERVER_RANKS_MAX];
         facts->batch_streams += parts_read_count(json_get(json_at(loads, i), "max_running_requests"));
     }
@@ -176,6 +195,9 @@ static void write_request(const struct kind_request *request, struct buf *body)
     json_add_number(&json, "priority", request->priority);
     parts_write_text(&json, "cache_salt", bytes_of_text(request->cache_salt));
     parts_write_text(&json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
+    if (request->has_rank) {
+        json_add_count(&json, "routed_dp_rank", request->data_rank);
+    }
     if (request->scores > 0) {
         json_add_bool(&json, "return_logprob", true);
         json_add_number(&json, "top_logprobs_num", request->scores - 1);
@@ -188,6 +210,9 @@ static void write_request(const struct kind_request *request, struct buf *body)
         json_end(&json);
     }
     json_begin_object(&json, "sampling_params");
+    if (request->group_tokens > 1) {
+        json_add_count(&json, "stream_interval", request->group_tokens);
+    }
     if (request->has_seed) {
         json_add_count(&json, "sampling_seed", request->seed >> 1);
     }
@@ -255,7 +280,7 @@ const struct kind kind_sglang = {
     .flags = sglang_flags,
     .batch_flag = "--max-running-requests",
     .features = KIND_CACHE_SALT | KIND_KV_EVENTS | KIND_MIN_TOKENS | KIND_SPANS_NODES | KIND_LOOPBACK | KIND_GRAMMARS |
-                KIND_SCORES | KIND_EMBEDS | KIND_IMAGES,
+                KIND_SCORES | KIND_EMBEDS | KIND_IMAGES | KIND_GROUPS,
     .temperature_max = 100,
     .penalty_max = 2,
     .repetition_max = 2,
@@ -273,6 +298,7 @@ const struct kind kind_sglang = {
     .write_tokenize = parts_write_tokenize,
     .load_path = "/v1/loads?include=core",
     .read_load = read_load,
+    .rank_header = "X-Data-Parallel-Rank",
     .generate_path = "/generate",
     .write_request = write_request,
     .write_passed = write_passed,

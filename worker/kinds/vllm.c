@@ -179,6 +179,11 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
     load->first_tokens = fmax(parts_read_figure(metrics, "vllm:time_to_first_token_seconds_count"), 0);
     load->ranks = parts_read_ranks(metrics, "vllm:iteration_tokens_total_count", load->steps);
     load->of[SERVER_KV_USAGE] /= load->ranks;
+    double usages[SERVER_RANKS_MAX] = {0};
+    (void)parts_read_ranks(metrics, "vllm:kv_cache_usage_perc", usages);
+    for (size_t i = 0; i < SERVER_RANKS_MAX; i++) {
+        facts->rank_progress[i] = load->steps[i] + usages[i];
+    }
     load->of[SERVER_COMPUTED_TOKENS] = load->of[SERVER_PROMPT_TOKENS] - load->of[SERVER_COMPUTED_TOKENS];
     facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
     const double pulled = parts_read_labelled(metrics, "vllm:prompt_tokens_cached_by_source_total", "source=\"p2p\"");

@@ -11,6 +11,7 @@
 #include "sched/engine/pause.h"
 #include "worker/proxy/passed.h"
 #include "worker/proxy/proxy_decoding.h"
+#include "worker/proxy/proxy_ranks.h"
 #include "worker/proxy/proxy_turns.h"
 #include "worker/proxy/tokens.h"
 
@@ -49,6 +50,7 @@ struct proxy *proxy_new(const struct proxy_config *config)
     buf_init(&proxy->reply, ANSWER_BYTES_MAX);
     buf_init(&proxy->adapter_reply, ANSWER_BYTES_MAX);
     intake_init(&proxy->intake);
+    proxy->intake.speed.is_private = !config->is_attached;
     return proxy;
 }
 
@@ -71,7 +73,7 @@ static void greet_peer(struct proxy *proxy)
         proxy_send_canary(proxy, 1);
         struct entry *entry = map_get_u64(&proxy->by_handle, CANARY);
         entry->stream.source = source;
-        entry->data_rank = rank;
+        entry->stream.data_rank = proxy->ranks_count > 0 ? rank : PROXY_ANY_RANK;
     }
 }
 
@@ -98,8 +100,7 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
         proxy_fail_stream(proxy, entry, error);
     } else if (entry->call == 0) {
         answer_init(&entry->answer, proxy_stream_value_max(&entry->stream));
-        entry->call = proxy_open_call(proxy, PROXY_FOR_STREAM, entry->stream.call.path,
-                                      proxy_chooses_ranks(proxy) ? entry->data_rank : PROXY_ANY_RANK);
+        entry->call = proxy_open_call(proxy, PROXY_FOR_STREAM, entry->stream.call.path, entry->stream.data_rank);
         CHECK(map_put_u64(&proxy->by_call, entry->call, entry) == STATUS_OK);
     }
 }
@@ -138,6 +139,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
     if (stream->request.stream.ids_count > had) {
         note_progress(proxy);
         proxy_decoding_note_ids(proxy, entry);
+        proxy_ranks_note_ids(proxy, entry);
         entry->since_us = proxy->now_us;
         if (stream->has_groups) {
             intake_groups(&proxy->intake, &entry->intake);
@@ -209,22 +211,35 @@ static uint32_t context_of(const struct proxy *proxy)
     return (uint32_t)MIN_OF(MAX_OF(tokens, (size_t)2), (size_t)PROXY_CONTEXT_MAX);
 }
 
+/* A front end that serves only some of a server's ranks may number them otherwise than it publishes them, so it keeps the choice. */
+static bool can_name_ranks(const struct proxy *proxy, uint32_t ranks)
+{
+    const struct target *target = proxy->target;
+    const bool are_numbered = !proxy->config.is_attached || !isnan(target->facts.load.steps[0]);
+    return ranks > 1 && ranks <= SERVER_RANKS_MAX && are_numbered && target->kind->rank_header != NULL &&
+           !target->embeds;
+}
+
 static void begin_warming(struct proxy *proxy)
 {
     struct kind_facts *facts = &proxy->target->facts;
     const struct kind *kind = proxy->target->kind;
     facts->context_tokens = context_of(proxy);
-    const bool has_unknown_cache = facts->pool_tokens == 0 || (proxy->config.is_attached && facts->load.ranks > 1);
+    const uint32_t told_ranks = MAX_OF(facts->load.ranks, facts->lockstep_ranks);
+    const uint32_t ranks = MAX_OF(MAX_OF(proxy->config.data_ranks, told_ranks), 1U);
+    const bool has_unknown_cache =
+        facts->pool_tokens == 0 || facts->host_pools > 0 || (proxy->config.is_attached && ranks > 1);
+    proxy->ranks_count = can_name_ranks(proxy, ranks) ? ranks : 0;
     if (facts->pool_tokens == 0) {
         facts->pool_tokens = (uint64_t)POOL_ASSUMED_CONTEXTS * facts->context_tokens;
     }
-    proxy->info = (struct engine_info){.context_tokens = facts->context_tokens,
-                                       .pool_tokens = MAX_OF(facts->pool_tokens, (uint64_t)facts->context_tokens) *
-                                                      MAX_OF(proxy->config.data_ranks, 1U),
-                                       .block_tokens = KV_BLOCK_TOKENS,
-                                       .vocab_size = proxy->target->ids_end,
-                                       .has_unknown_cache = has_unknown_cache,
-                                       .weights = "foreign"};
+    proxy->info =
+        (struct engine_info){.context_tokens = facts->context_tokens,
+                             .pool_tokens = MAX_OF(facts->pool_tokens, (uint64_t)facts->context_tokens) * ranks,
+                             .block_tokens = KV_BLOCK_TOKENS,
+                             .vocab_size = proxy->target->ids_end,
+                             .has_unknown_cache = has_unknown_cache,
+                             .weights = "foreign"};
     uint8_t settings[8];
     store_u64le(settings, proxy->config.settings_hash);
     const struct bytes parts[] = {bytes_of(proxy->target->desc->hash, sizeof(proxy->target->desc->hash)),
@@ -234,10 +249,10 @@ static void begin_warming(struct proxy *proxy)
     proxy->info.class_id = load_u64le(proxy->info.cache_salt) | 1; /* 0 means any */
     if (proxy->config.peers != NULL) {
         proxy->config.peers->class_id = proxy->info.class_id;
-        proxy->config.peers->last_rank = (int)MAX_OF(proxy->config.data_ranks, 1U) - 1;
+        proxy->config.peers->last_rank = (int)MAX_OF(proxy->ranks_count, 1U) - 1;
     }
     snprintf(proxy->info.cpu_path, sizeof(proxy->info.cpu_path), "%s", kind->name);
-    const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy->info.pool_tokens / KV_BLOCK_TOKENS;
+    const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy_cache_tokens(proxy) / KV_BLOCK_TOKENS;
     proxy->mirror = mirror_new(proxy->info.cache_salt, MIN_OF(MAX_OF(blocks, 1U), (uint64_t)MIRROR_BLOCKS_MAX));
     proxy->phase = PROXY_WARMING;
     proxy_send_canary(proxy, 1);
@@ -303,10 +318,14 @@ static void end_question(struct proxy *proxy, unsigned status, const struct erro
     if (proxy->config.peers != NULL && result == STATUS_OK) {
         peers_count(proxy->config.peers, proxy->target->facts.pulled_tokens, proxy->pulls_asked);
     }
+    if (proxy->question == TARGET_LOAD && !is_early) {
+        proxy->load_fault = error;
+    }
     if (proxy->question == TARGET_LOAD && result == STATUS_OK) {
         proxy_note_load(proxy, proxy->target->facts.progress != progress);
         proxy_note_room(proxy);
         proxy_decoding_note_load(proxy);
+        proxy_ranks_note_load(proxy);
     }
     if (proxy->phase != PROXY_ASKING || is_early) {
         return;
@@ -391,10 +410,17 @@ static void watch_progress(struct proxy *proxy, uint64_t passed_us)
 {
     struct error error = {0};
     proxy->stalled_us += proxy_is_busy(proxy) ? passed_us : 0; /* it adds up over streams that gave up */
+    const int hung_rank = proxy_ranks_watch(proxy, passed_us);
     if (proxy->stalled_us >= proxy->config.stall_us) {
         (void)error_set(&error, STATUS_TIMEOUT,
                         "%s hangs: no progress for %" PRIu64 " s; if a step can take that long, raise --stall-s",
                         proxy->target->kind->name, proxy->config.stall_us / 1000000);
+        break_down(proxy, &error);
+    } else if (hung_rank != PROXY_ANY_RANK) {
+        (void)error_set(&error, STATUS_TIMEOUT,
+                        "%s hangs: its data-parallel rank %d has made no progress for %" PRIu64
+                        " s; if a step can take that long, raise --stall-s",
+                        proxy->target->kind->name, hung_rank, proxy->config.stall_us / 1000000);
         break_down(proxy, &error);
     } else if (!proxy_decoding_watch(proxy, passed_us)) {
         (void)error_set(&error, STATUS_TIMEOUT,
@@ -513,6 +539,15 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
     settle(proxy);
 }
 
+enum status proxy_hear_events(struct proxy *proxy, struct bytes batch)
+{
+    if (proxy->mirror == NULL ||
+        !proxy_has_kv_events(proxy)) { /* before there is a mirror, nothing of ours is cached */
+        return STATUS_OK;
+    }
+    return mirror_apply(proxy->mirror, batch, &proxy->events_fault);
+}
+
 void proxy_submit(struct proxy *proxy, const struct engine_request *request, const struct request_extras *extras,
                   uint64_t now_us)
 {
@@ -566,6 +601,24 @@ void proxy_stop(struct proxy *proxy)
 bool proxy_is_busy(const struct proxy *proxy)
 {
     return proxy->by_call.count > 0 || proxy->adapter_call != 0;
+}
+
+void proxy_write_warning(const struct proxy *proxy, struct device_warning *out)
+{
+    const struct kind_facts *facts = &proxy->target->facts;
+    const bool is_attached = proxy->config.is_attached;
+    if (proxy->events_fault.status != STATUS_OK) {
+        device_warn(out, "shoal guesses what it has cached, since its KV events can't be read: %s",
+                    proxy->events_fault.text);
+    } else if (is_attached && facts->harm_to_others != NULL) {
+        device_warn(out, "%s%s", proxy->intake.speed.is_shared ? "" : "note: ", facts->harm_to_others);
+    } else if (proxy->load_fault.status != STATUS_OK) {
+        device_warn(out, "%sshoal guesses its load: %s", proxy->target->lacks_load ? "note: " : "",
+                    proxy->load_fault.text);
+    } else if (!is_attached && !proxy->config.lacks_events && facts->block_tokens % KV_BLOCK_TOKENS != 0) {
+        device_warn(out, "note: shoal guesses what it has cached, since its page size of %u is not a multiple of %d",
+                    facts->block_tokens, KV_BLOCK_TOKENS);
+    }
 }
 
 bool proxy_next_action(struct proxy *proxy, struct proxy_action *out)

@@ -8,7 +8,7 @@
  *
  * Loading and warming up take as long as they take. A server that serves is judged by progress, never by its health
  * endpoint: if streams wait for stall_us without an id or a change of its counters, it has hung. So has a server that
- * makes only first tokens (proxy_decoding.c). After a fault of one stream, a request for one token shows whether the
+ * makes only first tokens (proxy_decoding.c), or has lost a rank (proxy_ranks.c). After a fault of one stream, a request for one token shows whether the
  * fault is the whole server's.
  *
  * Streams wait here while the server has enough prompts to stay busy (sched/engine/intake), or no free slot, or is still to load their
@@ -29,6 +29,8 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us); /* every 50 to 100 ms, fr
 void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct bytes part, uint64_t now_us);
 /* `broken` is NULL after a whole answer. */
 void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const struct error *broken, uint64_t now_us);
+/* A batch of KV events. After one that it can't read, it guesses for good, and `events_fault` says why. */
+MUST_CHECK enum status proxy_hear_events(struct proxy *proxy, struct bytes batch);
 /* While SERVING. Copies the request and takes its binding, images and body. A refusal is a result. The handle is not 0. */
 void proxy_submit(struct proxy *proxy, const struct engine_request *request, const struct request_extras *extras,
                   uint64_t now_us);
@@ -40,6 +42,8 @@ void proxy_stop(struct proxy *proxy); /* the last event: it drops all streams, a
 /* The oldest action; false: there is none. After each event the caller performs all of them in order, and frees their bodies. */
 bool proxy_next_action(struct proxy *proxy, struct proxy_action *out);
 bool proxy_is_busy(const struct proxy *proxy); /* it has calls by whose progress the server is judged */
+/* Adds what `status` should say of a server that works, if anything. */
+void proxy_write_warning(const struct proxy *proxy, struct device_warning *out);
 /* The oldest result, until proxy_result_free; NULL: none. */
 struct proxy_result *proxy_result(const struct proxy *proxy);
 size_t proxy_results_before_error(const struct proxy *proxy, size_t count_max);

@@ -4,41 +4,20 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "worker/kinds/policy.h"
+#include "worker/proxy/proxy_ranks.h"
 
-enum { HOME_TOKENS = 256, HOME_SURPLUS = 2, EVICTION_LOOKS_MAX = 8, GROUP_TOKENS = 16, UNTOLD_SLOTS_TIMES = 4 };
+enum { ALIKE_TOKENS = 256, EVICTION_LOOKS_MAX = 8, GROUP_TOKENS = 16, UNTOLD_SLOTS_TIMES = 4 };
 
-static unsigned others_on_rank(const struct proxy *proxy, const struct entry *entry, int rank)
-{
-    unsigned count = 0;
-    LIST_FOR_EACH (node, &proxy->sent) {
-        count += entry_of(node) != entry && entry_of(node)->data_rank == rank;
-    }
-    return count;
-}
-
-/* Prompts that begin alike have the same home rank in every replica, and their blocks are asked for there. A stream runs at
- * home unless that has clearly more streams than the idlest rank. */
-static void choose_rank(struct proxy *proxy, struct entry *entry)
+/* Without events, only the server knows which of the holder's blocks it lacks. Each rank of the holder lends at a port of its own. */
+static void pull_unseen(struct proxy *proxy, struct entry *entry)
 {
     struct proxy_stream *stream = &entry->stream;
-    const struct batch_request *known = &stream->request.stream;
-    const size_t bytes = MIN_OF(known->prompt_tokens, (uint32_t)HOME_TOKENS) * sizeof(*known->ids);
-    const int home = (int)(hash_xx64(known->ids, bytes, load_u64le(known->cache_key)) % proxy->config.data_ranks);
-    const unsigned at_home = others_on_rank(proxy, entry, home);
-    unsigned fewest = at_home;
-    entry->data_rank = home;
-    for (int rank = 0; rank < (int)proxy->config.data_ranks; rank++) {
-        const unsigned there = others_on_rank(proxy, entry, rank);
-        if (there < fewest && at_home >= there + there / 4 + HOME_SURPLUS) {
-            entry->data_rank = rank;
-            fewest = there;
-        }
-    }
-    if (stream->extras.holder != NULL && stream->extras.held_tokens >= HOME_TOKENS) {
+    if (proxy->config.peers != NULL && stream->extras.holder != NULL &&
+        stream->extras.held_tokens >= PROXY_HOME_TOKENS) {
         stream->source = peers_choose(proxy->config.peers, stream->extras.holder, stream->extras.held_tokens, false);
-        stream->source.port = (uint16_t)(stream->source.port != 0 ? stream->source.port + home : 0);
+        stream->source.port =
+            (uint16_t)(stream->source.port != 0 ? stream->source.port + proxy_ranks_home(proxy, entry) : 0);
     }
 }
 
@@ -83,10 +62,11 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         entry->intake.is_untimed = true;
         return;
     }
-    if (proxy_chooses_ranks(proxy) && known->handle != CANARY) {
-        choose_rank(proxy, entry);
+    if (proxy->ranks_count > 0 && known->handle != CANARY) {
+        proxy_ranks_choose(proxy, entry, proxy_known_slots(proxy));
     }
     if (!proxy_has_kv_events(proxy)) {
+        pull_unseen(proxy, entry);
         return;
     }
     stream->cached_tokens = entry->found_tokens;
@@ -107,12 +87,14 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
 static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream, uint32_t new_tokens)
 {
     const struct batch_request *known = &stream->request.stream;
-    if (proxy_has_kv_events(proxy)) {
-        mirror_age_guesses(proxy->mirror, new_tokens, proxy->info.pool_tokens);
+    if (proxy_has_kv_events(proxy) ||
+        proxy->events_fault.status != STATUS_OK) { /* its mirror is larger than its cache */
+        mirror_age_guesses(proxy->mirror, new_tokens, proxy_cache_tokens(proxy));
     }
     if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->extras.bytes > 0) && !proxy->target->embeds &&
         known->handle != CANARY) {
-        mirror_guess(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens);
+        mirror_guess(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens,
+                     stream->data_rank != PROXY_ANY_RANK ? 1ULL << stream->data_rank : 0);
     }
 }
 
@@ -155,9 +137,9 @@ static bool shares_open_prompt(const struct proxy *proxy, const struct entry *en
     struct list *node = proxy->intake.prompts.prev;
     for (unsigned looks = 0; looks < EVICTION_LOOKS_MAX && node != &proxy->intake.prompts; looks++, node = node->prev) {
         const struct batch_request *other = &LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream;
-        if (from + HOME_TOKENS <= MIN_OF(own->ids_count, other->ids_count) &&
+        if (from + ALIKE_TOKENS <= MIN_OF(own->ids_count, other->ids_count) &&
             memcmp(own->cache_key, other->cache_key, sizeof(own->cache_key)) == 0 &&
-            memcmp(own->ids + from, other->ids + from, HOME_TOKENS * sizeof(*own->ids)) == 0) {
+            memcmp(own->ids + from, other->ids + from, ALIKE_TOKENS * sizeof(*own->ids)) == 0) {
             return true;
         }
     }

@@ -295,6 +295,8 @@ static void write_request(struct proxy_stream *stream, const char *cache_salt, s
         .scores = request->scores,
         .scores_prompt = stream->call.scores_prompt,
         .priority = request->stream.priority,
+        .has_rank = stream->data_rank != PROXY_ANY_RANK,
+        .data_rank = (uint32_t)stream->data_rank,
         .group_tokens = stream->group_tokens,
         .grammar = grammar,
         .cache_salt = cache_salt,

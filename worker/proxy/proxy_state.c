@@ -16,7 +16,8 @@ void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
 bool proxy_has_kv_events(const struct proxy *proxy)
 {
     return (proxy->target->kind->features & KIND_KV_EVENTS) && !proxy->config.is_attached &&
-           !proxy->config.lacks_events && proxy->target->facts.block_tokens % KV_BLOCK_TOKENS == 0;
+           !proxy->config.lacks_events && proxy->target->facts.block_tokens % KV_BLOCK_TOKENS == 0 &&
+           proxy->events_fault.status == STATUS_OK;
 }
 
 uint64_t proxy_open_call(struct proxy *proxy, enum proxy_purpose purpose, const char *path, int data_rank)
@@ -85,6 +86,7 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
         proxy->path->abilities(&entry->stream) | (request->stream.claim.pauses ? PROXY_CAN_PAUSE : 0);
     proxy->may_hold_flex |= !proxy->target->embeds && !(entry->stream.abilities & PROXY_CAN_RESUME);
     proxy->uploads_bytes += extras->bytes;
+    entry->stream.data_rank = PROXY_ANY_RANK;
     entry->priority = request->stream.priority;
     entry->seat = (struct fair_seat){
         .claim = request->stream.claim,

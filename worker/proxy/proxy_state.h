@@ -1,5 +1,5 @@
 /* worker/proxy/proxy_state: the proxy's state, and the basic changes of it: calls open and close, and streams come, wait and leave.
- * Callers outside the folder read only `phase`, `failure`, `info` and `mirror`. */
+ * Callers outside the folder read only `phase`, `failure`, `info`, `mirror` and `events_fault`. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_STATE_H
 #define SHOAL_WORKER_PROXY_PROXY_STATE_H
 
@@ -18,7 +18,6 @@ static const uint64_t CANARY = 0; /* the handle of our own request for one or tw
 
 enum { HTTP_OK = 200 };
 enum { PROXY_CONTEXT_MAX = 1 << 20 }; /* the ids of one submit */
-enum { PROXY_ANY_RANK = -1 };         /* the server chooses the data-parallel rank for a call */
 
 enum proxy_phase { PROXY_ASKING, PROXY_WARMING, PROXY_SERVING, PROXY_BROKEN };
 
@@ -65,7 +64,6 @@ struct entry {
     uint64_t overtaken_tokens; /* of more important prompts that have passed it in the server's queue */
     uint32_t found_tokens;     /* in the mirror, */
     uint64_t found_us;         /* at that time */
-    int data_rank;             /* where proxy_chooses_ranks */
     bool had_no_queue;         /* no other prompt was being computed when it was sent */
     bool shares_prompt;        /* with one that was */
     uint32_t pulled_tokens;    /* of its cached ones, those that it is to pull */
@@ -83,14 +81,23 @@ struct proxy_decoding {
     double computed_tokens, decoded_tokens; /* likewise */
 };
 
+struct proxy_rank {
+    double progress; /* as in kind_facts, at the last look */
+    uint64_t stalled_us;
+    double recent_tokens; /* of its new prompts; they fade as all ranks compute a pool's worth */
+};
+
 struct proxy {
     struct proxy_config config;
     struct target *target;
     const struct proxy_path *path;
     enum proxy_phase phase;
-    struct error failure;    /* BROKEN */
-    struct engine_info info; /* SERVING */
-    struct mirror *mirror;   /* NULL while ASKING */
+    struct error failure;                  /* BROKEN */
+    struct engine_info info;               /* SERVING */
+    struct mirror *mirror;                 /* NULL while ASKING */
+    struct error events_fault, load_fault; /* why it has to guess these */
+    struct proxy_rank ranks[SERVER_RANKS_MAX];
+    uint32_t ranks_count; /* among which it chooses; 0: the server does, or has only one */
     ARRAY(struct proxy_action) actions;
     size_t actions_taken;
     uint64_t now_us, ticked_us;
@@ -145,16 +152,16 @@ static inline bool proxy_can_go_on(const struct entry *entry)
     return entry->first_end == 0 || (entry->stream.abilities & PROXY_CAN_RESUME);
 }
 
-/* Each data-parallel rank has blocks of its own, and lends them at its own port. So a pull needs to know the rank. */
-static inline bool proxy_chooses_ranks(const struct proxy *proxy)
-{
-    return proxy->config.peers != NULL && proxy->config.data_ranks > 1;
-}
-
 /* A server that doesn't publish its load may be many behind one address, so nobody knows how much keeps it busy. */
 static inline bool proxy_knows_intake(const struct proxy *proxy)
 {
     return target_path(proxy->target, TARGET_LOAD) != NULL;
+}
+
+/* That the server's prefix cache is thought to hold. */
+static inline uint64_t proxy_cache_tokens(const struct proxy *proxy)
+{
+    return (uint64_t)((double)proxy->info.pool_tokens * fmax(proxy->target->facts.host_pools, 1));
 }
 
 void proxy_guess_prefix(struct proxy *proxy, struct entry *entry);

@@ -9,6 +9,7 @@
 #include "worker/proxy/target.h"
 #include "worker/runner/runner.h"
 
+enum { PROXY_ANY_RANK = -1 }; /* the server chooses the data-parallel rank for a call */
 enum { PROXY_BANS_MAX = 8, PROXY_ADAPTER_NAME_BYTES = 48 };
 /* A prompt's scores come in one answer: at most so many, each in so many bytes. */
 enum { PROXY_PROMPT_SCORES_MAX = 262144, PROXY_SCORE_BYTES = 128 };
@@ -75,6 +76,7 @@ struct proxy_stream {
     bool has_lost_count;           /* a pause has closed the call that would have told it */
     uint32_t image_tokens;         /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source;     /* of its first call */
+    int data_rank;                 /* of all its calls */
     uint64_t begun_us;             /* when it was sent, or last seen in the server's queue */
     uint32_t group_tokens;         /* that it asks for in each event; 0 means 1 */
     bool has_groups;               /* an event has had several ids */

@@ -145,6 +145,9 @@ static void report_state(struct shell *shell)
     else if (shell->phase == PROTO_ENGINE_READY && shell->own != NULL && shell->own->link_failure.status != STATUS_OK)
         (void)format_into(trouble, sizeof(trouble), "it has no link: %s", shell->own->link_failure.text);
     const bool warns = shell->phase == PROTO_ENGINE_READY && shell->reason[0] == '\0';
+    struct device_warning warning = shell->info.warning;
+    if (shell->foreign != NULL)
+        foreign_write_warning(shell->foreign, &warning);
     uint32_t garbage[GARBAGE_KINDS];
     for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
         garbage[kind] = (uint32_t)(garbage_total(kind) - shell->garbage_told[kind]);
@@ -183,7 +186,7 @@ static void report_state(struct shell *shell)
                    .input_tokens = shell->done.input_tokens,
                    .output_tokens = shell->done.output_tokens,
                    .kernels = bytes_of_text(shell->info.cpu_path),
-                   .reason = bytes_of_text(warns ? shell->info.warning.text : shell->reason),
+                   .reason = bytes_of_text(warns ? warning.text : shell->reason),
                    .fault = shell->fault,
                    .step = shell->load.step,
                    .link = bytes_of_text(shell_link(shell, link, sizeof(link)))},

@@ -35,6 +35,7 @@ struct child {
     uint64_t last_call, alarm_us;
     uint32_t slots;
     bool is_over, has_exited; /* the first: it will never work again */
+    bool has_zombie;
     uint64_t looked_us, full_us, stuck_us;
 };
 
@@ -165,6 +166,7 @@ static void fail(void *subject, uint64_t is_one_rank)
     }
     child->is_over = true;
     if (is_one_rank) {
+        child->has_zombie = true;
         simserver_lose_rank(child->server, 0, os.now_us);
     } else {
         simserver_fail(child->server, os.now_us);
@@ -283,6 +285,7 @@ static void begin_listening(void *subject, uint64_t value)
         .segment_bytes = SEGMENT_BYTES,
         .has_events = flag(child, "--kv-events-config", 0) != 0,
         .plans_ahead = true,
+        .lists_pairs = is_sglang && os.current->pid % 2 == 0,
         .counts_late = is_sglang && flag(child, "--tool-call-parser=kimi_k3", 0) != 0,
         .pace = {.step_s = cost.base_s,
                  .token_s = cost.token_s,
@@ -382,6 +385,8 @@ int uv_queue_work(uv_loop_t *loop, uv_work_t *req, uv_work_cb work_cb, uv_after_
 
 /* clang-format off */
 int child_pid(const struct child *child) { return child->has_exited ? 0 : os.current->pid; }
+void child_list_descendants(struct child *child) {}
+int child_find_killed(struct child *child) { return child->has_zombie ? SIGKILL : 0; }
 void http1_pool_init(struct http1_pool *pool, struct loop *loop) {}
 void http1_pool_tick(struct http1_pool *pool, uint64_t now_us) {}
 void http1_pool_release(struct http1_pooled *pooled) { http1_pool_close(pooled); }

@@ -39,6 +39,18 @@ static uint64_t bits_of(const struct codec_item *item)
     return item->type == CODEC_UINT ? item->number : (uint64_t)item->negative;
 }
 
+/* With EAGLE or MTP, SGLang lists each token in a pair with its successor. */
+static bool read_number(struct cursor *items, struct codec_item *out)
+{
+    struct codec_item successor;
+    if (codec_read(items, out) != STATUS_OK)
+        return false;
+    if (out->type != CODEC_ARRAY)
+        return is_integer(out);
+    return out->count == 2 && codec_read(items, out) == STATUS_OK && is_integer(out) &&
+           codec_read(items, &successor) == STATUS_OK && is_integer(&successor);
+}
+
 /* Integers whose bits are at most `max`. */
 static bool read_list(const struct codec_item *value, struct cursor items, uint64_t max, struct kv_batch_list *out)
 {
@@ -47,7 +59,7 @@ static bool read_list(const struct codec_item *value, struct cursor items, uint6
     *out = (struct kv_batch_list){items, value->count};
     for (uint32_t i = 0; i < value->count; i++) {
         struct codec_item item;
-        if (codec_read(&items, &item) != STATUS_OK || !is_integer(&item) || bits_of(&item) > max)
+        if (!read_number(&items, &item) || bits_of(&item) > max)
             return false;
     }
     return true;
@@ -110,7 +122,7 @@ static bool read_field(struct reading *reading, const struct codec_item *key, co
         event->salt = value->bytes;
         return value->type == CODEC_STR;
     } else if (is_text(key, "medium")) {
-        event->is_host = is_text(value, "CPU");
+        event->is_host = is_text(value, "CPU") || is_text(value, "CPU_PINNED");
         reading->is_other |= !is_text(value, "GPU") && !event->is_host;
     } else if (is_text(key, "kv_cache_spec_kind")) {
         reading->is_sparse =
@@ -182,7 +194,7 @@ enum status kv_batch_next(struct kv_batch_list *events, struct kv_batch_event *o
 uint64_t kv_batch_number(struct kv_batch_list *list)
 {
     struct codec_item item;
-    CHECK(list->left > 0 && codec_read(&list->cursor, &item) == STATUS_OK);
+    CHECK(list->left > 0 && read_number(&list->cursor, &item));
     list->left--;
     return bits_of(&item);
 }

@@ -35,6 +35,7 @@ struct ours {
     struct list recent;    /* a guess only */
     struct ours *parent;   /* likewise; it outlasts its children */
     uint64_t guessed_at;   /* likewise: computed_tokens then */
+    uint64_t ranks;        /* likewise: a bit for each that has computed it */
     uint32_t image_tokens; /* likewise: that images add up to here; 0: not known */
     uint32_t holders;      /* blocks of the server that have it, and 1 for a guess */
     uint64_t their_hash;   /* of the server's block that ends with it; 0: none does */
@@ -382,7 +383,7 @@ static void end_guess(struct mirror *mirror, struct ours *block)
 }
 
 void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
-                  uint32_t image_tokens)
+                  uint32_t image_tokens, uint64_t ranks)
 {
     const size_t count = MIN_OF(ids_count / PREFIX_BLOCK_TOKENS, mirror->held_max);
     struct route_chain chain = {0};
@@ -396,6 +397,7 @@ void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint
     for (struct ours *block = last; block != NULL; block = block->parent) {
         touch(&mirror->recent_guesses, &block->recent);
         block->guessed_at = mirror->computed_tokens;
+        block->ranks |= ranks;
     }
     for (; held < count && (mirror->held < mirror->held_max || oldest_guess(mirror) != last); held++) {
         if (mirror->held == mirror->held_max)
@@ -404,6 +406,7 @@ void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint
         list_insert_before(last != NULL ? &last->recent : &mirror->recent_guesses, &block->recent);
         block->parent = last;
         block->guessed_at = mirror->computed_tokens;
+        block->ranks |= ranks;
         last = block;
     }
     mirror->has_images |= image_tokens > 0;
@@ -412,6 +415,26 @@ void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint
         images_end--;
     if (images_end > 0 && images_end <= held * PREFIX_BLOCK_TOKENS)
         find(mirror, hashes[(images_end - 1) / PREFIX_BLOCK_TOKENS])->image_tokens = image_tokens;
+    route_chain_keep(&chain, mirror->chains, ids, ids_count);
+    route_chain_free(&chain);
+}
+
+void mirror_cached_by_rank(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
+                           uint32_t tokens[64])
+{
+    const size_t count = (ids_count - 1) / PREFIX_BLOCK_TOKENS;
+    struct route_chain chain = {0};
+    route_chain_resume(&chain, mirror->chains, ids, ids_count, cache_key);
+    const uint8_t(*hashes)[PREFIX_HASH_BYTES] = route_chain_of(&chain, ids, count, cache_key, mirror->cache_salt);
+    size_t held = count_guessed(mirror, &chain, count);
+    uint64_t seen = 0;
+    for (const struct ours *block = held > 0 ? find(mirror, hashes[held - 1]) : NULL; block != NULL;
+         block = block->parent) {
+        for (uint64_t ranks = block->ranks & ~seen; ranks != 0; ranks &= ranks - 1)
+            tokens[__builtin_ctzll(ranks)] = (uint32_t)(held * PREFIX_BLOCK_TOKENS);
+        seen |= block->ranks;
+        held--;
+    }
     route_chain_keep(&chain, mirror->chains, ids, ids_count);
     route_chain_free(&chain);
 }

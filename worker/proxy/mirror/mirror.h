@@ -53,9 +53,12 @@ MUST_CHECK enum status mirror_apply(struct mirror *mirror, struct bytes batch, s
 /* Events were lost: forgets every block. */
 void mirror_clear(struct mirror *mirror);
 /* The server has just computed these ids. The least recently used blocks make room, the ends of a text first. 
- * Images have added image_tokens, which mirror_cached_tokens then counts. */
+ * Images have added image_tokens, which mirror_cached_tokens then counts. `ranks` has a bit for the data-parallel rank. */
 void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
-                  uint32_t image_tokens);
+                  uint32_t image_tokens, uint64_t ranks);
+/* The leading tokens that each of 64 ranks is guessed to have. It leaves the counts of those that have none. */
+void mirror_cached_by_rank(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
+                           uint32_t tokens[64]);
 /* The server has computed so many tokens. A guess ends when a pool's worth were computed since it was last made. */
 void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_tokens);
 

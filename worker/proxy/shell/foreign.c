@@ -33,6 +33,8 @@
 
 enum {
     TICK_MS = 50,
+    WATCH_DESCENDANTS_TICKS = 20,
+    LIST_DESCENDANTS_TICKS = 600, /* and when it has become ready */
     GATHER_MS = 4,
     GATHER_CALLS = 16,
     STOP_GRACE_US = 2000000, /* between SIGTERM and SIGKILL */
@@ -71,8 +73,8 @@ struct foreign {
     struct http1_pool
         load_pool; /* a busy front end takes seconds to accept a connection, so no stream may take this one */
     struct bus_feed *feed;
-    bool feed_refused;
     uint64_t kill_at_us;
+    uint64_t ticks;
     struct loop_timer timer, gathering;
     bool is_gathering;
     struct proxy *proxy;            /* NULL in a stage that follows */
@@ -307,12 +309,8 @@ static void probe_remote(struct foreign *foreign)
 static void on_kv_events(void *context, struct bytes batch)
 {
     struct foreign *foreign = context;
-    struct error error = {0};
-    struct mirror *mirror = foreign->proxy->mirror; /* before there is one, nothing of ours is cached */
-    if (mirror != NULL && proxy_has_kv_events(foreign->proxy) && mirror_apply(mirror, batch, &error) != STATUS_OK &&
-        !foreign->feed_refused) {
-        LOG_W("engine", "kv_events_refused", "detail=%s", log_quoted(error.text));
-        foreign->feed_refused = true;
+    if (proxy_hear_events(foreign->proxy, batch) != STATUS_OK) {
+        LOG_W("engine", "kv_events_refused", "detail=%s", log_quoted(foreign->proxy->events_fault.text));
     }
     wake_shell(foreign);
 }
@@ -321,13 +319,13 @@ static void on_kv_events_lost(void *context)
 {
     struct foreign *foreign = context;
     LOG_W("engine", "kv_events_lost", "replica=%s", foreign->config.options->replica);
-    if (foreign->proxy->mirror != NULL) {
+    if (foreign->proxy->mirror != NULL && proxy_has_kv_events(foreign->proxy)) {
         mirror_clear(foreign->proxy->mirror);
     }
     wake_shell(foreign);
 }
 
-/* Without them it serves all the same, and routers know of no prefix here. */
+/* Without them it serves all the same, and the proxy guesses. */
 static void follow_kv_events(struct foreign *foreign)
 {
     const struct bus_feed_config config = {.endpoint = foreign->launch.events_endpoint,
@@ -339,6 +337,7 @@ static void follow_kv_events(struct foreign *foreign)
     if (proxy_has_kv_events(foreign->proxy) && !foreign->target.embeds &&
         bus_feed_open(foreign->config.bus, &config, &foreign->feed, &error) != STATUS_OK) {
         LOG_W("engine", "no_kv_events", "detail=%s", log_quoted(error.text));
+        foreign->proxy->events_fault = error;
     }
 }
 
@@ -384,6 +383,21 @@ static void on_exited(void *context, int exit_status, int signal_number)
     fail_quoting(foreign, &error);
 }
 
+/* SGLang does not notice that a data-parallel rank was killed, as by the kernel when memory runs out. */
+static void watch_descendants(struct foreign *foreign)
+{
+    struct error error = {0};
+    if (foreign->ticks++ % LIST_DESCENDANTS_TICKS == 0) {
+        child_list_descendants(foreign->child);
+    }
+    const int signal_number = foreign->ticks % WATCH_DESCENDANTS_TICKS == 0 ? child_find_killed(foreign->child) : 0;
+    if (signal_number != 0) {
+        (void)error_set(&error, STATUS_CLOSED, "a process of %s was killed by signal %d (%s)",
+                        foreign->target.kind->name, signal_number, strsignal(signal_number));
+        fail_quoting(foreign, &error);
+    }
+}
+
 static void on_tick(struct loop_timer *timer)
 {
     struct foreign *foreign = timer->context;
@@ -402,6 +416,9 @@ static void on_tick(struct loop_timer *timer)
             probe_remote(foreign);
         }
         wake_shell(foreign);
+    }
+    if (foreign->phase == RUNNING && foreign->child != NULL) {
+        watch_descendants(foreign);
     }
 }
 
@@ -626,6 +643,7 @@ static struct report *report_ready(struct foreign *foreign)
         LOG_W("engine", "server_limited", "detail=%s", log_quoted(foreign->target.advice));
         report->advice = foreign->target.advice;
     }
+    foreign->ticks = 0;
     foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */
     foreign->grammars = foreign->grammars != NULL ? foreign->grammars : grammar_maker_new(foreign->desc, GRAMMARS_MAX);
     report->info = foreign->proxy->info;
@@ -832,6 +850,13 @@ void foreign_meet(struct foreign *foreign, const char *host, uint16_t port)
     snprintf(foreign->launch.leader_host, sizeof(foreign->launch.leader_host), "%s", host);
     foreign->launch.leader_port = port;
     start_if_due(foreign);
+}
+
+void foreign_write_warning(const struct foreign *foreign, struct device_warning *out)
+{
+    if (foreign->proxy != NULL) {
+        proxy_write_warning(foreign->proxy, out);
+    }
 }
 
 const char *foreign_listed_name(const struct foreign *foreign)

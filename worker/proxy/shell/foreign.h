@@ -37,6 +37,7 @@ extern const struct runner_ops foreign_ops;
 struct foreign *foreign_start(const struct foreign_config *config, uint16_t *link_port);
 /* All stages have announced their links, and this is the first stage's. */
 void foreign_meet(struct foreign *foreign, const char *host, uint16_t port);
-const char *foreign_listed_name(const struct foreign *foreign); /* as in engine_report */
+void foreign_write_warning(const struct foreign *foreign, struct device_warning *out); /* as proxy_write_warning */
+const char *foreign_listed_name(const struct foreign *foreign);                        /* as in engine_report */
 
 #endif

@@ -308,7 +308,7 @@ static void guesses_keep_the_most_recent_texts_and_lose_their_ends_first(void **
         for (int step = 0; step < 100; step++) {
             const struct text text = start_of(random_text(&rng), (uint32_t)rng_below(&rng, DEPTH_MAX + 1));
             uint32_t ids[IDS_MAX];
-            mirror_guess(lab.mirror, keys[text.tenant], ids, ids_of(text, ids), 0);
+            mirror_guess(lab.mirror, keys[text.tenant], ids, ids_of(text, ids), 0, 0);
             tell_router(&lab);
             for (uint32_t length = text.length; length > 0; length--) {
                 model_remove(&model, model_find(&model, start_of(text, length), true));
@@ -337,7 +337,7 @@ static void long_conversations_have_the_hashes_of_a_fresh_computation(void **sta
             uint8_t hash[PREFIX_HASH_BYTES] = {0};
             size_t stored;
             assert_int_equal(mirror_cached_tokens(mirror, keys[tenant], ids, count), cached);
-            mirror_guess(mirror, keys[tenant], ids, count, 0);
+            mirror_guess(mirror, keys[tenant], ids, count, 0, 0);
             struct kv_event *changes = mirror_take_changes(mirror, &stored);
             assert_int_equal(stored, (count - cached) / 16);
             for (size_t at = 0; at < count; at += 16)
