@@ -21,6 +21,12 @@ const char *proto_level_version(unsigned level)
     return versions[level - 1];
 }
 
+/* Old fields whose values are new together. */
+static unsigned level_of_model(const struct proto_view_model *model)
+{
+    return bytes_is(model->engine, "sglang") && (model->transfers_kv || model->keep_warm_s != 0) ? 7 : 0;
+}
+
 static unsigned level_of_record(const struct proto_table *table, const void *object)
 {
     unsigned level = 0;
@@ -48,7 +54,9 @@ static unsigned level_of_command(const struct proto_message *command)
 {
     const struct proto_table *table = proto_table_of_opcode(command->opcode);
     CHECK(table != NULL);
-    return MAX_OF((unsigned)command_levels[table->opcode], level_of_record(table, &command->any));
+    const unsigned of_values =
+        command->opcode == PROTO_CMD_MODEL_PUT ? level_of_model(&command->any.cmd_model_put.model) : 0;
+    return MAX_OF(MAX_OF((unsigned)command_levels[table->opcode], of_values), level_of_record(table, &command->any));
 }
 
 unsigned proto_level_of(const struct proto_message *command)

@@ -31,9 +31,10 @@
 /* Those that run data-parallel ranks behind one address. */
 #define SETTING_DATA_PARALLEL_ENGINES "vllm|sglang"
 /* Other servers whose replicas can fetch KV blocks from one another. */
-#define SETTING_TRANSFERRING_ENGINES "vllm"
+#define SETTING_TRANSFERRING_ENGINES "vllm|sglang"
+#define SETTING_STORE_ARGUMENT       "--hicache-storage-backend" /* of SGLang, which has room for one */
 /* Those that can be kept warm, and the share of a whole GPU that such a server takes. The rest is for those that sleep. */
-#define SETTING_SLEEPING_ENGINES "vllm"
+#define SETTING_SLEEPING_ENGINES "vllm|sglang"
 #define SETTING_WARM_GPU_SHARE   0.85
 #define SETTING_USABLE_GPU_SHARE 0.98 /* by all processes together */
 /* Those that take images. */

@@ -188,15 +188,27 @@ static const char *nodes_fault(const struct proto_view_model *model)
     return model->gpu_memory_mib > 0 ? "needs whole GPUs; leave out --gpu-memory" : NULL;
 }
 
+static bool has_argument(const struct proto_view_model *model, const char *start)
+{
+    for (size_t i = 0; i < model->engine_args_count; i++) {
+        if (bytes_starts_with(model->engine_args[i].name, bytes_of_text(start))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Why the model can't have KV transfer; NULL: it can. */
 static const char *transfer_fault(const struct proto_view_model *model)
 {
     return !settings_are_foreign(model)
                ? "is for other servers: engine shoal always shares prefixes between its replicas"
-           : setting_word_position(SETTING_TRANSFERRING_ENGINES, model->engine) < 0 ? "needs --engine vllm"
-           : model->nodes > 0  ? "does not go with --layout nodes: vLLM lends only blocks that are on one node"
-           : model->stages > 1 ? "does not go with --layout pp: vLLM lends only blocks that are on one node, and "
-                                 "refuses to start; use tp or dp"
+           : setting_word_position(SETTING_TRANSFERRING_ENGINES, model->engine) < 0 ? "needs --engine vllm or sglang"
+           : model->nodes > 0 ? "does not go with --layout nodes: a server lends only blocks that are on one node"
+           : model->stages > 1
+               ? "does not go with --layout pp: a server lends only blocks that are on one node; use tp or dp"
+           : has_argument(model, SETTING_STORE_ARGUMENT)
+               ? "does not go with a store of your own (" SETTING_STORE_ARGUMENT ")"
            : model->data_ranks > 1 && model->prefill_replicas + model->decode_replicas > 0
                ? "with --layout dp does not go with --roles: a decode replica can't learn which rank computed a "
                  "prompt; use tp"
@@ -206,13 +218,11 @@ static const char *transfer_fault(const struct proto_view_model *model)
 /* Why the model can't be kept warm; NULL: it can. */
 static const char *warm_fault(const struct proto_view_model *model)
 {
-    for (size_t i = 0; i < model->engine_args_count; i++) {
-        if (bytes_starts_with(model->engine_args[i].name, BYTES_LITERAL("--gpu-memory-utilization")) ||
-            bytes_starts_with(model->engine_args[i].name, BYTES_LITERAL("--kv-cache-memory"))) {
-            return "must know what the server takes of its GPUs: use --gpu-memory instead of the server's own flag";
-        }
+    if (has_argument(model, "--gpu-memory-utilization") || has_argument(model, "--kv-cache-memory") ||
+        has_argument(model, "--mem-fraction-static")) {
+        return "must know what the server takes of its GPUs: use --gpu-memory instead of the server's own flag";
     }
-    return setting_word_position(SETTING_SLEEPING_ENGINES, model->engine) < 0 ? "needs --engine vllm"
+    return setting_word_position(SETTING_SLEEPING_ENGINES, model->engine) < 0 ? "needs --engine vllm or sglang"
            : settings_are_attached(model) ? "does not go with --url, since shoal does not start those servers"
            : settings_stages(model) > 1   ? "needs a replica on one node: use --layout tp"
            : model->data_ranks > 1        ? "does not go with --layout dp: use tp, or more --replicas"

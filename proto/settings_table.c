@@ -43,7 +43,7 @@ const struct setting settings[] = {
      .help = "Time without a request after which a model whose range starts at 0 has no replica"},
     {ROW("keep_warm_s", keep_warm_s, NUMBER, RESTART), .most = 31536000, .flag = "keep-warm", .value = "TIME",
      .flag_unit_us = 1000000, .label = "keep warm", .unit = "s", .unset = "off",
-     .help = "Time for which a vLLM that is scaled away or preempted sleeps in host memory, from where it wakes in seconds"},
+     .help = "Time for which a vLLM or SGLang that is scaled away or preempted sleeps in host memory, from where it wakes in seconds"},
     {ROW("priority", priority, NUMBER, PLACEMENT), .most = 1000, .flag = "priority", .value = "N",
      .help = "Where models compete for memory, the one with the higher priority gets it"},
 
@@ -75,7 +75,7 @@ const struct setting settings[] = {
      .help = "Let tenants share the prefix cache of a server that cannot separate them; otherwise that cache is off"},
     {ROW("kv_transfer", transfers_kv, SWITCH, RELAYOUT), .words = SETTING_OFF_ON,
      .flag = "kv-transfer", .value = "HOW", .is_in_up = true, .label = "KV transfer",
-     .help = "Let vLLM's replicas pull cached prefixes from one another; that traffic is neither authenticated nor encrypted"},
+     .help = "Let the replicas of vLLM or SGLang pull cached prefixes from one another; that traffic is neither authenticated nor encrypted"},
     {ROW("kv_host_mib", kv_host_mib, NUMBER, RELAYOUT), .most = 100000000, .flag = "kv-host-memory", .value = "SIZE",
      .is_in_up = true, .label = "KV host memory", .unit = "MiB", .unset = "16 GiB",
      .help = "With --kv-transfer, host memory in which each replica keeps KV blocks for the others"},

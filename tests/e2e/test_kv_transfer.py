@@ -162,8 +162,9 @@ def test_roles_need_no_restart(pair):
 
 
 @pytest.mark.parametrize(("options", "said"), [
-    ([], "always shares prefixes"), (["--engine", "sglang"], "needs --engine vllm"),
-    (["--engine", "vllm", "--layout", "pp=2"], "on one node, and refuses to start; use tp"),
+    ([], "always shares prefixes"), (["--engine", "llama.cpp"], "needs --engine vllm or sglang"),
+    (["--engine", "sglang", "--engine-arg=--hicache-storage-backend=file"], "a store of your own"),
+    (["--engine", "vllm", "--layout", "pp=2"], "on one node; use tp"),
     (["--engine", "vllm", "--layout", "dp=2", "--replicas", "2", "--roles", "prefill=1,decode=1"], "which rank"),
     (["--engine", "vllm", "--kv-host-memory", "9000GiB"], "9000")])
 def test_what_cannot_work_is_said(started, options, said):

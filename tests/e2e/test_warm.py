@@ -142,6 +142,7 @@ def test_a_restarted_agent_keeps_its_sleepers_and_a_drain_ends_them(cluster):
 @pytest.mark.parametrize(("flags", "text"), [
     ((), "needs --engine vllm"), (("--engine", "vllm", "--layout", "pp=2"), "needs a replica on one node"),
     (("--engine", "vllm", "--layout", "tp=2,nodes=2"), "needs a replica on one node"),
+    (("--engine", "sglang", "--engine-arg=--mem-fraction-static=0.9"), "use --gpu-memory"),
     (("--engine", "vllm", "--kv-transfer", "on"), "does not go with --kv-transfer"),
     (("--engine", "vllm", "--engine-arg=--gpu-memory-utilization=0.9"), "use --gpu-memory")])
 def test_what_cannot_sleep_is_refused(started, flags, text):

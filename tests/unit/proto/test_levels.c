@@ -142,6 +142,14 @@ static void test_a_fleet_file_has_the_level_of_its_changes(void **state)
     changes[1].command = encoded(&frame, &put);
     assert_int_equal(proto_level_of(&all), 2);
     buf_free(&frame);
+    for (int sleeps = 0; sleeps <= 1; sleeps++) { /* which only vLLM did before */
+        put.any.cmd_model_put.model.engine = BYTES_LITERAL("sglang");
+        put.any.cmd_model_put.model.keep_warm_s = (uint64_t)sleeps;
+        put.any.cmd_model_put.model.transfers_kv = !sleeps;
+        changes[1].command = encoded(&frame, &put);
+        assert_int_equal(proto_level_of(&all), 7);
+        buf_free(&frame);
+    }
 }
 
 int main(int argc, char **argv)
