@@ -301,10 +301,10 @@ static void add_feature(struct generator *generator, const struct feature *featu
     }
 }
 
-/* Only vLLM sleeps, and only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters. */
+/* A server sleeps only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters. */
 static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
 {
-    const bool is_sglang = !sleeps && rng_below(&generator->rng, 2) == 0;
+    const bool is_sglang = rng_below(&generator->rng, 2) == 0;
     const bool has_ranks = !sleeps && !has_gpus && rng_below(&generator->rng, 3) == 0;
     char row[LINE_BYTES_MAX];
     snprintf(row, sizeof(row), "foreign %s%s%s", is_sglang ? "sglang" : "vllm", has_ranks ? " --layout dp=2" : "",

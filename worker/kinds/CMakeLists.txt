@@ -1,1 +1,3 @@
-shoal_room(kinds LIBS shoal_proto shoal_base m)
+shoal_embed(. sglang_store worker/kinds/parts.h py)
+file(GLOB kinds_sources CONFIGURE_DEPENDS *.c)
+shoal_room(kinds SOURCES ${kinds_sources} ${CMAKE_CURRENT_BINARY_DIR}/sglang_store_files.c LIBS shoal_proto shoal_base m)

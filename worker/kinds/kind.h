@@ -17,10 +17,12 @@
 #include "base/status.h"
 #include "sched/engine/server_load.h"
 
-#define KIND_OWN         "shoal"              /* what --engine calls our own engine */
-#define KIND_EVENTS_FLAG "--kv-events-config" /* a command line without it brings no KV events */
-#define KIND_KV_PORTS    "7600-7799"          /* the default of --kv-ports */
+#define KIND_OWN          "shoal"              /* what --engine calls our own engine */
+#define KIND_EVENTS_FLAG  "--kv-events-config" /* a command line without it brings no KV events */
+#define KIND_KV_PORTS     "7600-7799"          /* the default of --kv-ports */
+#define KIND_STORE_MODULE "shoal_store"        /* the name under which a server imports its row's `store` */
 
+enum { KIND_PULL_TOKENS_MIN = 64 }; /* fewer are computed within the steps that asking takes */
 enum { KIND_VERSION_MAX = 48, KIND_WORDS_MAX = 192, KIND_SCORES_MAX = 21, KIND_MODEL_MAX = 1024 };
 
 /* What a server does by itself. The proxy makes up for what is missing, or refuses the request. */
@@ -51,8 +53,8 @@ enum kind_feature {
 
 /* For KIND_PULLS. It listens at the launch's own_host. */
 struct kind_transfer {
-    uint64_t host_bytes; /* for blocks that siblings may pull; 0: it is off */
-    uint16_t port;       /* where they ask */
+    uint64_t host_bytes;  /* for blocks that siblings may pull; 0: it is off */
+    uint16_t port, ports; /* where they ask: the first, and how many */
     uint16_t data_port_first, data_port_last;
     const char *devices; /* network interfaces and RDMA ports, with commas between them */
 };
@@ -189,6 +191,7 @@ struct kind_event {
     struct bytes text;                /* of these ids and of those that were dropped before them, or instead of ids */
     bool tells_cached;
     uint32_t cached_tokens;
+    uint32_t pulled_tokens; /* of those, for a row with a `store` */
     uint32_t prompt_tokens; /* with what images became; 0: not told */
     enum kind_end end;
 };
@@ -222,6 +225,8 @@ struct kind {
     bool (*is_text_only)(const char *argument);
     /* For KIND_PULLS: whether a line of its log says that it has lost or refused the server at host:port, and why. */
     bool (*read_lost_peer)(struct bytes line, struct bytes *address, struct bytes *why);
+    /* The Python module that it needs for KIND_PULLS, which listens at a port for each GPU. NULL: it pulls by itself. */
+    struct bytes (*store)(void);
 
     /* GET; it answers 200 once the model is loaded. STATUS_UNSUPPORTED: its flags rule out the token path. */
     const char *about_path;

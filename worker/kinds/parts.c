@@ -38,6 +38,27 @@ void parts_add_kv_events(const struct kind_launch *launch, const char *member, s
     buf_free(&config);
 }
 
+void parts_add_ucx(const struct kind_transfer *transfer, struct kind_words *environment)
+{
+    kind_words_add(environment, "UCX_TCP_PORT_RANGE=%u-%u", transfer->data_port_first, transfer->data_port_last);
+    kind_words_add(environment, "UCX_NET_DEVICES=%s", transfer->devices);
+}
+
+/* P2P 10.0.0.1:7600: peer 10.0.0.2:7600 down (handshake timeout) */
+bool parts_read_lost_peer(struct bytes line, struct bytes *address, struct bytes *why)
+{
+    static const char before[] = ": peer ", between[] = " down (";
+    const uint8_t *peer = memmem(line.data, line.length, before, strlen(before));
+    const uint8_t *down = memmem(line.data, line.length, between, strlen(between));
+    const uint8_t *end = memrchr(line.data, ')', line.length);
+    if (peer == NULL || down == NULL || end == NULL || down < peer + strlen(before) || end < down) {
+        return false;
+    }
+    *address = bytes_of(peer + strlen(before), (size_t)(down - peer) - strlen(before));
+    *why = bytes_of(down + strlen(between), (size_t)(end - down) - strlen(between));
+    return true;
+}
+
 bool parts_has_flag(const struct kind_launch *launch, const char *flag)
 {
     bool has = false;

@@ -14,6 +14,9 @@ void parts_add_host(const struct kind_launch *launch, const char *variable, stru
 /* Adds --kv-events-config. `member` is the part of its JSON that turns the events on. Adds nothing for data-parallel
  * ranks: each has a cache and an address of its own, and the server chooses among them. */
 void parts_add_kv_events(const struct kind_launch *launch, const char *member, struct kind_words *arguments);
+void parts_add_ucx(const struct kind_transfer *transfer, struct kind_words *environment); /* its ports and devices */
+bool parts_read_lost_peer(struct bytes line, struct bytes *address, struct bytes *why);
+struct bytes sglang_store_file_py(void); /* cmake/embed.cmake writes it */
 void parts_add_arguments(const struct kind_launch *launch, struct kind_words *arguments); /* the operator's */
 bool parts_has_flag(const struct kind_launch *launch, const char *flag);                  /* among those */
 

@@ -1,12 +1,15 @@
 /* worker/kinds/sglang.c: SGLang, through /generate.
  *
  * It has no Unix socket, so it gets a port and a key. It refuses a request with status 200: in an error event, or in an
- * event that is aborted and has an id that means nothing. */
+ * event that is aborted and has an id that means nothing.
+ *
+ * KV transfer goes through HiCache's host memory, with sglang_store.py as its storage back end. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "proto/settings.h"
 #include "worker/kinds/flag_tables.h"
 #include "worker/kinds/parts.h"
 
@@ -24,6 +27,32 @@ static bool chooses_page_size(const char *model_class)
         chooses = strncmp(model_class, families[i], strlen(families[i])) == 0;
     }
     return chooses;
+}
+
+static void add_transfer(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
+{
+    const struct kind_transfer *transfer = &launch->transfer;
+    parts_add_ucx(transfer, environment);
+    kind_words_split(arguments, "--enable-hierarchical-cache " SETTING_STORE_ARGUMENT "=dynamic");
+    if (!parts_has_flag(launch, "--hicache-ratio")) { /* it takes whole gigabytes for each rank */
+        kind_words_add(arguments, "--hicache-size=%" PRIu64,
+                       MAX_OF(transfer->host_bytes / transfer->ports / 1000000000, (uint64_t)1));
+    }
+    struct buf config;
+    buf_init(&config, JSON_LENGTH_MAX);
+    struct json_writer json = parts_begin(&config);
+    json_add_text(&json, "backend_name", "shoal");
+    json_add_text(&json, "module_path", KIND_STORE_MODULE);
+    json_add_text(&json, "class_name", "Store");
+    json_add_count(&json, "interface_v1", 1);
+    json_add_count(&json, "prefetch_threshold", KIND_PULL_TOKENS_MIN);
+    json_add_text(&json, "model", launch->model_path);
+    json_add_text(&json, "host", launch->own_host);
+    json_add_count(&json, "port", transfer->port);
+    json_add_count(&json, "ports", transfer->ports);
+    json_end(&json);
+    kind_words_add(arguments, SETTING_STORE_ARGUMENT "-extra-config=%s", buf_text(&config));
+    buf_free(&config);
 }
 
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
@@ -58,6 +87,8 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     }
     if (launch->gpu_share_of_free > 0) { /* for weights and KV cache; activations and CUDA graphs come on top */
         kind_words_add(arguments, "--mem-fraction-static=%.4g", 0.8 * launch->gpu_share_of_free);
+    } else if (launch->gpu_share > 0) { /* of a whole GPU, where they need no more than a tenth */
+        kind_words_add(arguments, "--mem-fraction-static=%.4g", launch->gpu_share - 0.1);
     }
     if (launch->pool_tokens > 0) {
         kind_words_add(arguments, "--max-total-tokens=%" PRIu64, launch->pool_tokens);
@@ -76,6 +107,16 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
         if (!parts_has_flag(launch, "--attn-dp-size")) { /* which makes several caches, too */
             parts_add_kv_events(launch, "\"publisher\":\"zmq\"", arguments);
         }
+    }
+    if (launch->sleeps) { /* without the backup, it would wake with garbage for weights */
+        kind_words_split(arguments, "--enable-memory-saver --enable-weights-cpu-backup");
+    }
+    if (launch->transfer.host_bytes > 0) {
+        add_transfer(launch, arguments, environment);
+    }
+    if (parts_has_flag(
+            launch, SETTING_STORE_ARGUMENT)) { /* its keys would have the model's path, which differs between nodes */
+        kind_words_add(arguments, "--served-model-name=model");
     }
     if (launch->hides_images) { /* these caches know no salt; its prefix cache does, and covers images */
         kind_words_add(environment, "SGLANG_VLM_CACHE_SIZE_MB=0");
@@ -187,6 +228,25 @@ static enum status read_load(struct bytes text, struct kind_facts *facts, struct
     return STATUS_OK;
 }
 
+static void write_source(const struct kind_source *source, struct json_writer *json)
+{
+    json_begin_object(json, "kv_hints");
+    json_add_text(json, "protocol_version", "0.1");
+    json_add_printf(json, "message_id", "%016" PRIx64, source->pull);
+    json_begin_array(json, "actions");
+    json_begin_object(json, NULL);
+    json_add_text(json, "action_id", "pull");
+    json_add_text(json, "action_type", "shoal.pull");
+    json_add_text(json, "action_version", "1");
+    json_begin_object(json, "payload");
+    json_add_text(json, "host", source->host);
+    json_add_count(json, "port", source->port);
+    json_end(json);
+    json_end(json);
+    json_end(json);
+    json_end(json);
+}
+
 static void write_request(const struct kind_request *request, struct buf *body)
 {
     struct json_writer json = parts_begin(body);
@@ -195,6 +255,9 @@ static void write_request(const struct kind_request *request, struct buf *body)
     json_add_number(&json, "priority", request->priority);
     parts_write_text(&json, "cache_salt", bytes_of_text(request->cache_salt));
     parts_write_text(&json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
+    if (request->source.port != 0) {
+        write_source(&request->source, &json);
+    }
     if (request->has_rank) {
         json_add_count(&json, "routed_dp_rank", request->data_rank);
     }
@@ -244,7 +307,9 @@ static enum status read_event(const struct json *event, struct kind_event *out, 
                                .top_scores = json_get(about, "output_top_logprobs"),
                                .prompt_tokens = parts_read_count(json_get(about, "prompt_tokens")),
                                .tells_cached = true,
-                               .cached_tokens = parts_read_count(json_get(about, "cached_tokens"))};
+                               .cached_tokens = parts_read_count(json_get(about, "cached_tokens")),
+                               .pulled_tokens =
+                                   parts_read_count(json_get(json_get(about, "cached_tokens_details"), "storage"))};
     return parts_read_end(json_get(reason, "type"), &out->end, error);
 }
 
@@ -280,7 +345,7 @@ const struct kind kind_sglang = {
     .flags = sglang_flags,
     .batch_flag = "--max-running-requests",
     .features = KIND_CACHE_SALT | KIND_KV_EVENTS | KIND_MIN_TOKENS | KIND_SPANS_NODES | KIND_LOOPBACK | KIND_GRAMMARS |
-                KIND_SCORES | KIND_EMBEDS | KIND_IMAGES | KIND_GROUPS,
+                KIND_SCORES | KIND_EMBEDS | KIND_IMAGES | KIND_GROUPS | KIND_PULLS,
     .temperature_max = 100,
     .penalty_max = 2,
     .repetition_max = 2,
@@ -292,6 +357,8 @@ const struct kind kind_sglang = {
     .command = command,
     .is_text_only = is_text_only,
     .write_settings = write_settings,
+    .read_lost_peer = parts_read_lost_peer,
+    .store = sglang_store_file_py,
     .about_path = "/server_info",
     .read_about = read_about,
     .tokenize_path = "/tokenize",
@@ -306,4 +373,6 @@ const struct kind kind_sglang = {
     .read_event = read_event,
     .adapter_load_path = "/load_lora_adapter",
     .adapter_unload_path = "/unload_lora_adapter",
+    .sleep_path = "/release_memory_occupation",
+    .wake_path = "/resume_memory_occupation",
 };

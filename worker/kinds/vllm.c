@@ -17,8 +17,7 @@
 static void add_transfer(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     const struct kind_transfer *transfer = &launch->transfer;
-    kind_words_add(environment, "UCX_TCP_PORT_RANGE=%u-%u", transfer->data_port_first, transfer->data_port_last);
-    kind_words_add(environment, "UCX_NET_DEVICES=%s", transfer->devices);
+    parts_add_ucx(transfer, environment);
     struct buf config;
     buf_init(&config, JSON_LENGTH_MAX);
     struct json_writer json = parts_begin(&config);
@@ -129,21 +128,6 @@ static bool is_text_only(const char *argument)
     const char *limit = strstr(argument, "\"image\"");
     return strcmp(argument, "--language-model-only") == 0 || strcmp(argument, "--limit-mm-per-prompt.image=0") == 0 ||
            (limit != NULL && limit[strspn(limit, "\"image: ")] == '0');
-}
-
-/* P2P 10.0.0.1:7600: peer 10.0.0.2:7600 down (handshake timeout) */
-static bool read_lost_peer(struct bytes line, struct bytes *address, struct bytes *why)
-{
-    static const char before[] = ": peer ", between[] = " down (";
-    const uint8_t *peer = memmem(line.data, line.length, before, strlen(before));
-    const uint8_t *down = memmem(line.data, line.length, between, strlen(between));
-    const uint8_t *end = memrchr(line.data, ')', line.length);
-    if (peer == NULL || down == NULL || end == NULL || down < peer + strlen(before) || end < down) {
-        return false;
-    }
-    *address = bytes_of(peer + strlen(before), (size_t)(down - peer) - strlen(before));
-    *why = bytes_of(down + strlen(between), (size_t)(end - down) - strlen(between));
-    return true;
 }
 
 static void read_tokenize(const struct json *answer, struct kind_facts *facts)
@@ -295,7 +279,7 @@ const struct kind kind_vllm = {
                        "tool calls and logprobs",
     .command = command,
     .is_text_only = is_text_only,
-    .read_lost_peer = read_lost_peer,
+    .read_lost_peer = parts_read_lost_peer,
     .about_path = "/version",
     .read_about = parts_read_about,
     .tokenize_path = "/tokenize",

@@ -10,7 +10,6 @@
 enum {
     GREET_AGAIN_US = 5000000,
     TROUBLE_US = 40000000, /* vLLM gives a handshake 30 s */
-    PULL_TOKENS_MIN = 64,  /* fewer are computed within the steps that asking takes */
     MEASURE_TOKENS = 4096, /* a pull of so many counts as much as all before it */
     IN_VAIN_MAX = 8
 };
@@ -90,7 +89,7 @@ struct kind_source peers_greet(struct peers *peers, uint64_t now_us, int *rank)
         if (now_us - peer->lost_us >= TROUBLE_US) {
             peer->why[0] = '\0';
         }
-        if (peer->greetings <= peers->last_rank && peer->class_id == peers->class_id &&
+        if (peer->greetings <= peers->last_rank && peer->class_id == peers->class_id && peers->why_off[0] == '\0' &&
             (peer->why[0] == '\0' || now_us - peer->lost_us >= GREET_AGAIN_US)) {
             struct kind_source source = source_of(peers, peer);
             *rank = peer->greetings++;
@@ -109,7 +108,7 @@ bool peers_can_pull(const struct peers *peers, const char *replica)
 struct kind_source peers_choose(struct peers *peers, const char *replica, uint32_t tokens, bool has_moved)
 {
     const struct peer *peer = find(peers, replica);
-    if (!is_usable(peers, peer) || (!has_moved && tokens < PULL_TOKENS_MIN)) {
+    if (!is_usable(peers, peer) || (!has_moved && tokens < KIND_PULL_TOKENS_MIN)) {
         return (struct kind_source){0};
     }
     if (!has_moved && peers->share >= 1) {
@@ -144,7 +143,7 @@ double peers_share(const struct peers *peers)
 
 void peers_write_trouble(const struct peers *peers, char out[PEERS_TROUBLE_BYTES])
 {
-    out[0] = '\0';
+    memcpy(out, peers->why_off, PEERS_TROUBLE_BYTES);
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count && out[0] == '\0'; peer++) {
         if (peer->class_id != peers->class_id) {
             snprintf(out, PEERS_TROUBLE_BYTES, "%.128s has another server version, other settings or other files",

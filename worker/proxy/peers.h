@@ -30,6 +30,7 @@ struct peers {
     double share;      /* of the time to compute tokens that pulling them takes; 0: not measured */
     uint64_t pulled_tokens;
     uint32_t pulls_uncounted, pulls_in_vain; /* since the server last told its count; since that last rose */
+    char why_off[PEERS_TROUBLE_BYTES];       /* our own server runs without KV transfer; "": it has it */
 };
 
 /* Replaces the list. What is known of a process that stays in it is kept. */

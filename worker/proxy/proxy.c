@@ -254,6 +254,10 @@ static void begin_warming(struct proxy *proxy)
     snprintf(proxy->info.cpu_path, sizeof(proxy->info.cpu_path), "%s", kind->name);
     const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy_cache_tokens(proxy) / KV_BLOCK_TOKENS;
     proxy->mirror = mirror_new(proxy->info.cache_salt, MIN_OF(MAX_OF(blocks, 1U), (uint64_t)MIRROR_BLOCKS_MAX));
+    if (kind->store != NULL &&
+        !proxy->config.is_attached) { /* vLLM's salts must stay those of older engines, which it pulls from */
+        mirror_salt_weights(proxy->mirror);
+    }
     proxy->phase = PROXY_WARMING;
     proxy_send_canary(proxy, 1);
 }
@@ -529,7 +533,7 @@ void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const stru
         if (broken != NULL) {
             proxy->sleep_failure = *broken;
         } else if (status != HTTP_OK) {
-            (void)error_set(&proxy->sleep_failure, STATUS_IO, "it answered with status %u", status);
+            (void)error_set(&proxy->sleep_failure, kind_status_of(status), "it answered with status %u", status);
         }
         proxy_close_call(proxy, &proxy->sleep_call, false);
     } else {

@@ -192,6 +192,7 @@ void proxy_note_first_ids(struct proxy *proxy, struct entry *entry)
     }
     if (stream->source.port != 0 && stream->request.stream.handle != CANARY) {
         proxy->config.peers->pulls_uncounted++;
+        proxy->target->facts.pulled_tokens += stream->told_pulled_tokens;
     }
     guess_cached(proxy, stream, tokens + entry->pulled_tokens);
 }

@@ -8,6 +8,9 @@
 
 #define COSINE_MIN 0.99
 
+/* SGLang refuses to sleep until the step after the probe's last token has ended. */
+enum { REFUSALS_MAX = 16, ASK_AGAIN_US = 250000 };
+
 /* It may be a stream's that has ended. A higher one would tell routers that later streams have begun. */
 static const uint64_t PROBE = 1;
 
@@ -97,9 +100,19 @@ static void unload(struct sleeper *sleeper, uint64_t now_us)
     }
 }
 
+static void ask_again(struct sleeper *sleeper, uint64_t now_us)
+{
+    if (now_us >= sleeper->phase_us + ASK_AGAIN_US) {
+        sleeper->refusals++;
+        sleeper->proxy->sleep_failure = (struct error){0};
+        enter(sleeper, SLEEPER_FALLING, now_us);
+    }
+}
+
 void sleeper_sleep(struct sleeper *sleeper, uint64_t now_us)
 {
     CHECK(sleeper->phase == SLEEPER_AWAKE);
+    sleeper->refusals = 0;
     enter(sleeper, SLEEPER_UNLOADING, now_us);
     if (sleeper->proxy->target->kind->sleep_path == NULL || sleeper->proxy->config.is_attached) {
         fail(sleeper, "shoal did not start it with a sleep mode");
@@ -116,7 +129,10 @@ void sleeper_wake(struct sleeper *sleeper, uint64_t now_us)
 void sleeper_step(struct sleeper *sleeper, uint64_t now_us)
 {
     const bool is_answered = sleeper->proxy->sleep_call == 0;
-    if (sleeper->proxy->sleep_failure.status != STATUS_OK) {
+    const bool is_refused = sleeper->phase == SLEEPER_FALLING && sleeper->proxy->sleep_failure.status == STATUS_INVALID;
+    if (is_refused && sleeper->refusals < REFUSALS_MAX) {
+        ask_again(sleeper, now_us);
+    } else if (sleeper->proxy->sleep_failure.status != STATUS_OK) {
         fail(sleeper, sleeper->proxy->sleep_failure.text);
     } else if (sleeper->phase == SLEEPER_UNLOADING) {
         unload(sleeper, now_us);

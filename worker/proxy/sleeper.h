@@ -33,6 +33,7 @@ struct sleeper {
 
     enum sleeper_phase phase;
     uint64_t phase_us;
+    unsigned refusals; /* of this sleep */
     struct error failure;
     uint32_t before[SLEEPER_PROBE_TOKENS], answer[SLEEPER_PROBE_TOKENS]; /* each id + 1, and then zeros */
     struct passed_gist gist_before, gist;                                /* instead, of a passed model */

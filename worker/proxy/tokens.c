@@ -237,6 +237,7 @@ static void take_counts(struct proxy_stream *stream, const struct kind_event *ev
     if (stream->extras.images != NULL && event->prompt_tokens > stream->call.from) {
         stream->image_tokens = MIN_OF(event->prompt_tokens - stream->call.from, (uint32_t)IMAGE_TOKENS_MAX);
     }
+    stream->told_pulled_tokens = MIN_OF(event->pulled_tokens, stream->call.from + stream->image_tokens);
     stream->was_told_cached |= event->tells_cached;
     stream->cached_tokens = MIN_OF(event->tells_cached ? event->cached_tokens : stream->cached_tokens,
                                    stream->call.from + stream->image_tokens);

@@ -166,7 +166,7 @@ static enum status check_foreign(const struct shell_options *options, struct err
     if (options->kv_host_mib > 0 &&
         (!(kind->features & KIND_PULLS) || options->link_host == NULL || options->url != NULL || options->stages > 1))
         return error_set(error, STATUS_INVALID,
-                         "--kv-host-memory needs --engine vllm and --link-host, without --url or --stages");
+                         "--kv-host-memory needs --engine vllm or sglang and --link-host, without --url or --stages");
     if (options->stages > 1 && (options->link_host == NULL || options->url != NULL))
         return error_set(error, STATUS_INVALID, "--stages needs --link-host, and does not go with --url");
     if ((options->stages > 1 && !(kind->features & KIND_SPANS_NODES)) || options->needs != NULL)

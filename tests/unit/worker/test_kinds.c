@@ -126,6 +126,35 @@ static void servers_are_told_their_share_of_a_gpu(void **state)
     buf_free(&file);
 }
 
+static void sglang_gets_its_flags_for_tiers_sleep_and_transfer(void **state)
+{
+    static const char *const own[] = {"--hicache-ratio=3", "--hicache-storage-backend=file"};
+    struct kind_launch launch = {.program = "server",
+                                 .model_path = "m",
+                                 .settings_path = "s.yaml",
+                                 .own_host = "10.0.0.1",
+                                 .ranks = 8,
+                                 .passes = true};
+    (void)state;
+    assert_true(command_has("sglang", &launch, "|--retraction-policy=priority|"));
+    assert_false(command_has("sglang", &launch, "memory-saver") || command_has("sglang", &launch, "hicache"));
+    launch.sleeps = true;
+    launch.gpu_share = 0.85;
+    assert_true(command_has("sglang", &launch, "|--enable-memory-saver|--enable-weights-cpu-backup|"));
+    assert_true(command_has("sglang", &launch, "|--mem-fraction-static=0.75|"));
+    launch.transfer = (struct kind_transfer){.host_bytes = 16ULL << 30, .port = 7608, .ports = 8, .devices = "eth0"};
+    assert_true(command_has("sglang", &launch, "|--hicache-size=2|") &&
+                command_has("sglang", &launch, "|UCX_NET_DEVICES=eth0|"));
+    assert_true(command_has("sglang", &launch, "\"model\":\"m\",\"host\":\"10.0.0.1\",\"port\":7608,\"ports\":8}|"));
+    launch.arguments = own;
+    launch.arguments_count = 1;
+    assert_false(command_has("sglang", &launch, "--hicache-size") ||
+                 command_has("sglang", &launch, "--served-model-name"));
+    launch.arguments_count = 2;
+    assert_true(command_has("sglang", &launch, "|--served-model-name=model|"));
+    assert_true(bytes_contains(kind_of("sglang")->store(), "\n    def batch_get_v1("));
+}
+
 static void servers_on_a_port_get_loopback_and_no_key_in_their_arguments(void **state)
 {
     struct kind_launch launch = {.program = "server",
@@ -293,6 +322,7 @@ int main(void)
         cmocka_unit_test(versions_are_found_and_judged),
         cmocka_unit_test(command_lines_follow_the_launch),
         cmocka_unit_test(servers_are_told_their_share_of_a_gpu),
+        cmocka_unit_test(sglang_gets_its_flags_for_tiers_sleep_and_transfer),
         cmocka_unit_test(servers_on_a_port_get_loopback_and_no_key_in_their_arguments),
         cmocka_unit_test(the_machines_of_one_server_meet_at_its_leader),
         cmocka_unit_test(progress_changes_with_the_step_counter),

@@ -53,6 +53,7 @@ static struct bytes key_of(const struct name *name)
 
 struct mirror {
     uint8_t cache_salt[32];
+    bool salts_weights;
     struct map tenants, theirs, ours;
     struct list recent_tenants, recent_guesses; /* the oldest first */
     size_t held, held_max;                      /* the sum of all holders */
@@ -109,10 +110,16 @@ static void touch(struct list *recent, struct list *node)
     list_push_back(recent, node);
 }
 
+void mirror_salt_weights(struct mirror *mirror)
+{
+    mirror->salts_weights = true;
+}
+
 void mirror_salt(struct mirror *mirror, const uint8_t cache_key[32], char out[MIRROR_SALT_BYTES])
 {
     uint8_t digest[CRYPTO_HASH_BYTES];
-    crypto_blake2b(digest, bytes_of(cache_key, 32), &BYTES_LITERAL("shoal cache salt 1"), 1);
+    const struct bytes parts[] = {BYTES_LITERAL("shoal cache salt 1"), bytes_of(mirror->cache_salt, 32)};
+    crypto_blake2b(digest, bytes_of(cache_key, 32), parts, 1U + mirror->salts_weights);
     crypto_hex(out, digest, MIRROR_SALT_BYTES / 2);
     struct tenant *tenant = map_get(&mirror->tenants, bytes_of_text(out));
     if (tenant == NULL) {

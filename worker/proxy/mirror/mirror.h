@@ -40,6 +40,8 @@ struct mirror;
 struct mirror *mirror_new(const uint8_t cache_salt[32], size_t blocks_max);
 void mirror_free(struct mirror *mirror); /* NULL is fine */
 
+/* Makes the salts depend on cache_salt too, so that a store which outlives the server has no page for other weights or settings. */
+void mirror_salt_weights(struct mirror *mirror);
 /* The salt to send with a request of this key. Call it for every request: the mirror learns the salt's meaning here. */
 void mirror_salt(struct mirror *mirror, const uint8_t cache_key[32], char out[MIRROR_SALT_BYTES]);
 /* How many leading tokens of a prompt the server will find cached: whole blocks of its size, never the last token. Ask

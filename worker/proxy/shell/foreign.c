@@ -75,6 +75,7 @@ struct foreign {
     struct bus_feed *feed;
     uint64_t kill_at_us;
     uint64_t ticks;
+    bool owes_start; /* the child has exited, and the next one is to have no KV transfer */
     struct loop_timer timer, gathering;
     bool is_gathering;
     struct proxy *proxy;            /* NULL in a stage that follows */
@@ -360,6 +361,37 @@ static void on_line(void *context, struct bytes line)
     buf_free(&quoted);
 }
 
+/* Only the server knows whether shoal's store fits its version and the model. So one that exits while it loads gets a second start without. */
+static bool gives_up_transfer(struct foreign *foreign)
+{
+    const bool has_store = foreign->target.kind->store != NULL && foreign->launch.transfer.wanted.port != 0;
+    if (!has_store || foreign->phase != RUNNING || foreign->proxy->phase != PROXY_ASKING) {
+        return false;
+    }
+    (void)format_into(foreign->config.peers->why_off, PEERS_TROUBLE_BYTES,
+                      "off, since %s did not start with it; " QUOTATION_OF_LOG "%s", foreign->target.kind->name,
+                      last_line_text(&foreign->last_line, now_us(foreign)));
+    LOG_W("engine", "transfer_off", "detail=%s", log_quoted(foreign->config.peers->why_off));
+    return true;
+}
+
+static enum status start_child(struct foreign *foreign, struct error *error);
+
+/* Not from the child's own callback, which may not close it. */
+static void start_without_transfer(struct foreign *foreign)
+{
+    struct error error = {0};
+    child_close(foreign->child);
+    foreign->child = NULL;
+    foreign->owes_start = false;
+    foreign_launch_free(&foreign->launch);
+    foreign->launch = (struct foreign_launch){.lacks_transfer = true};
+    foreign->last_line = (struct last_line){0};
+    if (start_child(foreign, &error) != STATUS_OK) {
+        end(foreign, &error);
+    }
+}
+
 static void on_exited(void *context, int exit_status, int signal_number)
 {
     struct foreign *foreign = context;
@@ -368,6 +400,10 @@ static void on_exited(void *context, int exit_status, int signal_number)
     const struct foreign_config *config = &foreign->config;
     if (foreign->phase == STOPPING || (foreign->proxy == NULL && *config->phase == PROTO_ENGINE_DRAINING)) {
         end(foreign, NULL);
+        return;
+    }
+    if (gives_up_transfer(foreign)) {
+        foreign->owes_start = true;
         return;
     }
     if (signal_number != 0) {
@@ -406,6 +442,8 @@ static void on_tick(struct loop_timer *timer)
     http1_pool_tick(&foreign->load_pool, foreign->phase == STOPPING ? UINT64_MAX : now_us(foreign));
     if (foreign->phase == STOPPING) {
         child_signal(foreign->child, now_us(foreign) >= foreign->kill_at_us ? SIGKILL : SIGCONT);
+    } else if (foreign->owes_start) {
+        start_without_transfer(foreign);
     } else if (foreign->child != NULL && proc_state(child_pid(foreign->child)) == 'T') {
         (void)error_set(&error, STATUS_TIMEOUT, "%s was stopped by a signal", foreign->target.kind->name);
         end(foreign, &error);
@@ -584,7 +622,7 @@ static void on_model_opened(uv_work_t *work, int uv_status)
 
 static void stop(struct foreign *foreign)
 {
-    if (foreign->child == NULL) {
+    if (foreign->child == NULL || foreign->owes_start) {
         end(foreign, NULL);
     } else if (foreign->phase == RUNNING) {
         foreign->phase = STOPPING;

@@ -267,6 +267,25 @@ bool foreign_launch_has_vision(const struct shell_options *options, const struct
     return has;
 }
 
+/* The server then works in the job's folder, and finds its store there. */
+static enum status open_transfer(struct foreign_launch *launch, const struct shell_options *options,
+                                 const struct target *target, struct error *error)
+{
+    if (target->embeds) {
+        return error_set(error, STATUS_INVALID, "an embedding model has no KV blocks; use --kv-transfer off");
+    }
+    launch->folder = options->job;
+    const uint64_t model_id = launch->settings_hash ^ load_u64le(target->desc->hash);
+    const enum status status = foreign_transfer_open(&launch->transfer, options, target->kind, model_id, error);
+    if (launch->lacks_transfer) {
+        launch->transfer.wanted = (struct kind_transfer){0};
+    } else if (target->kind->store != NULL) {
+        const char *path = getenv("PYTHONPATH");
+        kind_words_add(&launch->environment, "PYTHONPATH=%s%s.", path != NULL ? path : "", path != NULL ? ":" : "");
+    }
+    return status;
+}
+
 enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
                                 const struct target *target, struct error *error)
 {
@@ -280,11 +299,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
     }
     launch->settings_hash = hash_settings(options);
     if (status == STATUS_OK && options->kv_host_mib > 0) {
-        launch->folder = options->job;
-        status = target->embeds
-                     ? error_set(error, STATUS_INVALID, "an embedding model has no KV blocks; use --kv-transfer off")
-                     : foreign_transfer_open(&launch->transfer, options,
-                                             launch->settings_hash ^ load_u64le(target->desc->hash), error);
+        status = open_transfer(launch, options, target, error);
     }
     if (status != STATUS_OK) {
         return status;

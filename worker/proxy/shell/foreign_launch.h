@@ -10,6 +10,7 @@ enum { FOREIGN_PATH_BYTES = 128, FOREIGN_KEY_BYTES = 33 };
 struct foreign_launch {
     char leader_host[64]; /* the first of several stages; the caller sets this and the next */
     uint16_t leader_port; /* 0: there are no other stages, or some are still to come */
+    bool lacks_transfer;  /* the caller sets it, too: whatever the options say */
     int folder_fd;        /* stands for a job's folder whose name is relative, or too long for a socket; 0: it isn't */
     char socket_path[FOREIGN_PATH_BYTES], events_endpoint[FOREIGN_PATH_BYTES], replay_endpoint[FOREIGN_PATH_BYTES];
     char settings_path[FOREIGN_PATH_BYTES];

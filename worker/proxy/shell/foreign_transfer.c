@@ -27,7 +27,7 @@ static bool claim(struct foreign_transfer *transfer, const char *host, uint16_t 
 }
 
 /* The search starts anywhere, since siblings may still have a session with an earlier server's port. */
-static enum status claim_ports(struct foreign_transfer *transfer, const struct shell_options *options,
+static enum status claim_ports(struct foreign_transfer *transfer, const struct shell_options *options, uint32_t ranks,
                                struct error *error)
 {
     struct port_range range;
@@ -40,7 +40,7 @@ static enum status claim_ports(struct foreign_transfer *transfer, const struct s
     crypto_random(&start, sizeof(start));
     transfer->wanted.data_port_first = (uint16_t)(range.first + count);
     transfer->wanted.data_port_last = range.last;
-    const uint32_t ranks = (uint32_t)options->data_ranks, runs = count / ranks;
+    const uint32_t runs = count / ranks;
     for (uint32_t i = 0; i < runs; i++) {
         const uint32_t first = range.first + (start + i) % runs * ranks;
         uint32_t claimed = 0;
@@ -49,6 +49,7 @@ static enum status claim_ports(struct foreign_transfer *transfer, const struct s
         }
         if (claimed == ranks) {
             transfer->wanted.port = (uint16_t)first;
+            transfer->wanted.ports = (uint16_t)ranks;
             return STATUS_OK;
         }
         foreign_transfer_close(transfer);
@@ -70,7 +71,7 @@ static enum status link_into(const char *job, const char *name, const char *targ
 }
 
 enum status foreign_transfer_open(struct foreign_transfer *transfer, const struct shell_options *options,
-                                  uint64_t model_id, struct error *error)
+                                  const struct kind *kind, uint64_t model_id, struct error *error)
 {
     char interface[INTERFACE_NAME_MAX];
     const bool has_rdma = options->fabric == FABRIC_UCX;
@@ -91,7 +92,13 @@ enum status foreign_transfer_open(struct foreign_transfer *transfer, const struc
         status =
             status == STATUS_OK ? link_into(options->job, FOREIGN_ADAPTERS_LINK, options->adapters, error) : status;
     }
-    return status == STATUS_OK ? claim_ports(transfer, options, error) : status;
+    if (status == STATUS_OK && kind->store != NULL) {
+        char *path = file_join(options->job, KIND_STORE_MODULE ".py");
+        status = file_write_atomic(path, kind->store(), 0600, error);
+        mem_free(path);
+    }
+    const int64_t ranks = kind->store != NULL ? options->ranks : options->data_ranks;
+    return status == STATUS_OK ? claim_ports(transfer, options, (uint32_t)ranks, error) : status;
 }
 
 void foreign_transfer_close(struct foreign_transfer *transfer)

@@ -1,6 +1,6 @@
 /* worker/proxy/shell/foreign_transfer: what a foreign server needs of its node for KV transfer.
  *
- * It listens for its siblings in the first quarter of --kv-ports, its data-parallel ranks at consecutive ports. UCX takes
+ * It listens for its siblings in the first quarter of --kv-ports, its data-parallel ranks (in SGLang, all ranks) at consecutive ports. UCX takes
  * any free ports of the rest.
  *
  * Servers share blocks only if they spell the model's path alike, and an adapter's. So the server runs in the job's folder,
@@ -24,7 +24,7 @@ struct foreign_transfer {
 
 /* `model_id` is equal where blocks are. Close it after a failure, too. */
 MUST_CHECK enum status foreign_transfer_open(struct foreign_transfer *transfer, const struct shell_options *options,
-                                             uint64_t model_id, struct error *error);
+                                             const struct kind *kind, uint64_t model_id, struct error *error);
 void foreign_transfer_close(struct foreign_transfer *transfer);
 
 #endif

@@ -322,6 +322,46 @@ static void data_parallel_ranks_pull_from_a_prompts_home_rank(void **state)
     lab_close(&lab);
 }
 
+static void sglang_gets_a_hint_and_tells_what_it_has_pulled(void **state)
+{
+    (void)state;
+    peers = (struct peers){.pull = 1};
+    lab_open_with(&lab, "sglang", false, &peers);
+    lab_start(&lab, 4);
+    meet(1, peers.class_id);
+    lab_pass(&lab, 100000);
+    lab_answer(&lab, LAB_ONE_TOKEN);
+    lab_submit(&lab, long_request(), (struct request_extras){.holder = "m/2", .held_tokens = PROMPT});
+    assert_has(asked("kv_hints"), "\"payload\":{\"host\":\"10.0.0.2\",\"port\":7601}");
+    lab_answer(
+        &lab, "{\"output_ids\":[5],\"meta_info\":{\"cached_tokens\":176,\"cached_tokens_details\":{\"storage\":160}}}");
+    assert_string_equal(results(), "5 length/1 cached=176");
+    lab_pass(&lab, 2000000);
+    lab_answer(&lab, "{\"loads\":[{\"total_prefill_steps\":2}]}");
+    assert_true(peers.pulled_tokens == 160 && peers.pulls_uncounted == 0 && peers.pulls_in_vain == 0);
+    snprintf(peers.why_off, sizeof(peers.why_off), "off");
+    meet(2, peers.class_id);
+    assert_false(greets_within(1000000) || peers_can_pull(&peers, "m/2"));
+    assert_string_equal(trouble_now(), "off");
+    lab_close(&lab);
+}
+
+/* A store of the operator's outlives the weights. An older vLLM beside this one must have the same salts. */
+static void sglangs_salt_covers_the_weights(void **state)
+{
+    (void)state;
+    char salts[4][64];
+    for (uint8_t i = 0; i < 4; i++) {
+        lab_desc()->hash[0] = i % 2;
+        serve(i < 2 ? "sglang" : "vllm");
+        submit(lab_request(1, 1));
+        snprintf(salts[i], sizeof(salts[i]), "%s", asked("cache_salt"));
+        lab_close(&lab);
+    }
+    assert_string_not_equal(salts[0], salts[1]);
+    assert_string_equal(salts[2], salts[3]);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -332,6 +372,8 @@ int main(void)
         cmocka_unit_test(blocks_count_while_the_device_or_the_host_has_them),
         cmocka_unit_test(an_image_is_cached_for_its_tenant_until_the_pool_has_turned_over),
         cmocka_unit_test(a_server_that_needs_text_gets_no_forged_turn),
+        cmocka_unit_test(sglang_gets_a_hint_and_tells_what_it_has_pulled),
+        cmocka_unit_test(sglangs_salt_covers_the_weights),
         cmocka_unit_test(arguments_can_turn_images_off),
     };
     buf_init(&text, TEXT_MAX);
