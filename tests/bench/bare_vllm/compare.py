@@ -1,7 +1,7 @@
-"""Plays each load twice on the same real vLLM servers at a GPU's pace: through shoal, and then directly, to each server in turn.
+"""Plays each load twice on the same real vLLM or SGLang servers at a GPU's pace: through shoal, and then directly, to each server in turn.
 
 Both runs have the same schedule and begin with empty caches. Direct flex requests get a lower priority, as shoal's do. shoal passes if
-no request fails, no server gets a finding, the bills equal vLLM's counters, it makes 0.97 of the direct tokens/s (0.95 where keys
+no request fails, no server gets a finding, the bills equal the servers' counters, it makes 0.97 of the direct tokens/s (0.95 where keys
 or tiers compete), and the p90 TTFT and time to finish of each kind of client are at most 1.15 times the direct ones plus 0.1 s.
 Agents that were held may wait longer if they got more turns. Exit status: 0 passed, 1 failed, 2 usage, 3 passed on too slow a host.
 """
@@ -27,7 +27,9 @@ from tests.bench.bare_vllm.verdicts import FAILS, SLOW_HOST, rows_of  # noqa: E4
 from tests.e2e.cluster import BIN, ROOT  # noqa: E402
 from tests.engines.paced.paced import WORDS, token_after  # noqa: E402
 from tests.engines.paced_cluster import Paced, since  # noqa: E402
+from tests.engines.paced_sglang_cluster import PacedSglang  # noqa: E402
 
+ENGINES = {"vllm": Paced, "sglang": PacedSglang}
 SIDES = ("shoal", "direct")
 MOVES = ("shoal_resubmissions_total", "shoal_streams_taken_back_total", "shoal_hedges_total")
 
@@ -99,7 +101,7 @@ def compare(cluster, name, options):
     """Prints a load's table, and returns its rows."""
     load, runs = LOADS[name], []
     for side in SIDES:
-        file = f"{name}-{side}-seed{options.seed}-times{options.times:g}.json"
+        file = f"{name}-{side}-seed{options.seed}-times{options.times:g}{'' if options.engine == 'vllm' else '-' + options.engine}.json"
         if side == "direct" and options.direct_from and (options.direct_from / file).exists():
             tell(f"{name}, direct: taken from {options.direct_from / file}")
             runs.append(json.loads((options.direct_from / file).read_text()))
@@ -122,6 +124,7 @@ def read_options():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
                                      epilog="loads:\n" + "\n".join(f"  {name:<10}{load.clients.__doc__}" for name, load in LOADS.items()))
     parser.add_argument("loads", nargs="*", metavar="LOAD", default=list(LOADS), help="default: all")
+    parser.add_argument("--engine", choices=ENGINES, default="vllm", help="the server (default: %(default)s)")
     parser.add_argument("--bin", type=Path, default=BIN, metavar="FOLDER", help="shoal's programs (default: %(default)s)")
     parser.add_argument("--records", type=Path, metavar="FOLDER", help="keep each request, the router's gauges and the logs there")
     parser.add_argument("--direct-from", type=Path, metavar="FOLDER", help="reuse the direct runs that these earlier records have")
@@ -141,9 +144,10 @@ def main():
     options, results = read_options(), {}
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers are ended
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    fetched = subprocess.run([ROOT / "tools/fetch-engine", "vllm"], stdout=subprocess.PIPE, text=True, check=False)
+    fetched = subprocess.run([ROOT / "tools/fetch-engine", options.engine], stdout=subprocess.PIPE, text=True, check=False)
     if fetched.returncode != 0:
         return 1
+    paced, program = ENGINES[options.engine], Path(fetched.stdout.strip())
     if options.records:
         options.records.mkdir(parents=True, exist_ok=True)
     for title, setup in SETUPS.items():
@@ -151,7 +155,7 @@ def main():
             continue
         tell(f"starting {title}")
         slowed = dataclasses.replace(setup, pace=setup.pace | {"times": setup.pace.get("times", 1) * options.times})
-        with tempfile.TemporaryDirectory() as folder, Paced(Path(folder), Path(fetched.stdout.strip()), slowed, options.bin.resolve()) as cluster:
+        with tempfile.TemporaryDirectory() as folder, paced(Path(folder), program, slowed, options.bin.resolve()) as cluster:
             prepare(cluster)
             results |= {name: compare(cluster, name, options) for name in names}
             for log in Path(folder).rglob("*.log") if options.records else ():

@@ -44,14 +44,14 @@ def bill_rows(shoal, direct):
     def cell(counts):
         return ", ".join(map(str, counts))
 
-    yield "vLLM's count (prompt, cached, output)", cell(counted(shoal)), cell(counted(direct)), ""
+    yield "servers' count (prompt, cached, output)", cell(counted(shoal)), cell(counted(direct)), ""
     bills = {"usage in responses": [sum(one[name] for one in shoal["requests"] if not one["bypasses"]) for name in BILLED],
              "usage in `shoal cost`": [shoal["charged"][name] for name in BILLED]}
     # vLLM counts a paused stream's prompt again, but it is billed as if it had run through.
     has_pauses = shoal["counted"]["preemptions"] > 0
     for name, bill in bills.items():
         yield name, cell(bill), "", verdict(bill == counted(shoal) or (has_pauses and bill == counted(direct)))
-    yield "streams moved, which vLLM may count twice", shoal["moved"], "", ""
+    yield "streams moved, which servers may count twice", shoal["moved"], "", ""
 
 
 def rows_of(load, shoal, direct):
