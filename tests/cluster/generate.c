@@ -302,9 +302,9 @@ static void add_feature(struct generator *generator, const struct feature *featu
 }
 
 /* A server sleeps only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters. */
-static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
+static void add_server(struct generator *generator, uint64_t seed, bool sleeps, bool has_gpus)
 {
-    const bool is_sglang = rng_below(&generator->rng, 2) == 0;
+    const bool is_sglang = sleeps ? seed % 2 == 0 : rng_below(&generator->rng, 2) == 0;
     const bool has_ranks = !sleeps && !has_gpus && rng_below(&generator->rng, 3) == 0;
     char row[LINE_BYTES_MAX];
     snprintf(row, sizeof(row), "foreign %s%s%s", is_sglang ? "sglang" : "vllm", has_ranks ? " --layout dp=2" : "",
@@ -323,7 +323,7 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
         add_row(&generator, "gpus");
     }
     if (has_servers || sleeps || passes) {
-        add_server(&generator, sleeps, has_gpus);
+        add_server(&generator, seed, sleeps, has_gpus);
     }
     add_feature(&generator, &always);
     if (has_servers) {

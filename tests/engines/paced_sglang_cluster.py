@@ -17,8 +17,9 @@ ATTACHED_FLAGS = ["--incremental-streaming-output", "--page-size=16", "--enable-
 
 
 class Server(Endpoint):
-    def fetch(self, path, method="GET"):
-        request = urllib.request.Request(f"http://127.0.0.1:{self.address}{path}", method=method, headers={"Authorization": f"Bearer {self.key}"})
+    def fetch(self, path, method="GET", body=None):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.address}{path}", body and json.dumps(body).encode(), method=method,
+                                         headers={"Authorization": f"Bearer {self.key}", "Content-Type": "application/json"})
         with urllib.request.urlopen(request, timeout=60) as answer:
             return answer.read().decode()
 
@@ -57,6 +58,9 @@ class PacedSglang(Paced):
     def supervise(self, stack):
         self.up(f"--nodes={self.setup.servers}", f"--engine-path=sglang={self.install(0)}", *(f"--engine-arg={flag}" for flag in self.flags))
         stack.callback(self.down)
+        return self.find_servers()
+
+    def find_servers(self):
         self.ready(self.setup.servers, START_S)
         return [Server(int(re.findall(r"--port=(\d+)", path.with_name("engine.log").read_text())[-1]), "m", path.read_text().split('"')[1])
                 for path in sorted(self.folder.glob("n*/jobs/*/server.yaml"))]

@@ -14,6 +14,7 @@
 #include "worker/kinds/parts.h"
 
 enum { HOST_POOLS_MAX = 1000 };
+enum { PULL_PATIENCE_S = 8 }; /* and a quarter for each 1,024 tokens. The store gives up a silent sibling sooner */
 
 /* Its usual page of one token is too small for the mirror. Most families that need another size override ours, but these
  * get theirs only if none is given. So do hybrid models, which fail with any other. */
@@ -46,6 +47,7 @@ static void add_transfer(const struct kind_launch *launch, struct kind_words *ar
     json_add_text(&json, "class_name", "Store");
     json_add_count(&json, "interface_v1", 1);
     json_add_count(&json, "prefetch_threshold", KIND_PULL_TOKENS_MIN);
+    json_add_count(&json, "prefetch_timeout_base", PULL_PATIENCE_S);
     json_add_text(&json, "model", launch->model_path);
     json_add_text(&json, "host", launch->own_host);
     json_add_count(&json, "port", transfer->port);

@@ -23,7 +23,7 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator
-from typing import Any, BinaryIO
+from typing import Any
 
 import nixl
 import torch
@@ -47,7 +47,7 @@ def count_leading(found: list[bool]) -> int:
     return [*found, False].index(False)
 
 
-class Store(hicache.HiCacheStorage):  # type: ignore[misc]
+class Store(hicache.HiCacheStorage):
     get = set = batch_get = batch_set = exists = None  # of the older interface
     requires_rank_local_backup = True
 
@@ -153,7 +153,6 @@ class Store(hicache.HiCacheStorage):  # type: ignore[misc]
 
     @contextlib.contextmanager
     def ask(self, source: Address, names: list[str], takes: bool) -> Iterator[dict[str, Any]]:
-        lines: BinaryIO
         with socket.create_connection((source[0], source[1] + self.port_offset), PATIENCE_S) as link, link.makefile("rb") as lines:
             link.sendall(json.dumps({"model": self.settings["model"], "names": names, "takes": takes}).encode() + b"\n")
             yield json.loads(lines.readline(LINE_BYTES_MAX))
@@ -191,22 +190,35 @@ class Store(hicache.HiCacheStorage):  # type: ignore[misc]
             self.forget_agent(card["agent"])
             raise
 
+    def put(self, pool: str, name: str, place: int, page: torch.Tensor, digest: str) -> bool:
+        """It checks a copy, which nobody else can change."""
+        (host, blank), page = self.pools[pool], page.clone()
+        if checksum(page) != digest:
+            return False
+        host.set_from_flat_data_page(place, page.view(blank.dtype))
+        self.note(name, pool, place, digest)
+        return True
+
+    def put_own(self, pool: str, name: str, place: int) -> bool:
+        """Requests that come together all ask for the same pages, and only the first has to pull them."""
+        known = self.pages.get(name)
+        return known is not None and self.put(pool, name, place, self.page_at(*known[:2]), known[2])
+
     def pull_box(self, source: Address, pool: str, wanted: list[tuple[str, int]]) -> int:
         """Returns how many leading pages it has put in their places."""
-        host, blank = self.pools[pool]
+        size = self.pools[pool][1].nbytes  # 0 where a model's first pool has only names
         with self.ask(source, [name for name, _ in wanted], True) as answer:
-            if size := len(answer["pages"]) * blank.nbytes:  # some models' first pool has only names
-                self.read_outbox(answer, size)
+            if size > 0 and answer["pages"]:
+                self.read_outbox(answer, size * len(answer["pages"]))
         for at, ((name, place), digest) in enumerate(zip(wanted, answer["pages"], strict=False)):
-            page = self.inbox[at * blank.nbytes:(at + 1) * blank.nbytes].clone()
-            if checksum(page) != digest:
+            if not self.put(pool, name, place, self.inbox[at * size:(at + 1) * size], digest):
                 return at
-            host.set_from_flat_data_page(place, page.view(blank.dtype))
-            self.note(name, pool, place, digest)
         return len(answer["pages"])
 
     def pull(self, pool: str, keys: list[str], indices: torch.Tensor, info: Any) -> list[bool]:
         done, wanted = 0, self.places(pool, keys, indices)
+        while done < len(wanted) and self.put_own(pool, *wanted[done]):
+            done += 1
         if source := self.source_of(info):
             with self.guard(source), self.inbox_lock:
                 while done < len(wanted) and (more := self.pull_box(source, pool, wanted[done:])):
