@@ -301,19 +301,16 @@ static void add_feature(struct generator *generator, const struct feature *featu
     }
 }
 
-/* Only vLLM sleeps, and only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters, and loses
- * no rank here, because shoal does not yet notice that. */
-static void add_server(struct generator *generator, bool sleeps, bool has_gpus)
+/* A server sleeps only with one rank. The oracles know replicas of one GPU. SGLang with several ranks takes no adapters. */
+static void add_server(struct generator *generator, uint64_t seed, bool sleeps, bool has_gpus)
 {
-    const bool is_sglang = !sleeps && rng_below(&generator->rng, 2) == 0;
+    const bool is_sglang = sleeps ? seed % 2 == 0 : rng_below(&generator->rng, 2) == 0;
     const bool has_ranks = !sleeps && !has_gpus && rng_below(&generator->rng, 3) == 0;
     char row[LINE_BYTES_MAX];
     snprintf(row, sizeof(row), "foreign %s%s%s", is_sglang ? "sglang" : "vllm", has_ranks ? " --layout dp=2" : "",
              is_sglang && has_ranks ? "" : " --engine-arg=--enable-lora");
     add_row(generator, row);
-    if (!is_sglang || !has_ranks) {
-        *ARRAY_PUSH(&generator->rows) = "lose-rank $N";
-    }
+    *ARRAY_PUSH(&generator->rows) = "lose-rank $N";
 }
 
 struct script script_generate(uint64_t seed, uint64_t seconds)
@@ -326,7 +323,7 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
         add_row(&generator, "gpus");
     }
     if (has_servers || sleeps || passes) {
-        add_server(&generator, sleeps, has_gpus);
+        add_server(&generator, seed, sleeps, has_gpus);
     }
     add_feature(&generator, &always);
     if (has_servers) {

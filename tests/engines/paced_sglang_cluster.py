@@ -11,13 +11,15 @@ from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import free_port
 from tests.engines.paced_cluster import START_S, Endpoint, Paced
 
-# shoal gives these flags to the servers that it starts.
-ATTACHED_FLAGS = ["--incremental-streaming-output", "--page-size=16", "--enable-priority-scheduling", "--schedule-low-priority-values-first"]
+# Those of the manual, and the page size that shoal gives to the servers that it starts.
+ATTACHED_FLAGS = ["--incremental-streaming-output", "--page-size=16", "--enable-priority-scheduling", "--schedule-low-priority-values-first",
+                  "--retraction-policy=priority", "--default-priority-value=5"]
 
 
 class Server(Endpoint):
-    def fetch(self, path, method="GET"):
-        request = urllib.request.Request(f"http://127.0.0.1:{self.address}{path}", method=method, headers={"Authorization": f"Bearer {self.key}"})
+    def fetch(self, path, method="GET", body=None):
+        request = urllib.request.Request(f"http://127.0.0.1:{self.address}{path}", body and json.dumps(body).encode(), method=method,
+                                         headers={"Authorization": f"Bearer {self.key}", "Content-Type": "application/json"})
         with urllib.request.urlopen(request, timeout=60) as answer:
             return answer.read().decode()
 
@@ -56,6 +58,9 @@ class PacedSglang(Paced):
     def supervise(self, stack):
         self.up(f"--nodes={self.setup.servers}", f"--engine-path=sglang={self.install(0)}", *(f"--engine-arg={flag}" for flag in self.flags))
         stack.callback(self.down)
+        return self.find_servers()
+
+    def find_servers(self):
         self.ready(self.setup.servers, START_S)
         return [Server(int(re.findall(r"--port=(\d+)", path.with_name("engine.log").read_text())[-1]), "m", path.read_text().split('"')[1])
                 for path in sorted(self.folder.glob("n*/jobs/*/server.yaml"))]

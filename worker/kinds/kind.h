@@ -17,10 +17,12 @@
 #include "base/status.h"
 #include "sched/engine/server_load.h"
 
-#define KIND_OWN         "shoal"              /* what --engine calls our own engine */
-#define KIND_EVENTS_FLAG "--kv-events-config" /* a command line without it brings no KV events */
-#define KIND_KV_PORTS    "7600-7799"          /* the default of --kv-ports */
+#define KIND_OWN          "shoal"              /* what --engine calls our own engine */
+#define KIND_EVENTS_FLAG  "--kv-events-config" /* a command line without it brings no KV events */
+#define KIND_KV_PORTS     "7600-7799"          /* the default of --kv-ports */
+#define KIND_STORE_MODULE "shoal_store"        /* the name under which a server imports its row's `store` */
 
+enum { KIND_PULL_TOKENS_MIN = 64 }; /* fewer are computed within the steps that asking takes */
 enum { KIND_VERSION_MAX = 48, KIND_WORDS_MAX = 192, KIND_SCORES_MAX = 21, KIND_MODEL_MAX = 1024 };
 
 /* What a server does by itself. The proxy makes up for what is missing, or refuses the request. */
@@ -51,8 +53,8 @@ enum kind_feature {
 
 /* For KIND_PULLS. It listens at the launch's own_host. */
 struct kind_transfer {
-    uint64_t host_bytes; /* for blocks that siblings may pull; 0: it is off */
-    uint16_t port;       /* where they ask */
+    uint64_t host_bytes;  /* for blocks that siblings may pull; 0: it is off */
+    uint16_t port, ports; /* where they ask: the first, and how many */
     uint16_t data_port_first, data_port_last;
     const char *devices; /* network interfaces and RDMA ports, with commas between them */
 };
@@ -104,13 +106,17 @@ struct kind_facts {
     char listed[160];           /* the names of all its models, if there are several */
     uint32_t context_tokens;    /* prompt and output that one request may have; 0: not told, as for the next */
     uint64_t pool_tokens;       /* of each data-parallel rank */
-    uint32_t block_tokens;      /* in its KV events; 0: not told */
-    uint32_t slots;             /* requests that it takes at once; 0: it has a queue that knows priorities */
-    uint64_t progress;          /* changes whenever it computes, and only then */
-    uint32_t batch_streams;     /* that it runs at once, with a queue for the rest; 0: not told */
-    struct server_load load;    /* unknown before each read_load */
-    uint64_t pulled_tokens;     /* since its start */
-    char image_marker[64];      /* for KIND_IMAGE_MARKERS; "": it takes no images */
+    double host_pools;       /* how many times as much its prefix cache holds, with host memory; 0: it has none there */
+    uint32_t lockstep_ranks; /* data-parallel ones that make their steps together; 0: not told */
+    uint32_t block_tokens;   /* in its KV events; 0: not told */
+    uint32_t slots;          /* requests that it takes at once; 0: it has a queue that knows priorities */
+    uint64_t progress;       /* changes whenever it computes, and only then */
+    double rank_progress[SERVER_RANKS_MAX]; /* likewise for each data-parallel rank */
+    uint32_t batch_streams;                 /* that it runs at once, with a queue for the rest; 0: not told */
+    struct server_load load;                /* unknown before each read_load */
+    uint64_t pulled_tokens;                 /* since its start */
+    char image_marker[64];                  /* for KIND_IMAGE_MARKERS; "": it takes no images */
+    const char *harm_to_others;             /* that our requests do to its other clients, and the cure; NULL: none */
 };
 
 /* ---- one request ---- */
@@ -157,6 +163,8 @@ struct kind_request {
     uint32_t scores;    /* 0: no log-probabilities; else 1 + how many of the likeliest */
     bool scores_prompt; /* for KIND_PROMPT_SCORES */
     uint8_t priority;
+    bool has_rank; /* for a server that does not take rank_header at its generate_path */
+    uint32_t data_rank;
     uint32_t group_tokens;  /* for KIND_GROUPS: in each event after the first; 0 means 1 */
     struct bytes grammar;   /* GBNF; empty: none */
     const char *cache_salt; /* the tenant's */
@@ -183,6 +191,7 @@ struct kind_event {
     struct bytes text;                /* of these ids and of those that were dropped before them, or instead of ids */
     bool tells_cached;
     uint32_t cached_tokens;
+    uint32_t pulled_tokens; /* of those, for a row with a `store` */
     uint32_t prompt_tokens; /* with what images became; 0: not told */
     enum kind_end end;
 };
@@ -216,6 +225,8 @@ struct kind {
     bool (*is_text_only)(const char *argument);
     /* For KIND_PULLS: whether a line of its log says that it has lost or refused the server at host:port, and why. */
     bool (*read_lost_peer)(struct bytes line, struct bytes *address, struct bytes *why);
+    /* The Python module that it needs for KIND_PULLS, which listens at a port for each GPU. NULL: it pulls by itself. */
+    struct bytes (*store)(void);
 
     /* GET; it answers 200 once the model is loaded. STATUS_UNSUPPORTED: its flags rule out the token path. */
     const char *about_path;
@@ -230,7 +241,7 @@ struct kind {
     enum status (*read_load)(struct bytes answer, struct kind_facts *facts, struct error *error);
     /* POST; it answers with server-sent events. */
     const char *generate_path;
-    const char *rank_header; /* with KIND_PULLS: it names a request's data-parallel rank */
+    const char *rank_header; /* names a request's data-parallel rank; NULL: the server chooses */
     void (*write_request)(const struct kind_request *request, struct buf *body);
     enum status (*read_event)(const struct json *event, struct kind_event *out, struct error *error);
     /* For passed chats: adds the members that are shoal's to set. NULL: it takes none. */

@@ -17,8 +17,7 @@
 static void add_transfer(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     const struct kind_transfer *transfer = &launch->transfer;
-    kind_words_add(environment, "UCX_TCP_PORT_RANGE=%u-%u", transfer->data_port_first, transfer->data_port_last);
-    kind_words_add(environment, "UCX_NET_DEVICES=%s", transfer->devices);
+    parts_add_ucx(transfer, environment);
     struct buf config;
     buf_init(&config, JSON_LENGTH_MAX);
     struct json_writer json = parts_begin(&config);
@@ -131,21 +130,6 @@ static bool is_text_only(const char *argument)
            (limit != NULL && limit[strspn(limit, "\"image: ")] == '0');
 }
 
-/* P2P 10.0.0.1:7600: peer 10.0.0.2:7600 down (handshake timeout) */
-static bool read_lost_peer(struct bytes line, struct bytes *address, struct bytes *why)
-{
-    static const char before[] = ": peer ", between[] = " down (";
-    const uint8_t *peer = memmem(line.data, line.length, before, strlen(before));
-    const uint8_t *down = memmem(line.data, line.length, between, strlen(between));
-    const uint8_t *end = memrchr(line.data, ')', line.length);
-    if (peer == NULL || down == NULL || end == NULL || down < peer + strlen(before) || end < down) {
-        return false;
-    }
-    *address = bytes_of(peer + strlen(before), (size_t)(down - peer) - strlen(before));
-    *why = bytes_of(down + strlen(between), (size_t)(end - down) - strlen(between));
-    return true;
-}
-
 static void read_tokenize(const struct json *answer, struct kind_facts *facts)
 {
     facts->context_tokens = parts_read_count(json_get(answer, "max_model_len"));
@@ -179,6 +163,11 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
     load->first_tokens = fmax(parts_read_figure(metrics, "vllm:time_to_first_token_seconds_count"), 0);
     load->ranks = parts_read_ranks(metrics, "vllm:iteration_tokens_total_count", load->steps);
     load->of[SERVER_KV_USAGE] /= load->ranks;
+    double usages[SERVER_RANKS_MAX] = {0};
+    (void)parts_read_ranks(metrics, "vllm:kv_cache_usage_perc", usages);
+    for (size_t i = 0; i < SERVER_RANKS_MAX; i++) {
+        facts->rank_progress[i] = load->steps[i] + usages[i];
+    }
     load->of[SERVER_COMPUTED_TOKENS] = load->of[SERVER_PROMPT_TOKENS] - load->of[SERVER_COMPUTED_TOKENS];
     facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
     const double pulled = parts_read_labelled(metrics, "vllm:prompt_tokens_cached_by_source_total", "source=\"p2p\"");
@@ -290,7 +279,7 @@ const struct kind kind_vllm = {
                        "tool calls and logprobs",
     .command = command,
     .is_text_only = is_text_only,
-    .read_lost_peer = read_lost_peer,
+    .read_lost_peer = parts_read_lost_peer,
     .about_path = "/version",
     .read_about = parts_read_about,
     .tokenize_path = "/tokenize",

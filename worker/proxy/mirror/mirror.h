@@ -40,6 +40,8 @@ struct mirror;
 struct mirror *mirror_new(const uint8_t cache_salt[32], size_t blocks_max);
 void mirror_free(struct mirror *mirror); /* NULL is fine */
 
+/* Makes the salts depend on cache_salt too, so that a store which outlives the server has no page for other weights or settings. */
+void mirror_salt_weights(struct mirror *mirror);
 /* The salt to send with a request of this key. Call it for every request: the mirror learns the salt's meaning here. */
 void mirror_salt(struct mirror *mirror, const uint8_t cache_key[32], char out[MIRROR_SALT_BYTES]);
 /* How many leading tokens of a prompt the server will find cached: whole blocks of its size, never the last token. Ask
@@ -53,9 +55,12 @@ MUST_CHECK enum status mirror_apply(struct mirror *mirror, struct bytes batch, s
 /* Events were lost: forgets every block. */
 void mirror_clear(struct mirror *mirror);
 /* The server has just computed these ids. The least recently used blocks make room, the ends of a text first. 
- * Images have added image_tokens, which mirror_cached_tokens then counts. */
+ * Images have added image_tokens, which mirror_cached_tokens then counts. `ranks` has a bit for the data-parallel rank. */
 void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
-                  uint32_t image_tokens);
+                  uint32_t image_tokens, uint64_t ranks);
+/* The leading tokens that each of 64 ranks is guessed to have. It leaves the counts of those that have none. */
+void mirror_cached_by_rank(struct mirror *mirror, const uint8_t cache_key[32], const uint32_t *ids, size_t ids_count,
+                           uint32_t tokens[64]);
 /* The server has computed so many tokens. A guess ends when a pool's worth were computed since it was last made. */
 void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_tokens);
 
