@@ -189,6 +189,7 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
                          .context_tokens = json_integer(json_get(root, "context_tokens"), 0),
                          .tier_mib = json_integer(json_get(root, "tier_mib"), 0),
                          .devices = json_integer(json_get(root, "devices"), 0),
+                         .metrics_port = json_integer(json_get(root, "metrics_port"), 0),
                          .http_port = json_integer(json_get(root, "http_port"), 0),
                          .port_asked = json_integer(json_get(root, "port_asked"), 0)};
     take_text(up.model_path, sizeof(up.model_path), json_get(root, "model_path"));
@@ -200,6 +201,8 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     take_list(&up.engine_dials, json_get(root, "engine_dials"));
     take_list(&up.engine_keys, json_get(root, "engine_keys"));
     take_list(&up.router_labels, json_get(root, "router_labels"));
+    take_text(up.listen, sizeof(up.listen), json_get(root, "listen"));
+    take_text(up.metrics_host, sizeof(up.metrics_host), json_get(root, "metrics_host"));
     take_text(up.tls_cert, sizeof(up.tls_cert), json_get(root, "tls_cert"));
     take_text(up.tls_key, sizeof(up.tls_key), json_get(root, "tls_key"));
     take_text(up.device, sizeof(up.device), json_get(root, "device"));
@@ -261,6 +264,9 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     json_add_integer(json, "tier_mib", up->tier_mib);
     json_add_integer(json, "devices", up->devices);
     json_break(json, "\n ");
+    json_add_text(json, "listen", up->listen);
+    json_add_text(json, "metrics_host", up->metrics_host);
+    json_add_integer(json, "metrics_port", up->metrics_port);
     json_add_integer(json, "http_port", up->http_port);
     json_add_integer(json, "port_asked", up->port_asked);
     json_begin_array(json, "coordinator_ports");

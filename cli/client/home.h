@@ -50,8 +50,11 @@ struct home_up {
     int64_t layout_nodes;                      /* 0: one for each stage */
     int64_t prefill_replicas, decode_replicas; /* the first replicas' roles; the rest do both */
     int64_t pool_tokens, context_tokens;
-    int64_t tier_mib; /* of each engine, on disk */
-    int64_t devices;  /* of each node, where they compute; 0: not known */
+    int64_t tier_mib;       /* of each engine, on disk */
+    int64_t devices;        /* of each node, where they compute; 0: not known */
+    char listen[256];       /* the routers' host; "": 127.0.0.1, where they also serve their metrics */
+    char metrics_host[256]; /* "": free ports of 127.0.0.1 */
+    int64_t metrics_port;   /* the first node's; the other nodes, the routers and the coordinators follow */
     int64_t http_port;
     int64_t port_asked; /* which --port that came of; 0: none */
     int64_t coordinator_ports[HOME_COORDINATORS_MAX];

@@ -9,7 +9,6 @@
 #include "base/input/input.h"
 #include "base/json/json.h"
 #include "base/mem.h"
-#include "cli/client/home.h"
 
 enum { HOSTS_FILE_MAX = 64 << 10 };
 
@@ -87,4 +86,11 @@ const char *hosts_address(const struct hosts *hosts, const char *name)
 {
     const struct host *host = hosts_find(hosts, name);
     return host != NULL ? host->address : "127.0.0.1";
+}
+
+const char *hosts_api(const struct hosts *hosts, const struct home_up *up, int64_t number, char out[ADDRESS_TEXT_MAX])
+{
+    const char name[] = {'r', (char)('0' + number), '\0'};
+    const bool is_one = up->listen[0] != '\0' && !address_is_any(up->listen);
+    return address_write(is_one ? up->listen : hosts_address(hosts, name), (unsigned)(up->http_port + number - 1), out);
 }

@@ -10,6 +10,8 @@
 #include <stddef.h>
 
 #include "base/status.h"
+#include "cli/client/home.h"
+#include "net/address.h"
 
 enum { HOSTS_MAX = 32, HOSTS_WORDS_MAX = 8, HOSTS_WORD_MAX = 120, HOSTS_ADDRESS_MAX = 63 };
 
@@ -29,5 +31,7 @@ struct hosts {
 MUST_CHECK enum status hosts_read(const char *dir, struct hosts *out, struct error *error);
 const struct host *hosts_find(const struct hosts *hosts, const char *name); /* NULL: it runs here */
 const char *hosts_address(const struct hosts *hosts, const char *name);
+/* HOST:PORT at which this machine reaches the router with that number, from 1. Returns `out`. */
+const char *hosts_api(const struct hosts *hosts, const struct home_up *up, int64_t number, char out[ADDRESS_TEXT_MAX]);
 
 #endif

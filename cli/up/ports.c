@@ -32,8 +32,13 @@ enum port_state ports_take(struct ports *ports, int64_t port)
         if (ports->list[i] == port)
             return PORT_FREE;
     }
+    return ports_claim(ports, "127.0.0.1", port);
+}
+
+enum port_state ports_claim(struct ports *ports, const char *address, int64_t port)
+{
     const int fd = ports->count < PORTS_HELD_MAX ? hold(port) : -1;
-    const enum port_state state = fd >= 0 ? port_look(port) : PORT_TAKEN;
+    const enum port_state state = fd >= 0 ? port_look_at(address, port) : PORT_TAKEN;
     if (state == PORT_FREE) {
         ports->list[ports->count] = port;
         ports->fds[ports->count++] = fd;

@@ -10,7 +10,7 @@
 
 #include "net/port.h"
 
-enum { PORTS_HELD_MAX = 32, PORTS_TRIED = 200 };
+enum { PORTS_HELD_MAX = 48, PORTS_TRIED = 200 };
 
 struct ports {
     int64_t list[PORTS_HELD_MAX];
@@ -21,6 +21,8 @@ struct ports {
 enum port_state port_look(int64_t port);
 /* Like port_look; the port is held where it is free. Again for one that is held: free. */
 enum port_state ports_take(struct ports *ports, int64_t port);
+/* The same at another numeric address, and one that is held is taken. */
+enum port_state ports_claim(struct ports *ports, const char *address, int64_t port);
 /* The first port from `first` on that begins `count` free ones in a row, which are held; 0: none in PORTS_TRIED. */
 int64_t ports_find(struct ports *ports, int64_t first, int64_t count);
 void ports_release(struct ports *ports);

@@ -348,14 +348,26 @@ static void share_batches(const char *dir, const char *router)
     mem_free(link_path);
 }
 
+/* Nodes come first, so that the port that was given has the series of the first node's servers. */
+static const char *metrics_address(const struct child *child, const char *host, char out[ADDRESS_TEXT_MAX])
+{
+    const struct home_up *up = &child->supervisor->up;
+    const int64_t before[] = {
+        [CHILD_WORKER] = 0, [CHILD_ROUTER] = up->nodes, [CHILD_COORDINATOR] = up->nodes + up->routers};
+    const int64_t port = up->metrics_port + before[child->role] + strtol(child->name + 1, NULL, 10) - 1;
+    return up->metrics_host[0] != '\0' ? address_write(up->metrics_host, (unsigned)port, out)
+                                       : address_write(host, 0, out);
+}
+
 static void build_command(const struct child *child, struct child_command *command)
 {
     static const char *const programs[] = {"shoal-coordinator", "shoal-router", "shoal-worker"};
     const struct supervisor *supervisor = child->supervisor;
+    const struct home_up *up = &supervisor->up;
     const struct host *host = hosts_find(&supervisor->hosts, child->name);
     const char *address = hosts_address(&supervisor->hosts, child->name);
     size_t at = 0;
-    char key_name[48], number[96];
+    char key_name[48], text[ADDRESS_TEXT_MAX];
     while (host != NULL && at < host->enter_count) {
         command->argv[at] = host->enter[at];
         at++;
@@ -368,10 +380,9 @@ static void build_command(const struct child *child, struct child_command *comma
     command->argv[at++] = own(command, home_path(supervisor->dir, "keys", "members.json"));
     command->argv[at++] = "--state";
     command->argv[at++] = own(command, home_path(supervisor->dir, child->name, NULL));
-    if (child->role != CHILD_ROUTER) { /* routers have theirs where clients come */
-        snprintf(number, sizeof(number), "%s:0", address);
+    if (child->role != CHILD_ROUTER || targets_are_apart(up)) {
         command->argv[at++] = "--metrics";
-        command->argv[at++] = own(command, mem_strdup(number));
+        command->argv[at++] = own(command, mem_strdup(metrics_address(child, address, text)));
     }
     if (child->role == CHILD_COORDINATOR) {
         char *mark = own(command, bootstrap_mark(child));
@@ -381,9 +392,10 @@ static void build_command(const struct child *child, struct child_command *comma
     } else if (child->role == CHILD_ROUTER) {
         int64_t number_of_router = child->name[1] - '1';
         share_batches(supervisor->dir, child->name);
-        snprintf(number, sizeof(number), "%s:%" PRId64, address, supervisor->up.http_port + number_of_router);
+        (void)address_write(up->listen[0] != '\0' ? up->listen : address, (unsigned)(up->http_port + number_of_router),
+                            text);
         command->argv[at++] = "--listen";
-        command->argv[at++] = own(command, mem_strdup(number));
+        command->argv[at++] = own(command, mem_strdup(text));
         at = add_labels(child, command, at);
         if (supervisor->up.tls_cert[0] != '\0') {
             command->argv[at++] = "--tls-cert";

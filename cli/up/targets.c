@@ -32,21 +32,33 @@ static void add(struct json_writer *json, const struct target *target)
     json_end(json);
 }
 
+static const char *to_dial(const char *told, char out[ADDRESS_TEXT_MAX])
+{
+    struct address address;
+    const bool is_any = address_read("", told, &address, NULL) == STATUS_OK && address_is_any(address.host);
+    return is_any ? address_for_others(address.host, address.port, out) : told;
+}
+
 static void add_told(const char *dir, const char *role, char letter, int64_t count, struct json_writer *json)
 {
     for (int64_t i = 1; i <= count; i++) {
-        char name[32];
+        char name[32], text[ADDRESS_TEXT_MAX];
         struct buf address;
         struct error error;
         (void)snprintf(name, sizeof(name), "%c%" PRId64, letter, i);
         char *path = home_path(dir, name, "metrics");
         buf_init(&address, ADDRESS_FILE_MAX);
         if (file_exists(path) && file_read(path, ADDRESS_FILE_MAX, &address, &error) == STATUS_OK) {
-            add(json, &(struct target){.role = role, .name = name, .address = buf_text(&address)});
+            add(json, &(struct target){.role = role, .name = name, .address = to_dial(buf_text(&address), text)});
         }
         buf_free(&address);
         mem_free(path);
     }
+}
+
+bool targets_are_apart(const struct home_up *up)
+{
+    return up->listen[0] != '\0' || up->metrics_host[0] != '\0';
 }
 
 void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
@@ -54,10 +66,11 @@ void targets_write(const char *dir, const struct home_up *up, const struct hosts
     struct json_writer json = json_writer_of(out, JSON_SPACED);
     json_begin_array(&json, NULL);
     add_told(dir, "coordinator", 'c', up->coordinators, &json);
-    for (int64_t i = 1; i <= up->routers; i++) {
-        char name[32], address[HOSTS_ADDRESS_MAX + 32];
+    add_told(dir, "router", 'r', targets_are_apart(up) ? up->routers : 0, &json);
+    for (int64_t i = 1; i <= up->routers && !targets_are_apart(up); i++) {
+        char name[32], address[ADDRESS_TEXT_MAX];
         (void)snprintf(name, sizeof(name), "r%" PRId64, i);
-        (void)snprintf(address, sizeof(address), "%s:%" PRId64, hosts_address(hosts, name), up->http_port + i - 1);
+        (void)hosts_api(hosts, up, i, address);
         add(&json,
             &(struct target){.role = "router", .name = name, .address = address, .is_tls = up->tls_cert[0] != '\0'});
     }

@@ -92,6 +92,18 @@ static enum status start_supervisor(struct up *up, struct error *error)
     return status;
 }
 
+/* The one to hand to clients, without /v1. */
+static void write_url(const struct up *up, char *out, size_t out_size)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (up->asked.listen[0] == '\0') {
+        snprintf(out, out_size, "%.*s", (int)(strlen(up->client.url) - strlen("/v1")), up->client.url);
+    } else {
+        snprintf(out, out_size, "%s://%s", up_scheme(up),
+                 address_for_others(up->asked.listen, (unsigned)up->asked.http_port, address));
+    }
+}
+
 static enum status show_result(struct up *up, struct error *error)
 {
     const struct proto_status *answer;
@@ -99,12 +111,15 @@ static enum status show_result(struct up *up, struct error *error)
     if (status == STATUS_OK) {
         char *down = home_command(up->dir, "down"), *chat = home_command(up->dir, "chat");
         char *ui = home_command(up->dir, "ui");
-        const int host_length = (int)(strlen(up->client.url) - strlen("/v1"));
+        char url[ADDRESS_TEXT_MAX + 16];
+        write_url(up, url, sizeof(url));
+        if (up->asked.listen[0] != '\0' && up->asked.tls_cert[0] == '\0') {
+            up_say(up, "keys and prompts travel unencrypted; see --tls-cert");
+        }
         show_status_table(answer, up->dir, stdout);
         /* A line each: the key fits 80 columns so, and can be copied whole. */
-        printf("\nAPI   %s\nkey   %s\nweb   %.*s/ui, or: %s\n%s %s\nstop  %s\n", up->client.url, up->client.api_key,
-               host_length, up->client.url, ui, up->ask != NULL ? "ask   POST" : "chat ",
-               up->ask != NULL ? up->ask : chat, down);
+        printf("\nAPI   %s/v1\nkey   %s\nweb   %s/ui, or: %s\n%s %s\nstop  %s\n", url, up->client.api_key, url, ui,
+               up->ask != NULL ? "ask   POST" : "chat ", up->ask != NULL ? up->ask : chat, down);
         fflush(stdout);
         mem_free(down);
         mem_free(chat);
@@ -247,6 +262,11 @@ static const struct opts_entry entries[] = {
      "Routers, on consecutive ports (default 1)"},
     {"router-label", 0, OPTS_LIST, offsetof(struct up_options, router_labels), NULL, 0, 0, NULL, "KEY=VALUE",
      "Label for the routers, such as region=eu, or r2:region=us for one of them; '' removes all"},
+    {"listen", 0, OPTS_TEXT, offsetof(struct up_options, listen), NULL, 0, 0, NULL, "HOST[:PORT]",
+     "Serve other machines at this address, such as 0.0.0.0; the API's port then has no /metrics (default 127.0.0.1)"},
+    {"metrics", 0, OPTS_TEXT, offsetof(struct up_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
+     "Serve metrics without a key on consecutive ports: nodes, routers, then coordinators (default '': free ports of "
+     "127.0.0.1)"},
     {"port", 'p', OPTS_INT, offsetof(struct up_options, port), NULL, 1, 65535, NULL, "PORT",
      "The first router's port (default 8000, or the next free one)"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct up_options, tls_cert), NULL, 0, 0, NULL, "FILE",
@@ -301,6 +321,7 @@ int command_up(int argc, char **argv)
                    "Exit codes: 0 ok, 1 failed, 2 usage, 4 no coordinator responded.",
         .examples = "  shoal up\n"
                     "  shoal up --model qwen3-0.6b --nodes 3\n"
+                    "  shoal up --listen 0.0.0.0:8000 --tls-cert cert.pem --tls-key key.pem\n"
                     "  shoal up --model Qwen/Qwen3-32B --engine vllm -- -tp 2 --max-model-len 32768\n"
                     "  shoal up --model Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
         .sections = sections,
@@ -319,7 +340,7 @@ int command_up(int argc, char **argv)
     struct error error = {0};
     up.deadline_us = clock_mono_us() + (uint64_t)(options.timeout_s * 1e6);
     enum status status = crypto_init();
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && (status = up_read_addresses(&options, &error)) == STATUS_OK) {
         status = bring_up(&up, &error);
     }
     exit_code = status == STATUS_OK ? EXIT_OK : command_fail("up", status, &error);

@@ -11,11 +11,14 @@
 #include "cli/local/pull.h"
 #include "cli/models/served.h"
 #include "cli/up/ports.h"
+#include "net/address.h"
 
 struct up_options {
     const char *dir;
     const char *model, *device, *fabric, *fabric_devices;
-    const char *tls_cert, *tls_key; /* NULL: as the last time; "": none */
+    const char *tls_cert, *tls_key;              /* NULL: as the last time; "": none */
+    const char *listen, *metrics;                /* likewise */
+    struct address api_address, metrics_address; /* what these two say */
     struct served_options served;
     struct opts_list engine_paths, engine_allows, engine_dials, engine_keys; /* empty: as the last time; one "": none */
     struct opts_list router_labels;                                          /* likewise */
@@ -70,6 +73,14 @@ void up_keep(struct home_up *asked, const struct proto_view_model *record);
 MUST_CHECK enum status up_take_certificate(struct up *up, struct error *error);
 bool up_is_other_certificate(const struct up *up); /* than the one that the cluster has */
 const char *up_scheme(const struct up *up);        /* "http" or "https" */
+
+/* up_listen.c: --listen and --metrics. The first fills in the options' addresses and port. */
+MUST_CHECK enum status up_read_addresses(struct up_options *options, struct error *error);
+bool up_is_other_address(const struct up *up); /* than those that the cluster has */
+void up_take_addresses(struct up *up);
+/* Refuses an address that this machine lacks, and ports of it that another program has. */
+MUST_CHECK enum status up_claim_ports(struct up *up, const char *option, const char *host, int64_t first, int64_t count,
+                                      struct error *error);
 
 /* up_ports.c: ports are kept over restarts; a router's that somebody else took meanwhile is replaced by the next
  * free one. EXISTS: a coordinator's was taken, whose address is in the log. */

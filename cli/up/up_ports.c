@@ -87,6 +87,10 @@ static enum status take_http_ports(struct up *up, int64_t otherwise, struct erro
                           : asked->http_port != 0 ? asked->http_port
                                                   : otherwise;
     const int64_t last = first + asked->routers - 1;
+    if (asked->listen[0] != '\0') {
+        asked->http_port = first;
+        return up_claim_ports(up, "--listen", asked->listen, first, asked->routers, error);
+    }
     bool keep = first == asked->http_port;
     for (int64_t i = 0; keep && i < asked->routers; i++) {
         keep = is_ours(up, first + i, 'r', i + 1);
@@ -145,6 +149,10 @@ enum status up_take_ports(struct up *up, struct error *error)
     enum status status = read_first_port(&first, error);
     if (status == STATUS_OK) {
         status = take_http_ports(up, first != 0 ? first : HTTP_PORT_FIRST, error);
+    }
+    if (status == STATUS_OK && asked->metrics_host[0] != '\0') {
+        status = up_claim_ports(up, "--metrics", asked->metrics_host, asked->metrics_port,
+                                asked->nodes + asked->routers + asked->coordinators, error);
     }
     int64_t next = first != 0 ? first + PORTS_TRIED : COORDINATOR_PORT_FIRST;
     const int64_t end = next + PORTS_TRIED;

@@ -66,8 +66,9 @@ static enum status write_client(struct up *up, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    snprintf(up->client.url, sizeof(up->client.url), "%s://%s:%" PRId64 "/v1", up_scheme(up),
-             hosts_address(&hosts, "r1"), up->asked.http_port);
+    char address[ADDRESS_TEXT_MAX];
+    snprintf(up->client.url, sizeof(up->client.url), "%s://%.240s/v1", up_scheme(up),
+             hosts_api(&hosts, &up->asked, 1, address));
     snprintf(up->client.model, sizeof(up->client.model), "%s", up->asked.model_name);
     return home_client_write(up->dir, &up->client, error);
 }

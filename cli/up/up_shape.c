@@ -274,6 +274,8 @@ static enum status check_running(const struct up *up, struct error *error)
         snprintf(what, sizeof(what), "runs with --nodes %" PRId64 " --routers %" PRId64, runs->nodes, runs->routers);
     } else if (options->port != 0 && options->port != runs->http_port && options->port != runs->port_asked) {
         snprintf(what, sizeof(what), "has its API on port %" PRId64, runs->http_port);
+    } else if (up_is_other_address(up)) {
+        snprintf(what, sizeof(what), "runs with another --listen or --metrics");
     } else if (options->device != NULL &&
                strcmp(options->device, runs->device[0] != '\0' ? runs->device : "cpu") != 0) {
         snprintf(what, sizeof(what), "computes on %s", runs->device[0] != '\0' ? runs->device : "cpu");
@@ -329,6 +331,7 @@ enum status up_take_shape(struct up *up, struct error *error)
     asked->nodes = options->nodes != 0 ? options->nodes : asked->nodes;
     asked->routers = options->routers != 0 ? options->routers : asked->routers;
     asked->tier_mib = options->tier_mib >= 0 ? options->tier_mib : asked->tier_mib;
+    up_take_addresses(up);
     if (take_fabric(up, error) != STATUS_OK) {
         return error->status;
     }

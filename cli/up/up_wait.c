@@ -137,8 +137,8 @@ static enum status wait_for_router(struct up *up, const char *address, int64_t n
 {
     char url[400];
     const struct http_trust trust = {.is_own = true}; /* its certificate may be for the name that clients use */
-    snprintf(url, sizeof(url), "%s://%s:%" PRId64 "/v1/models%s%s", up_scheme(up), address,
-             up->asked.http_port + number - 1, up->client.model[0] != '\0' ? "/" : "", up->client.model);
+    snprintf(url, sizeof(url), "%s://%s/v1/models%s%s", up_scheme(up), address, up->client.model[0] != '\0' ? "/" : "",
+             up->client.model);
     for (;;) {
         unsigned code = 0;
         struct buf body;
@@ -168,9 +168,8 @@ enum status up_wait_for_routers(struct up *up, struct error *error)
     struct hosts hosts;
     enum status status = hosts_read(up->dir, &hosts, error);
     for (int64_t i = 1; status == STATUS_OK && i <= up->asked.routers; i++) {
-        char name[32];
-        snprintf(name, sizeof(name), "r%" PRId64, i);
-        status = wait_for_router(up, hosts_address(&hosts, name), i, error);
+        char address[ADDRESS_TEXT_MAX];
+        status = wait_for_router(up, hosts_api(&hosts, &up->asked, i, address), i, error);
     }
     return status == STATUS_OK ? up_check_ports(up, !up->runs, error) : status;
 }

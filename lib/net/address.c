@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "net/interface.h"
@@ -39,6 +40,17 @@ const char *address_write(const char *host, unsigned port, char out[ADDRESS_TEXT
 {
     (void)snprintf(out, ADDRESS_TEXT_MAX, strchr(host, ':') != NULL ? "[%.255s]:%u" : "%.255s:%u", host, port);
     return out;
+}
+
+const char *address_for_others(const char *host, unsigned port, char out[ADDRESS_TEXT_MAX])
+{
+    char name[ADDRESS_HOST_MAX + 1] = "";
+    return address_write(address_is_any(host) && gethostname(name, sizeof(name) - 1) == 0 ? name : host, port, out);
+}
+
+bool address_is_any(const char *number)
+{
+    return strcmp(number, "0.0.0.0") == 0 || strcmp(number, "::") == 0;
 }
 
 bool address_is_loopback(const char *number)

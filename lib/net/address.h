@@ -22,7 +22,10 @@ struct address {
 MUST_CHECK enum status address_read(const char *option, const char *text, struct address *out, struct error *error);
 /* Writes such a text, and returns `out`. */
 const char *address_write(const char *host, unsigned port, char out[ADDRESS_TEXT_MAX]);
+/* The same for other machines to dial: with the name of this one where `host` stands for all of its addresses. */
+const char *address_for_others(const char *host, unsigned port, char out[ADDRESS_TEXT_MAX]);
 /* Of a numeric address. */
+bool address_is_any(const char *number); /* it stands for all of a machine's */
 bool address_is_loopback(const char *number);
 /* Whether a name other than localhost has resolved to loopback. */
 bool address_hides_loopback(const char *host, const char *number);
