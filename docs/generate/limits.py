@@ -32,6 +32,8 @@ LIMITS = {
         "DEMANDS_MAX": "Pairs of a confined tenant and a model that placement follows",
         "PLACE_RULES_MAX": "Residency rules that placement follows for one model",
         "PLACE_NODE_REPLICAS_MAX": "Replicas per node",
+        "SERVER_METRICS_BYTES_MAX": "Size of one server's page of metrics that its agent passes on",
+        "NODE_SERVER_METRICS_BYTES_MAX": "Size of the series of all servers on an agent's page",
         "HOME_NODES_MAX": "Nodes of `shoal up`",
         "HOME_ROUTERS_MAX": "Routers of `shoal up`",
         "LOG_FILES_MAX": "Logs that `shoal logs` reads at once",

@@ -1,4 +1,4 @@
-/* scrape: see scrape.h. A connection is READING until its request is there, then ANSWERED: net/tcp sees to its end. */
+/* scrape: see scrape.h. A connection is READING until its request is there, may be WAITING for its page, and is then ANSWERED: net/tcp sees to its end. */
 #include "net/http/scrape.h"
 
 #include <stdio.h>
@@ -30,6 +30,7 @@ struct scrape_conn {
     struct http1 *http1; /* NULL: ANSWERED */
     struct loop_timer deadline;
     bool has_asked; /* a whole request came: anything else is garbage */
+    bool is_waiting, head_only;
 };
 
 enum status scrape_check(const char *address, struct error *error)
@@ -106,6 +107,10 @@ static void answer_request(struct scrape_conn *conn, const struct http_request *
         send_text(conn, 404, "Not found. Use /metrics or /health.\n", NULL);
     } else if (!head_only && !bytes_equal(request->method, BYTES_LITERAL("GET"))) {
         send_text(conn, 405, "Use GET.\n", "Allow: GET, HEAD\r\n");
+    } else if (is_page && config->gather != NULL && config->gather(config->context)) {
+        conn->is_waiting = true;
+        conn->head_only = head_only;
+        loop_timer_start(&conn->deadline, REQUEST_MS, 0);
     } else if (is_page) {
         send_page(conn, head_only);
     } else if (is_ready) {
@@ -118,7 +123,7 @@ static void answer_request(struct scrape_conn *conn, const struct http_request *
 static void conn_received(void *context, struct bytes data)
 {
     struct scrape_conn *conn = context;
-    if (conn->http1 == NULL) {
+    if (conn->has_asked || conn->http1 == NULL) {
         return;
     }
     switch (http1_feed(conn->http1, data)) {
@@ -140,7 +145,9 @@ static void conn_received(void *context, struct bytes data)
 static void conn_ended(void *context)
 {
     struct scrape_conn *conn = context;
-    tcp_close(conn->tcp);
+    if (!conn->is_waiting) { /* a client may close its half once it has asked */
+        tcp_close(conn->tcp);
+    }
 }
 
 static void conn_freed(void *memory)
@@ -236,6 +243,17 @@ struct scrape *scrape_open(struct loop *loop, const struct scrape_config *config
     tell_address(scrape, address.host);
     LOG_I("metrics", "listens", "address=%s port=%u", log_quoted(config->address), (unsigned)scrape_port(scrape));
     return scrape;
+}
+
+void scrape_gathered(struct scrape *scrape)
+{
+    LIST_FOR_EACH (node, &scrape->conns) {
+        struct scrape_conn *conn = LIST_ENTRY(node, struct scrape_conn, node);
+        if (conn->is_waiting) {
+            conn->is_waiting = false;
+            send_page(conn, conn->head_only);
+        }
+    }
 }
 
 uint16_t scrape_port(const struct scrape *scrape)

@@ -23,6 +23,7 @@ struct scrape_config {
     const char *state;   /* the program's folder: its file "metrics" says where that is; NULL: nobody needs to know */
     void *context;
     void (*print)(void *context, struct buf *out); /* the page of /metrics, in Prometheus' text format */
+    bool (*gather)(void *context);                 /* before a page; true: it waits for scrape_gathered. May be NULL */
     const char *(*lacks)(void *context);           /* why /ready fails, or NULL. Without it there is no /ready */
     const bool *is_refused;                        /* by the coordinators: /member fails. NULL: there is no /member */
 };
@@ -31,6 +32,8 @@ struct scrape_config {
 MUST_CHECK enum status scrape_check(const char *address, struct error *error);
 /* NULL without an address, and where it can't be had: that is logged, and no reason for a program not to do its work. */
 struct scrape *scrape_open(struct loop *loop, const struct scrape_config *config);
+/* Sends the pages that wait. Within 10 s of `gather`, and not from within it. */
+void scrape_gathered(struct scrape *scrape);
 uint16_t scrape_port(const struct scrape *scrape);
 void scrape_close(struct scrape *scrape); /* NULL: nothing */
 

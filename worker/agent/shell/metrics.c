@@ -90,8 +90,15 @@ static void print(void *context, struct buf *out)
         }
     }
     gpus_tell(shell->gpus, now);
+    server_metrics_print(shell->server_metrics, now, out);
     metrics_print(now, out);
     metrics_free(now);
+}
+
+static bool gather(void *context)
+{
+    const struct shell *shell = context;
+    return server_metrics_gather(shell->server_metrics);
 }
 
 static const char *lacks(void *context)
@@ -114,9 +121,11 @@ void shell_open_metrics(struct shell *shell)
                                              .state = shell->options.state,
                                              .context = shell,
                                              .print = print,
+                                             .gather = gather,
                                              .lacks = lacks,
                                              .is_refused = &shell->refused};
         shell->scrape = scrape_open(&shell->loop, &config);
+        shell->server_metrics = shell->scrape != NULL ? server_metrics_open(shell) : NULL;
         shell->gpus = shell->scrape != NULL || shell->agent.config.on_devices ? gpus_watch() : NULL;
     }
 }

@@ -358,6 +358,7 @@ void shell_close(struct shell *shell)
     loop_timer_close(&shell->tick_timer);
     loop_signals_close(&shell->signals);
     service_close(&shell->service);
+    server_metrics_close(shell->server_metrics);
     scrape_close(shell->scrape);
     gpus_close(shell->gpus);
     bus_close(shell->bus);

@@ -254,11 +254,12 @@ struct shell {
     struct clock_probe clock;
     struct hours hours;
     struct metrics *metrics;
-    struct scrape *scrape;   /* NULL: nobody shall ask */
-    struct gpus *gpus;       /* NULL: likewise */
-    int lock;                /* of the state folder: two agents of one node would each run every engine */
-    uint64_t drain_end_us;   /* of the drain before this agent exits; 0: it has asked for none */
-    uint64_t drain_heard_us; /* when the leader last spoke of it, or else its begin */
+    struct scrape *scrape;                 /* NULL: nobody shall ask */
+    struct server_metrics *server_metrics; /* NULL: likewise */
+    struct gpus *gpus;                     /* NULL: likewise */
+    int lock;                              /* of the state folder: two agents of one node would each run every engine */
+    uint64_t drain_end_us;                 /* of the drain before this agent exits; 0: it has asked for none */
+    uint64_t drain_heard_us;               /* when the leader last spoke of it, or else its begin */
     bool is_drained;
     bool stopping;
     uint64_t stopping_since_us;
@@ -409,6 +410,14 @@ void shell_logs_end_attempt(struct shell *shell, const char *job, const char *ho
 
 /* metrics.c: the page for --metrics. */
 void shell_open_metrics(struct shell *shell);
+
+/* server_metrics.c: the supervised servers' own series on that page. */
+struct server_metrics *server_metrics_open(struct shell *shell);
+void server_metrics_close(struct server_metrics *servers); /* NULL: nothing */
+/* Asks the servers, and calls scrape_gathered when they have answered. False: there is none to ask. */
+bool server_metrics_gather(struct server_metrics *servers);
+/* Their series go to `out`, and whether each has answered to `own`. */
+void server_metrics_print(const struct server_metrics *servers, struct metrics *own, struct buf *out);
 
 /* messages.c: what comes over the bus. */
 void shell_engine_received(void *context, const struct bus_peer *peer, struct bytes frame);
