@@ -177,6 +177,7 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
         any_engines = any_engines || servers_count(&nodes->nodes[i].inventory) > 0;
     }
     struct table *table = table_new(11); /* empty columns take no room */
+    table->is_whole[1] = true;
     table->is_number[3] = table->is_number[4] = table->is_number[5] = table->is_number[6] = true;
     TABLE_ROW(table, "NODE", "STATE", "HOST", "CORES", "MEMORY", "REPLICAS", "PRICE/HOUR", any_power ? "POWER" : "",
               any_devices ? "GPUS" : "", any_engines ? "ENGINES" : "", any_labels ? "LABELS" : "");

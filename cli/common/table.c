@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "base/os/terminal.h"
 
-enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, COLUMN_MIN = 8, ANY_WIDTH = 1 << 20, CELL_BYTES = 8192 };
+enum { NOTE_INDENT = 4, FIRST_COLUMN_MIN = 12, ANY_WIDTH = 1 << 20, CELL_BYTES = 8192 };
 
 struct table *table_new(size_t columns)
 {
@@ -119,21 +119,22 @@ static size_t narrowed(size_t first, size_t whole, size_t width_max)
     return whole > width_max ? MIN_OF(first, MAX_OF(room, (size_t)FIRST_COLUMN_MIN)) : first;
 }
 
-/* Takes from the widest column of texts until all fit, or none can give more. */
-static void narrow_all(const struct table *table, size_t *widths, size_t columns, size_t whole, size_t width_max)
+/* Takes the widest columns of texts out of the rows, by a width of 0, until the others fit. Returns the new width of a row. */
+static size_t move_below(const struct table *table, size_t *widths, size_t columns, size_t whole, size_t width_max)
 {
     while (whole > width_max) {
-        size_t widest = columns;
-        for (size_t i = 0; i < columns; i++) {
-            const bool gives = !table->is_number[i] && !table->is_whole[i] && widths[i] > COLUMN_MIN;
-            widest = gives && (widest == columns || widths[i] > widths[widest]) ? i : widest;
+        size_t widest = 0;
+        for (size_t i = 1; i < columns; i++) {
+            const bool gives = !table->is_number[i] && !table->is_whole[i] && widths[i] > 0;
+            widest = gives && (widest == 0 || widths[i] >= widths[widest]) ? i : widest;
         }
-        if (widest == columns) {
-            return;
+        if (widest == 0) {
+            break;
         }
-        widths[widest]--;
-        whole--;
+        whole -= widths[widest] + 2;
+        widths[widest] = 0;
     }
+    return whole;
 }
 
 /* Where the character with this index begins. */
@@ -164,7 +165,7 @@ static void print_row(const struct table *table, size_t row, size_t columns, con
 {
     size_t gap = 0; /* before the next text that is not empty */
     for (size_t column = 0; column < columns; column++) {
-        const char *text = table->cells[row][column];
+        const char *text = widths[column] > 0 ? table->cells[row][column] : "";
         const size_t width = MIN_OF(width_of(text), widths[column]), blanks = widths[column] - width;
         const char *colour = look->colour != NULL ? look->colour(row, column, text) : "";
         if (text[0] != '\0') {
@@ -190,6 +191,25 @@ static void print_note(const char *note, size_t width, FILE *to)
     }
 }
 
+/* Each after its heading, on as few lines as hold them whole. */
+static void print_moved(const struct table *table, size_t row, size_t columns, const size_t *widths, size_t width,
+                        FILE *to)
+{
+    size_t used = 0;
+    for (size_t column = 0; column < columns; column++) {
+        const char *heading = table->cells[0][column], *text = table->cells[row][column];
+        if (widths[column] > 0 || text[0] == '\0' || strcmp(text, "-") == 0) {
+            continue;
+        }
+        const size_t length = width_of(heading) + 1 + width_of(text);
+        const bool follows = used > 0 && used + 2 + length <= width;
+        fprintf(to, "%s%*s%s%s%s", used > 0 && !follows ? "\n" : "", follows ? 2 : NOTE_INDENT, "", heading,
+                heading[0] != '\0' ? " " : "", text);
+        used = (follows ? used + 2 : NOTE_INDENT) + length;
+    }
+    fputs(used > 0 ? "\n" : "", to);
+}
+
 void table_print_as(const struct table *table, const struct table_look *look, FILE *to)
 {
     const size_t width = look->width > 0 ? look->width : ANY_WIDTH;
@@ -200,13 +220,17 @@ void table_print_as(const struct table *table, const struct table_look *look, FI
         whole -= widths[--columns] + 2;
     }
     if (look->all_give_way) {
-        narrow_all(table, widths, columns, whole, width);
-    } else {
+        whole = move_below(table, widths, columns, whole, width);
+    }
+    if (!table->is_whole[0]) {
         widths[0] = narrowed(widths[0], whole, width);
     }
     for (size_t row = 0; row < table->rows; row++) {
         print_row(table, row, columns, widths, look, to);
-        if (is_folded && row > 0) { /* the first is the heads' */
+        if (row > 0) { /* the first is the heads' */
+            print_moved(table, row, columns, widths, width, to);
+        }
+        if (is_folded && row > 0) {
             print_note(table->cells[row][columns], width, to);
         }
         print_note(table->notes[row], width, to);

@@ -20,13 +20,13 @@ struct table {
     ARRAY(char *) texts;               /* of table_cell; owned */
     /* To be set by the owner. */
     bool is_number[TABLE_COLUMNS_MAX]; /* this column is aligned at its right, and stays whole */
-    bool is_whole[TABLE_COLUMNS_MAX];  /* it stays whole where columns of texts give way */
+    bool is_whole[TABLE_COLUMNS_MAX];  /* it stays whole, and in its row, where columns of texts give way */
 };
 
 struct table_look {
     size_t width;      /* the first column gives way where a table would be wider, and notes are filled; 0: any */
     bool folds;        /* but before it does, the last column goes below the rows, like notes */
-    bool all_give_way; /* every column of texts gives way, the widest first, and not the first alone */
+    bool all_give_way; /* and so do other columns of texts, the widest first, each with its heading */
     /* The escape sequence before a cell, "" for none; NULL: no colours. */
     const char *(*colour)(size_t row, size_t column, const char *cell);
 };

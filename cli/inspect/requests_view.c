@@ -102,7 +102,7 @@ void requests_view_table(const struct proto_request_record *records, size_t coun
                   status_of(one, ROOM), one->wait_us > 0 ? TIME(one->wait_us) : "-",
                   one->ttft_us > 0 ? TIME(one->ttft_us) : "-", TIME(one->total_us), reason);
     }
-    table->is_whole[0] = table->is_whole[1] = table->is_whole[4] = true;
+    table->is_whole[0] = table->is_whole[4] = true;
     table_print_as(
         table, &(struct table_look){.width = terminal_columns(stdout, 0), .folds = true, .all_give_way = true}, stdout);
     table_free(table);

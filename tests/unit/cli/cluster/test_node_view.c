@@ -44,9 +44,11 @@ static void test_table(void **state)
 {
     (void)state;
     char *text = shown(false);
-    assert_string_equal(text, "NODE  STATE    HOST                       CORES     MEMORY  REPLICAS  PRICE/HOUR\n"
-                              "n1    up       a-machine-wi….example.org     64  502.9 GiB         3      2.1000\n"
-                              "n2    suspect  10.0.0.2                       -          -         0           -\n");
+    assert_string_equal(text, "NODE  STATE    CORES     MEMORY  REPLICAS  PRICE/HOUR\n"
+                              "n1    up          64  502.9 GiB         3      2.1000\n"
+                              "    HOST a-machine-with-a-long-name.rack-12.building-7.example.org\n"
+                              "n2    suspect      -          -         0           -\n"
+                              "    HOST 10.0.0.2\n");
     free(text);
 }
 

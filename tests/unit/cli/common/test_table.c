@@ -89,6 +89,21 @@ static void test_the_last_column_goes_below_where_there_is_no_room(void **state)
     }
 }
 
+static void test_the_widest_columns_go_below_whole(void **state)
+{
+    (void)state;
+    struct table *table = table_headed("NODE|HOST|#CORES|GPUS|ENGINES|LABELS");
+    TABLE_ROW(table, "n1", "127.0.0.1", "64", "2 of 8 stand-in", "vllm 0.35.0", "region=eu-west");
+    TABLE_ROW(table, "n2", "10.0.0.2", "8", "-", "-", "");
+    assert_prints_as(table, &(struct table_look){.width = 32, .all_give_way = true},
+                     "NODE  HOST       CORES\n"
+                     "n1    127.0.0.1     64\n"
+                     "    GPUS 2 of 8 stand-in\n"
+                     "    ENGINES vllm 0.35.0\n"
+                     "    LABELS region=eu-west\n"
+                     "n2    10.0.0.2       8\n");
+}
+
 static void test_no_row_is_dropped(void **state)
 {
     (void)state;
@@ -108,6 +123,7 @@ int main(void)
         cmocka_unit_test(test_control_characters_are_shown_as_such),
         cmocka_unit_test(test_a_table_fits_its_width),
         cmocka_unit_test(test_the_last_column_goes_below_where_there_is_no_room),
+        cmocka_unit_test(test_the_widest_columns_go_below_whole),
         cmocka_unit_test(test_no_row_is_dropped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -60,9 +60,11 @@ static void test_table(void **state)
 {
     (void)state;
     char *text = shown(COST_TABLE, "tenant,model", 80);
-    assert_string_equal(text, "TENANT      MODEL          REQS       INPUT  CACHED     OUTPUT            AMOUNT\n"
-                              "a-te…-name  smol…truct        1          20       4          8      0.0000000001\n"
-                              "a-te…-name  smol…truct  1000000  2000000000       0  800000000  12340.0000000000\n"
+    assert_string_equal(text, "TENANT                     REQS       INPUT  CACHED     OUTPUT            AMOUNT\n"
+                              "a-tenant-w…r-long-name        1          20       4          8      0.0000000001\n"
+                              "    MODEL smollm2-135m-instruct\n"
+                              "a-tenant-w…r-long-name  1000000  2000000000       0  800000000  12340.0000000000\n"
+                              "    MODEL smollm2-135m-instruct\n"
                               "total                   1000001  2000000020       4  800000008  12340.0000000001\n");
     free(text);
     text = shown(COST_TABLE, "key,hour", 0);
@@ -72,8 +74,9 @@ static void test_table(void **state)
                         "cccccccccccc  2026-12-02 00:00  1000000  2000000000       0  800000000  12340.0000000000\n"
                         "total                           1000001  2000000020       4  800000008  12340.0000000001\n");
     free(text);
-    text = shown(COST_TABLE, "hour,key,model", 80); /* no room for all: names give what they can, times stay readable */
-    assert_non_null(strstr(text, "\n2026-12-02 00:00  ccc…cccc  smo…ruct  1000000  "));
+    text = shown(COST_TABLE, "hour,key,model", 80); /* no room for all: names go below, times stay */
+    assert_non_null(strstr(text, "\n2026-12-02 00:00  1000000  2000000000       0  800000000  12340.0000000000\n"
+                                 "    KEY cccccccccccc  MODEL smollm2-135m-instruct\n"));
     free(text);
 }
 
