@@ -25,7 +25,7 @@ const tool = (action, label) => h("button.tool", { type: "button", "data-click":
 const TONES = {
   good: ["up", "ready", "serving", "leader", "follower", "passed", "done", "completed", "healthy", "active"],
   bad: ["down", "failed", "lost", "unreachable", "sick", "silent", "unfit", "twice", "stuck", "rolled back", "aborted", "unavailable", "crashing", "failing", "unhealthy", "expired", "blocked"],
-  warn: ["suspect", "pending", "degraded", "held", "paused", "draining", "drained", "cordoned", "demoted", "withdrawn", "crashed", "refusing", "held out", "expiring", "suspended"],
+  warn: ["suspect", "pending", "degraded", "full", "held", "paused", "draining", "drained", "cordoned", "demoted", "withdrawn", "crashed", "refusing", "held out", "expiring", "suspended"],
   plain: ["resting", "scaled to zero", "maintenance", "cancelled", "rotated", "asleep", "skipped", "stopped", "unknown", "waiting"],
 };
 const toneOf = (text) => Object.keys(TONES).find((tone) => TONES[tone].includes(text)) ?? "busy";

@@ -452,6 +452,16 @@ def test_opened_without_a_quorum(browser, tmp_path, tiny_model):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("ready", "starting", "tier", "state"), [
+    (3, 0, "flex", "serving"), (3, 0, "default", "full"), (2, 1, "flex", "degraded"), (0, 3, "flex", "starting"), (0, 0, "flex", "unavailable")])
+def test_a_model_is_green_only_with_all_replicas_and_free_slots(tab, cluster, ready, starting, tier, state):
+    sign_in(tab, cluster)
+    model = {"name": "m", "wanted": 3, "ready": ready, "starting": starting}
+    known = {"models": [model], "restings": [], "holdings": [{"model": "m", "tier": tier, "waiting": 6}]}
+    assert tab.value(f"stateOf({json.dumps(known)}, {json.dumps(model)})") == state
+
+
+@pytest.mark.long
 def test_a_models_page_shows_where_it_is_warm(browser, tmp_path, tiny_model):
     with SharedGpu(tmp_path, tiny_model) as cluster:
         cluster.add("coder", *WARM)
@@ -461,5 +471,6 @@ def test_a_models_page_shows_where_it_is_warm(browser, tmp_path, tiny_model):
         tab.open(f"{cluster.url.removesuffix('/v1')}/ui#key={key}")
         tab.shows("Live")
         tab.go("models?model=coder", "A server sleeps on n1, GPU 0, and wakes in about", "shoal model wake coder")
+        tab.go("nodes?name=n1", "GPU 0", "coder is warm, and keeps")
         assert "NaN" not in tab.text() and not tab.faults()
         tab.close()

@@ -2,6 +2,9 @@
 
 const recordOf = (list, model) => list.find((record) => record.model === model.name);
 
+// Flex requests and batches are meant to wait for idle slots.
+const waitingFor = (fleet, { name }) => sum(fleet.holdings.filter(({ model, tier }) => model === name && !["flex", "batch"].includes(tier)), (one) => one.waiting);
+
 function stateOf(fleet, model, counts = []) {
   const adapter = model.base && recordOf(fleet.adapters, model);
   const host = model.base ? fleet.models.find((other) => other.name === model.base) : model, rest = host && recordOf(fleet.restings, host)?.rest;
@@ -11,9 +14,10 @@ function stateOf(fleet, model, counts = []) {
   if (host.restarts > 1) return "crashing";
   if (rest) return "waking";
   if (!host.wanted) return "stopped";
-  if (host.ready + host.starting < host.wanted) return host.ready ? "degraded" : "unavailable";
-  if (!host.ready) return "starting";
-  return toneOfCounts(counts) !== "bad" ? "serving" : counts.some((one) => one.status >= 500) ? "failing" : "refusing";
+  if (!host.ready) return host.starting < host.wanted ? "unavailable" : "starting";
+  if (host.ready < host.wanted) return "degraded";
+  if (toneOfCounts(counts) === "bad") return counts.some((one) => one.status >= 500) ? "failing" : "refusing";
+  return waitingFor(fleet, host) ? "full" : "serving";
 }
 
 // With their states and counts of requests: those in trouble first, then those that run.
@@ -21,7 +25,7 @@ function modelsOf(fleet) {
   const byModel = Map.groupBy(fleet.counts, (one) => one.model);
   return fleet.models.map((model) => {
     const counts = byModel.get(model.name) ?? [], standing = stateOf(fleet, model, counts);
-    return { ...model, counts, standing, rank: ["bad", "warn", "busy", "good", "plain"].indexOf(toneOf(standing)) };
+    return { ...model, counts, standing, waiting: waitingFor(fleet, model), rank: ["bad", "warn", "busy", "good", "plain"].indexOf(toneOf(standing)) };
   }).sort((a, b) => a.rank - b.rank);
 }
 
@@ -33,7 +37,7 @@ const surplusOf = (model) => joined(model.ready > model.wanted && `${model.ready
 
 const MODEL_COLUMNS = [
   ["Model", (model) => [modelLink(model.name), h("small", kindOf(model))], (model) => model.name],
-  ["State", (model) => pill(model.standing), (model) => model.rank],
+  ["State", (model) => [pill(model.standing), model.waiting > 0 && h("small", `${count(model.waiting)} waiting`)], (model) => model.rank],
   ["Replicas", (model) => model.wanted > 0 && [meter(model.ready / model.wanted, `${readyOf(model)}/${model.wanted}`), h("small", surplusOf(model))], (model) => -model.ready],
   ["#Requests, 5 min", (model) => model.counts.length > 0 && count(total(model.counts)), (model) => total(model.counts)],
   ["#Failed", (model) => failedLink(model.counts, { model: model.name }), (model) => failures(model.counts)],
@@ -73,8 +77,8 @@ function restingItem({ model, rest, gave_way_to, lacks_room, waits_for_others, l
     command(rest === 1 ? `shoal model wake ${word(model)}` : `shoal model set ${word(model)} --priority N`));
 }
 
-function warmItem({ model, node, devices = 0, wake_ms }) {
-  const gpus = [...Array(16).keys()].filter((gpu) => (devices >> gpu) & 1);
+function warmItem({ model, node, devices, wake_ms }) {
+  const gpus = gpusOf({ devices });
   return item([modelLink(model), pill("warm", "good"),
     h("small", `A server sleeps on ${node}${gpus.length ? `, GPU ${gpus}` : ""}, and wakes in about ${millis(wake_ms)}.`)],
   command(`shoal model wake ${word(model)}`));

@@ -35,11 +35,12 @@ const nodesPage = (fleet) => [
   card("Coordinators and routers", null, table(["Member", "State", "~Address", "#Disk free"], fleet.members.rows.map((row) => [
     [h("b", row.name), h("small", joined(row.role, ...names(row.labels))), h("small", row.reason)], pill(row.state), row.address, row.disk && size(row.disk.free_bytes)])))];
 
-function gpuTile(device, i, placements, isUp) {
+function gpuTile(device, i, placements, warm, isUp) {
+  const sleepers = warm.filter((one) => gpusOf(one).includes(i)).map((one) => h("p", modelLink(one.model), " is warm", one.gpu_bytes && `, and keeps ${size(one.gpu_bytes)}`));
   const replicas = placements.filter((one) => gpusOf(one).includes(i)).map((one) => replicaLink(one.replica));
   const health = device.fault ? "unhealthy" : [isUp ? "healthy" : "unknown", "held out", "cordoned"][device.cordon ?? 0];
   return h("li", h("header", h("b", { title: device.uuid }, `GPU ${i}`), pill(health)), h("small", joined(device.kind, size(device.memory_bytes))),
-    h("p", replicas.length ? spaced(replicas) : h("span.soft", "No replica")), h("small.toned.bad", device.fault),
+    replicas.length ? h("p", spaced(replicas)) : !sleepers.length && h("p", h("span.soft", "No replica")), sleepers, h("small.toned.bad", device.fault),
     device.foreign_bytes && h("small.toned.warn", `Other processes hold ${size(device.foreign_bytes)}`));
 }
 
@@ -52,6 +53,7 @@ function nextForNode({ name, state }) {
 function nodePage(fleet, name) {
   if (!fleet.nodes.count) return [h(".card", empty("There is no such node.")), eventsCard(name)];
   const [[row, node, placed]] = fleet.nodes.rows, { devices, ...has } = node.inventory ?? {}, isDown = row.state === "down";
+  const warm = fleet.warm_servers.filter((one) => one.node === name);
   const last = useEvents(name).data?.findLast((event) => ["up", "down"].includes(event.kind)), since = last?.kind === row.state && last.wall_s;
   return [{ badge: nodePill(row) },
     banner(isDown ? sentence(since ? `Down since ${utc(since, 19)} UTC: ${last.reason}` : "It is down") + "Look at the agent on its host." : sentence(row.reason), isDown ? "bad" : "warn"),
@@ -60,7 +62,7 @@ function nodePage(fleet, name) {
       ["Memory placed", size(placed), has.memory_bytes && `of ${size(has.memory_bytes)}`],
       ["Disk free", has.models_free_bytes ? size(has.models_free_bytes) : "–", "for model files"]),
     commands(!isDown && `shoal logs ${word(name)}`, `shoal node show ${word(name)}`, "shoal doctor", nextForNode(row)),
-    devices && card("GPUs", command(`shoal node cordon ${word(name)} --gpu N`), h("ul.tiles", devices.map((device, i) => gpuTile(device, i, fleet.placements, !isDown)))),
+    devices && card("GPUs", command(`shoal node cordon ${word(name)} --gpu N`), h("ul.tiles", devices.map((device, i) => gpuTile(device, i, fleet.placements, warm, !isDown)))),
     replicasCard(fleet.replicas),
     card("Details", null, facts(["Host", node.host], ["Version", has.version], ["Processor", has.cpu], ["Labels", labelTags(node)],
       ["Preflight", [null, "running", "passed", "failed"][has.fitness]],
