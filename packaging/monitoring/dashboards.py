@@ -78,6 +78,11 @@ FLEET = Dashboard("shoal: the fleet", {
         Panel("Engine restarts per hour", "short",
               {"{{instance}} {{why}}": "sum by (instance, why) (increase(shoal_engine_restarts_total[1h]))"}),
         Panel("Tokens per second by engine", "short", {"{{replica}}": "shoal_engine_tokens_per_second"}),
+        Panel("Sick replicas", "short", {"{{replica}} {{cause}}": "max by (replica, cause) (shoal_replica_sick) or on () vector(0)"}),
+        Panel("Pauses per minute", "short", {"pauses": "60 * " + rate("shoal_streams_paused_total")},
+              description="Streams that gave their slot on a full replica to another request."),
+        Panel("Requests held in routers", "short", {"{{reason}}": "sum by (reason) (shoal_streams_held)"},
+              description="Replicas have enough prompts to compute, or other conversations fill the KV caches."),
     ],
     "Coordinators": [
         Panel("Leader", "short", {"{{instance}}": "shoal_raft_leading"}),
