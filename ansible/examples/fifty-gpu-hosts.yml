@@ -22,7 +22,7 @@ routers:
     api[1:2]:
   vars:
     router_port: 8443
-    router_options: {tls-cert: /etc/ssl/shoal.pem, tls-key: /etc/ssl/shoal.key}
+    router_tls_pem: "{{ lookup('file', inventory_dir ~ '/shoal.pem') }}"
 workers:
   hosts:
     gpu[01:50]:

@@ -62,10 +62,11 @@ done:
 FIRST_START = "/var/lib/shoal/coordinator/first-start"  # the coordinator's mark that its log was made
 DROP_IN = "/run/systemd/system/shoal-coordinator.service.d/first-start.conf"
 PROPERTIES = ("LoadState", "ActiveState", "UnitFileState", "FragmentPath", "MainPID", "InvocationID", "StatusText",
-              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode")
+              "ExecMainStartTimestamp", "ActiveEnterTimestamp", "ExecMainStatus", "ExecMainCode", "NRestarts")
 HAS_LEADER = ("leads", "following")  # how a coordinator's status then begins
 POLL_S = 0.2
 ENGINES_S = 3600
+ENDS_MAX = 5  # while it is waited for; systemd starts it again every second
 USAGE = "2"  # the exit status of a program that can't run with these options, however often it is tried
 
 
@@ -113,7 +114,8 @@ class Program:
     def is_outdated(self, state: dict[str, str]) -> bool:
         if state["MainPID"] in self.replaced("shoal") or (self.module.params["engines"] and self.replaced("shoal-engine")):
             return True
-        files = [f"{ETC}/{self.name}.conf", f"{ETC}/members.json", *[f"{ETC}/environment"] * (self.name == "worker")]
+        files = [f"{ETC}/{self.name}.conf", f"{ETC}/members.json", *[f"{ETC}/environment"] * (self.name == "worker"),
+                 *[f"{ETC}/router.pem"] * self.name.startswith("router")]
         return any(os.stat(path).st_ctime > seconds(state["ExecMainStartTimestamp"]) for path in files if os.path.exists(path))
 
     def has_former_unit(self, state: dict[str, str]) -> bool:
@@ -126,12 +128,16 @@ class Program:
     def wait(self, differs: str, before: dict[str, str], what: str, says: tuple[str, ...] = ("",)) -> None:
         """Until it is ready, the property `differs` is not what it was, and its status begins with one of `says`."""
         deadline = time.monotonic() + self.module.params["timeout"]
+        restarts: set[str] = set()
         while True:
             state = self.show()
+            restarts.add(state["NRestarts"])
             if state["ActiveState"] == "active" and state[differs] != before[differs] and state["StatusText"].startswith(says):
                 return
             if state["ActiveState"] != "active" and state["ExecMainStatus"] == USAGE and state["ExecMainCode"] == "1":
                 self.fail("its settings are invalid")
+            if len(restarts) > ENDS_MAX:
+                self.fail("it ends at every start; its log says why")
             if time.monotonic() > deadline:
                 why = f"; it says: {state['StatusText']}" if state["StatusText"] else ""
                 self.fail(f"not {what} after {self.module.params['timeout']} s{why}")

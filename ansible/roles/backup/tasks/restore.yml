@@ -94,6 +94,22 @@
   ansible.builtin.command: shoal status --output json --timeout 60
   changed_when: false
 
+- name: Find the hosts that the backup does not know
+  when: not ansible_check_mode
+  run_once: true
+  block:
+    - name: List the members
+      ansible.builtin.command: shoal member ls --output json --timeout 60
+      register: backup_members
+      changed_when: false
+
+    - name: Say who is left out
+      ansible.builtin.debug:
+        msg: >-
+          {{ 'WARNING: these hosts are newer than the backup, and are refused: ' ~ backup_strangers | join(', ') ~ '.'
+          if backup_strangers else 'A host that has rotated its key since the backup is refused.' }}
+          Run the playbook shoal.fleet.site now, which admits them again.
+
 - name: Settle the budgets
   when: not ansible_check_mode
   run_once: true

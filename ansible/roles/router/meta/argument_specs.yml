@@ -19,11 +19,16 @@ argument_specs:
         description: >-
           Where the router is, such as C({region: eu}). It prefers replicas in its region, and serves the tenants that must stay within one of
           its labels.
+      router_tls_pem:
+        type: str
+        default: ""
+        description: Certificate chain and private key, as PEM text. With them it serves HTTPS, and a change reloads it.
       router_options:
         type: dict
         default: {}
         description: >-
-          Further options of C(shoal-router --help), such as C({tls-cert: /etc/ssl/shoal.pem, tls-key: /etc/ssl/shoal.key}).
+          Further options of C(shoal-router --help), such as C({tls-cert: /etc/ssl/shoal.pem, tls-key: /etc/ssl/shoal.key}) for files
+          that you install yourself, and that the user C(shoal) can read.
       router_metrics:
         type: str
         default: auto

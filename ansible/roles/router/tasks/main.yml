@@ -32,13 +32,22 @@
     creates: "{{ router_shared.batches }}"
   when: router_count | int > 1 and 'batches' not in router_options
 
+- name: Install the certificate and its key
+  ansible.builtin.copy:
+    content: "{{ router_tls_pem }}"
+    dest: /etc/shoal/router.pem
+    group: shoal
+    mode: "0640"
+  no_log: true
+  when: router_tls_pem | length > 0
+
 - name: Run the router
   ansible.builtin.include_role:
     name: shoal.fleet.host
     tasks_from: program
   vars:
     host_program: router
-    host_options: "{{ router_settings | combine(router_private, router_labelled, router_shared, router_options) }}"
+    host_options: "{{ router_settings | combine(router_private, router_secured, router_labelled, router_shared, router_options) }}"
 
 - name: Run the further routers
   ansible.builtin.include_role:
@@ -46,4 +55,4 @@
     tasks_from: routers
   vars:
     host_routers_kept: "{{ host_further_routers }}"
-    host_router_options: "{{ router_settings | combine(router_private, router_labelled, router_shared, router_options) }}"
+    host_router_options: "{{ router_settings | combine(router_private, router_secured, router_labelled, router_shared, router_options) }}"

@@ -2,10 +2,11 @@
 # Load balancers that ask /ready get a few seconds to notice that a router ends, and its open requests two minutes to end.
 router_settings:
   listen: "{{ host_member.wildcard }}:{{ router_port }}"
-  advertise: "{{ 'https' if 'tls-cert' in router_options else 'http' }}://{{ host_member.url_host }}:{{ router_port }}"
+  advertise: "{{ 'https' if router_tls_pem or 'tls-cert' in router_options else 'http' }}://{{ host_member.url_host }}:{{ router_port }}"
   leave-s: 5
   drain-s: 120
 
+router_secured: "{{ {'tls-cert': '/etc/shoal/router.pem', 'tls-key': '/etc/shoal/router.pem'} if router_tls_pem else {} }}"
 router_labelled: "{{ {'label': router_labels | dictsort | map('join', '=') | list} if router_labels else {} }}"
 
 # Routers of one host share the port, the folder of batches, and the memory that one would take for requests.
