@@ -8,9 +8,10 @@ import json
 import os
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 
 SKIPS = Path(__file__).with_name("skips.txt")
@@ -40,6 +41,7 @@ class Results:
     skipped: dict[str, str] = field(default_factory=dict)  # the reasons, by name
     seconds: dict[str, float] = field(default_factory=dict)  # of each test
     elapsed: float = 0
+    failed_before: list[str] = field(default_factory=list)  # in earlier runs on the same files
 
     def add(self, others: "Results") -> None:
         self.passed += others.passed
@@ -120,14 +122,39 @@ def minutes(seconds: float) -> str:
     return f"{int(seconds // 60):4}:{int(seconds % 60):02}"
 
 
-class Run:
-    """The results of each part that has ended. With a journal, a later run of the same `source` takes them over."""
+class Journal:
+    """The last results of each part, with the digest of its inputs. `digests_of` gives those of the present files, by name."""
 
-    def __init__(self, journal: Path | None = None, source: str = "") -> None:
-        self.journal, self.source = journal, source
-        self.parts: dict[str, Results] = {}
-        if journal and journal.exists() and (saved := json.loads(journal.read_text()))["source"] == source:
-            self.parts = {name: Results(**fields) for name, fields in saved["parts"].items()}
+    def __init__(self, path: Path, names: Sequence[str], digests_of: Callable[[Sequence[str]], dict[str, str]]) -> None:
+        self.path, self.digests_of, self.digests = path, digests_of, digests_of(names)
+
+    def _read(self) -> dict[str, Any]:
+        return dict(json.loads(self.path.read_text())) if self.path.exists() else {}
+
+    def _current(self) -> dict[str, Results]:
+        saved = self._read()
+        return {name: Results(**saved[name]["results"]) for name, digest in self.digests.items() if saved.get(name, {}).get("inputs") == digest}
+
+    def green(self) -> dict[str, Results]:
+        """A part that was skipped as a whole is not."""
+        return {name: results for name, results in self._current().items() if results.passed and not results.failed}
+
+    def keep(self, name: str, results: Results) -> None:
+        """Unless its files have changed since the run began."""
+        if name not in self.digests or self.digests_of([name]).get(name) != self.digests[name]:
+            return
+        before = self._current().get(name, Results())
+        results.failed_before = before.failed_before + before.failed
+        draft = self.path.with_suffix(".new")
+        draft.write_text(json.dumps(self._read() | {name: {"inputs": self.digests[name], "results": asdict(results)}}))
+        draft.replace(self.path)
+
+
+class Run:
+    """The results of each part that has ended."""
+
+    def __init__(self, journal: Journal | None = None, parts: dict[str, Results] | None = None) -> None:
+        self.journal, self.parts = journal, parts or {}
 
     @contextlib.contextmanager
     def part(self, name: str) -> Iterator[Results]:
@@ -138,9 +165,7 @@ class Run:
         results.judge_skips(SKIPS.read_text())
         self.parts[name] = results
         if self.journal:
-            draft = self.journal.with_suffix(".new")
-            draft.write_text(json.dumps({"source": self.source, "parts": {key: asdict(part) for key, part in self.parts.items()}}))
-            draft.replace(self.journal)
+            self.journal.keep(name, results)
 
     def total(self) -> Results:
         total = Results()
@@ -158,6 +183,9 @@ class Run:
         for name, part in [*self.parts.items(), ("total", total)]:
             print(f"{minutes(part.elapsed)}{len(part.passed):8}{len(part.failed):8}{len(part.skipped):9}  {name}")
         total.print_skips()
+        for name, part in self.parts.items():
+            for failed in sorted(set(part.failed_before) - set(part.failed)):
+                print(f"FLAKY? On the same files, an earlier run had: {failed} [{name}]")
         for failed, name in sorted((failed, name) for name, part in self.parts.items() for failed in part.failed):
             print(f"FAILED {failed} [{name}]")
         print(f"{len(total.passed)} passed, {len(total.failed)} failed, {len(total.skipped)} skipped", flush=True)

@@ -7,7 +7,6 @@ priority would make that limit meaningless. A failed job fails the parts that ne
 """
 import argparse
 import contextlib
-import hashlib
 import os
 import random
 import re
@@ -22,8 +21,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
 
+import inputs
 from releases import LAST
-from results import Results, Run
+from results import Journal, Results, Run
 
 ROOT = Path(__file__).resolve().parents[1]
 SMOKE = ROOT / "tests/e2e/smoke.txt"
@@ -37,6 +37,9 @@ CTEST_OUTPUT_BYTES = str(1 << 20)
 # ThreadSanitizer takes the rooms that have threads, without their slow tests that start none.
 TSAN_ROOMS = ["worker", "net", "coordinator"]
 ONE_THREAD = r"coordinator\.(control|fsm|givers|replog_cluster|replog_members)|worker\.(kernels|sampler)"
+# The end-to-end tests of the threads that no unit test starts: the swarm's, and those of `shoal api`.
+THREADED_FILES = ["tests/e2e/test_swarm.py", "tests/e2e/test_people.py"]
+SLOW_HOST = 3  # the exit status of a yardstick that has passed, on a host that is too slow for its full pace
 IS_X86 = os.uname().machine == "x86_64"
 # A program under qemu-user can't execute or trace ARM programs, become a subreaper, or collapse huge pages.
 NOT_EMULATED = r"^unit\.(support\.seeds|net\.link_guests|router\.wallet_kill|worker\.(engine_shell|pipe_link|scope|weights_shared))$"
@@ -134,6 +137,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "asan unit build": lambda _: build("asan", "unit_light"),
     "asan build": lambda _: build("asan"),
     "tsan build": lambda _: build("tsan", *(f"unit_{room}" for room in TSAN_ROOMS)),
+    "tsan program build": lambda _: build("tsan", "smoke_programs"),
     "arm64 build": lambda _: build("arm64", "unit_quick", "shoal", "shoal-coordinator", "shoal-router", "shoal-worker", "shoal-engine",
                                    "bench_instructions") if IS_X86 else [],
     "ruff": lambda _: [linter("ruff")],
@@ -272,15 +276,24 @@ def long_e2e(results: Results, shard: Shard) -> None:
         pytest(results, "release", ["--timeout=600", "-m", "alone", "tests/e2e"])
 
 
-def asan_e2e(results: Results, shard: Shard) -> None:
+def sanitized_e2e(results: Results, shard: Shard, preset: str, files: list[str]) -> None:
     """Only on the tiny models: the real one takes minutes for a sentence. A report of any process is a failure."""
-    reports = ROOT / "build/asan/reports"
+    reports = ROOT / "build" / preset / "reports"
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir(parents=True)
     options = f"log_path={reports}/report:log_exe_name=1"
-    e2e(results, shard, "asan", "--timeout=600", "-m", "not (long or demo or memory or outside or unsanitized)",
-        environment={"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1", "SHOAL_TEST_PATIENCE": "5"})
-    results.read_sanitizer_reports(reports, "asan:")
+    environment = {"ASAN_OPTIONS": options, "UBSAN_OPTIONS": options + ":print_stacktrace=1", "SHOAL_TEST_PATIENCE": "5"}
+    if preset == "tsan":  # libzmq's queues use atomics, which it can't see in a library that was built without it
+        environment["TSAN_OPTIONS"] = options + ":ignore_noninstrumented_modules=1"
+    pytest(results, preset, ["--timeout=600", "-m", "not (long or demo or memory or outside or unsanitized)", *workers(E2E_WORKERS),
+                             *shard.of(files)], shard.environment() | environment)
+    results.read_sanitizer_reports(reports, prefix_of(preset))
+
+
+def docs(results: Results, shard: Shard) -> None:
+    """All tests that read the whole manual or the whole tree, so that a change of a page repeats no other part."""
+    ctest(results, shard, "release", "-L", "lint")
+    pytest(results, "release", ["--timeout=600", *workers(2), "tests/e2e/test_docs.py", "tests/e2e/test_install.py"], name="docs")
 
 
 def fleet(results: Results, *paths: str) -> None:
@@ -309,8 +322,8 @@ def differential(results: Results, shard: Shard, *paths: str) -> None:
     pytest(results, "release", ["--timeout=600", *shard.of(list(paths))], shard.environment(), python=fetched.stdout.strip())
 
 
-def script(results: Results, name: str, *command: str) -> None:
-    if run(command) == 0:
+def script(results: Results, name: str, *command: str, passes: Sequence[int] = (0,)) -> None:
+    if run(command) in passes:
         results.passed.append(name)
     else:
         results.fail(name, f"{shlex.join(command)} failed; see above")
@@ -378,12 +391,15 @@ RELEASE, ASAN = "release build", "asan build"
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
+    "docs": Part([RELEASE], docs),
     "unprivileged": Part([RELEASE], unprivileged),
     "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
     "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines", "tests/conformance/test_failover.py")),
     "conformance": Part([RELEASE, "servers to conform to"], conformance),
+    "yardstick": Part([RELEASE, "real servers"], lambda results, _: script(
+        results, "yardstick", sys.executable, "tests/bench/bare_vllm/compare.py", passes=(0, SLOW_HOST))),
     "differential": Part([RELEASE, "transformers"],
                          lambda results, shard: differential(results, shard, *files_of("tests/differential"))),
     "gpu-kernels": Part([], lambda results, _: gpu_kernels(results)),
@@ -394,10 +410,11 @@ PARTS = {
     "planted": Part([], lambda results, _: script(results, "planted", "tests/cluster/plant.py")),
     "asan-unit": Part(["asan unit build"], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy|emulated")),
     "asan-heavy": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "heavy|emulated", "-LE", "long")),
-    "asan-e2e": Part([ASAN, "ONNX Runtime"], asan_e2e),
+    "asan-e2e": Part([ASAN, "ONNX Runtime"], lambda results, shard: sanitized_e2e(results, shard, "asan", files_of("tests/e2e"))),
     "fuzz": Part([ASAN], lambda results, shard: ctest(results, shard, "asan", "-L", "fuzz")),
     "tsan": Part(["tsan build"], lambda results, shard: ctest(
         results, shard, "tsan", "-R", rf"^unit\.({'|'.join(TSAN_ROOMS)})\.", "-E", ONE_THREAD, "-LE", "long")),
+    "tsan-e2e": Part(["tsan program build"], lambda results, shard: sanitized_e2e(results, shard, "tsan", THREADED_FILES)),
     "debian13": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13")),
     "ubuntu": Part(["roots of Ubuntu"], ubuntu),
     # Last, so that clang-tidy has run in the background by then.
@@ -422,7 +439,12 @@ EXCERPTS = {
     "fleet-upgrade": Part([RELEASE, "root of hosts", "last release"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),
 }
-QUICK, ALL = ",".join(DEFAULT), ",".join(PARTS)
+QUICK = ",".join(DEFAULT)
+# Long parts run in pieces, so that an interruption or a failure loses one piece, and each server must show a result of its own.
+PIECES = {"long-e2e": 3, "fleet": 3, "conformance": len(SERVERS), "asan-e2e": 2}
+EVERYTHING = [f"{name}:{number + 1}/{PIECES[name]}" if name in PIECES else name for name in PARTS for number in range(PIECES.get(name, 1))]
+BESIDE_RELEASE = [name for name in EVERYTHING if name in inputs.OWN_CODE]
+OF_RELEASE = [name for name in EVERYTHING if name not in BESIDE_RELEASE]
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
           "fleet-kubernetes",
@@ -455,11 +477,33 @@ def repeated(chosen: Chosen, count: int) -> Chosen:
             for seed in range(first, first + count) for name, part, shard in chosen]
 
 
-def source_digest() -> str:
-    """Of the commit, and of whatever differs from it."""
-    new = output_of("git", "ls-files", "-z", "--others", "--exclude-standard").split("\0")[:-1]
-    texts = [output_of("git", "rev-parse", "HEAD"), output_of("git", "diff", "HEAD"), output_of("git", "hash-object", "--", *new), *new]
-    return hashlib.sha256("\0".join(texts).encode()).hexdigest()
+def in_pieces(names: Sequence[str]) -> Chosen:
+    """A job runs once, so it gets the whole of its part."""
+    def piece(part: Part, shard: Shard) -> Part:
+        return replace(part, work=lambda results, _: part.work(results, shard))
+
+    return [(name, piece(part, shard), Shard()) for word in names for name, part, shard in parse_parts(word)]
+
+
+def journal_of(names: Sequence[str]) -> Journal:
+    return Journal(ROOT / "build/results.json", names, lambda some: inputs.digests(ROOT, some))
+
+
+def kept_run(names: Sequence[str]) -> Run:
+    """It begins with those parts that are green on the present files."""
+    journal = journal_of(names)
+    return Run(journal, journal.green())
+
+
+def is_frozen() -> bool:
+    return bool(re.search(r'(?m)^set\(SHOAL_PRERELEASE *("")?\)', (ROOT / "cmake/version.cmake").read_text()))
+
+
+def what_a_release_lacks() -> list[str]:
+    green = journal_of(EVERYTHING).green()
+    own, beside = ([name for name in names if name not in green] for names in (OF_RELEASE, BESIDE_RELEASE))
+    return [f"Not green on these files: {', '.join(names)}. Run tools/test {options}"
+            for names, options in ((own, "--release"), (beside, f"--only {','.join(beside)}")) if names]
 
 
 def run_parts(chosen: Chosen, whole: Run) -> None:
@@ -546,11 +590,27 @@ def build_for_paths(names: list[str], files: list[str], whole: Run) -> Chosen:
     return [(name, Part([], work), Shard()) for name, wanted, work in rows if wanted]
 
 
+def begin(options: argparse.Namespace, chosen: Chosen) -> Run:
+    """--only adds to the kept results, but never takes from them."""
+    if options.repeat or options.no_build or options.ci or not (options.kept or options.only):
+        return Run()
+    if not options.kept:
+        names = [name for name, _, _ in chosen if name in EVERYTHING]
+        return Run(journal_of(names) if names else None)
+    if options.kept is OF_RELEASE and not is_frozen():
+        print("This is not a release's version yet, and freezing it will repeat every part; see tests/releases/README.md", flush=True)
+    whole = kept_run(options.kept)
+    if whole.parts:
+        print(f"green on these files already: {', '.join(whole.parts)}; remove build/results.json to run them again", flush=True)
+    return whole
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tools/test", add_help=False)
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--only", metavar="PARTS")
-    what.add_argument("--all", dest="only", action="store_const", const=ALL)
+    what.add_argument("--all", dest="kept", action="store_const", const=EVERYTHING)
+    what.add_argument("--release", dest="kept", action="store_const", const=OF_RELEASE)
     what.add_argument("--quick", dest="only", action="store_const", const=QUICK)
     what.add_argument("--ci", action="store_true")
     what.add_argument("--debian", choices=["13"])
@@ -564,6 +624,7 @@ def main() -> int:
         options.only = parts_of_ci(output_of("git", "rev-parse", "--verify", "HEAD").strip())
     try:
         chosen = parse_parts("debian13" if options.debian else QUICK if options.only is None else options.only)
+        chosen = in_pieces(options.kept) if options.kept else chosen
         names, files = parse_paths(options.paths)
     except ValueError as problem:
         parser.error(str(problem))
@@ -572,19 +633,21 @@ def main() -> int:
                   for name, part, shard in chosen]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` has it ignored, and tests would inherit that
     (ROOT / "build").mkdir(exist_ok=True)
-    whole = Run(ROOT / "build/all.json", source_digest()) if options.only == ALL and not options.repeat else Run()
-    if whole.parts:
-        print(f"continuing after {', '.join(whole.parts)}; remove build/all.json to start over", flush=True)
+    whole = begin(options, chosen)
     try:
         if options.paths:
             chosen = build_for_paths(names, files, whole)
         run_parts(repeated(chosen, options.repeat) if options.repeat else chosen, whole)
     except KeyboardInterrupt:
         whole.report()
-        print("interrupted" + ("; tools/test --all continues with the part that was running" if whole.journal else ""))
+        print("interrupted" + ("; the same command continues with the part that was running" if whole.journal and options.kept else ""))
         return 130
-    if whole.journal:
-        whole.journal.unlink(missing_ok=True)
+    if whole.journal and options.kept:
+        green = journal_of(options.kept).green()
+        for name in options.kept:
+            if name not in green and not whole.parts[name].failed and (options.kept is OF_RELEASE or whole.parts[name].passed):
+                whole.parts[name].fail(name, "its files changed while it ran" if whole.parts[name].passed else "a release can't skip it")
+        print("== for tools/release", *what_a_release_lacks() or ["All parts are green."], sep="\n")
     return whole.report()
 
 

@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
 """Checks that tests/runner.py counts honestly: every way in which CTest and pytest report a test lands where it belongs, a
-failed build is a failure, in CI a skip fails unless tests/skips.txt names it, and CI's slices leave nothing out by mistake.
+failed build is a failure, in CI a skip fails unless tests/skips.txt names it, CI's slices leave nothing out by mistake, and
+a release needs green results of its own files.
 """
 import collections
 import contextlib
 import io
 import os
 import re
+import runpy
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -14,9 +17,11 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+import inputs  # noqa: E402
 import runner  # noqa: E402
 from results import Results, Run  # noqa: E402
 
+REAL_ROOT = runner.ROOT
 CTEST = """<testsuite>
 <testcase name="unit.a.ok" classname="unit.a.ok" status="run" time="61.5"><system-out>fine</system-out></testcase>
 <testcase name="unit.a.bad" classname="unit.a.bad" status="fail"><failure message=""/></testcase>
@@ -76,14 +81,12 @@ def of_debian13(status, *options, **files):
     return counts(results)
 
 
-def of_run(parts, broken=None, whole=None, interrupted=None):
+def of_run(parts, broken=None):
     """A run in which each CTest and pytest has one test, named after its program, and a command with the word `broken`
     fails: (the tests that passed, the names of the failures, how often each preset was built)."""
-    built, whole = collections.Counter(), whole or Run()
+    built, whole = collections.Counter(), Run()
 
     def run(command, log=None, environment=None):
-        if interrupted in command:
-            raise KeyboardInterrupt
         for flag in {"--output-junit", "--junit-xml"} & set(command):
             junit = Path(command[command.index(flag) + 1])
             junit.write_text(f"<testsuite><testcase name='{junit.stem}'/></testsuite>")
@@ -176,13 +179,6 @@ class Choosing(unittest.TestCase):
         self.assertEqual(of_run("unit,e2e", "build/release")[:2], ([], ["release build", "unit", "e2e"]))
         self.assertEqual(of_run("lint,unit", "mypy")[:2], (["ctest"], ["mypy"]))
 
-    def test_an_interrupted_run_continues_on_the_same_source(self):
-        with tempfile.TemporaryDirectory() as folder:
-            journal = Path(folder, "all.json")
-            self.assertRaises(KeyboardInterrupt, of_run, "unit,e2e", "ctest", Run(journal, "a"), "pytest")
-            self.assertEqual(Run(journal, "b").parts, {})
-            self.assertEqual(of_run("unit,e2e", None, Run(journal, "a"), "ctest")[:2], (["ctest", "pytest"], ["ctest.xml"]))
-
     def test_each_repetition_has_its_seed_and_order(self):
         with mock.patch.dict(os.environ, SHOAL_SEED="7"):
             runs = runner.repeated(runner.parse_parts("e2e"), 3)
@@ -203,7 +199,7 @@ class Choosing(unittest.TestCase):
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
         self.assertEqual(set(runner.PARTS) - set(shards),
                          {"new-seeds", "planted", "fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64",
-                          "gpu-kernels"})  # too long
+                          "gpu-kernels", "yardstick", "tsan-e2e", "docs"})  # too long, or within other parts
 
     def test_the_default_run_has_each_guides_feature(self):
         tests = runner.smoke_tests()
@@ -226,6 +222,115 @@ class Choosing(unittest.TestCase):
         self.assertIn("unit.sim.coordinators", chosen("tests/sim")[0])
         for path in ("nowhere", "cmake", "LICENSE"):
             self.assertRaises(ValueError, chosen, path)
+
+
+FILES = ["router/router.c", "docs/concepts.md", "docs/guides/example.md", "tests/e2e/test_keys.py", "tests/e2e/cluster.py", "lib/fabric/ucx.c",
+         "tests/unit/base/test_buf.c", "tests/fleet/test_year.py", "tests/releases/commits.txt"]
+
+
+class Releasing(unittest.TestCase):
+    """On a small checkout, whose parts only note that they have run."""
+
+    def setUp(self):
+        self.ran, self.outcomes = [], {}
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        self.root = stack.enter_context(pretending(lambda *_: 0))
+        stack.enter_context(mock.patch.dict(runner.PARTS, {name: runner.Part([], self.work_of(name)) for name in runner.PARTS}))
+        stack.enter_context(mock.patch.dict(os.environ, CI=""))
+        self.git("init")
+        self.commit({**dict.fromkeys(FILES, "\n"), ".gitignore": "build\n", "CMakeLists.txt": "project(shoal VERSION 9.0.0 LANGUAGES C)\n",
+                     "CHANGELOG.md": "\n## 9.0.0\n", "cmake/version.cmake": 'set(SHOAL_PRERELEASE "")\n',
+                     "tests/fleet/test_helm.py": 'ROOT / "docs/guides/example.md"'})
+
+    def work_of(self, name):
+        def work(results, _):
+            self.ran.append(name)
+            self.outcomes.get(name, lambda _: results.passed.append(name))(results)
+        return work
+
+    def git(self, *words):
+        subprocess.run(["git", "-c", "user.name=a", "-c", "user.email=a@example.com", *words], cwd=self.root, check=True, capture_output=True)
+
+    def commit(self, files):
+        for name, text in files.items():
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).write_text(text)
+        self.git("add", "--all")
+        self.git("commit", "--allow-empty", "-m", "change")
+
+    def play(self, *words):
+        """(The exit status of tools/test, the parts that ran.)"""
+        self.ran.clear()
+        with mock.patch.object(sys, "argv", ["test", *words]):
+            return runner.main(), set(self.ran)
+
+    def objections(self, *words):
+        with mock.patch.object(sys, "argv", ["release", *words]), contextlib.redirect_stderr(io.StringIO()) as said:
+            status = runpy.run_path(str(Path(__file__).resolve().parents[2] / "tools/release"))["main"]()
+        self.assertEqual(status != 0, said.getvalue() != "")
+        return said.getvalue()
+
+    def test_a_change_repeats_only_the_parts_that_read_it(self):
+        beside, always = {"debian13", "ubuntu", "arm64", "rdma", "planted"}, {"docs", "lint"}
+        own = set(runner.PARTS) - beside
+        self.assertEqual([self.play("--release"), self.play("--all")], [(0, own), (0, beside)])
+        self.commit({})
+        self.assertEqual(self.play("--all"), (0, set()))
+        for path, parts in {"docs/concepts.md": always, "docs/guides/example.md": always | {"fleet"}, "tests/fleet/test_year.py": always | {"fleet"},
+                            "tests/e2e/test_keys.py": always | {"e2e", "unprivileged", "long-e2e", "asan-e2e", "tsan-e2e"},
+                            "router/router.c": own, "new/room.c": own, "lib/fabric/ucx.c": own | {"rdma"}, "cmake/version.cmake": own | beside}.items():
+            self.commit({path: "other"})
+            self.assertEqual(self.play("--all"), (0, parts), path)
+        (self.root / "docs/concepts.md").unlink()
+        self.assertEqual(self.play("--all"), (0, always))
+
+    def test_rules_name_real_parts_and_files(self):
+        paths = [str(path.relative_to(REAL_ROOT)) for top in ("tests", "lib", "worker", "ansible", "docs", "tools") for path in (REAL_ROOT / top).rglob("*")]
+        self.assertLessEqual(set(inputs.OWN_CODE).union(inputs.READ_ALL, *inputs.READERS.values()), set(runner.PARTS))
+        for pattern in [*inputs.READERS, *inputs.OWN_CODE["arm64"].split("|"), *inputs.OWN_CODE["rdma"].split("|")]:
+            self.assertTrue(any(re.match(pattern, path) for path in paths), pattern)
+
+    def test_an_interrupted_run_goes_on_and_repeats_what_failed(self):
+        self.outcomes = {"unit": lambda results: results.fail("unit.a", "by chance"), "fleet": mock.Mock(side_effect=KeyboardInterrupt)}
+        self.assertEqual(self.play("--release")[0], 130)
+        self.outcomes = {}
+        status, ran = self.play("--release")
+        self.assertEqual((status, ran & {"unit", "e2e", "long-e2e", "fleet"}), (0, {"unit", "fleet"}))
+        self.assertIn("FLAKY? On the same files, an earlier run had: unit.a: by chance [unit]", sys.stdout.getvalue())
+
+    def test_a_skipped_part_or_one_whose_files_changed_is_not_green(self):
+        self.outcomes = {"engines": lambda results: results.skipped.update(vllm="no network")}
+        self.assertEqual([self.play("--release")[0], self.play("--all")[0], self.play("--release")], [1, 0, (1, {"engines"})])
+        self.outcomes = {"engines": lambda results: (results.passed.append("vllm"), self.commit({"router/router.c": "other"}))}
+        self.assertEqual(self.play("--release")[0], 1)
+        self.commit({"router/router.c": "\n"})
+        self.assertIn("Not green on these files: engines.", self.objections())
+
+    def test_only_whole_runs_on_a_fresh_build_are_kept(self):
+        for words in (["--only", "unit:1/2"], ["--only", "unit", "--no-build"], ["--only", "unit", "--repeat", "1"], ["--release", "--no-build"]):
+            self.play(*words)
+        self.assertFalse((self.root / "build/results.json").exists())
+        self.assertEqual([self.play("--only", "unit") for _ in range(2)], [(0, {"unit"})] * 2)
+        self.assertNotIn("unit", self.play("--release")[1])
+
+    def test_only_a_frozen_and_green_commit_is_released(self):
+        self.assertIn("Run tools/test --release", self.objections())
+        self.play("--release")
+        self.assertIn("Run tools/test --only rdma,arm64,planted,debian13,ubuntu", self.objections())
+        self.play("--only", "rdma,arm64,planted,debian13,ubuntu")
+        self.assertEqual(self.objections("--check"), "")
+        (self.root / "docs/concepts.md").write_text("other")
+        self.play("--release")
+        self.assertIn("differs from its commit", self.objections())
+        self.commit({})
+        self.assertEqual(self.objections(), "")
+        self.assertRegex((self.root / "tests/releases/commits.txt").read_text(), r"\n9\.0\.0 [0-9a-f]{40}\n$")
+        self.assertRegex((self.root / "CHANGELOG.md").read_text(), r"## 9\.0\.0 \(20[\d-]+, commit `[0-9a-f]{8}`\)")
+        self.assertIn("released already", self.objections())
+        self.commit({"cmake/version.cmake": "set(SHOAL_PRERELEASE -dev)\n", "CHANGELOG.md": "\n## 9.0.0\n", "tests/releases/commits.txt": ""})
+        self.play("--all")
+        self.assertIn("not frozen", self.objections())
 
 
 if __name__ == "__main__":
