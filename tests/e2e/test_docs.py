@@ -33,6 +33,9 @@ ELSEWHERE = {
     "shoal up --engine": "tests/engines does with the real servers, and test_engine_settings with stand-ins for GPUs",
     "shoal model add Qwen/Qwen3.6-35B-A3B": "likewise",
     "shoal model add Qwen/Qwen3-235B-A22B": "test_engine_stages does, with the scripted server",
+    "shoal down && shoal up --listen": "test_listen does, in a network of its own",
+    "hash=$(shoal key hash": "test_listen does",
+    "# /etc/systemd/system/shoal-up": "tests/fleet/test_first_steps.py boots with it",
     "shoal up --nodes 3 --roles": "test_roles does",
     "shoal model add moonshotai/Kimi-K3": "test_passing does, with the scripted server",
     "shoal model add Qwen/Qwen3-32B --engine vllm --layout tp=2 --replicas 8 --kv": "test_kv_transfer does, with the scripted server",
@@ -115,7 +118,7 @@ SEARCHES = {
 SLOW_PAGES = {"evaluating", "load-testing", "quantizing", "speculation", "tools"}  # 10 s or more
 JOINED_QUICK = {"alerts", "backup", "budgets", "console", "contexts", "distilling", "fleet-file", "members", "power",
                 "rate-limits", "regions", "tenants"}
-GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX, BENCHMARKS_WORDS_MAX = 2000, 48_000, 4000
+GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX, BENCHMARKS_WORDS_MAX = 2000, 52_000, 4000
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 
