@@ -1,6 +1,7 @@
 """The web console: who may see what, `shoal ui`, and the page itself in Chromium."""
 
 import json
+import re
 import signal
 import stat
 import urllib.error
@@ -389,6 +390,19 @@ def test_refusals_and_crashes_lead_from_the_overview_to_their_cause(tab, cluster
 
 
 @pytest.mark.long
+def test_a_model_is_green_only_with_all_replicas_and_free_slots(tab, cluster):
+    sign_in(tab, cluster)
+    states = {"serving": (3, 0, "flex"), "full": (3, 0, "default"), "degraded": (2, 1, "flex"), "starting": (0, 3, "flex"), "unavailable": (0, 0, "flex")}
+    told = fleet(cluster)
+    told["models"] = [{**told["models"][0], "name": f"m{number}", "base": "", "restarts": 0, "wanted": 3, "ready": ready, "starting": starting}
+                      for number, (ready, starting, _) in enumerate(states.values())]
+    told["holdings"] = [{"model": f"m{number}", "tier": tier, "waiting": 6} for number, (_, _, tier) in enumerate(states.values())]
+    tab.value(f"real = fetch, fetch = (path, more) => path.includes('fleet') ? new Response({json.dumps(json.dumps(told))}) : real(path, more), 0")
+    tab.go("models", "m4", "6 waiting")
+    assert dict(re.findall(r"m(\d)\s+shoal\s+(\w+)", tab.text("main"))) == {str(number): state for number, state in enumerate(states)}
+
+
+@pytest.mark.long
 def test_light_and_dark(tab, cluster):
     def is_dark():
         return int(tab.value("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0]")) < 128
@@ -449,16 +463,6 @@ def test_opened_without_a_quorum(browser, tmp_path, tiny_model):
             cluster.kill(pid, signal.SIGCONT)
         tab.close()
         cluster.down()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("ready", "starting", "tier", "state"), [
-    (3, 0, "flex", "serving"), (3, 0, "default", "full"), (2, 1, "flex", "degraded"), (0, 3, "flex", "starting"), (0, 0, "flex", "unavailable")])
-def test_a_model_is_green_only_with_all_replicas_and_free_slots(tab, cluster, ready, starting, tier, state):
-    sign_in(tab, cluster)
-    model = {"name": "m", "wanted": 3, "ready": ready, "starting": starting}
-    known = {"models": [model], "restings": [], "holdings": [{"model": "m", "tier": tier, "waiting": 6}]}
-    assert tab.value(f"stateOf({json.dumps(known)}, {json.dumps(model)})") == state
 
 
 @pytest.mark.long
