@@ -182,6 +182,13 @@ def test_the_role_goes_back_when_the_trial_fails(host, replica):
     assert "changed=0" in desk.play({"include_role": {"name": "shoal.fleet.engine"}})
 
 
+def test_a_program_that_ends_at_every_start_fails_the_play_with_its_log(host):
+    host.program("bin/journalctl", "echo Permission denied")
+    host.program("bin/systemctl", "echo >>$LOG; printf '%s\\n' LoadState=loaded ActiveState=activating InvocationID= StatusText= "
+                                  "ExecMainStatus=1 ExecMainCode=1 NRestarts=$(wc -l <$LOG)")
+    assert "ends at every start; its log says why\nPermission denied" in host.run("program", name="router", timeout=60)["msg"]
+
+
 def test_the_bridges_of_a_b200_are_told_from_network_cards(host):
     for number, (vendor, kind, data) in enumerate((("0x10de", "0x030200", b""), ("0x15b3", "0x020700", b"\x82\xffSMDL=SW_MNG"),
                                                    ("0x15b3", "0x020700", b"\x82ConnectX-7"))):

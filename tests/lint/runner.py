@@ -224,7 +224,7 @@ class Choosing(unittest.TestCase):
             self.assertRaises(ValueError, chosen, path)
 
 
-FILES = ["router/router.c", "docs/concepts.md", "docs/guides/example.md", "tests/e2e/test_keys.py", "tests/e2e/cluster.py", "lib/fabric/ucx.c",
+FILES = ["router/router.c", "docs/concepts.md", "docs/example.md", "tests/e2e/test_keys.py", "tests/e2e/cluster.py", "lib/fabric/ucx.c",
          "tests/unit/base/test_buf.c", "tests/fleet/test_year.py", "tests/releases/commits.txt"]
 
 
@@ -241,7 +241,7 @@ class Releasing(unittest.TestCase):
         self.git("init")
         self.commit({**dict.fromkeys(FILES, "\n"), ".gitignore": "build\n", "CMakeLists.txt": "project(shoal VERSION 9.0.0 LANGUAGES C)\n",
                      "CHANGELOG.md": "\n## 9.0.0\n", "cmake/version.cmake": 'set(SHOAL_PRERELEASE "")\n',
-                     "tests/fleet/test_helm.py": 'ROOT / "docs/guides/example.md"'})
+                     "tests/fleet/test_helm.py": 'ROOT / "docs/example.md"'})
 
     def work_of(self, name):
         def work(results, _):
@@ -277,7 +277,7 @@ class Releasing(unittest.TestCase):
         self.assertEqual([self.play("--release"), self.play("--all")], [(0, own), (0, beside)])
         self.commit({})
         self.assertEqual(self.play("--all"), (0, set()))
-        for path, parts in {"docs/concepts.md": always, "docs/guides/example.md": always | {"fleet"}, "tests/fleet/test_year.py": always | {"fleet"},
+        for path, parts in {"docs/concepts.md": always, "docs/example.md": always | {"fleet"}, "tests/fleet/test_year.py": always | {"fleet"},
                             "tests/e2e/test_keys.py": always | {"e2e", "unprivileged", "long-e2e", "asan-e2e", "tsan-e2e"},
                             "router/router.c": own, "new/room.c": own, "lib/fabric/ucx.c": own | {"rdma"}, "cmake/version.cmake": own | beside}.items():
             self.commit({path: "other"})
