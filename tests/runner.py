@@ -480,7 +480,7 @@ def repeated(chosen: Chosen, count: int) -> Chosen:
 def in_pieces(names: Sequence[str]) -> Chosen:
     """A job runs once, so it gets the whole of its part."""
     def piece(part: Part, shard: Shard) -> Part:
-        return replace(part, work=lambda results, _: part.work(results, shard))
+        return replace(part, work=lambda results, whole: part.work(results, replace(shard, seed=whole.seed)))
 
     return [(name, piece(part, shard), Shard()) for word in names for name, part, shard in parse_parts(word)]
 
