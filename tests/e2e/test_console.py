@@ -1,6 +1,7 @@
 """The web console: who may see what, `shoal ui`, and the page itself in Chromium."""
 
 import json
+import re
 import signal
 import stat
 import urllib.error
@@ -389,6 +390,19 @@ def test_refusals_and_crashes_lead_from_the_overview_to_their_cause(tab, cluster
 
 
 @pytest.mark.long
+def test_a_model_is_green_only_with_all_replicas_and_free_slots(tab, cluster):
+    sign_in(tab, cluster)
+    states = {"serving": (3, 0, "flex"), "full": (3, 0, "default"), "degraded": (2, 1, "flex"), "starting": (0, 3, "flex"), "unavailable": (0, 0, "flex")}
+    told = fleet(cluster)
+    told["models"] = [{**told["models"][0], "name": f"m{number}", "base": "", "restarts": 0, "wanted": 3, "ready": ready, "starting": starting}
+                      for number, (ready, starting, _) in enumerate(states.values())]
+    told["holdings"] = [{"model": f"m{number}", "tier": tier, "waiting": 6} for number, (_, _, tier) in enumerate(states.values())]
+    tab.value(f"real = fetch, fetch = (path, more) => path.includes('fleet') ? new Response({json.dumps(json.dumps(told))}) : real(path, more), 0")
+    tab.go("models", "m4", "6 waiting")
+    assert dict(re.findall(r"m(\d)\s+shoal\s+(\w+)", tab.text("main"))) == {str(number): state for number, state in enumerate(states)}
+
+
+@pytest.mark.long
 def test_light_and_dark(tab, cluster):
     def is_dark():
         return int(tab.value("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0]")) < 128
@@ -461,5 +475,6 @@ def test_a_models_page_shows_where_it_is_warm(browser, tmp_path, tiny_model):
         tab.open(f"{cluster.url.removesuffix('/v1')}/ui#key={key}")
         tab.shows("Live")
         tab.go("models?model=coder", "A server sleeps on n1, GPU 0, and wakes in about", "shoal model wake coder")
+        tab.go("nodes?name=n1", "GPU 0", "coder is warm, and keeps")
         assert "NaN" not in tab.text() and not tab.faults()
         tab.close()
