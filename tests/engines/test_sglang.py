@@ -156,7 +156,7 @@ def test_a_store_of_ones_own_outlives_a_server_but_not_its_weights(tmp_path: Pat
 # ---- sharing prefixes
 
 
-@pytest.fixture(scope="module", params=["tp=2", "tp=1"])
+@pytest.fixture(scope="module", params=["tp=1", "tp=2"])
 def sharing(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory):
     """NIXL is that of vLLM's installation."""
     folder = tmp_path_factory.mktemp("sharing")
@@ -186,8 +186,8 @@ def test_fourteen_prompts_compute_their_prefix_once_and_another_tenant_finds_not
     counted, each = since(before, sharing.counted()), [now - then for now, then in zip(computed(sharing), each_before, strict=True)]
     print(f"the servers computed {each} tokens, and {usage_of(answers)} were billed")
     assert min(each) >= 30 and sum(each) < PREFIX + 14 * 64 and counted["wrong"] == 0
-    assert usage_of(answers)["cached"] == counted["cached"] == 13 * PREFIX
-    wait_for("the pull in the metrics", lambda: pulled(sharing) == pulled_before + PREFIX)
+    assert usage_of(answers)["cached"] == counted["cached"] >= 13 * PREFIX
+    wait_for("the pull in the metrics", lambda: pulled(sharing) >= pulled_before + PREFIX)
     sharing.shoal("tenant add", "other")
     other = replace(sharing.router, key=sharing.shoal("key create", "--tenant", "other").stdout.strip())
     assert sound([asyncio.run(other.ask(prompts[0], 2))])[0].cached == 0
@@ -196,7 +196,7 @@ def test_fourteen_prompts_compute_their_prefix_once_and_another_tenant_finds_not
 
 def test_a_server_that_is_told_to_pull_another_tenants_pages_gets_none(sharing: PacedSglang) -> None:
     def cached(server, salt: str, port: int | None = None) -> int:
-        action = {"action_id": "", "action_type": "shoal.pull", "action_version": "1", "payload": {"host": "127.0.0.1", "port": port}}
+        action = {"action_id": "", "action_type": "shoal.pull", "action_version": "1", "payload": {"host": "127.0.0.1", "port": port, "lacks": 0}}
         hints = {"kv_hints": {"protocol_version": "0.1", "message_id": "", "actions": [action]}} if port else {}
         body = {"input_ids": prompt, "cache_salt": salt, "sampling_params": {"max_new_tokens": 20}, **hints}
         return json.loads(server.fetch("/generate", "POST", body))["meta_info"]["cached_tokens"]

@@ -135,8 +135,9 @@ struct kind_image {
 /* Another server that may have the prompt's blocks. */
 struct kind_source {
     char host[64];
-    uint16_t port; /* 0: there is none */
-    uint64_t pull; /* a number that no other pull from it has */
+    uint16_t port;   /* 0: there is none */
+    uint32_t tokens; /* leading ones that its events have shown; 0: not known */
+    uint64_t pull;   /* a number that no other pull from it has */
 };
 
 /* All values are within the row's ranges, and all ids within the vocabulary. */

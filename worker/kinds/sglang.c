@@ -230,8 +230,9 @@ static enum status read_load(struct bytes text, struct kind_facts *facts, struct
     return STATUS_OK;
 }
 
-static void write_source(const struct kind_source *source, struct json_writer *json)
+static void write_source(const struct kind_request *request, struct json_writer *json)
 {
+    const struct kind_source *source = &request->source;
     json_begin_object(json, "kv_hints");
     json_add_text(json, "protocol_version", "0.1");
     json_add_printf(json, "message_id", "%016" PRIx64, source->pull);
@@ -243,6 +244,7 @@ static void write_source(const struct kind_source *source, struct json_writer *j
     json_begin_object(json, "payload");
     json_add_text(json, "host", source->host);
     json_add_count(json, "port", source->port);
+    json_add_count(json, "lacks", request->ids_count - MIN_OF(source->tokens + 1, request->ids_count));
     json_end(json);
     json_end(json);
     json_end(json);
@@ -258,7 +260,7 @@ static void write_request(const struct kind_request *request, struct buf *body)
     parts_write_text(&json, "cache_salt", bytes_of_text(request->cache_salt));
     parts_write_text(&json, "lora_path", bytes_of_text(request->adapter != NULL ? request->adapter : ""));
     if (request->source.port != 0) {
-        write_source(&request->source, &json);
+        write_source(request, &json);
     }
     if (request->has_rank) {
         json_add_count(&json, "routed_dp_rank", request->data_rank);

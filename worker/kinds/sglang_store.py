@@ -35,6 +35,7 @@ from sglang.srt.runtime_context import get_parallel
 
 BOX_BYTES, LINE_BYTES_MAX, LENDERS, AGENTS_MAX = 32 << 20, 16 << 20, 4, 256
 LEND_S, PATIENCE_S, SHUN_S = 1, 4, 5  # a reader outlasts another one that has frozen with the outbox
+LAG_S, LAG_AGAIN_S = 1.5, 15  # for the next page. That holds up all lookups, so a wait in vain is not repeated at once
 KV = "kv"
 Address = tuple[str, int]
 
@@ -45,6 +46,12 @@ def checksum(page: torch.Tensor) -> str:
 
 def count_leading(found: list[bool]) -> int:
     return [*found, False].index(False)
+
+
+def hint_of(info: Any) -> dict[str, Any]:
+    """The sibling's host and port, and how many of the prompt's last tokens it lacks."""
+    hints = (getattr(info, "extra_info", None) or {}).get("kv_hints")
+    return hints.actions[0].payload if hints else {}
 
 
 class Store(hicache.HiCacheStorage):
@@ -62,6 +69,7 @@ class Store(hicache.HiCacheStorage):
         self.names: dict[tuple[str, int], str] = {}  # by pool and place
         self.agents: dict[str, None] = {}  # those that NIXL knows, the oldest first
         self.shunned: tuple[Address | None, float] = None, 0  # until then
+        self.waits_from = 0.0
         self.index_lock, self.outbox_lock, self.inbox_lock = threading.Lock(), threading.Lock(), threading.Lock()
 
     # ---- the start
@@ -138,8 +146,7 @@ class Store(hicache.HiCacheStorage):
     # ---- pulling
 
     def source_of(self, info: Any) -> Address | None:
-        hints = (getattr(info, "extra_info", None) or {}).get("kv_hints")
-        source = (hints.actions[0].payload["host"], hints.actions[0].payload["port"]) if hints else None
+        source = (hint["host"], hint["port"]) if (hint := hint_of(info)) else None
         return None if source == self.shunned[0] and time.monotonic() < self.shunned[1] else source
 
     @contextlib.contextmanager
@@ -158,11 +165,19 @@ class Store(hicache.HiCacheStorage):
             yield json.loads(lines.readline(LINE_BYTES_MAX))
 
     def find(self, pools: list[str], keys: list[str], info: Any) -> dict[str, list[bool]]:
-        """HiCache has already looked among its own pages."""
+        """HiCache has already looked among its own pages. The sibling's newest ones may still be on their way from its GPU."""
         found: frozenset[str] = frozenset()
-        if source := self.source_of(info):
+        deadline, most = time.monotonic() + LAG_S, 0
+        while source := self.source_of(info):
             with self.guard(source), self.ask(source, [f"{pool}/{key}" for pool in pools for key in keys], False) as answer:
-                found = frozenset(answer["names"])
+                deadline = time.monotonic() + LAG_S if len(answer["names"]) > most else deadline
+                found, most = frozenset(answer["names"]), max(most, len(answer["names"]))
+            promised = len(keys) - hint_of(info)["lacks"] // hicache.l3_page_span(self.pools[KV][0])
+            if promised <= 0 or f"{KV}/{keys[promised - 1]}" in found or time.monotonic() < self.waits_from:
+                break
+            if time.monotonic() > deadline:
+                self.waits_from = deadline + LAG_AGAIN_S
+            time.sleep(0.02)
         return {pool: [f"{pool}/{key}" in found for key in keys] for pool in pools}
 
     def forget_agent(self, name: str) -> None:

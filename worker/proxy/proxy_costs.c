@@ -62,7 +62,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         entry->intake.is_untimed = true;
         return;
     }
-    if (proxy->ranks_count > 0 && known->handle != CANARY) {
+    if (proxy->ranks_count > 0 && (known->handle != CANARY || stream->data_rank == PROXY_ANY_RANK)) {
         proxy_ranks_choose(proxy, entry, proxy_known_slots(proxy));
     }
     if (!proxy_has_kv_events(proxy)) {
@@ -77,6 +77,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     if (proxy->config.peers != NULL && stream->extras.holder != NULL && (more > 0 || has_images)) {
         stream->source = peers_choose(proxy->config.peers, stream->extras.holder, has_images ? UINT32_MAX : more,
                                       proxy_stream_made(stream) > 0);
+        stream->source.tokens = has_images ? 0 : held;
         entry->pulled_tokens = stream->source.port != 0 ? more : 0;
         stream->cached_tokens += entry->pulled_tokens;
         intake_find(&entry->intake, known->ids_count, stream->cached_tokens);

@@ -111,13 +111,16 @@ int proxy_ranks_watch(struct proxy *proxy, uint64_t passed_us)
     }
     struct burden burdens[SERVER_RANKS_MAX] = {{0}};
     weigh(proxy, NULL, burdens);
+    /* Canaries alone would make a server that no longer decodes seem to progress. */
+    const bool others_work = proxy->stalled_us < proxy->config.stall_us / 16;
     for (int i = 0; i < (int)proxy->ranks_count; i++) {
         struct proxy_rank *rank = &proxy->ranks[i];
         rank->stalled_us += burdens[i].streams > 0 ? passed_us : 0;
         if (rank->stalled_us >= proxy->config.stall_us) {
             return i;
         }
-        if (rank->stalled_us >= proxy->config.stall_us / 2 && map_get_u64(&proxy->by_handle, CANARY) == NULL) {
+        if (others_work && rank->stalled_us >= proxy->config.stall_us / 2 &&
+            map_get_u64(&proxy->by_handle, CANARY) == NULL) {
             proxy_send_canary(proxy, 1);
             ((struct entry *)map_get_u64(&proxy->by_handle, CANARY))->stream.data_rank = i;
         }

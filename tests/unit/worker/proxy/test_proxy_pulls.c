@@ -332,7 +332,7 @@ static void sglang_gets_a_hint_and_tells_what_it_has_pulled(void **state)
     lab_pass(&lab, 100000);
     lab_answer(&lab, LAB_ONE_TOKEN);
     lab_submit(&lab, long_request(), (struct request_extras){.holder = "m/2", .held_tokens = PROMPT});
-    assert_has(asked("kv_hints"), "\"payload\":{\"host\":\"10.0.0.2\",\"port\":7601}");
+    assert_has(asked("kv_hints"), "\"payload\":{\"host\":\"10.0.0.2\",\"port\":7601,\"lacks\":7}");
     lab_answer(
         &lab, "{\"output_ids\":[5],\"meta_info\":{\"cached_tokens\":176,\"cached_tokens_details\":{\"storage\":160}}}");
     assert_string_equal(results(), "5 length/1 cached=176");
