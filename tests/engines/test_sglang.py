@@ -140,8 +140,9 @@ def test_a_store_of_ones_own_outlives_a_server_but_not_its_weights(tmp_path: Pat
         return ask(cluster, [prompt], 20)[0].cached
 
     store, prompt = tmp_path / "store", ids(1025)
-    cluster = paced(tmp_path, Setup(1, flags=(*HOST_TIER, "--hicache-storage-backend=file", "--hicache-storage-prefetch-policy=wait_complete")),
-                    f"--engine-env=SGLANG_HICACHE_FILE_BACKEND_STORAGE_DIR={store}")
+    flags, variable = ("--hicache-storage-backend=file", "--hicache-storage-prefetch-policy=wait_complete"), "SGLANG_HICACHE_FILE_BACKEND_STORAGE_DIR"
+    cluster = paced(tmp_path, Setup(1, flags=HOST_TIER + flags), f"--engine-env={variable}={store}",
+                    *(f"--engine-allow=sglang={word.partition('=')[0]}" for word in (*flags, variable)))
     cluster.model = Path(shutil.copytree(cluster.model, tmp_path / "model"))
     with cluster:
         ask(cluster, [prompt], 20)

@@ -11,6 +11,12 @@
 
 enum { ATTACH_BACKOFF_MAX_US = 4000000 };
 
+/* A draining SGLang lends its pages for so much longer than other engines. */
+static uint64_t lend_us(const struct agent_job *job)
+{
+    return job->kv_host_mib > 0 && strcmp(job->kind, "sglang") == 0 ? 6000000 : 0;
+}
+
 static void set_text(char *to, size_t to_size, struct bytes text)
 {
     CHECK(text.length < to_size);
@@ -387,7 +393,7 @@ static bool tick_engine(const struct agent *agent, struct agent_engine *engine, 
         }
         break;
     case AGENT_STOPPING:
-        if (in_phase_us >= config->stop_grace_us) {
+        if (in_phase_us >= config->stop_grace_us + lend_us(&engine->running)) {
             fence(engine, now_us, actions);
         }
         break;

@@ -33,7 +33,7 @@ enum {
     STAGE_UNREADY_MS = 2000,  /* which serves nobody yet */
     LEND_US = 400000,         /* for who took the streams to come and ask for their blocks */
     SERVER_LEND_US = 2000000, /* likewise, and to get them: a foreign server does not tell when they have */
-    STORE_LEND_US = 10000000, /* likewise where shoal's store copies each page in Python, one stream after another */
+    STORE_LEND_US = 6000000,  /* on top, for a store that copies each page in Python. The agent allows for it */
     END_FLUSH_MS = 100,       /* the last messages leave within; what doesn't is lost (LINGER 0) */
     QUEUE_MAX = 16384,
     STREAMS_MAX = 1 << 17,
@@ -284,9 +284,9 @@ static uint64_t passed_drain_ms(const struct shell *shell)
     return shell->options.pass != NULL && strcmp(shell->options.pass, "chat") == 0 ? PASSED_DRAIN_MS : 0;
 }
 
-static uint64_t server_lend_us(const struct shell *shell)
+static uint64_t store_lend_us(const struct shell *shell)
 {
-    return kind_find(bytes_of_text(shell->options.engine))->store != NULL ? STORE_LEND_US : SERVER_LEND_US;
+    return kind_find(bytes_of_text(shell->options.engine))->store != NULL ? STORE_LEND_US : 0;
 }
 
 /* Routers have the streams' blocks copied, then move them; whoever is left after a while is cancelled. */
@@ -305,7 +305,8 @@ static void on_drain(struct loop_timer *timer)
             MIN_OF(now_us + DRAIN_US, shell->drain_begin_us + DRAIN_MAX_US) + 1000 * passed_drain_ms(shell);
     }
     if (!busy && shell->peers != NULL && shell->drain_until_us > 1 &&
-        now_us < MIN_OF(shell->idle_since_us + server_lend_us(shell), shell->drain_begin_us + DRAIN_MAX_US))
+        now_us <
+            MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_MAX_US) + store_lend_us(shell))
         return;
     if (!busy && now_us - shell->idle_since_us >= (pulls != NULL ? (uint64_t)LEND_US : 0)) {
         stop_runner(shell);

@@ -277,6 +277,25 @@ static void test_unassigned_engine_stops_and_is_forgotten(void **state)
     agent_free(&agent);
 }
 
+static void test_an_sglang_that_lends_its_pages_is_killed_later(void **state)
+{
+    (void)state;
+    for (uint64_t lends = 0; lends <= 1; lends++) {
+        struct agent agent;
+        struct agent_actions actions;
+        struct agent_engine *engine = make_live(&agent, 0);
+        snprintf(engine->running.kind, sizeof(engine->running.kind), "sglang");
+        engine->running.kv_host_mib = lends;
+        assign_one(&agent, 20, 0, 0, &actions);
+        for (uint64_t second = 1; second <= 5 + 6 * lends; second++) {
+            assert_int_equal(engine->phase, AGENT_STOPPING);
+            (void)ticked(&agent, second * SECOND);
+        }
+        assert_int_equal(engine->phase, AGENT_FENCING);
+        agent_free(&agent);
+    }
+}
+
 static void test_epochs_and_assignments_never_go_back(void **state)
 {
     (void)state;
@@ -666,6 +685,7 @@ int main(void)
         cmocka_unit_test(test_new_epoch_fences_before_it_starts),
         cmocka_unit_test(test_a_former_lifes_end_is_no_failure),
         cmocka_unit_test(test_unassigned_engine_stops_and_is_forgotten),
+        cmocka_unit_test(test_an_sglang_that_lends_its_pages_is_killed_later),
         cmocka_unit_test(test_epochs_and_assignments_never_go_back),
         cmocka_unit_test(test_unsound_assignments_change_nothing),
         cmocka_unit_test(test_a_full_house_fits_the_actions),
