@@ -42,7 +42,7 @@ struct flags_row {
     const char *text;
 };
 
-#define FLAGS_NOTE_HTTP     "clients talk to shoal's routers, which have their own address and TLS"
+#define FLAGS_NOTE_HTTP     "clients talk to shoal's routers; see --listen and --tls-cert of shoal up"
 #define FLAGS_NOTE_KEYS     "clients use shoal's keys; see `shoal key`"
 #define FLAGS_NOTE_MODEL    "shoal's own MODEL names the files"
 #define FLAGS_NOTE_REVISION "name the model as OWNER/NAME@REVISION instead"

@@ -240,6 +240,7 @@ struct kind {
     /* GET; NULL: it has none, and only ids are progress. */
     const char *load_path;
     enum status (*read_load)(struct bytes answer, struct kind_facts *facts, struct error *error);
+    bool has_metrics; /* for Prometheus, at /metrics, which the agent passes on */
     /* POST; it answers with server-sent events. */
     const char *generate_path;
     const char *rank_header; /* names a request's data-parallel rank; NULL: the server chooses */

@@ -335,6 +335,7 @@ const struct kind kind_llama = {
     .tokenize_path = "/tokenize",
     .write_tokenize = write_tokenize,
     .load_path = "/metrics",
+    .has_metrics = true,
     .read_load = read_load,
     .generate_path = "/completion",
     .write_request = write_request,

@@ -368,6 +368,7 @@ const struct kind kind_sglang = {
     .tokenize_path = "/tokenize",
     .write_tokenize = parts_write_tokenize,
     .load_path = "/v1/loads?include=core",
+    .has_metrics = true,
     .read_load = read_load,
     .rank_header = "X-Data-Parallel-Rank",
     .generate_path = "/generate",

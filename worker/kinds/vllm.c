@@ -286,6 +286,7 @@ const struct kind kind_vllm = {
     .write_tokenize = parts_write_tokenize,
     .read_tokenize = read_tokenize,
     .load_path = "/metrics",
+    .has_metrics = true,
     .read_load = read_load,
     .rank_header = "X-data-parallel-rank",
     .generate_path = "/inference/v1/generate",

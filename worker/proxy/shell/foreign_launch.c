@@ -12,6 +12,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/os/gpu.h"
@@ -70,6 +71,26 @@ static enum status write_settings(const struct kind *kind, const struct kind_lau
     kind->write_settings(wanted, &text);
     const enum status status = file_write_atomic(wanted->settings_path, buf_bytes(&text), 0600, error);
     buf_free(&text);
+    return status;
+}
+
+/* For the agent (agent/shell/server_metrics.c). */
+static enum status tell_metrics(const struct foreign_launch *launch, const struct kind *kind, const char *job,
+                                struct error *error)
+{
+    char *path = file_join(job, "metrics.json");
+    struct buf text;
+    buf_init(&text, SETTINGS_BYTES_MAX);
+    struct json_writer json = json_writer_of(&text, JSON_SPACED);
+    json_begin_object(&json, NULL);
+    if (kind->has_metrics) {
+        json_add_text(&json, "socket", launch->socket_path);
+        json_add_count(&json, "port", launch->port);
+    }
+    json_end(&json);
+    const enum status status = file_write_atomic(path, buf_bytes(&text), 0600, error);
+    buf_free(&text);
+    mem_free(path);
     return status;
 }
 
@@ -349,6 +370,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         kind_words_set(&launch->environment, options->engine_env.items[i]);
     }
     status = target->kind->write_settings != NULL ? write_settings(target->kind, &wanted, error) : STATUS_OK;
+    status = status == STATUS_OK ? tell_metrics(launch, target->kind, options->job, error) : status;
     return status == STATUS_OK ? show_devices(launch, options, error) : status;
 }
 
