@@ -269,7 +269,8 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
         const uint64_t pause_us = conversation->running > 0 ? 0 : now_us - conversation->ended_us;
         const double tokens = own_tokens(conversation);
-        const double weight = conversation->has_returned ? 1 : set->returns.value;
+        /* Holding itself keeps conversations from returning, and too low a share would let in several times the room. */
+        const double weight = conversation->has_returned || set->proven_until_us != 0 ? 1 : set->returns.value;
         if (conversation->has_returned && !is_small(set, conversation)) {
             returned += tokens;
             add_tenant(out, (uint32_t)conversation->seat.claim.tenant);
