@@ -657,6 +657,15 @@ static void end_stream(struct shell *shell, struct shell_stream *stream, const s
     forget_stream(shell, stream);
 }
 
+/* Until the next report, other routers would queue their prompts behind it. But a report between two ticks offers a full cache's room again. */
+static bool must_tell_prompt(const struct shell *shell)
+{
+    const bool is_in_order = shell->load.intake_tokens > 0 && shell->load.prompt_room == 0;
+    if (!is_in_order || shell->routers.count < 2 || shell->working.room_told > 0)
+        return false;
+    return shell->load.batch.queued_tokens > 0;
+}
+
 void shell_take_step(struct shell *shell, const struct report *report)
 {
     bool was_busy = shell->load.batch.running + shell->load.batch.waiting > 0;
@@ -720,11 +729,8 @@ void shell_take_step(struct shell *shell, const struct report *report)
             end_stream(shell, stream, &report->events[i], report);
     }
     shell_send_kv_events(shell, report);
-    /* Until the next report, other routers would queue their prompts behind a new one. */
-    const bool is_in_order = shell->load.intake_tokens > 0 && shell->load.prompt_room == 0;
-    const bool misleads =
-        is_in_order && shell->routers.count > 1 && !had_prompts && shell->load.batch.queued_tokens > 0;
-    if (misleads || was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
+    if ((!had_prompts && must_tell_prompt(shell)) ||
+        was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
         shell_send_loads(shell);
     else
         share_places(shell);
