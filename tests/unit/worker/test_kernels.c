@@ -166,6 +166,32 @@ static void test_products_are_equal_on_all_paths_at_every_m(void **state)
     }
 }
 
+/* Paths choose their kernels, tiles and passes by the number of tokens, and a range may begin in the middle of a tile. */
+static void test_every_range_of_tokens_gives_the_same_bits(void **state)
+{
+    (void)state;
+    enum { TOKENS_MAX = 76, STARTS = 7, TOKENS = TOKENS_MAX + STARTS, ROWS = 53, STRIDE = ROWS + 3 };
+    struct rng rng;
+    rng_init(&rng, 4);
+    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+        struct product p = product_new(&rng, (enum model_type)type, ROWS, 96, TOKENS);
+        float all[TOKENS * STRIDE] = {0};
+        product_run(&p, paths[0], 0, TOKENS, false, all);
+        for (size_t i = 0; i < 2 * TOKENS_MAX; i++) {
+            const size_t tokens = i / 2 + 1, first = i % 2 == 0 ? 0 : tokens % STARTS + 1;
+            float want[TOKENS * STRIDE] = {0};
+            memcpy(want + first * STRIDE, all + first * STRIDE, tokens * STRIDE * sizeof *all);
+            p.tokens = first + tokens;
+            for (size_t path = 1; path < paths_count; path++) {
+                float got[TOKENS * STRIDE] = {0};
+                product_run(&p, paths[path], first, first + tokens, false, got);
+                assert_same(want, got, COUNT_OF(want), model_type_name(p.tensor.type), paths[path]->name);
+            }
+        }
+        product_free(&p);
+    }
+}
+
 /* All numbers of a block `number`, all its small scales `scale`; d and m stay. */
 static void fill_block(enum model_type type, uint8_t *block, uint8_t number, uint8_t scale)
 {
@@ -189,12 +215,13 @@ static void fill_block(enum model_type type, uint8_t *block, uint8_t number, uin
 
 static void check_extremes(enum model_type type, float x, uint8_t number, uint8_t scale)
 {
-    enum { TOKENS = 33 }; /* products of many tokens are not those of few */
+    /* Products of many tokens are not those of few, and those of two packs not those of one. */
+    enum { TOKENS = 33, ROWS = 48 };
     struct rng rng;
     rng_init(&rng, 2);
-    struct product p = product_new(&rng, type, 16, 64, TOKENS);
+    struct product p = product_new(&rng, type, ROWS, 64, TOKENS);
     const size_t columns = p.tensor.columns, bytes = model_type_block_bytes(type);
-    for (size_t b = 0; b < 16 * columns / model_type_block(type); b++)
+    for (size_t b = 0; b < ROWS * columns / model_type_block(type); b++)
         fill_block(type, (uint8_t *)p.tensor.data + b * bytes, number, scale);
     for (size_t k = 0; k < TOKENS * columns; k++)
         p.x[k] = x;
@@ -203,7 +230,7 @@ static void check_extremes(enum model_type type, float x, uint8_t number, uint8_
     assert_int_equal(p.act.q[5], x < 0 ? -127 : 127);
     mem_free(p.packed.memory);
     p.packed = packed_of(&p.tensor);
-    float want[TOKENS * 19] = {0}, got[TOKENS * 19] = {0};
+    float want[TOKENS * (ROWS + 3)] = {0}, got[TOKENS * (ROWS + 3)] = {0};
     product_run(&p, paths[0], 0, TOKENS, false, want);
     check_oracle(&p, want);
     for (size_t path = 1; path < paths_count; path++) {
@@ -696,6 +723,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_half_conversions_are_exact_and_round_to_even),
         cmocka_unit_test(test_products_are_equal_on_all_paths_at_every_m),
+        cmocka_unit_test(test_every_range_of_tokens_gives_the_same_bits),
         cmocka_unit_test(test_integer_dots_do_not_saturate),
         cmocka_unit_test(test_gather_gives_the_files_rows),
         cmocka_unit_test(test_weights_are_those_of_ggufs_own_reader),
