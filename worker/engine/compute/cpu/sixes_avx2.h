@@ -54,8 +54,9 @@ KERNEL_INLINE __m256i sixes_start(const struct type_form form, const struct six 
     return _mm256_slli_epi16(less, __builtin_ctz(form.offset));
 }
 
-/* acc += one block of six tokens. */
-KERNEL_INLINE void sixes_block(const struct type_form form, const struct wide *w, const struct six *six, vf16 acc[SIX])
+/* acc += one block of the first `tokens` of a six. */
+KERNEL_INLINE void sixes_block(const int tokens, const struct type_form form, const struct wide *w,
+                               const struct six *six, vf16 acc[SIX])
 {
     const int parts = type_parts(form), groups = 8 / parts;
     __m256i halves[SIX][2]; /* the first part's sums, in memory meanwhile */
@@ -67,7 +68,7 @@ KERNEL_INLINE void sixes_block(const struct type_form form, const struct wide *w
         for (int i = groups * part; i < groups * (part + 1); i++) {
             const __m256i w_low = load_256(w->q[i]), w_high = load_256(w->q[i] + 32);
             KERNEL_UNROLL
-            for (int t = 0; t < SIX; t++) {
+            for (int t = 0; t < tokens; t++) {
                 const __m256i a = broadcast_4(six->q[i][t]);
                 const __m256i more_low = _mm256_maddubs_epi16(w_low, a), more_high = _mm256_maddubs_epi16(w_high, a);
                 if (i > groups * part) {
@@ -113,8 +114,8 @@ struct sixes_words {
     _Alignas(32) int16_t q[16][16][2]; /* [inputs / 2][16 outputs][2] */
 };
 
-KERNEL_INLINE void sixes_block_words(const struct wide *w, const struct sixes_words *words, const struct six *six,
-                                     vf16 acc[SIX])
+KERNEL_INLINE void sixes_block_words(const int tokens, const struct wide *w, const struct sixes_words *words,
+                                     const struct six *six, vf16 acc[SIX])
 {
     _Alignas(32) int16_t q[8][SIX][4];
     __m256i low[SIX], high[SIX];
@@ -126,7 +127,7 @@ KERNEL_INLINE void sixes_block_words(const struct wide *w, const struct sixes_wo
     for (int i = 0; i < 16; i++) {
         const vi64 weights = vi_load((const uint8_t *)words->q[i]);
         KERNEL_UNROLL
-        for (int t = 0; t < SIX; t++) {
+        for (int t = 0; t < tokens; t++) {
             const __m256i a = broadcast_4((const int8_t *)&q[i / 2][t][i % 2 * 2]);
             const __m256i more_low = _mm256_madd_epi16(weights.low, a), more_high = _mm256_madd_epi16(weights.high, a);
             low[t] = i == 0 ? more_low : _mm256_add_epi32(low[t], more_low);
@@ -169,18 +170,33 @@ KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data
     }
 }
 
-/* Asks for a block that the next group of tokens will need. */
-KERNEL_INLINE void sixes_read_ahead(const struct six *six)
+/* acc += `count` blocks of the first `tokens` of a six. If `packed` is where the blocks came from, the weights that follow
+ * are asked for meanwhile. */
+KERNEL_INLINE void sixes_tile(const int tokens, const struct type_form form, const struct wide *wide,
+                              const struct sixes_words *words, size_t count, const struct six *six,
+                              const uint8_t *packed, vf16 acc[SIX])
 {
-    for (size_t at = 0; at < sizeof *six; at += 64)
-        __builtin_prefetch((const uint8_t *)six + at);
+    for (size_t b = 0; b < count; b++) {
+        if (packed != NULL)
+            kernel_read_ahead(packed + type_block_at(form, b), type_block_bytes(form));
+        if (type_fills_bytes(form))
+            sixes_block_words(tokens, &wide[b], &words[b], &six[b], acc);
+        else
+            sixes_block(tokens, form, &wide[b], &six[b], acc);
+    }
 }
+
+#define SIXES_TILE_CASE(n)                                                                                             \
+    case n:                                                                                                            \
+        sixes_tile(n, form, wide, words, count, six, NULL, acc + g * SIX);                                             \
+        break;
 
 /* One pack for some groups of tokens. */
 KERNEL_INLINE void sixes_pack(const struct type_form form, const struct backend_matmul *call, size_t pack, size_t group,
                               size_t groups)
 {
     const size_t blocks = call->matrix->columns / BACKEND_BLOCK;
+    const size_t last = MIN_OF((group + groups) * SIX, call->token_last), tokens = last - group * SIX;
     const uint8_t *data = call->matrix->data + pack * call->matrix->pack_bytes;
     const struct six *tiles = (const struct six *)(const void *)call->act->tiles + group * blocks;
     struct wide wide[SIXES_BLOCKS];
@@ -190,22 +206,29 @@ KERNEL_INLINE void sixes_pack(const struct type_form form, const struct backend_
         acc[t] = vf_set1(0.0f);
     for (size_t block = 0; block < blocks; block += SIXES_BLOCKS) {
         const size_t count = MIN_OF(blocks - block, (size_t)SIXES_BLOCKS);
+        const struct six *six = tiles + block;
+        size_t g = 0;
         for (size_t b = 0; b < count; b++)
             sixes_unpack(form, data, block + b, &wide[b], &words[b]);
-        for (size_t g = 0; g < groups; g++) {
-            const struct six *six = tiles + g * blocks + block;
-            const struct six *next = g + 1 < groups ? six + blocks : tiles + block + SIXES_BLOCKS;
-            for (size_t b = 0; b < count; b++) {
-                sixes_read_ahead(next + b);
-                if (type_fills_bytes(form))
-                    sixes_block_words(&wide[b], &words[b], &six[b], acc + g * SIX);
-                else
-                    sixes_block(form, &wide[b], &six[b], acc + g * SIX);
-            }
+        /* The call's first group is whole, and reads ahead. In the others' loop, even a test for that would cost registers. */
+        if (group == call->token_first / SIX) {
+            sixes_tile(SIX, form, wide, words, count, six, data + type_head_at(form, block), acc);
+            g++;
+            six += blocks;
+        }
+        for (; g < tokens / SIX; g++, six += blocks)
+            sixes_tile(SIX, form, wide, words, count, six, NULL, acc + g * SIX);
+        switch (tokens % SIX) {
+            SIXES_TILE_CASE(1)
+            SIXES_TILE_CASE(2)
+            SIXES_TILE_CASE(3)
+            SIXES_TILE_CASE(4)
+            SIXES_TILE_CASE(5)
+        default:
+            break;
         }
     }
     const size_t first = MAX_OF(group * SIX, call->token_first);
-    const size_t last = MIN_OF((group + groups) * SIX, call->token_last);
     tile_finish(form, call, pack, first, last - first, acc + (first - group * SIX));
 }
 

@@ -366,15 +366,15 @@ KERNEL_INLINE void tile_q8(const int tokens, const uint8_t *pack, const struct b
     }
 }
 
-/* Each scale twice, for vpmaddwd. */
+/* Each scale twice, for vpmaddwd. They are stored as wide as they are loaded: a load of two stores has to wait for the
+ * cache. */
 KERNEL_INLINE void wide_scales(const int8_t *scales, struct wide *to)
 {
+    const __m256i twice = _mm256_broadcastsi128_si256(_mm_setr_epi32(0x01000100, 0x05040504, 0x09080908, 0x0d0c0d0c));
+    KERNEL_UNROLL
     for (int i = 0; i < 4; i++) {
-        const __m128i eight = _mm_loadl_epi64((const __m128i *)(const void *)(scales + 8 * i));
-        const __m128i words = _mm_cvtepi8_epi16(eight);
-        int32_t *eighth = to->scales[i / 2] + 8 * (i % 2);
-        _mm_storeu_si128((__m128i *)(void *)eighth, _mm_unpacklo_epi16(words, words));
-        _mm_storeu_si128((__m128i *)(void *)(eighth + 4), _mm_unpackhi_epi16(words, words));
+        const __m256i eight = _mm256_cvtepi8_epi32(_mm_loadl_epi64((const __m128i *)(const void *)(scales + 8 * i)));
+        _mm256_storeu_si256((__m256i *)(void *)(to->scales[i / 2] + 8 * (i % 2)), _mm256_shuffle_epi8(eight, twice));
     }
 }
 
