@@ -130,7 +130,8 @@ struct backend_matmul {
 
 struct backend {
     const char *name;
-    size_t tile_bytes; /* of backend_act.tiles, for 16 tokens and one block; 0: the path has no use for them */
+    size_t tile_bytes;       /* of backend_act.tiles, for 16 tokens and one block; 0: the path has no use for them */
+    size_t tiled_tokens_min; /* products of fewer tokens don't read the tiles */
     /* Quantises row `token` of `act` from x[act->columns]. */
     void (*quantize)(const struct backend_act *act, size_t token, const float *x);
     /* out = x · (1 / sqrt(mean(x²) + epsilon)) · weight, [n]. */

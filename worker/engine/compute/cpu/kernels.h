@@ -425,15 +425,16 @@ static double kernel_softmax_weights(const float *values, size_t n, float max, f
 }
 
 /* A path's table. What it computes products with, and what it quantises for them, may be its own. */
-#define KERNEL_TABLE(path, quantize_row, matrix_product, bytes_of_tiles)                                               \
+#define KERNEL_TABLE(path, quantize_row, matrix_product, bytes_of_tiles, tokens_for_tiles)                             \
     {                                                                                                                  \
-        .name = (path), .tile_bytes = (bytes_of_tiles), .quantize = (quantize_row), .norm = kernel_norm,               \
-        .layer_norm = kernel_layer_norm, .matmul = (matrix_product), .gather = kernel_gather, .rope = kernel_rope,     \
-        .swiglu = kernel_swiglu, .geglu = kernel_geglu, .gelu = kernel_gelu, .softcap = kernel_softcap,                \
-        .swiglu_clamped = kernel_swiglu_clamped, .sigmoid_gate = kernel_sigmoid_gate, .add_scaled = kernel_add_scaled, \
-        .kv_store = kernel_kv_store, .kv_summarize = kernel_kv_summarize, .kv_choose = kernel_kv_choose,               \
-        .attend = kernel_attend, .attend_merge = kernel_attend_merge, .attend_finish = kernel_attend_finish,           \
-        .recur = kernel_recur, .argmax = kernel_argmax, .softmax_weights = kernel_softmax_weights                      \
+        .name = (path), .tile_bytes = (bytes_of_tiles), .tiled_tokens_min = (tokens_for_tiles),                        \
+        .quantize = (quantize_row), .norm = kernel_norm, .layer_norm = kernel_layer_norm, .matmul = (matrix_product),  \
+        .gather = kernel_gather, .rope = kernel_rope, .swiglu = kernel_swiglu, .geglu = kernel_geglu,                  \
+        .gelu = kernel_gelu, .softcap = kernel_softcap, .swiglu_clamped = kernel_swiglu_clamped,                       \
+        .sigmoid_gate = kernel_sigmoid_gate, .add_scaled = kernel_add_scaled, .kv_store = kernel_kv_store,             \
+        .kv_summarize = kernel_kv_summarize, .kv_choose = kernel_kv_choose, .attend = kernel_attend,                   \
+        .attend_merge = kernel_attend_merge, .attend_finish = kernel_attend_finish, .recur = kernel_recur,             \
+        .argmax = kernel_argmax, .softmax_weights = kernel_softmax_weights                                             \
     }
 
 #endif

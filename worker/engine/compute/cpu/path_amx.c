@@ -14,7 +14,7 @@
 
 const struct backend *cpu_table_amx(void)
 {
-    static const struct backend table = KERNEL_TABLE("amx", amx_quantize, amx_matmul, AMX_BLOCK_BYTES);
+    static const struct backend table = KERNEL_TABLE("amx", amx_quantize, amx_matmul, AMX_BLOCK_BYTES, AMX_TOKENS_MIN);
     return &table;
 }
 #else

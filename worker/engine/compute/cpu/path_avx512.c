@@ -11,7 +11,8 @@
 
 const struct backend *cpu_table_avx512(void)
 {
-    static const struct backend table = KERNEL_TABLE("avx512", sixes_quantize, sixes_matmul, SIX_TILE_BYTES);
+    static const struct backend table =
+        KERNEL_TABLE("avx512", sixes_quantize, sixes_matmul, SIX_TILE_BYTES, SIXES_TOKENS_MIN);
     return &table;
 }
 #else

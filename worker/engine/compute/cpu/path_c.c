@@ -7,6 +7,6 @@
 
 const struct backend *cpu_table_c(void)
 {
-    static const struct backend table = KERNEL_TABLE("c", kernel_quantize, kernel_matmul, 0);
+    static const struct backend table = KERNEL_TABLE("c", kernel_quantize, kernel_matmul, 0, 0);
     return &table;
 }

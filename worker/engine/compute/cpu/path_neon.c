@@ -8,7 +8,7 @@
 
 const struct backend *cpu_table_neon(void)
 {
-    static const struct backend table = KERNEL_TABLE("neon", kernel_quantize, kernel_matmul, 0);
+    static const struct backend table = KERNEL_TABLE("neon", kernel_quantize, kernel_matmul, 0, 0);
     return &table;
 }
 #else

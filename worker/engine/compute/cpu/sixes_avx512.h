@@ -1,5 +1,5 @@
-/* sixes_avx512: products of many tokens with quantised weights, six tokens × 32 outputs at a time. Part of a path's
- * file, behind kernels.h.
+/* sixes_avx512: products of many tokens with quantised weights, six tokens × 32 outputs at a time. Part of
+ * path_avx512.c, behind kernels.h.
  *
  * Some blocks of two packs become bytes and floats once for many tokens. The activations of six tokens lie in memory in
  * the order in which they are read: rows that are a power of two apart would push each other out of the caches.
@@ -11,9 +11,9 @@
 
 enum {
     SIX = 6,
-    SIXES_TOKENS_MIN = VEC_VNNI ? 10 : 19, /* fewer don't pay for the unpacking */
-    SIXES_GROUPS = 43,                     /* of tokens at most, whose sums are kept at a time */
-    SIXES_BLOCKS = 8,                      /* of weights that are bytes at a time */
+    SIXES_TOKENS_MIN = 10, /* fewer don't pay for the unpacking */
+    SIXES_GROUPS = 43,     /* of tokens at most, whose sums are kept at a time */
+    SIXES_BLOCKS = 8,      /* of weights that are bytes at a time */
     SIXES_LINE = 64
 };
 
@@ -54,16 +54,6 @@ static void sixes_quantize(const struct backend_act *act, size_t token, const fl
     }
 }
 
-/* dots_add for activations plus 128 and signed weights. Pairs of 255 · 128 would not fit in 16 bits: without VNNI, numbers
- * of 8 bits change roles again, and nothing is added. */
-KERNEL_INLINE __m512i sixes_add(const struct type_form form, __m512i sums, __m512i a, __m512i q)
-{
-    const __m512i sign = _mm512_set1_epi8(-128);
-    if (!VEC_VNNI && type_fills_bytes(form))
-        return dots_add(form, sums, _mm512_xor_si512(q, sign), _mm512_xor_si512(a, sign));
-    return dots_add(form, sums, a, q);
-}
-
 KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct sixes_block *to)
 {
     const int parts = type_parts(form), groups = 8 / parts;
@@ -77,10 +67,9 @@ KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data
                                              : _mm512_sub_epi8(wide_numbers(form, to->wide.packed, i),
                                                                _mm512_set1_epi8((char)form.offset));
             vi_store(to->wide.q[i], q);
-            sums = sixes_add(form, sums, _mm512_set1_epi8(-128), q);
+            sums = dots_add(form, sums, _mm512_set1_epi8(-128), q);
         }
-        const __m512i zero = _mm512_setzero_si512();
-        vi_store(to->start[part], VEC_VNNI ? _mm512_sub_epi32(zero, sums) : _mm512_sub_epi16(zero, sums));
+        vi_store(to->start[part], _mm512_sub_epi32(_mm512_setzero_si512(), sums));
     }
 }
 
@@ -101,8 +90,8 @@ KERNEL_INLINE void sixes_dots(const struct type_form form, const struct sixes_bl
         KERNEL_UNROLL
         for (int t = 0; t < SIX; t++) {
             const __m512i a = broadcast_4(six->q[t] + 4 * i);
-            sums[0][t] = sixes_add(form, sums[0][t], a, q_0);
-            sums[1][t] = sixes_add(form, sums[1][t], a, q_1);
+            sums[0][t] = dots_add(form, sums[0][t], a, q_0);
+            sums[1][t] = dots_add(form, sums[1][t], a, q_1);
         }
     }
     KERNEL_UNROLL

@@ -42,6 +42,13 @@ KERNEL_INLINE __m512i in_order(__m512i sums)
     return sums;
 }
 
+/* Without VNNI, four inputs more of weights that fill their bytes: the activations take their signs. */
+KERNEL_INLINE __m512i dots_add_signed(__m512i sums, __m512i magnitudes, __mmask64 signs, __m512i a)
+{
+    const __m512i pairs = _mm512_maddubs_epi16(magnitudes, _mm512_mask_sub_epi8(a, signs, _mm512_setzero_si512(), a));
+    return in_order(_mm512_add_epi32(sums, _mm512_madd_epi16(pairs, _mm512_set1_epi16(1))));
+}
+
 /* Four inputs more: q has the 16 outputs' numbers, from 0 on, a the activations. */
 KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512i q, __m512i a)
 {
@@ -52,9 +59,7 @@ KERNEL_INLINE __m512i dots_add(const struct type_form form, __m512i sums, __m512
     if (!type_fills_bytes(form))
         return in_order(_mm512_add_epi16(sums, _mm512_maddubs_epi16(q, a)));
     const __m512i w = _mm512_xor_si512(q, _mm512_set1_epi8(-128));
-    const __m512i signed_a = _mm512_mask_sub_epi8(a, _mm512_movepi8_mask(w), _mm512_setzero_si512(), a);
-    const __m512i pairs = _mm512_maddubs_epi16(_mm512_abs_epi8(w), signed_a);
-    return in_order(_mm512_add_epi32(sums, _mm512_madd_epi16(pairs, _mm512_set1_epi16(1))));
+    return dots_add_signed(sums, _mm512_abs_epi8(w), _mm512_movepi8_mask(w), a);
 #endif
 }
 

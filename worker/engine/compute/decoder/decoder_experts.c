@@ -195,7 +195,7 @@ static struct backend_act middle_of(const struct decoder *decoder, const struct 
 {
     const struct backend_act *all = &decoder->experts->act;
     struct backend_act act = act_from(all, run->first);
-    if (all->tiles != NULL && run->count > DECODER_PRIVATE_TOKENS)
+    if (all->tiles != NULL && run->count >= decoder->backend->tiled_tokens_min)
         act.tiles = all->tiles + run->tiles_at;
     return act;
 }

@@ -79,12 +79,13 @@ static void take_mixers(struct decoder *decoder)
 static void take_threads(struct decoder *decoder, size_t columns)
 {
     const size_t gating = 2 * (size_t)decoder->config.tokens_max * DECODER_GATING_PACKS * BACKEND_PACK;
+    const size_t tiled = decoder->backend->tiled_tokens_min <= DECODER_PRIVATE_TOKENS ? DECODER_PRIVATE_TOKENS : 0;
     for (size_t i = 0; i < decoder->threads; i++) {
         const struct decoder_thread own = {
             .normed = decoder_take(decoder, DECODER_PRIVATE_TOKENS * columns, sizeof(float), false),
             .sum = decoder_take(decoder, columns, sizeof(float), false),
             .gating = decoder_take(decoder, gating, sizeof(float), false),
-            .act = decoder_take_act(decoder, DECODER_PRIVATE_TOKENS, 0, columns, false)};
+            .act = decoder_take_act(decoder, DECODER_PRIVATE_TOKENS, tiled, columns, false)};
         if (decoder->thread != NULL)
             decoder->thread[i] = own;
     }

@@ -147,6 +147,8 @@ struct input walk_prepare(struct walk *walk, const float *x, size_t columns, siz
     float *normed = private ? own->normed : decoder->normed;
     *act = private ? own->act : decoder->act;
     act->columns = columns;
+    if (tokens < decoder->backend->tiled_tokens_min)
+        act->tiles = NULL;
     const struct pool_range range = private ? (struct pool_range){0, tokens} : walk_share_of_stage(walk, tokens);
     for (size_t token = range.first; token < range.last; token++) {
         const float *row =
