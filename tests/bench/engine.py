@@ -30,6 +30,7 @@ import time
 BENCH = "build/release/bin/bench_engine"
 # For tests/support/tiny_model.py: 690M random weights, far more than a processor's caches hold.
 WIDE = "--type Q4_K --dim 2048 --heads 32 --kv-heads 8 --head-dim 64 --ffn 8192 --layers 8 --context 4096 --padding 49152"
+WIDE_LAYERS_SHARE = 0.83  # of a step's weights; the rest are the output layer, which prefill skips
 
 
 def figures_of(line):
@@ -41,7 +42,9 @@ def run_engine(options):
                                      str(options.decode), "-s", str(options.streams), "-r", "1", options.model],
                                     check=True, capture_output=True, text=True).stdout)
     seconds = options.prefill / out["prefill_tok_s"] + options.decode / out["decode_tok_s"]
-    return {"all_tok_s": (options.prefill + options.decode) / seconds, **out}
+    # A step must read the weights once, and multiplies at prefill's rate at best.
+    share = max(out["decode_share_of_bandwidth"], out["decode_tok_s"] / (WIDE_LAYERS_SHARE * out["prefill_tok_s"]))
+    return {"all_tok_s": (options.prefill + options.decode) / seconds, "decode_share_of_limit": share, **out}
 
 
 def run_shoal(options):
@@ -198,7 +201,8 @@ def main():
     for what in wanted:
         compare(what, ours, theirs)
     more = {"decoder_open_ms": "ms to open the decoder", "read_gb_s": "GB/s are read at most",
-            "decode_share_of_bandwidth": "of that by decode", "attention_share_of_bandwidth": "of that by attention"}
+            "decode_share_of_bandwidth": "of that by decode", "attention_share_of_bandwidth": "of that by attention",
+            "decode_share_of_limit": "of the limit that reading or multiplying sets, if the model is WIDE"}
     for what, meaning in more.items():
         if what in ours[0]:
             print(f"median {statistics.median(run[what] for run in ours):.2f} {meaning}")
