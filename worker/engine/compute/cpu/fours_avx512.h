@@ -11,7 +11,7 @@
 enum {
     FOUR = 4,
     FOURS_TOKENS_MIN = 3,       /* fewer only wait for memory */
-    FOURS_TOKENS_MIN_BYTES = 8, /* of numbers that fill their bytes, and so need little unpacking */
+    FOURS_TOKENS_MIN_CHEAP = 8, /* of types that need little unpacking: whole bytes, or two bits */
     FOURS_TOKENS_MAX = 72,      /* in one pass over the weights, so that totals and activations fit the first cache */
     FOURS_AHEAD_BYTES = 2048,
     FOURS_LINE = 64
@@ -238,7 +238,8 @@ TYPES_QUANTISED(FOURS_FUNCTION)
 static void fours_matmul(const struct backend_matmul *call, size_t first, size_t last)
 {
     const enum model_type type = call->matrix->type;
-    const size_t least = type_fills_bytes(types_form(type)) ? FOURS_TOKENS_MIN_BYTES : FOURS_TOKENS_MIN;
+    const struct type_form form = types_form(type);
+    const size_t least = type_fills_bytes(form) || form.bits == 2 ? FOURS_TOKENS_MIN_CHEAP : FOURS_TOKENS_MIN;
     const bool pays =
         backend_type_is_integer(type) && call->act->tiles != NULL && call->token_last - call->token_first >= least;
     const size_t paired = pays ? last - (last - first) % 2 : first;
