@@ -167,12 +167,18 @@ def sharing(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", str(packages))
         with paced(folder, Setup(2, flags=("--max-running-requests=4",)), *TRANSFER, f"--layout={request.param}") as cluster:
+            wait_for("the warm-up, the greeting and the router's probe", lambda: min(of_servers(cluster, "total_received_reqs")) >= 3)
+            cluster.counted()
             assert cluster.findings() == set()
             yield cluster
 
 
+def of_servers(cluster: PacedSglang, figure: str) -> list[int]:
+    return [json.loads(server.fetch("/v1/loads"))["loads"][0][figure] for server in cluster.servers]
+
+
 def computed(cluster: PacedSglang) -> list[int]:
-    return [json.loads(server.fetch("/v1/loads"))["loads"][0]["total_prefill_uncached_tokens"] for server in cluster.servers]
+    return of_servers(cluster, "total_prefill_uncached_tokens")
 
 
 def pulled(cluster: PacedSglang) -> int:
@@ -217,13 +223,14 @@ def test_prefill_and_decode_run_apart(sharing: PacedSglang) -> None:
         once_all_have_begun(sharing, 1)  # an idle decoder would compute them itself
         ask(sharing, [ids(6000) for _ in range(3)], 20)
 
-    before, each_before = sharing.counted(), computed(sharing)
+    before, each_before, pulled_before = sharing.counted(), computed(sharing), pulled(sharing)
     set_roles(1)
     ask(sharing, [ids(10)], 400, send_prompts)
     set_roles(0)
     each = sorted(now - then for now, then in zip(computed(sharing), each_before, strict=True))
     print(f"the decoder and the prefiller computed {each} tokens")
-    assert each[0] < 200 and each[1] >= 18000 and since(before, sharing.counted())["wrong"] == 0
+    assert sum(each) < 18200 and since(before, sharing.counted())["wrong"] == 0, "the decoder computed a prompt again"
+    wait_for("the pulls", lambda: pulled(sharing) >= pulled_before + 6000)
 
 
 @pytest.mark.parametrize("fate", ["frozen", "drained"])
