@@ -365,7 +365,8 @@ static void on_line(void *context, struct bytes line)
 static bool gives_up_transfer(struct foreign *foreign)
 {
     const bool has_store = foreign->target.kind->store != NULL && foreign->launch.transfer.wanted.port != 0;
-    if (!has_store || foreign->phase != RUNNING || foreign->proxy->phase != PROXY_ASKING) {
+    const bool is_loading = foreign->proxy != NULL && foreign->proxy->phase == PROXY_ASKING;
+    if (!has_store || foreign->phase != RUNNING || !is_loading) {
         return false;
     }
     (void)format_into(foreign->config.peers->why_off, PEERS_TROUBLE_BYTES,
