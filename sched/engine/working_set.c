@@ -22,7 +22,7 @@ enum { QUEUED_TIMES = 8, SMALL_PARTS = 16 /* at least so many small requests fit
 
 void working_set_init(struct working_set *set)
 {
-    *set = (struct working_set){.prefixes = mem_new_array(uint32_t, PREFIXES)};
+    *set = (struct working_set){.prefixes = mem_new_array(uint32_t, PREFIXES), .timely_us = WORKING_SET_PAUSE_US};
     fair_init(&set->account);
     map_init(&set->conversations, WORKING_SET_MAX);
 }
