@@ -19,7 +19,7 @@ from chaos.soaking.testbed import HOSTS, NODES, Testbed, gpu_of
 
 Step = tuple[float, str, list[str]]
 HOST = f"(leader|{'|'.join(HOSTS)})"
-STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned| long| shared| agent| hasty)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
+STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| same| pinned| long| shared| agent| coder| hasty)?", "batch": r"\S+ r[12] \d+ \S+( \S+)?",
          "save": r"\d+", "edit": r"\d+ \S+ \S+", "drop": r"\d+ \w+", "apply": r"\d+( .+)?", "revert": r"\d+( .+)?",
          "kill": HOST, "restart": HOST, "crash": r"n[1-4]", "cut": f"{HOST}( in| out)?", "lossy": r"\d\d?", "skew": rf"{HOST} -?\d+", "heal": "",
          "fill": HOST, "gpus": "", "sick": r"n[1-4] [0-3]", "break": r"n[1-4] [0-3]", "hang": r"n[1-4]",
@@ -105,7 +105,7 @@ class Player:
         print(f"{self.record.now():7.1f} {verb} {' '.join(words)}", flush=True)
         words = [word.replace("/models/", f"{self.testbed.models}/") for word in words]
         try:
-            if verb in SIMULATED or (verb == "client" and (words[-1] in ("agent", "hasty") or words[0] == "lab")):
+            if verb in SIMULATED or (verb == "client" and (words[-1] in ("agent", "coder", "hasty") or words[0] == "lab")):
                 raise Skipped("only the simulator plays it")
             if verb in ("kill", "restart", "crash", "cut", "lossy", "mute", "wall", "pause", "stall", "plague", "reboot"):
                 self.fault(verb, *words)

@@ -20,7 +20,8 @@ enum {
     HASTY_RETRIES = 2,
     HASTY_TOKENS = 40,
     AGENT_TURNS = 6,
-    SHARED_SALTS = 3, /* a tenant sends each shared prompt with so many, of which one is none */
+    CODER_SENTENCES = 24, /* of its task; the misses of shorter conversations take too little time to hold anybody */
+    SHARED_SALTS = 3,     /* a tenant sends each shared prompt with so many, of which one is none */
     PINNED_SENTENCES = 8
 };
 
@@ -310,8 +311,9 @@ static void send_request(void *subject, uint64_t retries)
     }
     const struct bytes kind = bytes_of_text(client->kind);
     const bool is_shared = bytes_is(kind, "shared"), is_pinned = bytes_is(kind, "pinned");
-    uint64_t *turns = bytes_is(kind, "agent") ? idle_agent(client) : NULL;
-    if (bytes_is(kind, "agent") && turns == NULL) {
+    const bool is_agent = bytes_is(kind, "agent") || bytes_is(kind, "coder");
+    uint64_t *turns = is_agent ? idle_agent(client) : NULL;
+    if (is_agent && turns == NULL) {
         return;
     }
     const unsigned usual_tokens = is_hasty ? HASTY_TOKENS : CLIENTS_ANSWER_TOKENS;
@@ -353,7 +355,8 @@ static void send_request(void *subject, uint64_t retries)
                request->is_streamed ? "\"stream\":true,\"stream_options\":{\"include_usage\":true},"
                                     : "\"temperature\":0,",
                is_pinned ? "\"prompt_cache_retention\":\"24h\"," : "", request->mark);
-    for (int i = 0; (is_pinned || is_shared) && i < PINNED_SENTENCES; i++) {
+    const int sentences = is_pinned || is_shared ? PINNED_SENTENCES : 0;
+    for (int i = 0; i < (bytes_is(kind, "coder") ? CODER_SENTENCES : sentences); i++) {
         buf_append_text(body, " Staff may work from home.");
     }
     buf_append_text(body, "\"}");
