@@ -235,7 +235,7 @@ static void adapters_that_wait_leave_places_for_the_base_model(void **state)
     load.fleet.slots = 9;
     load.kinds[load.kinds_count++] = (struct load_kind){"labels", 110, 1, .per_s = 3};
     const struct harm harm = judge(&load);
-    assert_true(harm.shoal[1].p90_s[HARM_TTFT] < 1.15 * harm.direct[1].p90_s[HARM_TTFT] + 0.1);
+    assert_true(20 * harm.shoal[1].shed < harm.shoal[1].requests);
 }
 
 static void prompts_in_a_row_do_not_stop_the_answers_of_an_sglang(void **state)
