@@ -33,6 +33,7 @@ ELSEWHERE = {
     "shoal up --engine": "tests/engines does with the real servers, and test_engine_settings with stand-ins for GPUs",
     "shoal model add Qwen/Qwen3.6-35B-A3B": "likewise",
     "shoal model add Qwen/Qwen3-235B-A22B": "test_engine_stages does, with the scripted server",
+    "shoal model set glm --engine-env": "tests/engines/test_sglang.py does, with the real server",
     "shoal down && shoal up --listen": "test_listen does, in a network of its own",
     "hash=$(shoal key hash": "test_listen does",
     "# /etc/systemd/system/shoal-up": "tests/fleet/test_first_steps.py boots with it",
