@@ -127,13 +127,17 @@ static bool was_impaired(const struct client_request *request)
     return os.lossy_percent != 0 || impaired_us >= request->receipt.begin_us;
 }
 
-/* A router refuses a request that it predicts to miss its tenant's TTFT target. That is right only while another request of the
- * tenant waits at the same router, for a replica that is full or impaired. */
+/* A router refuses a request that it predicts to miss its tenant's TTFT target or its model's wait limit. That is right only while
+ * another request of the tenant waits at the same router, for a replica that is full or impaired. */
 static bool was_rightly_shed(const struct client_request *request, bool is_full)
 {
     const bool has_target = fsm_tenant(cluster_state(), request->tenant->name)->spec->ttft_ms != 0;
     const bool is_refusal = request->call.status == 503 && request->receipt.least[MEASURE_OUTPUT] == 0;
-    if (!has_target || !is_refusal || strstr(clients_error(request), "response would start in") == NULL) {
+    const struct fsm_model *model = fsm_model(cluster_state(), fsm_host(cluster_state(), request->client->model));
+    const bool has_limit = model != NULL && model->spec->wait_limit_ms != 0;
+    const bool misses_target = has_target && strstr(clients_error(request), "response would start in") != NULL;
+    const bool misses_limit = has_limit && strstr(clients_error(request), "request would wait for") != NULL;
+    if (!is_refusal || !(misses_target || misses_limit)) {
         return false;
     }
     CLUSTER_EACH (client_request, open, clients.open) {
