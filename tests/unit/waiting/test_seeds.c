@@ -12,7 +12,7 @@
 enum { QUICK_SEEDS = 30 };
 
 /* The aim is none. Lower these with each mend. */
-static const unsigned known_breaks[HARM_RULES] = {0, 12, 0};
+static const unsigned known_breaks[HARM_RULES] = {0, 4, 0};
 
 static void shrink(const struct load *load, enum harm_rule rule)
 {
