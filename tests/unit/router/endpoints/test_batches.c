@@ -241,7 +241,8 @@ static void lines_wait_for_idle_capacity(void **state)
     lab->engines[0].running = 12;
     pass();
     assert_int_equal(lab->engines[0].submits_count, 1); /* beside clients, the next line waits for that one's prompt */
-    lab->engines[0].running = 0;
+    lab->engines[0].running = 13;
+    lab->engines[0].submits_uncounted = 2;
     pass();
     assert_int_equal(lab->engines[0].submits_count, 2);
 }
