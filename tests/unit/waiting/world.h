@@ -52,7 +52,7 @@ struct world {
     uint32_t slots, pool_tokens;
     uint32_t host_tokens, step_adapters; /* as in simserver_config; shoal is told of neither */
     double misrated; /* the first proxy reports prompts so many times as dear as it rates them; 0 means 1 */
-    struct proto_view_model model;       /* its settings */
+    struct proto_view_model model; /* its settings */
     struct proto_view_tenant tenants[WORLD_GROUPS];
     struct client_group groups[WORLD_GROUPS]; /* a test may change their clients and lengths at any time */
     uint64_t now_us;
