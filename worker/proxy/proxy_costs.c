@@ -57,8 +57,8 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     if (entry->found_us != proxy->now_us) {
         proxy_guess_prefix(proxy, entry);
     }
-    if (entry->first_end > 0) {                                                           /* it goes on after a pause */
-        stream->has_lost_count = !stream->was_told_cached && !proxy_has_kv_events(proxy); /* else the guess is good */
+    if (entry->first_end > 0) { /* it goes on after a pause; KV events give a good guess of a lost count */
+        stream->has_lost_count = !stream->was_told_cached && !proxy_has_kv_events(proxy);
         entry->intake.is_untimed = true;
         return;
     }
