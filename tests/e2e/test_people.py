@@ -446,6 +446,29 @@ def test_the_service_speaks_https(cluster, tmp_path):
     assert "needs https" in subprocess.run([BIN / "shoal", "login", "http://keys.invalid"], capture_output=True, text=True).stderr
 
 
+@pytest.mark.long
+def test_a_frozen_router_delays_only_changes_and_probes_tell_of_the_leader(cluster, as_):
+    cluster.kill(cluster.child("r1"), signal.SIGSTOP)
+    try:
+        with ThreadPoolExecutor(10) as pool:
+            calls = [pool.submit(as_(f"crowd{i}", "legal"), "POST", "tenants/legal/my-key") for i in range(10)]
+            wait_for("a read that has all ten keys", lambda: sum(
+                "crowd" in (key["label"] or "") for key in as_("a", "platform")("GET", "tenants/legal/keys").body["data"]) == 10)
+            assert not all(one.done() for one in calls)
+            assert all("some routers" in one.result().headers["x-shoal-warning"] for one in calls)
+        assert call("GET", f"{cluster.api}/ready").status == 200
+        cluster.kill(cluster.child("c1"), signal.SIGSTOP)
+        wait_for("the probe", lambda: call("GET", f"{cluster.api}/ready").status == 503)
+        assert 'shoal_api_requests_total{operation="ready",status="503"} 1' in call("GET", f"{cluster.api}/metrics").body
+    finally:
+        for name in ("r1", "c1"):
+            cluster.kill(cluster.child(name), signal.SIGCONT)
+    wait_for("the leader", lambda: call("GET", f"{cluster.api}/ready").status == 200)
+    wait_for("a change that routers confirm", lambda: "x-shoal-warning" not in as_("a", "platform")("DELETE", "blocks/crowd0").headers)
+
+
+# ---- last in this file: the generated requests act as an admin, and may delete any tenant that an answer has named
+
 CLIENT = """
 import sys
 from made import AuthenticatedClient
@@ -482,24 +505,3 @@ def test_the_openapi_description_is_valid_and_true(cluster, signer, tmp_path, se
     run("schemathesis", "run", "api.json", "--url", url, "-H", f"Authorization: Bearer {token}", "--seed", "1", "--max-examples", "15",
         "--phases", "coverage,fuzzing" if service == "admin" else "fuzzing", "--exclude-path-regex", "sign-in|^/ready", "--suppress-health-check", "all",
         "--checks", "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,ignored_auth")
-
-
-@pytest.mark.long
-def test_a_frozen_router_delays_only_changes_and_probes_tell_of_the_leader(cluster, as_):
-    cluster.kill(cluster.child("r1"), signal.SIGSTOP)
-    try:
-        with ThreadPoolExecutor(10) as pool:
-            calls = [pool.submit(as_(f"crowd{i}", "legal"), "POST", "tenants/legal/my-key") for i in range(10)]
-            wait_for("a read that has all ten keys", lambda: sum(
-                "crowd" in (key["label"] or "") for key in as_("a", "platform")("GET", "tenants/legal/keys").body["data"]) == 10)
-            assert not all(one.done() for one in calls)
-            assert all("some routers" in one.result().headers["x-shoal-warning"] for one in calls)
-        assert call("GET", f"{cluster.api}/ready").status == 200
-        cluster.kill(cluster.child("c1"), signal.SIGSTOP)
-        wait_for("the probe", lambda: call("GET", f"{cluster.api}/ready").status == 503)
-        assert 'shoal_api_requests_total{operation="ready",status="503"} 1' in call("GET", f"{cluster.api}/metrics").body
-    finally:
-        for name in ("r1", "c1"):
-            cluster.kill(cluster.child(name), signal.SIGCONT)
-    wait_for("the leader", lambda: call("GET", f"{cluster.api}/ready").status == 200)
-    wait_for("a change that routers confirm", lambda: "x-shoal-warning" not in as_("a", "platform")("DELETE", "blocks/crowd0").headers)
