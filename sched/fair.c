@@ -96,13 +96,18 @@ static uint32_t demand_of(const struct fair_holder *key)
     return MAX_OF(key->seats, key->key_streams);
 }
 
+static bool wants_far_more(const struct fair_holder *key)
+{
+    return demand_of(key) / HEAVY_TIMES >= key->parent->lightest;
+}
+
 bool fair_is_heavy(const struct fair_holder *holder)
 {
     const struct fair_holder *parent = holder->parent;
     if (holder->key_streams == 0 || 2 * holder->recent_s > parent->recent_s) {
         return true;
     }
-    return demand_of(holder) / HEAVY_TIMES >= parent->lightest;
+    return !parent->is_even && wants_far_more(holder);
 }
 
 bool fair_compete(const struct fair_seat *one, const struct fair_seat *another)
@@ -166,6 +171,7 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
     double least_s = parent->waiting > 0 ? INFINITY : parent->level_s + seconds;
     const struct fair_holder *light = first_light(parent, NULL, NULL);
     uint32_t lightest = UINT32_MAX;
+    uint64_t demands[2] = {0}; /* of the other keys, and of those that want far more */
     parent->light_streams = 0;
     LIST_FOR_EACH (node, &parent->children) {
         struct fair_holder *child = CHILD_OF(node);
@@ -181,6 +187,7 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
         const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
         child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
         parent->light_streams += fair_is_heavy(child) ? 0 : child->streams;
+        demands[wants_far_more(child)] += child->seats > 0 ? demand_of(child) : 0;
         lightest = child->waiting > 0 ? MIN_OF(lightest, demand_of(child)) : lightest;
         if (child->waiting > 0 && child != light && !fair_is_heavy(child)) {
             child->usage_s = fmax(child->usage_s, parent->level_s); /* it saves nothing up behind the first */
@@ -193,6 +200,7 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
             forget(account, child);
         }
     }
+    parent->is_even = demands[true] > 0 && demands[true] < demands[false];
     parent->lightest = lightest;
     parent->level_s = isinf(least_s) ? parent->level_s : fmax(parent->level_s, least_s);
 }

@@ -14,7 +14,7 @@
  *
  * Among keys that want about the same, that order would only lengthen the longest waits. So a tenant's *light* keys go in order of arrival, and
  * the first of them competes with the *heavy* ones. A key is heavy if it has lately used more than all the others together, or if it has
- * four times as many streams as a key that waits. Tenants and tiers always count as heavy.
+ * four times as many streams as a key that waits, and such keys have half of the tenant's streams. Tenants and tiers always count as heavy.
  *
  * Whoever begins to wait starts where the sibling that waits already was before its last prompt, so nothing is saved up (Sheng et al., VTC, OSDI 2024). A holder
  * without seats is forgotten once its siblings have caught up with it, so memory follows the open streams and not the number of keys.
@@ -64,6 +64,7 @@ struct fair_holder {
     uint32_t active;        /* children that have seats */
     uint32_t key_streams;   /* as its last claim has told; 0: it is not a key */
     uint32_t lightest;      /* the fewest streams of any of its keys that waits */
+    bool is_even;           /* the keys that have far more streams than that have less than half of all */
     uint32_t light_streams; /* that its light keys hold together */
     uint64_t oldest_us;     /* set by a router: when a key's oldest stream without a token came; 0: it has none */
     double usage_s;

@@ -30,6 +30,8 @@ struct load {
     double seconds; /* for which clients ask; open requests are then played to their ends */
     struct load_kind kinds[LOAD_KINDS_MAX];
     unsigned kinds_count;
+    unsigned timing; /* each has the same requests, but they come a few passes later, and the turn begins elsewhere */
+    bool is_floor;   /* the bare servers, at the next timing, take the place of shoal */
 };
 
 struct load load_draw(uint64_t seed);

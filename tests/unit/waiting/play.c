@@ -267,16 +267,16 @@ static void pass_servers(void)
     act();
 }
 
-static void play_clients(struct play_run *run, bool is_direct)
+static void play_clients(struct play_run *run, bool is_direct, unsigned timing)
 {
     *run = (struct play_run){0};
     play.run = run;
     play.is_direct = is_direct;
     play.start_us = world.now_us;
-    play.sent = 0;
+    play.sent = timing;
     for (unsigned i = 0; i < play.load->kinds_count; i++) {
         rng_init(&play.arrivals[i], ~(world.seed * LOAD_KINDS_MAX + i));
-        play.arrival_s[i] = 0;
+        play.arrival_s[i] = timing * (i + 1) * ROUTERS_PASS_US / 1e6;
         for (unsigned count = 0; count < play.load->kinds[i].clients; count++) {
             add_client(i);
         }
@@ -293,8 +293,9 @@ static void play_clients(struct play_run *run, bool is_direct)
     ARRAY_FREE(&play.present);
 }
 
-void play_both(const struct load *load, struct play_run *shoal, struct play_run *direct)
+static void play_shoal(struct play_run *run, unsigned timing)
 {
+    const struct load *load = play.load;
     struct routers_config config = {.keys_count = ROUTERS_KEYS_MAX,
                                     .hold_us = HOLD_CACHES_S * 1000000ULL,
                                     .hear = hear,
@@ -305,23 +306,36 @@ void play_both(const struct load *load, struct play_run *shoal, struct play_run 
             config.keys[kind->owner * LOAD_KEYS_MAX + i] = (struct routers_key){kind->tenant, kind->tier};
         }
     }
-    play.load = load;
-    world = load->fleet;
-    map_init(&shed, SIZE_MAX);
     routers_open(&config);
     routers_idle(1);
-    play_clients(shoal, false);
+    play_clients(run, false, timing);
     routers_close();
-    shoal->has_held = world.has_held;
+    run->has_held = world.has_held;
+}
 
+static void play_direct(struct play_run *run, unsigned timing)
+{
     world.is_attached = true; /* nobody reads their events */
     for (unsigned i = 0; i < world.replicas; i++) {
         play.servers[i] = world_new_server();
     }
-    play_clients(direct, true);
+    play_clients(run, true, timing);
     for (unsigned i = 0; i < world.replicas; i++) {
         simserver_free(play.servers[i]);
     }
+}
+
+void play_both(const struct load *load, struct play_run *shoal, struct play_run *direct)
+{
+    play.load = load;
+    world = load->fleet;
+    map_init(&shed, SIZE_MAX);
+    if (load->is_floor) {
+        play_direct(shoal, load->timing + 1);
+    } else {
+        play_shoal(shoal, load->timing);
+    }
+    play_direct(direct, load->timing);
     void *refusal_s;
     for (size_t at = 0; map_next(&shed, &at, NULL, &refusal_s);) {
         mem_free(refusal_s);

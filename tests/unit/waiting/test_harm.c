@@ -168,6 +168,15 @@ static void keys_that_want_about_the_same_go_in_order_of_arrival(void **state)
     assert_true(judge(&load).factors[HARM_WORSE] <= 1);
 }
 
+static void a_busier_key_that_causes_little_of_the_queue_keeps_its_place_in_it(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"scripts", 50, 60, .clients = 70, .keys = 70},
+                                  (struct load_kind){"service", 100, 50, .per_s = 0.7, .owner = 1});
+    load.fleet.slots = 48;
+    assert_true(judge(&load).factors[HARM_WORSE] <= 1);
+}
+
 static void sixty_people_do_not_wait_for_service_keys(void **state)
 {
     (void)state;
@@ -284,6 +293,7 @@ int main(void)
         cmocka_unit_test(misses_after_long_pauses_hold_nobody),
         cmocka_unit_test(a_wrong_rating_does_not_split_a_burst_over_equal_servers),
         cmocka_unit_test(keys_that_want_about_the_same_go_in_order_of_arrival),
+        cmocka_unit_test(a_busier_key_that_causes_little_of_the_queue_keeps_its_place_in_it),
         cmocka_unit_test(sixty_people_do_not_wait_for_service_keys),
         cmocka_unit_test(a_batch_alone_is_as_fast_as_a_script),
         cmocka_unit_test(an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle),
