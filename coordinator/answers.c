@@ -15,6 +15,7 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/control_schedule.h"
 #include "coordinator/control/control_verdicts.h"
 #include "proto/audit.h"
 #include "proto/servers.h"
@@ -480,7 +481,11 @@ static void add_idle_flags(struct proto_status *status, const struct fsm *fsm, s
         const char *kept = flags_name_idle(model, names) ? arena_strndup(arena, names, strlen(names)) : NULL;
         if (kept != NULL) {
             status->idle_flags[status->idle_flags_count++] =
-                (struct proto_idle_flags){model->name, bytes_of_text(kept)};
+                (struct proto_idle_flags){.model = model->name, .flags = bytes_of_text(kept)};
+        } else if (model->kv_host_mib > 0 && settings_kv_host_mib(model) == 0 &&
+                   settings_offload_fault(model) == NULL) {
+            status->idle_flags[status->idle_flags_count++] = (struct proto_idle_flags){
+                .model = model->name, .flags = BYTES_LITERAL("--kv-host-memory"), .is_host_memory = true};
         }
     }
 }
@@ -492,12 +497,15 @@ static void add_scalings(struct proto_status *status, const struct fsm *fsm, con
     for (size_t i = 0; status->scalings != NULL && i < fsm->models.count; i++) {
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         const struct proto_view_model *spec = model->spec;
+        const struct control_range range = control_range_of(control, spec);
         if (settings_scale(spec)) {
             status->scalings[status->scalings_count++] = (struct proto_scaling){
                 .model = spec->name,
                 .replicas = settings_replicas_wanted(spec),
-                .replicas_min = spec->replicas_min,
-                .replicas_max = spec->replicas_max,
+                .replicas_min = range.now.least,
+                .replicas_max = range.now.most,
+                .is_scheduled = range.is_scheduled,
+                .lacks_zone = range.lacks_zone,
                 .headroom_permille = scaling_headroom_permille(spec),
                 .scaled_s = spec->scaled_s,
                 .scaled_reason = spec->rest == PROTO_REST_RESTING ? (struct bytes){0} : spec->scaled_reason,
@@ -547,6 +555,11 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
         add_load(row, head);
         if (head != NULL && row->has_load) {
             row->pulled_tokens = head->pulled_tokens;
+            row->pool_tokens = head->pool_tokens;
+            row->host_tokens = head->host_tokens;
+            row->warm_tokens = head->warm_tokens;
+            row->slots = head->slots;
+            row->prices = head->prices;
             row->pull_trouble = bytes_of_text(head->pull_trouble);
         }
         if (head != NULL && row->has_load && replica->stages_count == 1) { /* otherwise its stages have rows */

@@ -4,6 +4,8 @@
 #include <stdio.h>
 
 #include "base/input/value.h"
+#include "base/os/zone.h"
+#include "proto/schedule.h"
 #include "router/selection/defaults.h"
 #include "sched/engine/pins.h"
 #include "sched/labels.h"
@@ -17,6 +19,16 @@ static const char *defaults_fault(struct bytes text)
         return NULL;
     }
     (void)snprintf(fault, sizeof(fault), "can't be used. %s", why.message);
+    return fault;
+}
+
+static const char *schedule_fault(struct bytes text)
+{
+    struct schedule schedule;
+    const char *fault = schedule_read(text, &schedule);
+    if (fault == NULL && !zone_offset(schedule.zone, 0, &(int32_t){0})) {
+        return "must begin with a time zone that this machine has, such as Europe/Berlin; see /usr/share/zoneinfo";
+    }
     return fault;
 }
 
@@ -38,6 +50,8 @@ const char *setting_fault(const struct setting *setting, struct bytes text)
         return rollout_read_decimal(text, &number);
     case SETTING_DATE:
         return value_instant((const char *)text.data, &(uint64_t){0}) ? NULL : "is not a date such as 2027-03-01";
+    case SETTING_SCHEDULE:
+        return schedule_fault(text);
     case SETTING_REQUEST_FIELDS:
         return defaults_fault(text);
     default:

@@ -107,7 +107,7 @@ A stream outlives the engine that makes it.")
 # What dpkg-shlibdeps cannot see: libcurl is loaded at run time (models of the hub, budgets' alerts, --traces) and needs
 # certificates, and the units reload with procps' kill. Ansible installs no Recommends, so they are only for what an operator
 # switches on: --mpirun runs Open MPI, and ucx_info says what a host's fabric can do.
-set(CPACK_DEBIAN_SHOAL_PACKAGE_DEPENDS "ca-certificates, libcurl4, procps")
+set(CPACK_DEBIAN_SHOAL_PACKAGE_DEPENDS "ca-certificates, libcurl4, procps, tzdata")
 set(CPACK_DEBIAN_SHOAL_PACKAGE_RECOMMENDS "openmpi-bin, ucx-utils")
 list(JOIN pinned_sources ", " pinned_sources)
 set(CPACK_DEBIAN_SHOAL_PACKAGE_SECTION "net\nStatic-Built-Using: ${pinned_sources}") # CPack has no variable for this field

@@ -13,6 +13,7 @@ static inline struct proto_rollout_policy policy_of(const struct proto_view_mode
                                          .shadow_requests = model->shadow_requests,
                                          .min_top1 = model->min_top1,
                                          .max_gap = model->max_gap,
+                                         .max_cost = model->max_cost,
                                          .step_s = model->step_s};
 }
 

@@ -251,7 +251,10 @@ uint64_t settings_memory_bytes(const struct proto_view_model *model)
 
 uint64_t settings_kv_host_mib(const struct proto_view_model *model)
 {
-    return !model->transfers_kv ? 0 : model->kv_host_mib > 0 ? model->kv_host_mib : SETTING_KV_HOST_MIB;
+    if (!model->transfers_kv && !model->offloads_kv) {
+        return 0;
+    }
+    return model->kv_host_mib > 0 ? model->kv_host_mib : SETTING_KV_HOST_MIB;
 }
 
 uint64_t settings_stages(const struct proto_view_model *model)

@@ -85,6 +85,7 @@ enum setting_syntax {
     SETTING_SHARES,
     SETTING_DECIMAL,
     SETTING_DATE,
+    SETTING_SCHEDULE,      /* proto/schedule.h */
     SETTING_CLAIMS,        /* a JSON object of texts */
     SETTING_REQUEST_FIELDS /* a JSON object */
 };
@@ -204,8 +205,10 @@ uint64_t settings_batch_price(const struct proto_view_model *model, uint64_t pri
 void settings_imply(struct proto_view_model *model, bool says_replicas);
 /* What placement counts for one replica: declared for another server, else as the nodes reckoned it. */
 uint64_t settings_memory_bytes(const struct proto_view_model *model);
-/* Host memory that each replica needs besides, for KV transfer; 0: that is off. */
+/* Host memory that each replica needs besides, for its prefix cache; 0: it has none there. */
 uint64_t settings_kv_host_mib(const struct proto_view_model *model);
+/* Why it can't have that memory; NULL: it can. */
+const char *settings_offload_fault(const struct proto_view_model *model);
 /* The parts of a replica that are placed on a node each: `nodes`, or else pp. Placement and agents call them stages. */
 uint64_t settings_stages(const struct proto_view_model *model);
 /* The devices of one of those: its share of tp × pp × dp. */

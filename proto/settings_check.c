@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/input/server_url.h"
 #include "proto/passed.h"
+#include "proto/schedule.h"
 #include "proto/settings.h"
 
 /* The first setting that only other servers have; NULL: none is set. */
@@ -215,6 +216,37 @@ static const char *transfer_fault(const struct proto_view_model *model)
                : NULL;
 }
 
+const char *settings_offload_fault(const struct proto_view_model *model)
+{
+    if (setting_word_position(SETTING_TRANSFERRING_ENGINES, model->engine) < 0) {
+        return "needs --engine vllm or sglang";
+    }
+    if (settings_are_attached(model)) {
+        return "does not go with --url: start those servers with their own flag for it";
+    }
+    if (settings_stages(model) > 1) {
+        return "needs a replica on one node: use --layout tp or dp";
+    }
+    return model->keep_warm_s != 0 ? "does not go with --keep-warm" : NULL;
+}
+
+static enum status check_schedule(const struct proto_view_model *model, struct error *error)
+{
+    struct schedule schedule;
+    const char *fault = schedule_read(model->schedule, &schedule);
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID, "--schedule %s", fault);
+    }
+    const struct schedule_range all = schedule_hull(&schedule);
+    if (!settings_scale(model) || all.least < model->replicas_min || all.most > model->replicas_max) {
+        return error_set(error, STATUS_INVALID,
+                         "--schedule narrows the model's range of replicas, so that must be at least --replicas %u..%u",
+                         MIN_OF(all.least, (uint32_t)settings_replicas_min(model)),
+                         MAX_OF(all.most, (uint32_t)settings_replicas_max(model)));
+    }
+    return STATUS_OK;
+}
+
 /* Why the model can't be kept warm; NULL: it can. */
 static const char *warm_fault(const struct proto_view_model *model)
 {
@@ -267,6 +299,12 @@ static enum status check_options(const struct proto_view_model *model, struct er
 {
     if (model->transfers_kv && transfer_fault(model) != NULL) {
         return error_set(error, STATUS_INVALID, "--kv-transfer %s", transfer_fault(model));
+    }
+    if (model->offloads_kv && settings_offload_fault(model) != NULL) {
+        return error_set(error, STATUS_INVALID, "--kv-offload %s", settings_offload_fault(model));
+    }
+    if (model->schedule.length > 0 && check_schedule(model, error) != STATUS_OK) {
+        return STATUS_INVALID;
     }
     if (model->keep_warm_s != 0 && warm_fault(model) != NULL) {
         return error_set(error, STATUS_INVALID, "--keep-warm %s", warm_fault(model));

@@ -130,6 +130,7 @@ struct router *router_new(const struct router_config *config)
     counts_register(router);
     counts_begin(router);
     history_init(&router->history, config->incarnation);
+    shapes_init(&router->shapes, config->shapes_bytes_max, config->incarnation);
     shared_open(router);
     hedges_open(router);
     suspects_open(router);
@@ -159,6 +160,7 @@ void router_free(struct router *router)
     regions_close(router);
     counts_close(router);
     history_free(&router->history);
+    shapes_free(&router->shapes);
     tally_free(&router->tally);
     ARRAY_FREE(&router->quarantine);
     ARRAY_FREE(&router->exposed_keys);
@@ -265,6 +267,12 @@ enum status router_tell_requests(struct router *router, const struct proto_reque
                                  struct error *error)
 {
     return recent_answer(router, ask, out, error);
+}
+
+enum status router_tell_shapes(struct router *router, const struct proto_shapes_ask *ask, struct buf *out,
+                               struct error *error)
+{
+    return shapes_answer(&router->shapes, ask, out, error);
 }
 
 void router_note_unread(struct router *router, const struct api_http *http, const struct openai_error *error)

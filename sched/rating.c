@@ -181,6 +181,8 @@ void rating_learn(struct rating *rating, const struct rating_work *work, double 
     if (!is_sample(rating, work, seconds)) {
         return;
     }
+    rating_add(&rating->work, work);
+    rating->seconds += seconds;
     struct rating_window *own = &rating->windows[work->of[RATING_PREFILL_TOKENS] > 0];
     rating_add(&own->work, work);
     own->seconds += seconds;
@@ -228,6 +230,15 @@ double rating_slowdown(const struct rating *rating)
 {
     _Static_assert((int)RATING_TERMS == SLOWDOWN_TERMS, "they price the same work");
     return slowdown_factor(&rating->slowdown);
+}
+
+struct rating_record rating_record(const struct rating *rating)
+{
+    struct rating_record record = {.work = rating->work, .seconds = rating->seconds};
+    if (rating->seconds > 0) {
+        memcpy(record.usual_s.of, rating->usual_s, sizeof(rating->usual_s));
+    }
+    return record;
 }
 
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens)

@@ -35,6 +35,13 @@ struct rating_work {
     double of[RATING_TERMS];
 };
 
+/* For whoever compares replicas, or simulates one. */
+struct rating_record {
+    struct rating_work usual_s; /* the price of each term; zeros: there was no sample */
+    struct rating_work work;    /* of all samples, */
+    double seconds;             /* and their time */
+};
+
 struct rating {
     double prior_s[RATING_TERMS];
     double prices_s[RATING_TERMS];
@@ -50,6 +57,8 @@ struct rating {
     } windows[2];          /* without prompts, and with */
     struct slowdown slowdown;
     bool is_slowed;
+    struct rating_work work; /* as in rating_record */
+    double seconds;
 };
 
 /* The prior may be wrong by orders of magnitude. */
@@ -65,6 +74,7 @@ struct cost_model rating_model(const struct rating *rating, double factor); /* w
 /* Its usual prices, if it has become slower than those. */
 struct cost_model rating_rested(const struct rating *rating);
 double rating_slowdown(const struct rating *rating); /* sched/slowdown */
+struct rating_record rating_record(const struct rating *rating);
 /* The queued prompt tokens that keep a replica busy, if it works on so many at once. At least 1. */
 uint64_t rating_intake(const struct cost_model *cost, uint64_t at_once_tokens);
 

@@ -221,7 +221,12 @@ static void resize(struct fleet *fleet, double size)
 {
     const struct fluid_config *config = fleet->config;
     const double most = config->replicas_max > 0 ? fmin(config->replicas_max, FLUID_REPLICAS_MAX) : FLUID_REPLICAS_MAX;
-    const uint32_t wanted = (uint32_t)fmin(fmax(size, fmax(config->replicas_min, 1)), most);
+    struct schedule_range range = {config->replicas_min, (uint32_t)most};
+    if (config->schedule != NULL && config->policy == FLUID_SHOAL) {
+        range = schedule_range(config->schedule, range, config->week_s + (uint32_t)((double)fleet->now * FLUID_TICK_S),
+                               1 + (uint64_t)(1e3 * config->replica.start_s));
+    }
+    const uint32_t wanted = (uint32_t)fmin(fmax(size, fmax(range.least, 1)), range.most);
     if (fleet->ready == 0) { /* the first size */
         fleet->ready = wanted;
     }

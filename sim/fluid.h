@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "proto/schedule.h"
 #include "sched/cost.h"
 
 #define FLUID_TICK_S     0.5
@@ -62,6 +63,8 @@ struct fluid_config {
     double window_s;                     /* how long the policy waits before it shrinks; 0: its own default */
     bool steps_down;                     /* FLUID_HPA: it gives up one replica and 5 % a minute at most */
     uint32_t replicas_min, replicas_max; /* 0: 1, and FLUID_REPLICAS_MAX */
+    const struct schedule *schedule;     /* FLUID_SHOAL: narrows that range; NULL: none */
+    uint32_t week_s;                     /* at which the load begins */
 };
 
 struct fluid_result {

@@ -105,7 +105,7 @@ static void close_all(struct sim *sim)
     mem_free(sim->routers);
     mem_free(sim->replicas);
     mem_free(sim->requests);
-    mem_free(sim->next);
+    ARRAY_FREE(&sim->due);
 }
 
 /* ---- what routers hear */
@@ -277,6 +277,25 @@ static void begin_step(struct sim *sim, struct replica *replica)
     }
 }
 
+/* 0: none. */
+static size_t follower_of(const struct sim *sim, size_t index)
+{
+    const size_t clients = sim->config->clients;
+    if (clients > 0)
+        return index + clients < sim->trace->count ? index + clients : 0;
+    return sim->config->followers != NULL ? sim->config->followers[index] : 0;
+}
+
+/* It comes before others of the same time, so a trace is added from its end. */
+static void make_due(struct sim *sim, size_t index)
+{
+    size_t at = sim->due.count;
+    (void)ARRAY_PUSH(&sim->due);
+    for (; at > 0 && sim->requests[sim->due.items[at - 1]].at_s < sim->requests[index].at_s; at--)
+        sim->due.items[at] = sim->due.items[at - 1];
+    sim->due.items[at] = index;
+}
+
 void routes_end(struct sim *sim, size_t index, double first_s, double last_s)
 {
     const struct sim_config *config = sim->config;
@@ -285,9 +304,10 @@ void routes_end(struct sim *sim, size_t index, double first_s, double last_s)
     sim->result->left_out += isinf(first_s) != 0;
     if (config->on_end != NULL && !config->on_end(config->context, index, first_s - from_s, last_s - from_s))
         sim->is_stopped = true;
-    if (config->clients > 0 && index + config->clients < sim->trace->count) {
-        sim->next[index % config->clients] = index + config->clients;
-        sim->requests[index + config->clients].at_s += sim->now_s;
+    const size_t follower = follower_of(sim, index);
+    if (follower != 0) {
+        sim->requests[follower].at_s += sim->now_s;
+        make_due(sim, follower);
     }
 }
 
@@ -382,18 +402,16 @@ bool routes_submit(struct sim *sim, struct sending *sending)
 
 /* ---- the clock */
 
-static double due_s(const struct sim *sim, const size_t *next)
+static double due_s(const struct sim *sim)
 {
-    return *next < sim->trace->count ? sim->requests[*next].at_s : INFINITY;
+    return sim->due.count > 0 ? sim->requests[sim->due.items[sim->due.count - 1]].at_s : INFINITY;
 }
 
 static void run(struct sim *sim)
 {
     uint32_t *ids = mem_new_array(uint32_t, sim->config->slots); /* whatever is sampled: traces say how long it is */
     while (!sim->is_stopped) {
-        size_t *next = sim->next, number = SIZE_MAX;
-        for (size_t i = 1; i < sim->config->clients; i++)
-            next = due_s(sim, &sim->next[i]) < due_s(sim, next) ? &sim->next[i] : next;
+        size_t number = SIZE_MAX;
         double first_s = INFINITY;
         for (size_t i = 0; i < sim->config->replicas; i++) {
             const struct replica *replica = &sim->replicas[i];
@@ -403,9 +421,9 @@ static void run(struct sim *sim)
                 number = i;
             }
         }
-        if (isinf(first_s) && isinf(due_s(sim, next)) && sim->pendings == 0)
+        if (isinf(first_s) && isinf(due_s(sim)) && sim->pendings == 0)
             break;
-        sim->now_s = fmin(fmin(first_s, due_s(sim, next)), sim->tick_s);
+        sim->now_s = fmin(fmin(first_s, due_s(sim)), sim->tick_s);
         if (first_s <= sim->now_s && sim->replicas[number].until_s > sim->now_s) {
             tell_load(sim, number);
         } else if (first_s <= sim->now_s) {
@@ -413,9 +431,7 @@ static void run(struct sim *sim)
         } else if (sim->tick_s <= sim->now_s) {
             routes_tick(sim);
         } else {
-            const size_t index = *next;
-            *next = sim->config->clients > 0 ? SIZE_MAX : index + 1;
-            routes_arrive(sim, index);
+            routes_arrive(sim, sim->due.items[--sim->due.count]);
         }
     }
     mem_free(ids);
@@ -465,13 +481,15 @@ void sim_routes(const struct sim_config *config, const struct trace *trace, enum
                       .replicas = mem_new_array(struct replica, config->replicas),
                       .routers = mem_new_array(struct sim_router, config->routers),
                       .requests = mem_new_array(struct request, trace->count),
-                      .next = mem_new_array(size_t, config->clients + 1),
                       .tick_s = INFINITY,
                       .result = result};
-    for (size_t i = 0; i < trace->count; i++)
+    for (size_t i = 0; i < trace->count; i++) {
         sim.requests[i].at_s = trace->requests[i].at_s / config->speed;
-    for (size_t i = 0; i < config->clients; i++)
-        sim.next[i] = i;
+        sim.requests[follower_of(&sim, i)].follows = follower_of(&sim, i) != 0;
+    }
+    for (size_t i = trace->count; i-- > 0;)
+        if (!sim.requests[i].follows)
+            make_due(&sim, i);
     for (size_t i = 0; i < config->replicas; i++)
         open_replica(config, &sim.replicas[i], i);
     for (size_t i = 0; i < config->routers; i++)

@@ -44,6 +44,8 @@ struct sim_config {
     double hold_s;         /* that a new conversation may wait for room in the caches */
     uint32_t short_tokens; /* prompts up to so long are a second tenant's; they must share no prefix */
     size_t clients; /* not 0: they take the requests in turn, and each waits for its last answer, and then for at_s */
+    const uint32_t
+        *followers; /* or, for each request, the one that comes at_s after its answer; 0: none. May be NULL */
     double speed;   /* the trace is played so much faster */
     struct cost_model step;
     uint32_t step_tokens; /* at most, in one step */

@@ -2,6 +2,7 @@
 #ifndef SHOAL_SIM_ROUTES_STATE_H
 #define SHOAL_SIM_ROUTES_STATE_H
 
+#include "base/array.h"
 #include "sched/engine/intake.h"
 #include "sched/engine/quiet.h"
 #include "sched/fair.h"
@@ -35,6 +36,7 @@ struct pending {
 struct request {
     struct pending *pending;
     double at_s, expected_s, first_s;
+    bool follows; /* another request, so at_s is a pause until that has ended */
 };
 
 struct replica {
@@ -63,7 +65,7 @@ struct sim {
     struct replica *replicas;
     struct sim_router *routers;
     struct request *requests; /* [trace->count] */
-    size_t *next;             /* [clients]: each one's next request */
+    ARRAY(size_t) due;        /* requests that have their times, the next one last */
     size_t pendings, held;
     double tick_s; /* the routers' next look at them */
     struct hedge hedges[SIM_ROUTERS_MAX];

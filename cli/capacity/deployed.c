@@ -31,8 +31,7 @@ static double price_of(const struct proto_fleet *fleet, const struct proto_view_
     return price;
 }
 
-static enum status take_model(const struct proto_fleet *fleet, const char *name, struct deployed *out,
-                              struct error *error)
+enum status deployed_of(const struct proto_fleet *fleet, const char *name, struct deployed *out, struct error *error)
 {
     const struct proto_view_model *model = NULL;
     for (size_t i = 0; i < fleet->models_count; i++)
@@ -71,7 +70,7 @@ enum status deployed_read(const char *dir, const char *model, struct deployed *o
     if (status == STATUS_OK) {
         status = operator_fleet(channel, false, TIMEOUT_MS, &fleet, error);
         if (status == STATUS_OK)
-            status = take_model(fleet, model, out, error);
+            status = deployed_of(fleet, model, out, error);
         operator_close(channel);
     }
     mem_free(folder);

@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include "base/status.h"
+#include "proto/proto.h"
 
 /* 0: not known. */
 struct deployed {
@@ -16,5 +17,7 @@ struct deployed {
 
 /* `dir` is --dir. UNSUPPORTED: the model's replicas are not alike. */
 MUST_CHECK enum status deployed_read(const char *dir, const char *model, struct deployed *out, struct error *error);
+MUST_CHECK enum status deployed_of(const struct proto_fleet *fleet, const char *name, struct deployed *out,
+                                   struct error *error);
 
 #endif

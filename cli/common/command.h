@@ -95,6 +95,7 @@ int command_trace(int argc, char **argv);
 int command_bench(int argc, char **argv);
 int command_workload(int argc, char **argv);
 int command_capacity(int argc, char **argv);
+int command_advise(int argc, char **argv);
 int command_completion(int argc, char **argv);
 int command_complete(int argc, char **argv); /* what the completion scripts ask; it has no option table */
 int command_help(int argc, char **argv);

@@ -24,7 +24,7 @@ static const char *const names[POLICY_COUNT] = {"fixed", "shoal", "hpa", "knativ
 struct scale_options {
     struct workload_options workload;
     struct opts_list policies;
-    const char *replicas, *ttft, *start, *shrink_after;
+    const char *replicas, *ttft, *start, *shrink_after, *schedule, *begins;
     int64_t step_tokens, streams, pool_tokens;
     double in_time, step_ms, token_us, kv_token_ns;
     int output;
@@ -42,6 +42,10 @@ static const struct opts_entry entries[] = {
      "Start-up time of a replica"},
     {"shrink-after", 0, OPTS_TEXT, offsetof(struct scale_options, shrink_after), "5m", 0, 0, NULL, "TIME",
      "The model setting of that name, for policy shoal"},
+    {"schedule", 0, OPTS_TEXT, offsetof(struct scale_options, schedule), NULL, 0, 0, NULL, "WEEK",
+     "The model setting of that name, for policy shoal"},
+    {"begins", 0, OPTS_TEXT, offsetof(struct scale_options, begins), "mon 00:00", 0, 0, NULL, "TIME",
+     "Day and time at which the load begins, by the clocks of that schedule"},
     {"policy", 0, OPTS_LIST, offsetof(struct scale_options, policies), NULL, 0, 0, "shoal|hpa|knative|knative-rate",
      "NAME", "Policy to show beside the fixed size: shoal, hpa, knative or knative-rate (default: all)"},
     SIMULATE_ENGINE_ENTRIES(struct scale_options),
@@ -101,6 +105,20 @@ static enum status read_config(const struct scale_options *options, struct fluid
     status = status == STATUS_OK ? read_time("start", options->start, 0, 86400, &out->replica.start_s, error) : status;
     return status == STATUS_OK ? read_time("shrink-after", options->shrink_after, 1, 86400, &out->window_s, error)
                                : status;
+}
+
+static enum status read_schedule(const struct scale_options *options, struct schedule *schedule,
+                                 struct fluid_config *config, struct error *error)
+{
+    const char *fault = options->schedule != NULL ? schedule_read(bytes_of_text(options->schedule), schedule) : NULL;
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID, "--schedule %s", fault);
+    }
+    config->schedule = options->schedule != NULL ? schedule : NULL;
+    return schedule_read_time(bytes_of_text(options->begins), &config->week_s)
+               ? STATUS_OK
+               : error_set(error, STATUS_INVALID, "--begins must be a day and a time, such as 'mon 06:00', not '%s'",
+                           options->begins);
 }
 
 static enum status read_policies(const struct opts_list *given, bool wanted[POLICY_COUNT], struct error *error)
@@ -222,11 +240,13 @@ static void compare(const struct scale_options *options, const struct fluid_load
 static enum status simulate(const struct scale_options *options, struct error *error)
 {
     struct fluid_config config;
+    struct schedule schedule;
     bool wanted[POLICY_COUNT];
     if (options->workload.trace == NULL && options->workload.like == NULL && options->workload.rate <= 0) {
         return error_set(error, STATUS_INVALID, "there are no requests: give --trace FILE, --like FILE or --rate N");
     }
     if (read_config(options, &config, error) != STATUS_OK ||
+        read_schedule(options, &schedule, &config, error) != STATUS_OK ||
         read_policies(&options->policies, wanted, error) != STATUS_OK) {
         return STATUS_INVALID;
     }

@@ -156,6 +156,8 @@ static void write_row(struct json_writer *json, const struct proto_status_row *r
     if (bytes_is(row->role, "replica")) {
         write_life(json, &row->life);
         json_add_count(json, "pulled_tokens", row->pulled_tokens);
+        json_add_count(json, "pool_tokens", row->pool_tokens);
+        json_add_count(json, "host_tokens", row->host_tokens);
         json_output_if_any(json, "pull_trouble", row->pull_trouble);
         json_output_if_any(json, "sickness", row->sickness);
     }

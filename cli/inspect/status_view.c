@@ -195,6 +195,11 @@ static void add_note(struct table *table, const struct proto_status_row *row, ui
         snprintf(note + end, sizeof(note) - end, "%spulled %s tokens from other replicas", end > 0 ? "; " : "",
                  COUNT(row->pulled_tokens));
     }
+    if (row->host_tokens > 0) {
+        const size_t end = strlen(note);
+        snprintf(note + end, sizeof(note) - end, "%scache: %s tokens, and %s in its offload tier", end > 0 ? "; " : "",
+                 COUNT(row->pool_tokens), COUNT(row->host_tokens));
+    }
     if (note[0] != '\0') {
         table_note(table, note);
     }

@@ -1,10 +1,12 @@
-/* cli/inspect/workload: `shoal workload`: writes a workload as a trace, or prints its statistics. Needs no cluster. */
+/* cli/inspect/workload: `shoal workload`: writes a workload as a trace, or prints its statistics. Only --from-cluster needs one. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/os/terminal.h"
+#include "cli/capacity/traffic.h"
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
 #include "sim/profile.h"
@@ -14,26 +16,34 @@
 enum output { OUTPUT_TRACE, OUTPUT_TABLE, OUTPUT_JSON };
 
 struct workload_command_options {
+    struct manage_options manage;
     struct workload_options workload;
+    const char *model;
     int output;
 };
 
 static const struct opts_entry entries[] = {
     WORKLOAD_ENTRIES(struct workload_command_options, workload),
+    {"from-cluster", 0, OPTS_TEXT, offsetof(struct workload_command_options, model), NULL, 0, 0, NULL, "MODEL",
+     "Write the recent requests of this model, as the routers have recorded them"},
+    MANAGE_DIR,
     {"output", 'o', OPTS_CHOICE, offsetof(struct workload_command_options, output), "trace", 0, 0, "trace|table|json",
      "FORMAT", "Write the requests as JSON lines, or only their statistics"},
 };
 
-static const struct opts_section sections[] = {{"for", OPTS_OWN}, {"trace", "Traces"}, {"rate", "Synthetic load"}, {0}};
+static const struct opts_section sections[] = {
+    {"for", OPTS_OWN}, {"from-cluster", OPTS_OWN}, {"trace", "Traces"}, {"rate", "Synthetic load"}, {0}};
 
 static const struct opts opts = {
     .usage = "shoal workload [options]",
-    .summary = "Writes a synthetic request trace for shoal bench, capacity and simulate.",
+    .summary = "Writes a request trace for shoal bench, capacity and simulate.",
     .details = "With --like, it resamples a real trace to any length. The result has that trace's rate, bursts,\n"
                "lengths and shared prefixes, and none of its text, names, dates or hashes.\n"
                "Without a trace, --for or --requests, the workload lasts one minute.\n"
+               "With --from-cluster, it has the times, lengths and shared prefixes of real requests, and no text.\n"
                "\n" WORKLOAD_DETAILS,
-    .examples = "  shoal workload --like hour.jsonl --for 24h > day.jsonl\n"
+    .examples = "  shoal workload --from-cluster coder > hour.jsonl\n"
+                "  shoal workload --like hour.jsonl --for 24h > day.jsonl\n"
                 "  shoal workload --rate 5 --prompt 600..2000 --turns 4 --for 1h > chats.jsonl\n"
                 "  shoal logs r1 | shoal workload --trace - -o table",
     .sections = sections,
@@ -92,33 +102,73 @@ static void print_json(const struct profile *profile)
     puts("}");
 }
 
+static enum status write_workload(struct workload *workload, const struct workload_play *play, int output,
+                                  struct error *error)
+{
+    struct profile *profile = mem_new(struct profile);
+    struct workload_request request;
+    workload_start(workload, play);
+    while (!ferror(stdout) && workload_next(workload, &request)) {
+        if (output == OUTPUT_TRACE)
+            write_request(&request);
+        else
+            profile_add(profile, &request);
+    }
+    if (output != OUTPUT_TRACE)
+        (output == OUTPUT_TABLE ? print_table : print_json)(profile);
+    mem_free(profile);
+    return fflush(stdout) == 0 && !ferror(stdout) ? STATUS_OK
+                                                  : error_set(error, STATUS_IO, "could not write to standard output");
+}
+
+static enum status write_recorded(struct manage *manage, struct error *error)
+{
+    const struct workload_command_options *options = (const void *)manage->options;
+    const struct proto_wanted *wanted;
+    struct recorded recorded = {0};
+    enum status status = manage_wanted_without_keys(manage, &wanted, error);
+    if (status == STATUS_OK && manage_find_model(wanted, bytes_of_text(options->model)) == NULL)
+        return manage_unknown("model", options->model, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
+                              error);
+    status = status == STATUS_OK ? traffic_fetch(manage, options->model, &recorded, error) : status;
+    if (status == STATUS_OK && recorded.trace.count == 0)
+        status = error_set(error, STATUS_NOT_FOUND,
+                           "the routers have recorded no request of %s; those of an adapter count for its base",
+                           options->model);
+    if (status == STATUS_OK) {
+        struct workload *workload = workload_new(&(struct workload_config){.trace = &recorded.trace});
+        status = write_workload(workload, &(struct workload_play){0}, options->output, error);
+        workload_free(workload);
+    }
+    recorded_free(&recorded);
+    return status;
+}
+
 int command_workload(int argc, char **argv)
 {
-    struct workload_command_options options = {0};
-    int exit_code;
-    if (!command_parse(&opts, argc, argv, &options, NULL, NULL, &exit_code))
-        return exit_code;
+    static const struct workload_options none;
+    struct workload_command_options options = {.manage.timeout_s = TRAFFIC_ASK_S};
+    struct manage manage;
     struct error error = {0};
     struct workload_loaded loaded;
+    int exit_code;
+    if (!manage_parse(&manage, &opts, argc, argv, &options, &exit_code))
+        return exit_code;
+    /* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison): what was not given is zeros */
+    if (options.model != NULL && memcmp(&options.workload, &none, sizeof(none)) != 0) {
+        (void)error_set(
+            &error, STATUS_INVALID,
+            "--from-cluster writes the traffic as it was; give its output to --trace or --like to change it");
+        return command_fail_usage("workload", &error);
+    }
+    if (options.model != NULL)
+        return manage_perform(&manage, write_recorded);
     if (workload_load(&options.workload, DEFAULT_S, &loaded, &error) != STATUS_OK) {
         terminal_clean(error.text);
         fprintf(stderr, "shoal workload: %s\n", error.text);
         return EXIT_USAGE;
     }
-    struct profile *profile = mem_new(struct profile);
-    struct workload_request request;
-    workload_start(loaded.workload, &loaded.play);
-    while (!ferror(stdout) && workload_next(loaded.workload, &request)) {
-        if (options.output == OUTPUT_TRACE)
-            write_request(&request);
-        else
-            profile_add(profile, &request);
-    }
-    if (options.output != OUTPUT_TRACE)
-        (options.output == OUTPUT_TABLE ? print_table : print_json)(profile);
-    mem_free(profile);
+    const enum status status = write_workload(loaded.workload, &loaded.play, options.output, &error);
     workload_unload(&loaded);
-    if (fflush(stdout) != 0 || ferror(stdout))
-        return command_fail("workload", error_set(&error, STATUS_IO, "could not write to standard output"), &error);
-    return EXIT_OK;
+    return status == STATUS_OK ? EXIT_OK : command_fail("workload", status, &error);
 }

@@ -245,6 +245,7 @@ static const struct opts *deploy_opts(struct deploy_options *options)
         .examples = "  shoal deploy small --path q4.gguf --golden set.jsonl --canary 10%,50%\n"
                     "  shoal deploy small --kv-type int8 --shadow 5% --min-top1 90%\n"
                     "  shoal deploy small --engine vllm --shadow 5% --canary 10%\n"
+                    "  shoal deploy small --layout tp=2 --max-cost 1.2\n"
                     "  shoal deploy status small\n"
                     "  shoal deploy abort small",
         .entries = entries,

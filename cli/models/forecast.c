@@ -7,13 +7,16 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/os/zone.h"
 #include "cli/models/forecast_tenants.h"
 #include "proto/capacity.h"
 #include "proto/files.h"
 #include "proto/levels.h"
 #include "proto/policy.h"
+#include "proto/schedule.h"
 #include "sched/input/place_settings.h"
 #include "sched/labels.h"
 #include "sched/release/rollout.h"
@@ -116,6 +119,23 @@ static const uint8_t *take_cargo(struct world *world, const char *name, const st
     return on;
 }
 
+/* The leader follows a schedule within a second of the change. */
+static uint32_t wanted_now(const struct proto_view_model *model)
+{
+    const uint32_t wanted = (uint32_t)settings_replicas_wanted(model);
+    const uint64_t now_s = clock_wall_us() / 1000000;
+    struct schedule schedule;
+    int32_t offset_s = 0;
+    if (model->schedule.length == 0 || !settings_scale(model) || schedule_read(model->schedule, &schedule) != NULL ||
+        !zone_offset(schedule.zone, now_s, &offset_s)) {
+        return wanted;
+    }
+    const struct schedule_range usual = {(uint32_t)model->replicas_min, (uint32_t)model->replicas_max};
+    const struct schedule_range range =
+        schedule_range(&schedule, usual, schedule_week_s(now_s, offset_s), model->start_ms);
+    return MIN_OF(MAX_OF(wanted, range.least), range.most);
+}
+
 static struct place_model place_model_of(struct world *world, const struct proto_view_model *model, bool is_former)
 {
     struct place_model out = place_settings(model, is_former);
@@ -124,7 +144,7 @@ static struct place_model place_model_of(struct world *world, const struct proto
     out.build = copy(world->arena, model->engine_build);
     out.spread = copy(world->arena, model->spread);
     out.on = labels_of(world->arena, model->on, model->on_count);
-    out.replicas = (uint32_t)settings_replicas_wanted(model);
+    out.replicas = wanted_now(model);
     out.refusals = allowed_fleet_refusals(&world->allowed, model);
     out.files = take_cargo(world, out.name, model);
     return out;

@@ -18,6 +18,7 @@
 #include "cli/models/golden_file.h"
 #include "cli/models/model_adapters.h"
 #include "cli/models/model_files.h"
+#include "cli/models/model_memory.h"
 #include "cli/models/model_pipeline.h"
 #include "cli/models/model_rest.h"
 #include "cli/models/model_restart.h"
@@ -208,6 +209,8 @@ static enum status add(struct manage *manage, struct error *error)
     const uint64_t begin_us = clock_mono_us();
     enum status status = served_apply(&options->served, &lists, &command.model, error);
     server_flags_print(&lists.flags, &command.model);
+    status = status == STATUS_OK && lists.sizes_host_memory ? model_memory_size_host(manage->dir, &command.model, error)
+                                                            : status;
     status = status == STATUS_OK ? check_fallback(manage, options->name, error) : status;
     status = status == STATUS_OK ? check_allowed(manage, &command.model, error) : status;
     if (status == STATUS_OK && options->name != NULL) {
@@ -400,6 +403,8 @@ static enum status change_record(struct manage *manage, const struct proto_view_
     struct golden_file golden;
     enum status status = served_apply(&options->served, &lists, &model, error);
     server_flags_print(&lists.flags, &model);
+    status =
+        status == STATUS_OK && lists.sizes_host_memory ? model_memory_size_host(manage->dir, &model, error) : status;
     status = status == STATUS_OK ? settle_names(manage, &lists.flags, &model, error) : status;
     status = status == STATUS_OK ? check_golden(manage, &golden, &model, error) : status;
     if (status == STATUS_OK && options->path != NULL) {
@@ -465,8 +470,12 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     struct golden_file golden;
     enum status status = options->is_deploy ? check_deploy(manage, level, before, restarts, error) : STATUS_OK;
     command.policy = policy_of(after);
-    if (options->is_deploy && !policy_has_gates(&command.policy)) {
+    const bool lacks_canary = command.policy.max_cost.length > 0 && command.policy.canary.length == 0;
+    if (options->is_deploy && (!policy_has_gates(&command.policy) || lacks_canary)) {
         after->canary = BYTES_LITERAL("10%,50%");
+    }
+    if (!options->is_deploy && lacks_canary) {
+        fprintf(stderr, "Warning: max_cost has no effect until the rollout policy has a --canary\n");
     }
     if (status == STATUS_OK && restarts) {
         after->memory_bytes = 0; /* the nodes reckon it */

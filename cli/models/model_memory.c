@@ -3,8 +3,12 @@
 
 #include <stdio.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/file.h"
+#include "base/mem.h"
+#include "cli/client/home.h"
+#include "cli/client/operator_dir.h"
 #include "cli/local/model_facts.h"
 #include "model/desc.h"
 #include "proto/settings.h"
@@ -54,4 +58,57 @@ uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_
     }
     model_close(desc);
     return largest * stages;
+}
+
+/* Twice the memory of the replica's GPUs. All replicas of a node together leave it half of its memory, for weights that load. */
+static uint64_t host_bytes_on(const struct proto_view_node *node, const struct proto_view_model *model)
+{
+    const uint64_t ranks = settings_ranks(model);
+    if (node->devices_count == 0) {
+        return MIN_OF((uint64_t)SETTING_KV_HOST_MIB << 20, node->memory_bytes / 4);
+    }
+    const double whole = (double)MAX_OF(node->devices[0].memory_bytes, (uint64_t)1);
+    const double gpus = (double)ranks * (model->gpu_memory_mib > 0 ? (double)(model->gpu_memory_mib << 20) / whole : 1);
+    const double share = gpus / (double)node->devices_count;
+    return ranks <= node->devices_count ? (uint64_t)MIN_OF(2 * gpus * whole, share * (double)node->memory_bytes / 2)
+                                        : 0;
+}
+
+/* The least that any such node allows. Nodes without GPUs count only if no other one may run the model. */
+static uint64_t host_bytes_in(const struct proto_fleet *state, const struct proto_view_model *model)
+{
+    uint64_t least[2] = {0}; /* without GPUs, and with */
+    for (const struct proto_view_node *node = state->nodes; node < state->nodes + state->nodes_count; node++) {
+        uint64_t bytes = host_bytes_on(node, model);
+        for (size_t i = 0; i < model->on_count; i++) {
+            bytes = settings_names_have(node->labels, node->labels_count, model->on[i].name) ? bytes : 0;
+        }
+        uint64_t *so_far = &least[node->devices_count > 0];
+        *so_far = bytes > 0 && (*so_far == 0 || bytes < *so_far) ? bytes : *so_far;
+    }
+    return least[true] > 0 ? least[true] : least[false];
+}
+
+enum status model_memory_size_host(const char *dir, struct proto_view_model *model, struct error *error)
+{
+    enum { TIMEOUT_MS = 10000 };
+    char *folder = home_folder(dir);
+    struct operator_channel *channel = NULL; /* the caller's has answers that are still in use */
+    const struct proto_fleet *state;
+    enum status status = operator_open_dir(folder, &channel, error);
+    mem_free(folder);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
+    model->kv_host_mib = status == STATUS_OK ? host_bytes_in(state, model) >> 20 : 0;
+    operator_close(channel);
+    if (status == STATUS_OK && model->kv_host_mib == 0) {
+        return error_set(error, STATUS_NOT_FOUND,
+                         "--kv-host-memory auto needs a node that can run the model; give a size");
+    }
+    if (status == STATUS_OK) {
+        fprintf(stderr, "Note: --kv-host-memory auto is %s\n", amounts_memory(model->kv_host_mib << 20, (char[32]){0}));
+    }
+    return status;
 }

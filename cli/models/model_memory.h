@@ -7,5 +7,7 @@
 
 /* Of one replica, as cmd_model_put has it; 0: its files are not on this machine, and the nodes will reckon it. */
 uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_view_model *model);
+/* For --kv-host-memory auto: sets kv_host_mib by the nodes that may run the model, and says so. `dir` is --dir. */
+MUST_CHECK enum status model_memory_size_host(const char *dir, struct proto_view_model *model, struct error *error);
 
 #endif

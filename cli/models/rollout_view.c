@@ -128,6 +128,25 @@ void rollout_view_print(const struct proto_rollout *rollout, size_t columns, boo
     buf_free(&detail);
 }
 
+void rollout_view_tell_cost(const struct proto_rollout *rollout, FILE *to)
+{
+    enum { DEARER_PERMILLE = 1100 };
+    const struct proto_rollout_counts *last = NULL;
+    for (size_t i = 0; i < rollout->steps_count; i++) {
+        last = rollout->steps[i].result.counts.cost_permille > 0 ? &rollout->steps[i].result.counts : last;
+    }
+    if (last == NULL) {
+        fprintf(
+            to,
+            "Note: the new version's cost was not measured; with --canary and --max-cost, a rollout waits for that\n");
+    } else if (last->cost_low_permille > DEARER_PERMILLE && rollout->policy.max_cost.length == 0) {
+        fprintf(to,
+                "Warning: the new version costs %.2f times as much; `shoal revert` goes back, and --max-cost stops "
+                "such rollouts\n",
+                (double)last->cost_permille / 1000);
+    }
+}
+
 /* ---- JSON -------------------------------------------------------------------------------------------------------- */
 
 static void write_live(const char *side, const uint32_t *counts, size_t count, struct json_writer *json)
@@ -159,6 +178,11 @@ static void write_counts(const struct proto_rollout_step *step, struct json_writ
     if (counts->tokens > 0) {
         json_add_fixed(json, "top1", (double)counts->agreed / (double)counts->tokens, 4);
         json_add_fixed(json, "gap", counts->gap / (double)counts->tokens, 4);
+    }
+    if (counts->cost_permille > 0) {
+        json_add_fixed(json, "cost", (double)counts->cost_permille / 1000, 3);
+        json_add_fixed(json, "cost_low", (double)counts->cost_low_permille / 1000, 3);
+        json_add_fixed(json, "cost_high", (double)counts->cost_high_permille / 1000, 3);
     }
     write_live("old", step->result.old_counts, step->result.old_counts_count, json);
     write_live("new", step->result.new_counts, step->result.new_counts_count, json);

@@ -23,5 +23,7 @@ void rollout_view_print(const struct proto_rollout *rollout, size_t columns, boo
 void rollout_view_json(const struct proto_rollout *rollout, struct json_writer *json);
 /* BUSY, for another version that would begin meanwhile. */
 MUST_CHECK enum status rollout_view_refuse(const struct proto_rollout *rollout, struct error *error);
+/* For one that is done: warns if the new version is dearer, or says that nobody knows. */
+void rollout_view_tell_cost(const struct proto_rollout *rollout, FILE *to);
 
 #endif

@@ -120,6 +120,7 @@ enum status rollout_watch(struct manage *manage, const char *model, uint64_t ind
             return fail_with_step(rollout, STATUS_CANCELLED, "was rolled back", error);
         }
         if (strcmp(rollout_view_state(rollout), "done") == 0) {
+            rollout_view_tell_cost(rollout, stderr);
             return STATUS_OK;
         }
         const bool is_held = rollout->is_paused ? !outwaits_pause : rollout->is_held;

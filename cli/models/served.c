@@ -282,11 +282,16 @@ static enum status take_duration(const struct setting *setting, const char *text
     return STATUS_OK;
 }
 
+static bool is_auto(const struct setting *setting, const char *text)
+{
+    return setting->offset == offsetof(struct proto_view_model, kv_host_mib) && strcmp(text, "auto") == 0;
+}
+
 /* Stored in MiB, rounded up. */
 static enum status take_size(const struct setting *setting, const char *text, uint64_t *field, struct error *error)
 {
     uint64_t bytes = 0;
-    if (text[0] != '\0' && strcmp(text, "0") != 0 &&
+    if (text[0] != '\0' && strcmp(text, "0") != 0 && !is_auto(setting, text) &&
         (!value_bytes(text, &bytes) || bytes >> 20 == 0 || bytes > setting->most << 20)) {
         return error_set(error, STATUS_INVALID,
                          "--%s must be a size with its unit, such as 8GiB, from 1 to %" PRIu64
@@ -443,6 +448,23 @@ static enum status take_server_flags(const struct served_options *options, const
     return server_flags_translate(flags, before, record, error);
 }
 
+/* A fleet file's size stays without effect unless it says kv_offload, since earlier releases ignored it. */
+static void imply_offload(const struct served_options *options, struct served_lists *lists,
+                          struct proto_view_model *record)
+{
+    const size_t row = served_row("kv-host-memory");
+    const char *size = options->values[row].text;
+    lists->sizes_host_memory = size != NULL && is_auto(&settings[row], size);
+    if (size == NULL || is_given(&options->values[served_row("kv-offload")]) || record->transfers_kv) {
+        return;
+    }
+    const bool is_wanted = lists->sizes_host_memory || record->kv_host_mib > 0;
+    record->offloads_kv = is_wanted && settings_offload_fault(record) == NULL;
+    if (is_wanted && !record->offloads_kv) {
+        fprintf(stderr, "Warning: --kv-host-memory has no effect, since it %s\n", settings_offload_fault(record));
+    }
+}
+
 enum status served_apply(const struct served_options *options, struct served_lists *lists,
                          struct proto_view_model *record, struct error *error)
 {
@@ -462,6 +484,7 @@ enum status served_apply(const struct served_options *options, struct served_lis
     if (status == STATUS_OK && (is_given(&options->values[template]) || lists->flags.is_set[template])) {
         status = chat_template_resolve(&record->chat_template, lists->chat_template, error);
     }
+    imply_offload(options, lists, record);
     settings_imply(record, is_given(&options->values[served_row("replicas")]));
     if (status == STATUS_OK && is_given(&options->values[served_row("idle")]) && !settings_may_rest(record)) {
         fprintf(stderr,

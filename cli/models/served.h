@@ -39,6 +39,7 @@ struct served_lists {
     char chat_template[CHAT_TEMPLATE_BYTES_MAX + 1];
     struct proto_name items[SETTINGS_MAX][OPTS_LIST_MAX];
     struct server_flags flags;
+    bool sizes_host_memory; /* it was given as auto: model_memory_size_host */
 };
 
 /* A command's options: the first `leading` of its own, then the settings' flags (for `shoal up`, its part of them), then

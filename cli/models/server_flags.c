@@ -3,9 +3,12 @@
 
 #include <inttypes.h>
 #include <limits.h>
+#include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/amounts.h"
 #include "base/check.h"
 #include "base/format.h"
 #include "base/input/input.h"
@@ -30,7 +33,8 @@ struct translation {
     ARRAY(struct proto_argument) words; /* of the engine arguments, then after `--`, then of its file */
     size_t rest_from;
     struct arena arena;
-    struct json *defaults; /* request fields; NULL: none */
+    struct json *defaults;         /* request fields; NULL: none */
+    struct flags_flag host_memory; /* which is translated last; without a row: there is none */
     bool is_full;
     struct error *error;
 };
@@ -203,6 +207,46 @@ static enum status take_local_ranks(struct translation *it, const struct flags_f
 static enum status take_dp_within_tp(struct translation *it, const struct flags_flag *flag)
 {
     return say(it, flag, "dropped: the server has replaced it by ", flag->row->text);
+}
+
+/* ---- host memory ------------------------------------------------------------------------------------------------- */
+
+static enum status note_host_memory(struct translation *it, const struct flags_flag *flag)
+{
+    it->host_memory = *flag;
+    return STATUS_OK;
+}
+
+static bool has_word(const struct translation *it, const char *part)
+{
+    bool has = false;
+    for (size_t i = 0; i < it->words.count; i++) {
+        has |= bytes_contains(it->words.items[i].name, part);
+    }
+    return has;
+}
+
+/* The size is for one rank, so the layout must be known. Where shoal can't start that tier, the flag stays the server's. */
+static enum status take_host_memory(struct translation *it, const struct flags_flag *flag)
+{
+    struct proto_view_model *model = it->model;
+    char *end = NULL;
+    const double size = strtod(value_of(it, flag), &end);
+    const double mib = strcmp(flag->row->text, "GiB") == 0
+                           ? size * 1024 * (double)MAX_OF(model->data_ranks, (uint64_t)1)
+                           : size * 1e9 / (1 << 20) * (double)settings_ranks(model);
+    if (is_overruled(it, flag, "kv_host_mib")) {
+        return STATUS_OK;
+    }
+    const bool is_size = *end == '\0' && mib > 0 && mib <= (double)settings[row_of("kv_host_mib")].most;
+    if (!is_size || settings_offload_fault(model) != NULL || has_word(it, "lmcache") ||
+        has_word(it, "--hicache-ratio")) {
+        return pass(it, flag);
+    }
+    model->kv_host_mib = (uint64_t)ceil(mib);
+    model->offloads_kv |= !model->transfers_kv;
+    it->out->is_set[row_of("kv_host_mib")] = it->out->is_set[row_of("kv_offload")] = true;
+    return say(it, flag, "becomes --kv-host-memory ", amounts_memory(model->kv_host_mib << 20, (char[32]){0}));
 }
 
 /* ---- names and text formats -------------------------------------------------------------------------------------- */
@@ -505,6 +549,7 @@ static enum status take(struct translation *it, const struct proto_view_model *b
         [FLAGS_FORMAT] = {take_format, true, false},
         [FLAGS_DEFAULT] = {take_default, true, false},
         [FLAGS_PLAIN_SAMPLING] = {take_plain_sampling, true, false},
+        [FLAGS_HOST_MEMORY] = {note_host_memory, true, false},
         [FLAGS_FILE] = {take_file, true, false},
     };
     if (flag->words < it->words.items + it->rest_from && is_stored(it, before, flag)) {
@@ -545,6 +590,9 @@ enum status server_flags_translate(struct server_flags *flags, const struct prot
     model->engine_args_count = 0;
     for (size_t at = 0; status == STATUS_OK && flags_next(it.kind, it.words.items, it.words.count, &at, &flag);) {
         status = take(&it, before, &flag);
+    }
+    if (status == STATUS_OK && it.host_memory.row != NULL) {
+        status = take_host_memory(&it, &it.host_memory);
     }
     if (status == STATUS_OK && it.defaults != NULL) {
         status = set_defaults(&it);

@@ -326,6 +326,72 @@ static enum status await_bill(struct trial *trial, int64_t cents, struct error *
                      amount != NULL ? amount : "missing", (double)cents / 100);
 }
 
+/* Prompts with different numbers differ within their first block. */
+static enum status complete_ids(struct trial *trial, size_t number, size_t length, int answer_tokens,
+                                struct error *error)
+{
+    char fields[4 * CACHED_TOKENS_MAX + LINE_BYTES];
+    size_t at = (size_t)snprintf(fields, sizeof(fields), "'max_tokens':%d,'prompt':[", answer_tokens);
+    for (size_t i = 0; i < length; i++, number /= 23) {
+        at += (size_t)snprintf(fields + at, sizeof(fields) - at, "%zu%c", 65 + (i + number) % 23,
+                               i + 1 < length ? ',' : ']');
+    }
+    return post(trial, "completions", fields, take, error);
+}
+
+static int64_t cached_tokens_of(const struct trial *trial)
+{
+    return json_integer(json_get(json_get(json_get(trial->answer, "usage"), "prompt_tokens_details"), "cached_tokens"),
+                        0);
+}
+
+static const char *text_of_completion(const struct trial *trial)
+{
+    const char *text = json_text(json_get(json_at(json_get(trial->answer, "choices"), 0), "text"));
+    return text != NULL ? text : "";
+}
+
+/* The tokens that push a prompt out of every replica's pool, and not out of its offload tier; 0: there is no such number. */
+static uint64_t tokens_to_evict(struct trial *trial)
+{
+    const struct proto_status *answer;
+    const enum status status = operator_status(trial->channel, ASK_MS, &answer, &(struct error){0});
+    uint64_t tokens = 0;
+    for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
+        const struct proto_status_row *row = &answer->rows[i];
+        tokens += row->host_tokens >= row->pool_tokens * 3 / 2 && row->host_tokens > 0 ? row->pool_tokens * 6 / 5 : 0;
+    }
+    return tokens;
+}
+
+/* Blocks that come back from host memory must give the answer that they gave before. Adds to `found`. */
+static enum status try_eviction(struct trial *trial, size_t length, struct error *found)
+{
+    enum { ANSWER_TOKENS = 16 };
+    const uint64_t tokens = tokens_to_evict(trial);
+    const struct error so_far = *found;
+    char before[LINE_BYTES] = "";
+    enum status status = tokens > 0 ? complete_ids(trial, 0, length, ANSWER_TOKENS, found) : STATUS_OK;
+    if (tokens == 0 || status != STATUS_OK) {
+        return status;
+    }
+    (void)snprintf(before, sizeof(before), "%s", text_of_completion(trial));
+    for (size_t number = 1; status == STATUS_OK && (number - 1) * length < tokens; number++) {
+        status = complete_ids(trial, number, length, 1, found);
+    }
+    if (status != STATUS_OK || (status = complete_ids(trial, 0, length, ANSWER_TOKENS, found)) != STATUS_OK) {
+        return status;
+    }
+    if (cached_tokens_of(trial) == 0) {
+        return error_set(found, STATUS_CORRUPT,
+                         "an evicted prompt did not come back from host memory: see --kv-host-memory");
+    }
+    return strncmp(before, text_of_completion(trial), sizeof(before) - 1) == 0
+               ? error_set(found, STATUS_OK, "%s; after an eviction, host memory gave the same answer", so_far.text)
+               : error_set(found, STATUS_CORRUPT,
+                           "a prompt that came back from host memory got another answer: use --kv-offload off");
+}
+
 /* The prompt is halved until it fits the context, and repeated until a replica has had it twice. */
 static enum status try_cache(struct trial *trial, struct error *found)
 {
@@ -334,19 +400,14 @@ static enum status try_cache(struct trial *trial, struct error *found)
     enum status status =
         SHOAL(trial, found, "price", "set", trial->client.model, "--input=100000", "--cached=10000", "--output=200000");
     for (size_t answers = 0; status == STATUS_OK && cached == 0 && answers <= trial->replicas;) {
-        char fields[4 * CACHED_TOKENS_MAX + LINE_BYTES] = "'max_tokens':2,'prompt':[";
-        for (size_t i = 0, at = strlen(fields); i < (size_t)length; i++) {
-            at += (size_t)snprintf(fields + at, sizeof(fields) - at, "%zu%c", 65 + i % 23,
-                                   i + 1 < (size_t)length ? ',' : ']');
-        }
-        status = post(trial, "completions", fields, take, found);
+        status = complete_ids(trial, 0, (size_t)length, 2, found);
         if (length > CACHED_TOKENS_MIN && bytes_contains(buf_bytes(&trial->output), "context_length_exceeded")) {
             length /= 2;
             status = STATUS_OK;
             continue;
         }
         const struct json *usage = json_get(trial->answer, "usage");
-        cached = json_integer(json_get(json_get(usage, "prompt_tokens_details"), "cached_tokens"), 0);
+        cached = cached_tokens_of(trial);
         cents += (json_integer(json_get(usage, "prompt_tokens"), 0) - cached) * INPUT_CENTS + cached * CACHED_CENTS +
                  json_integer(json_get(usage, "completion_tokens"), 0) * OUTPUT_CENTS;
         answers++;
@@ -355,8 +416,9 @@ static enum status try_cache(struct trial *trial, struct error *found)
         return status;
     }
     if (cached > 0) {
-        return error_set(found, STATUS_OK, "%" PRId64 " of %" PRId64 " tokens were cached, and billed as such", cached,
-                         length);
+        (void)error_set(found, STATUS_OK, "%" PRId64 " of %" PRId64 " tokens were cached, and billed as such", cached,
+                        length);
+        return try_eviction(trial, (size_t)length, found);
     }
     if (trial->url != NULL || value_choice("tensorrt-llm|completions", trial->engine) >= 0) {
         return error_set(

@@ -8,6 +8,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "cli/client/manage.h"
+#include "cli/models/model_memory.h"
 #include "cli/models/model_pipeline.h"
 #include "cli/models/rolling.h"
 #include "cli/up/hosts.h"
@@ -115,8 +116,9 @@ static enum status propose_model(struct up *up, const struct proto_cmd_model_put
 static enum status apply_options(const struct up *up, const struct proto_wanted *wanted, struct served_lists *lists,
                                  struct proto_view_model *model, struct error *error)
 {
-    const enum status status = served_apply(&up->options->served, lists, model, error);
+    enum status status = served_apply(&up->options->served, lists, model, error);
     server_flags_print(&lists->flags, model);
+    status = status == STATUS_OK && lists->sizes_host_memory ? model_memory_size_host(up->dir, model, error) : status;
     return status == STATUS_OK
                ? server_flags_settle_names(&lists->flags, model, wanted->models, wanted->models_count, error)
                : status;

@@ -12,6 +12,8 @@
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/control/control_rest.h"
+#include "coordinator/control/control_schedule.h"
+#include "coordinator/control/control_speeds.h"
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
@@ -91,12 +93,14 @@ void control_lead(struct control *control, bool leading, uint64_t now_us)
     fsm_table_free(&control->recoveries);
     fsm_table_free(&control->waits);
     fsm_table_free(&control->powers);
+    fsm_table_free(&control->speeds);
+    fsm_table_free(&control->zones);
     control_rest_free(control);
     prepaid_free(&control->prepaid);
     signals_free(&control->signals);
     scaling_free(&control->scaling);
     latency_free(&control->latency);
-    control->idle_index = control->placed_index = control->needs_index = 0;
+    control->idle_index = control->placed_index = control->needs_index = control->zones_index = 0;
 }
 
 void control_slept(struct control *control, uint64_t slept_us)
@@ -121,6 +125,11 @@ static void take_engine(struct control_engine *engine, const struct proto_engine
     FSM_SET(engine->pull_trouble, report->pull_trouble);
     FSM_SET(engine->listed_name, report->listed_name);
     engine->warm_tokens = report->warm_tokens;
+    engine->host_tokens = report->host_tokens;
+    engine->slots = report->slots;
+    engine->prices = report->prices;
+    engine->work = report->work;
+    engine->work_s = report->work_s;
     engine->pulled_tokens = report->pulled_tokens;
     FSM_SET(engine->files_from, report->files_from);
     engine->fault = (enum proto_engine_fault)report->fault;
@@ -707,6 +716,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
         forget_gone(&control->trials, &fsm->models);
     }
     control->stepped_us = now_us;
+    control_schedule_step(control, fsm);
     control_demand_step(control, fsm, now_us);
     control_step_hosts(control, fsm);
     control_step_reachable(control, fsm, now_us);
@@ -723,6 +733,7 @@ void control_step(struct control *control, const struct fsm *fsm, uint64_t now_u
     step_replicas(control, fsm, commands);
     control_step_verdicts(control, fsm, commands);
     control_step_formers(control, fsm, now_us, commands);
+    control_speeds_step(control, fsm);
     control_step_rollouts(control, fsm, now_us, commands);
     control_step_adapters(control, fsm, commands);
     control_step_rest(control, fsm, now_us, &restless, commands);

@@ -59,7 +59,9 @@ struct control_engine {
     uint64_t loading_s, loaded_ms;
     char kernels[17];
     char fabric[401];
-    uint64_t pulled_tokens, warm_tokens;
+    uint64_t pulled_tokens, warm_tokens, host_tokens, slots;
+    struct proto_work_terms prices, work;
+    double work_s;
     char pull_trouble[241];
     char listed_name[256];
     char reason[481];
@@ -260,6 +262,8 @@ struct control {
     struct health_config health;
     struct power_config power; /* the shell sets it, and the next one */
     bool has_power_program;
+    bool (*zone_offset)(const char *name, uint64_t time_s, int32_t *out); /* likewise, as in base/os/zone.h */
+    uint64_t zones_minute, zones_index;                                   /* for which `zones` was filled */
     uint64_t stepped_us, placed_us; /* the last step, and the last one that asked placement */
     uint64_t time_s; /* since 1970, by cluster_time.h; 0: not confirmed yet; the shell sets it before a step */
     bool leading;
@@ -287,6 +291,8 @@ struct control {
     struct fsm_table crashes;    /* control_hosts.c */
     struct fsm_table rests;      /* control_rest.c */
     struct fsm_table powers;     /* struct control_power */
+    struct fsm_table speeds;     /* control_speeds.c */
+    struct fsm_table zones;      /* control_schedule.c */
     struct demands demands;      /* control_demand.h */
     struct prepaid prepaid;
     struct quarantine quarantine;

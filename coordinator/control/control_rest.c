@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "coordinator/control/control_demand.h"
+#include "coordinator/control/control_schedule.h"
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
@@ -116,12 +117,13 @@ static void follow_models(struct control *control, const struct fsm *fsm)
         const struct fsm_model *model = FSM_AT(fsm->models, fsm_model, i);
         const struct proto_view_model *spec = model->spec;
         struct control_rest *rest = fsm_table_put(&control->rests, model->name, sizeof(*rest));
-        rest->facts = (struct rest_facts){.state = (enum rest_state)spec->rest,
-                                          .may_rest = settings_may_rest(spec),
-                                          .is_changing = spec->on_trial,
-                                          .has_given_way = spec->gave_way_to.length > 0,
-                                          .idle_us = (spec->idle_s != 0 ? spec->idle_s : SETTING_IDLE_S) * 1000000,
-                                          .start_us = spec->start_ms * 1000};
+        rest->facts =
+            (struct rest_facts){.state = (enum rest_state)spec->rest,
+                                .may_rest = settings_may_rest(spec) && control_range_of(control, spec).now.least == 0,
+                                .is_changing = spec->on_trial,
+                                .has_given_way = spec->gave_way_to.length > 0,
+                                .idle_us = (spec->idle_s != 0 ? spec->idle_s : SETTING_IDLE_S) * 1000000,
+                                .start_us = spec->start_ms * 1000};
         rest->placed = 0;
         if (spec->keep_warm_s != 0) {
             rest->facts.switch_us =
@@ -267,6 +269,7 @@ void control_rest_stand(const struct control *control, const struct proto_view_m
         rest_stand(&rest->clocks, &rest->facts, MAX_OF(control->stepped_us, rest->clocks.used_us), &model->standing);
         model->standing.needed = scaling_needed_now(&control->scaling, rest->name);
         model->standing.has_unconfined = rest->has_unconfined;
+        model->standing.replicas_min = control_range_of(control, spec).now.least;
         model->replicas = rest->is_over ? 0 : model->replicas;
     }
 }

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_reachable.h"
+#include "coordinator/control/control_speeds.h"
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
@@ -479,6 +480,60 @@ static void judge_canary(struct judge *judge, uint32_t share)
     }
 }
 
+/* ---- cost -------------------------------------------------------------------------------------------------------- */
+
+static uint64_t permille_of(double ratio)
+{
+    return (uint64_t)MIN_OF(1000 * ratio + 0.5, (double)UINT32_MAX);
+}
+
+static void describe_cost(struct fsm_result *result, const struct control_speed *speed)
+{
+    const struct speed_finding *finding = &speed->finding;
+    const uint64_t *tokens = speed->cache_tokens;
+    SAY(result->detail, "%s", result->detail[0] != '\0' ? "; " : "");
+    if (finding->cost > 0) {
+        SAY(result->detail, "the same work takes %.2f times the old version's %s time (%.2f to %.2f)", finding->cost,
+            speed->has_gpus ? "GPU" : "compute", finding->low, finding->high);
+    } else {
+        SAY(result->detail, "its cost is not known: %s",
+            speed->obstacle != NULL ? speed->obstacle : "too little work so far");
+    }
+    const double caches = tokens[SIDE_OTHERS] > 0 ? (double)tokens[SIDE_CANDIDATE] / (double)tokens[SIDE_OTHERS] : 0;
+    if (caches > 0 && (caches < 0.9 || caches > 1.1)) {
+        SAY(result->detail, "; its cache holds %.2f times the tokens%s", caches,
+            speed->has_gpus ? " for each GPU" : "");
+    }
+    result->counts.cost_permille = permille_of(finding->cost);
+    result->counts.cost_low_permille = permille_of(finding->low);
+    result->counts.cost_high_permille = permille_of(finding->high);
+}
+
+/* After the step's other gates. Without max_cost, it only reports. */
+static void judge_cost(struct judge *judge, bool is_gate)
+{
+    const struct control_speed speed = control_speeds_compare(judge->control, judge->fsm, judge->rollout);
+    uint32_t limit = 0;
+    if (judge->look.verdict == SEQUENTIAL_WORSE) {
+        return;
+    }
+    describe_cost(&judge->result, &speed);
+    if (!is_gate || rollout_read_decimal(bytes_of_text(judge->rollout->max_cost), &limit) != NULL) {
+        return;
+    }
+    const enum sequential_result verdict = speed_test_judge(&speed.finding, limit / 1000.0);
+    if (verdict == SEQUENTIAL_WORSE) {
+        fail(judge, "cost");
+        SAY(judge->result.detail, "; max_cost is %s", judge->rollout->max_cost);
+    } else if (verdict == SEQUENTIAL_UNDECIDED && judge->look.verdict == SEQUENTIAL_GOOD) {
+        judge->look.verdict = SEQUENTIAL_UNDECIDED;
+        judge->is_held = watched_s(judge) >= (speed.obstacle != NULL ? ROLLOUT_HOLD_AFTER_S : ROLLOUT_PATIENCE_S);
+        SAY(judge->waits_for, "max_cost needs %s%s",
+            speed.obstacle != NULL ? "that figure" : "more work by both versions",
+            judge->is_held ? ": `shoal deploy promote --step` goes on without it" : "");
+    }
+}
+
 /* ---- the step in effect ------------------------------------------------------------------------------------------ */
 
 /* A text that was cut to fit may end in half a character, which no message can carry. */
@@ -510,8 +565,10 @@ static struct judge judge_step(const struct control *control, const struct fsm *
         judge_golden(&judge);
     } else if (step->phase == ROLLOUT_SHADOW && runs) {
         judge_shadow(&judge, step->share);
+        judge_cost(&judge, false);
     } else if (step->phase == ROLLOUT_CANARY) {
         judge_canary(&judge, step->share);
+        judge_cost(&judge, true);
     } else if (step->phase == ROLLOUT_ALL) {
         judge_all(&judge, &census);
     }
@@ -625,6 +682,10 @@ void control_step_rollouts(struct control *control, const struct fsm *fsm, uint6
         if (event != ROLLOUT_STAY && control->time_s != 0) {
             struct control_command *command = control_add_command(commands, PROTO_CMD_ROLLOUT_STEP);
             command->result = judge.result;
+            if (fsm->level < PROTO_FIELD_LEVEL(rollout_counts, cost_permille)) { /* the detail has it, too */
+                struct proto_rollout_counts *counts = &command->result.counts;
+                counts->cost_permille = counts->cost_low_permille = counts->cost_high_permille = 0;
+            }
             command->any.cmd_rollout_step =
                 (struct proto_cmd_rollout_step){.model = bytes_of_text(rollout->name),
                                                 .trial = rollout->trial,

@@ -12,6 +12,7 @@
 #include "base/format.h"
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
+#include "coordinator/control/control_schedule.h"
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
@@ -72,6 +73,7 @@ struct scaled {
     double unreported;            /* streams that engines have and no router that reports has, smoothed */
     uint64_t start_ms;
     uint64_t needed;
+    bool is_scheduled;
     uint64_t user_streams, other_streams; /* as routers report now */
     uint64_t for_rules; /* replicas that it takes to have one inside each residency rule with demand */
     bool follows_rules; /* its load alone would ask for fewer */
@@ -397,7 +399,8 @@ static void count_replica(const struct control *control, const struct fsm *fsm, 
     model->sample.serving[model->config.has_roles && !prefills ? SCALE_DECODE : SCALE_PREFILL] +=
         replica->retired_index == 0 && !is_extra;
     if (!prefills && engine->blocks_total > 0) {
-        model->sample.warm += (double)engine->warm_tokens / PREFIX_BLOCK_TOKENS / (double)engine->blocks_total;
+        model->sample.warm += (double)engine->warm_tokens /
+                              fmax((double)engine->blocks_total * PREFIX_BLOCK_TOKENS, (double)engine->host_tokens);
     }
     if (!prefills && engine->running > 0) {
         model->sample.streams += (double)engine->running;
@@ -469,6 +472,9 @@ static void explain(struct scaled *model, const uint64_t had[SCALE_POOLS], const
     const enum scale_pool pool = sizes[SCALE_PREFILL] != had[SCALE_PREFILL] ? SCALE_PREFILL : SCALE_DECODE;
     char why[SCALE_REASON_BYTES];
     scale_explain(&model->scale, pool, why);
+    if (model->is_scheduled && sizes[SCALE_PREFILL] + sizes[SCALE_DECODE] != model->needed) {
+        (void)format_into(why, sizeof(why), "its schedule says so");
+    }
     (void)format_into(model->reason, sizeof(model->reason), "%s from %" PRIu64 " to %" PRIu64 " %sreplica%s: %s",
                       sizes[pool] > had[pool] ? "grew" : "shrank", had[pool], sizes[pool],
                       !model->config.has_roles ? ""
@@ -595,6 +601,20 @@ static void propose_sizes(struct scaling *scaling, struct control_commands *comm
     command->any.cmd_sizes = (struct proto_cmd_sizes){.rows = scaling->sizes, .rows_count = count};
 }
 
+/* The model with the range that it has now. */
+static struct proto_view_model as_scheduled(const struct control *control, struct scaled *model,
+                                            const struct proto_view_model *spec)
+{
+    const struct control_range range = control_range_of(control, spec);
+    struct proto_view_model now = *spec;
+    model->is_scheduled = range.is_scheduled;
+    if (range.is_scheduled) {
+        now.replicas_min = range.now.least;
+        now.replicas_max = MAX_OF((uint64_t)range.now.most, settings_replicas_floor(&now));
+    }
+    return now;
+}
+
 static void sample_all(struct control *control, const struct fsm *fsm, uint64_t now_us,
                        struct control_commands *commands)
 {
@@ -611,7 +631,8 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
     }
     for (size_t i = 0; i < scaling->models.count; i++) {
         struct scaled *model = FSM_AT(scaling->models, scaled, i);
-        const struct proto_view_model *spec = fsm_model(fsm, model->name)->spec;
+        const struct proto_view_model now = as_scheduled(control, model, fsm_model(fsm, model->name)->spec);
+        const struct proto_view_model *spec = &now;
         model->sample.seconds = (double)(now_us - scaling->sampled_us) / 1e6;
         model->for_rules =
             survey.reaches != NULL ? survey.reaches[fsm_table_bound(&fsm->models, model->name)].replicas : 0;

@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/log.h"
+#include "base/os/zone.h"
 #include "net/address.h"
 #include "proto/proto.h"
 
@@ -168,6 +169,7 @@ enum status shell_open(struct shell *shell, const struct shell_options *options,
     struct health_config health = {.suspect_after_us = 500000, .down_after_us = (uint64_t)options->down_ms * 1000};
     control_init(&shell->control, &health);
     shell->control.has_power_program = options->power_program != NULL;
+    shell->control.zone_offset = zone_offset;
     shell->control.power = (struct power_config){.idle_us = (uint64_t)options->power_idle_s * 1000000,
                                                  .timeout_us = (uint64_t)options->power_timeout_s * 1000000};
     buf_init(&shell->view, PROTO_STATE_BYTES_MAX);

@@ -151,7 +151,7 @@ struct fsm_rollout {
     uint64_t began_s[ROLLOUT_STEPS_MAX];
     struct fsm_result results[ROLLOUT_STEPS_MAX];
     /* What its steps do not say of its policy: */
-    char golden[1025], golden_files[401], min_top1[17], max_gap[17];
+    char golden[1025], golden_files[401], min_top1[17], max_gap[17], max_cost[17];
     uint64_t shadow_requests, step_s;
 };
 

@@ -27,7 +27,7 @@ static size_t texts_bytes(const struct proto_view_model *spec)
            spec->files.length + spec->served_name.length + spec->draft.length + spec->base.length +
            spec->tenant.length + 66 * spec->tenants_count + urls_bytes +
            settings_arguments_bytes(spec->engine_args, spec->engine_args_count) + settings_variables_bytes(spec) +
-           spec->request_defaults.length;
+           spec->request_defaults.length + spec->schedule.length;
 }
 
 size_t fsm_model_texts_bytes(const struct fsm *fsm)

@@ -15,8 +15,9 @@ static const struct {
 #include "coordinator/state/commands.def"
     {PROTO_HAND_ON, PROTO_ACCESS_OPERATE},    {PROTO_OFFER, PROTO_ACCESS_OPERATE},
     {PROTO_SURVEY_ASK, PROTO_ACCESS_OPERATE}, {PROTO_FILE_PART, PROTO_ACCESS_OPERATE},
-    {PROTO_LOG_ASK, PROTO_ACCESS_OPERATE},  /* another inference server may print prompts */
-    {PROTO_BACKUP_ASK, PROTO_ACCESS_ADMIN}, /* it holds the tenants' secrets */
+    {PROTO_LOG_ASK, PROTO_ACCESS_OPERATE},    /* another inference server may print prompts */
+    {PROTO_SHAPES_ASK, PROTO_ACCESS_OPERATE}, /* they show who shares a prompt */
+    {PROTO_BACKUP_ASK, PROTO_ACCESS_ADMIN},   /* it holds the tenants' secrets */
 };
 
 /* An opcode without a row needs read access. */

@@ -56,6 +56,7 @@ static void take_policy(struct fsm_rollout *to, const struct proto_rollout_polic
     FSM_SET(to->golden_files, from->golden_files);
     FSM_SET(to->min_top1, from->min_top1);
     FSM_SET(to->max_gap, from->max_gap);
+    FSM_SET(to->max_cost, from->max_cost);
     to->shadow_requests = from->shadow_requests;
     to->step_s = from->step_s;
 }
@@ -77,6 +78,7 @@ static struct proto_rollout told(const struct fsm_rollout *rollout, struct arena
                                              .golden_files = bytes_of_text(rollout->golden_files),
                                              .min_top1 = bytes_of_text(rollout->min_top1),
                                              .max_gap = bytes_of_text(rollout->max_gap),
+                                             .max_cost = bytes_of_text(rollout->max_cost),
                                              .shadow_requests = rollout->shadow_requests,
                                              .step_s = rollout->step_s},
                                   .steps = steps,

@@ -226,6 +226,10 @@ static void check_replica(struct search *search, const struct proto_status_row *
         add(search, ABOUT(KV_CACHE, row->name, "capacity --help", TEXT(row->model)),
             "the KV cache is full, so streams wait or pause; add replicas or memory if that lasts");
     }
+    if (row->host_tokens > 0 && row->host_tokens <= row->pool_tokens && row->warm_tokens > row->pool_tokens / 2) {
+        add(search, ABOUT(KV_CACHE, row->name, "advise", TEXT(row->model)),
+            "its host memory holds fewer tokens than its GPUs, so it saves no work; raise --kv-host-memory");
+    }
     if (row->pull_trouble.length > 0) {
         add(search, ABOUT(PULL, row->name, "logs -n 50 @", TEXT(row->model)), "KV transfer: %s",
             TEXT(row->pull_trouble));
@@ -350,10 +354,22 @@ static void check_models(struct search *search, const struct proto_status *statu
         }
     }
     for (size_t i = 0; i < status->idle_flags_count; i++) {
+        if (status->idle_flags[i].is_host_memory) {
+            add(search, ABOUT(MODEL, status->idle_flags[i].model, "model set --kv-offload on @"),
+                "has a size for KV host memory, which has no effect until KV offload is on");
+            continue;
+        }
         add(search, ABOUT(MODEL, status->idle_flags[i].model, "model show @"),
             "has engine arguments without effect: %s; to translate them, give all its arguments to `shoal model set` "
             "after --",
             TEXT(status->idle_flags[i].flags));
+    }
+    for (size_t i = 0; i < status->scalings_count; i++) {
+        if (status->scalings[i].lacks_zone) {
+            add(search, ABOUT(MODEL, status->scalings[i].model, "model show @"),
+                "does not follow its schedule, since the leader lacks that time zone; install tzdata on the "
+                "coordinators");
+        }
     }
     for (size_t i = 0; i < status->demotions_count; i++) {
         const struct proto_demotion *one = &status->demotions[i];

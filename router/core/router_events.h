@@ -40,6 +40,7 @@ struct router_config {
     size_t quiet_from;       /* as in fleet_config; 0: 65 */
     size_t index_bytes_max;  /* of the prefix index; 0: 256 MiB */
     size_t kept_bytes_max;   /* of answers that are kept; 0: none are */
+    size_t shapes_bytes_max; /* of the record of traffic; 0: there is none */
     uint64_t batches_bytes_max; /* of a tenant's files; 0: there are neither files nor batches */
     uint64_t batch_file_bytes_max;
     size_t batch_line_bytes_max;

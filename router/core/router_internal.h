@@ -18,6 +18,7 @@
 #include "router/request/next_turn.h"
 #include "router/request/regions_state.h"
 #include "router/request/request.h"
+#include "router/request/shapes.h"
 #include "router/request/stream.h"
 #include "router/request/texts_state.h"
 #include "router/request/traffic_state.h"
@@ -124,6 +125,7 @@ struct router {
     uint64_t model_last, own_last;
     struct router_metrics metrics;
     struct history history;
+    struct shapes shapes;
     struct tally tally;
     struct openai_error refusal; /* the last error that was written, and to whom: router_recent.h */
     uint64_t refused_number;

@@ -66,6 +66,8 @@ static const struct opts_entry entries[] = {
      "reuse"},
     {"answers-mib", 0, OPTS_INT, offsetof(struct shell_options, answers_mib), "64", 0, 1 << 20, NULL, "MIB",
      "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
+    {"traffic-mib", 0, OPTS_INT, offsetof(struct shell_options, traffic_mib), "16", 0, 4096, NULL, "MIB",
+     "Memory for the times, lengths and prefix hashes of recent requests, for shoal advise; 0 records none"},
     {"batches", 0, OPTS_TEXT, offsetof(struct shell_options, batches), NULL, 0, 0, NULL, "FOLDER",
      "Folder for files, batches and stored responses, which several routers may share (default: batches in the state "
      "folder)"},

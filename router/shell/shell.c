@@ -458,6 +458,7 @@ static void open_core(struct shell *shell)
         .wake_us = (uint64_t)shell->options.wake_s * 1000000,
         .keys_stale_us = (uint64_t)shell->options.keys_stale_s * 1000000,
         .kept_bytes_max = (size_t)shell->options.answers_mib << 20,
+        .shapes_bytes_max = (size_t)shell->options.traffic_mib << 20,
         .batches_bytes_max = (uint64_t)shell->options.batches_mib << 20,
         .batch_file_bytes_max = (uint64_t)shell->options.batch_file_mib_max << 20,
         .batch_line_bytes_max = (size_t)shell->options.body_mib_max << 20,

@@ -46,6 +46,7 @@ struct shell_options {
     int64_t prefix_index_mib, turns_mib, quiet_from;
     int64_t connections_max;
     int64_t answers_mib; /* that are kept */
+    int64_t traffic_mib;
     const char *batches; /* NULL: in the state folder */
     int64_t batches_mib, batch_file_mib_max, batches_keep_s, responses_mib;
     int64_t requests_max;

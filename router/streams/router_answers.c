@@ -32,6 +32,7 @@ void answers_take_cached(struct stream *stream, const struct proto_stream_tokens
         if (!stream->cached_known) {
             stream->cached_tokens = MIN_OF(tokens->cached_told - 1, stream_input_tokens(stream));
             stream->usage.guess_attempt = tokens->is_cached_guess ? stream->attempt : 0;
+            stream->usage.is_guess_from_events = tokens->is_guess_from_events;
         }
         stream->cached_known = true;
         stream->usage.pinned_tokens = MIN_OF(tokens->pinned_tokens, stream->prompt_tokens);

@@ -43,6 +43,22 @@ static bool shows_slowdown(const struct speed *speed, const struct rating_work *
     return !speed->is_shared && doubt_s <= rating_predict(&speed->rating, work);
 }
 
+/* The share of its output that is accepted drafts. */
+static double drafted_share(const struct speed *speed)
+{
+    return fmin(speed->all[SERVER_DRAFT_TOKENS] / fmax(speed->all[SERVER_OUTPUT_TOKENS], 1), OTHERS_MAX);
+}
+
+/* To compare a server that drafts with one that does not, its record has the steps that the same answers would have taken. */
+static void record_saved_steps(struct speed *speed, const struct rating_work *work)
+{
+    const double more = speed->uses_counters ? 1 / (1 - drafted_share(speed)) - 1 : 0;
+    rating_add(&speed->rating.work,
+               &(struct rating_work){.of = {[RATING_STEPS] = more * work->of[RATING_STEPS],
+                                            [RATING_DECODE_TOKENS] = more * work->of[RATING_DECODE_TOKENS],
+                                            [RATING_DECODE_KV] = more * work->of[RATING_DECODE_KV]}});
+}
+
 static void rate(struct speed *speed, const struct speed_sample *sample, double seconds)
 {
     const double predicted_s = rating_predict(&speed->rating, &sample->work);
@@ -63,6 +79,7 @@ static void rate(struct speed *speed, const struct speed_sample *sample, double 
     }
     speed->prompt_samples += has_prompt;
     (shows_slowdown(speed, &sample->work) ? rating_observe : rating_learn)(&speed->rating, &sample->work, seconds);
+    record_saved_steps(speed, &sample->work);
 }
 
 /* ---- by the ids */
@@ -276,8 +293,7 @@ double speed_slowdown(const struct speed *speed)
 
 struct cost_model speed_for_streams(const struct speed *speed, struct cost_model rated)
 {
-    const double drafted =
-        fmin(speed->all[SERVER_DRAFT_TOKENS] / fmax(speed->all[SERVER_OUTPUT_TOKENS], 1), OTHERS_MAX);
+    const double drafted = drafted_share(speed);
     struct cost_model cost = {0};
     cost_model_add(&cost, &rated, speed->is_shared ? 1 / (1 - others_share(speed)) : 1);
     cost.base_s *= 1 - drafted;

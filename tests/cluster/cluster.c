@@ -66,6 +66,9 @@ static struct os_process *spawn(struct os_host *host, char *line)
 {
     ARRAY(const char *) words = {0};
     for (char *rest, *word = strtok_r(line, " ", &rest); word != NULL; word = strtok_r(NULL, " ", &rest)) {
+        for (char *space = word; (space = strchr(space, '~')) != NULL;) { /* scripts have no quotes */
+            *space = ' ';
+        }
         *ARRAY_PUSH(&words) = cluster_replace(word, "/models/", models_folder);
     }
     *ARRAY_PUSH(&words) = NULL;

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/schedule.h"
 #include "proto/settings.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
@@ -40,9 +41,21 @@ static bool has_backlog(const struct fsm_model *model)
     return waiting >= BACKLOG;
 }
 
+/* The windows of scripts last all week. */
+static struct proto_view_model as_scheduled(struct proto_view_model spec)
+{
+    struct schedule schedule;
+    if (schedule_read(spec.schedule, &schedule) == NULL) {
+        spec.replicas_min = schedule.windows[0].range.least;
+        spec.replicas_max = schedule.windows[0].range.most;
+    }
+    return spec;
+}
+
 static void check_size(const struct fsm_model *model, struct before *before)
 {
-    const struct proto_view_model *spec = model->spec;
+    const struct proto_view_model scheduled = as_scheduled(*model->spec);
+    const struct proto_view_model *spec = &scheduled;
     const struct fsm_table replicas = fsm_replicas_of(cluster_state(), model->name);
     bool is_steady = is_undisturbed() && settings_scale(spec) && spec->rest == PROTO_REST_AWAKE &&
                      spec->replicas == before->replicas;
@@ -58,6 +71,10 @@ static void check_size(const struct fsm_model *model, struct before *before)
     before->coped_us = has_backlog(model) ? MAX_OF(before->coped_us, before->steady_us) : os.now_us;
     PROMISE("scales", spec->replicas == spec->replicas_max || os.now_us - before->coped_us < GROW_S * OS_SECOND,
             "%s has had a backlog for %d s, and does not grow", model->name, GROW_S);
+    PROMISE("scales",
+            spec->schedule.length == 0 || os.now_us - before->steady_us < GROW_S * OS_SECOND ||
+                spec->replicas >= spec->replicas_min,
+            "%s has fewer replicas than its schedule asks for", model->name);
     const uint64_t idle_s = MIN_OF(oracles_unused_us(model->name), os.now_us - before->steady_us) / OS_SECOND;
     const uint64_t shrink_s =
         (spec->shrink_after_s != 0 ? spec->shrink_after_s : SHRINK_AFTER_S) + spec->start_ms / 1000 + SHRINK_S;

@@ -49,7 +49,8 @@ static const struct feature features[] = {
       "shoal node drain n4 --detach;+15;shoal node undrain n4|}"}},
     /* scaling */
     {"shoal model set chat --replicas 1..{2|4} --shrink-after {3|30}s {--spread region|}",
-     {"shoal model set $M --replicas 1..3 --shrink-after 10s " WAIT, "client $T $M $R 50 plain;+10;client $T $M $R 2000 plain"}},
+     {"shoal model set $M --replicas 1..3 --shrink-after 10s " WAIT, "client $T $M $R 50 plain;+10;client $T $M $R 2000 plain",
+      "shoal model set $M --replicas {0|1}..3 --schedule={UTC~daily~00:00-24:00~2..3|UTC~daily~00:00-24:00~1|} --detach"}},
     /* resting */
     {"shoal model set night --replicas 0..1 --idle {5|60}s;shoal model set {chat|rare} --replicas 0..{1|2} --idle {5|20}s",
      {"shoal model {rest|rest|wake} $M --timeout 10", "shoal model set $M --replicas 0..2 --idle 5s --priority {0|1|5} " WAIT,
@@ -144,6 +145,7 @@ static const struct feature gpus = {
 static const struct feature servers = {
     "shoal tenant add mill;key mill --tier flex;shoal model set chat --pool-tokens 1024 --timeout 10",
     {"client mill chat $R 200 long;+2;client mill chat $R 0 long;+{5|30}", "client mill $M $R 500 long;+5;client mill $M $R 0 long",
+     "shoal model set {chat|$M} {--kv-host-memory 1MiB|--kv-host-memory 8MiB|--kv-offload off} --detach",
      "ail $N {stuck|forgetful};+{5|60};heal", "client $T chat $R 1000 hasty;ail {n1|$N} stuck;+45;heal;client $T chat $R 2000 plain"}};
 
 /* In every seventh seed. */
@@ -182,7 +184,7 @@ static const struct {
     {"roles", "prefill={0|1},decode=0"}, {"alias", "any"}, {"route-by-quality", "any"}, {"golden", "/models/golden.jsonl"},
     {"tool-calls", "{auto|none|hermes}"}, {"reasoning", "{auto|none|think}"}, {"gpu-memory", "{0|1GiB|3GiB}"},
     {"start-limit", "{20s|1h}"}, {"chat-template", "{deepseek-v3.2|}"}, {"retires", "{2031-03-01|}"}, {"tenants", NULL},
-    {"keep-warm", NULL}, {"kv-transfer", NULL},
+    {"keep-warm", NULL}, {"kv-transfer", NULL}, {"kv-offload", NULL}, {"kv-host-memory", NULL}, {"schedule", NULL},
     {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
     {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL}, {"pass", NULL},
 };

@@ -41,8 +41,8 @@ class Scripted(Cluster):
 
 
 @contextmanager
-def running(folder, model, kind):
-    cluster = Scripted(folder, model, kind).up()
+def running(folder, model, kind, *options):
+    cluster = Scripted(folder, model, kind).up(*options)
     cluster.client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0)
     try:
         yield cluster

@@ -135,7 +135,7 @@ def test_a_drained_stream_takes_its_blocks_along(pair):
         before = pair.rows("replica")[other].get("pulled_tokens", 0)
         pair.script()  # only the first attempt is slow
         pair.restart(node, signal.SIGTERM)
-        assert stream.result() == PREFIX_TOKENS  # the count was lost with the first call, and a move must not raise the bill
+        assert stream.result() == 0  # cached tokens: the bill is that of an undisturbed stream
     wait_for("the pull", lambda: pair.rows("replica")[other].get("pulled_tokens", 0) >= before + PREFIX_TOKENS)
 
 

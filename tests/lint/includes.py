@@ -55,7 +55,7 @@ ROOMS = {
     "worker/proxy": {"base", "model", "proto", "sched", "grammar", "text/unicode", "text/tokenizer", "text/chat", "worker/kinds",
                      "worker/runner", "worker/proxy/mirror"},
     "worker/proxy/shell": {"base", "model", "proto", "net", "fabric", "grammar", "worker/kinds", "worker/runner", "worker/proxy"},
-    "worker/shell": {"base", "model", "proto", "net", "fabric", "sched", "grammar", "worker/kinds", "worker/engine/links",
+    "worker/shell": {"base", "model", "proto", "net", "fabric", "sched", "sched/input", "grammar", "worker/kinds", "worker/engine/links",
                      "worker/proxy", "worker/proxy/shell"} | ENGINE,
     "optimise": {"base", "model"} | TEXT | ENGINE,
     "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,

@@ -105,6 +105,10 @@ static bool tell_metrics(const struct asked *asked)
                    figures->usage);
     }
     buf_printf(&server->text, "vllm:cache_config_info{kv_cache_size_tokens=\"%u\"} 1.0\n", server->config.pool_tokens);
+    if (server->config.host_tokens > 0 && !server->config.hides_host) {
+        buf_printf(&server->text, "vllm:kv_offload_config_info{cpu_kv_cache_size_tokens=\"%u\"} 1.0\n",
+                   server->config.host_tokens);
+    }
     return answer(asked);
 }
 

@@ -58,6 +58,7 @@ struct simserver_config {
     uint32_t event_tokens;             /* in each event after the first, unless a request says otherwise; 0 means 1 */
     uint32_t segment_bytes;            /* that each token adds to a transcription's answer */
     bool has_events;                   /* it publishes KV events */
+    bool hides_host;                   /* vLLM's tier is a connector that does not publish its size */
     bool plans_ahead; /* it plans a step while the one before it runs, as the real ones do by default */
     bool lists_pairs; /* SGLang with EAGLE or MTP: its events have each token beside its successor */
     bool lacks_flags; /* SGLang without --retraction-policy=priority and --default-priority-value=5 */

@@ -482,7 +482,7 @@ class Vllm(WithWorker):
         assert "--uds" not in self.flags or os.environ["VLLM_NO_USAGE_STATS"] == "1"
         assert ("--headless" in self.flags) == (self.flags.get("--node-rank", "0") != "0")
         self.images, self.sessions, self.pulled = {}, set(), 0
-        self.transfers = "--kv-transfer-config" in self.flags
+        self.transfers = "secondary_tiers" in self.flags.get("--kv-transfer-config", "")
         script, self.prompt_ends = self.script, set()
         self.queue = Slots(sys.maxsize)  # the ranks have the slots
         self.ranks = [Rank(script.get("slots", sys.maxsize), script.get("pool_tokens", 65536), "pool_tokens" in script, self.evict)

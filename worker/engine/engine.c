@@ -392,6 +392,7 @@ void engine_load(const struct engine *engine, struct engine_load *out)
                                 .cost = rating_model(&engine->rating, 1),
                                 .rested = rating_rested(&engine->rating),
                                 .slowdown = rating_slowdown(&engine->rating),
+                                .record = rating_record(&engine->rating),
                                 .begun_handle = engine->begun_handle};
     batch_load(engine->batch, &out->batch);
     engine_adapters_list(engine, out);

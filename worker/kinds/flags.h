@@ -30,6 +30,7 @@ enum flags_fate {
     FLAGS_FORMAT,         /* the setting that takes shoal's name for its parser */
     FLAGS_DEFAULT,        /* the request field whose default it is; "": it is an object of fields */
     FLAGS_PLAIN_SAMPLING, /* the value that turns off the advice of the model's files */
+    FLAGS_HOST_MEMORY,    /* its unit: GiB for each data-parallel rank, or GB for each GPU */
     FLAGS_FILE,           /* none; it names a YAML file with more flags */
     FLAGS_FATES
 };

@@ -53,8 +53,7 @@ enum kind_feature {
 
 /* For KIND_PULLS. It listens at the launch's own_host. */
 struct kind_transfer {
-    uint64_t host_bytes;  /* for blocks that siblings may pull; 0: it is off */
-    uint16_t port, ports; /* where they ask: the first, and how many */
+    uint16_t port, ports; /* where siblings ask: the first, and how many; 0: it is off */
     uint16_t data_port_first, data_port_last;
     const char *devices; /* network interfaces and RDMA ports, with commas between them */
 };
@@ -81,6 +80,7 @@ struct kind_launch {
     bool caches;                   /* it may reuse prefixes */
     bool sleeps;                   /* it will be put to sleep */
     bool hides_images;             /* the model takes images, and tenants must not share a cache of them */
+    uint64_t host_bytes;           /* for more of its prefix cache, from which siblings may pull */
     struct kind_transfer transfer;
     const char *const *arguments; /* the operator's: "--flag", "--flag=value" or "value" */
     size_t arguments_count;
@@ -106,11 +106,11 @@ struct kind_facts {
     char listed[160];           /* the names of all its models, if there are several */
     uint32_t context_tokens;    /* prompt and output that one request may have; 0: not told, as for the next */
     uint64_t pool_tokens;       /* of each data-parallel rank */
-    double host_pools;       /* how many times as much its prefix cache holds, with host memory; 0: it has none there */
-    uint32_t lockstep_ranks; /* data-parallel ones that make their steps together; 0: not told */
-    uint32_t block_tokens;   /* in its KV events; 0: not told */
-    uint32_t slots;          /* requests that it takes at once; 0: it has a queue that knows priorities */
-    uint64_t progress;       /* changes whenever it computes, and only then */
+    double host_pools;          /* how many times as much its prefix cache holds in host memory; 0: it has none there */
+    uint32_t lockstep_ranks;    /* data-parallel ones that make their steps together; 0: not told */
+    uint32_t block_tokens;      /* in its KV events; 0: not told */
+    uint32_t slots;             /* requests that it takes at once; 0: it has a queue that knows priorities */
+    uint64_t progress;          /* changes whenever it computes, and only then */
     double rank_progress[SERVER_RANKS_MAX]; /* likewise for each data-parallel rank */
     uint32_t batch_streams;                 /* that it runs at once, with a queue for the rest; 0: not told */
     struct server_load load;                /* unknown before each read_load */

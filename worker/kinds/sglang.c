@@ -30,15 +30,21 @@ static bool chooses_page_size(const char *model_class)
     return chooses;
 }
 
+static void add_host_tier(const struct kind_launch *launch, struct kind_words *arguments)
+{
+    const uint64_t ranks = (uint64_t)launch->ranks * MAX_OF(launch->data_ranks, 1U);
+    kind_words_add(arguments, "--enable-hierarchical-cache");
+    if (!parts_has_flag(launch, "--hicache-ratio")) { /* it takes whole gigabytes for each rank */
+        kind_words_add(arguments, "--hicache-size=%" PRIu64,
+                       MAX_OF(launch->host_bytes / ranks / 1000000000, (uint64_t)1));
+    }
+}
+
 static void add_transfer(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     const struct kind_transfer *transfer = &launch->transfer;
     parts_add_ucx(transfer, environment);
-    kind_words_split(arguments, "--enable-hierarchical-cache " SETTING_STORE_ARGUMENT "=dynamic");
-    if (!parts_has_flag(launch, "--hicache-ratio")) { /* it takes whole gigabytes for each rank */
-        kind_words_add(arguments, "--hicache-size=%" PRIu64,
-                       MAX_OF(transfer->host_bytes / transfer->ports / 1000000000, (uint64_t)1));
-    }
+    kind_words_add(arguments, SETTING_STORE_ARGUMENT "=dynamic");
     struct buf config;
     buf_init(&config, JSON_LENGTH_MAX);
     struct json_writer json = parts_begin(&config);
@@ -113,7 +119,10 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     if (launch->sleeps) { /* without the backup, it would wake with garbage for weights */
         kind_words_split(arguments, "--enable-memory-saver --enable-weights-cpu-backup");
     }
-    if (launch->transfer.host_bytes > 0) {
+    if (launch->host_bytes > 0 && !launch->embeds) {
+        add_host_tier(launch, arguments);
+    }
+    if (launch->transfer.ports > 0) {
         add_transfer(launch, arguments, environment);
     }
     if (parts_has_flag(
@@ -144,6 +153,16 @@ static bool is_on(const struct json *about, const char *flag)
     return json_bool(json_get(about, flag), false);
 }
 
+/* A size in gigabytes overrules the ratio. Its pool's size is in GiB, and both are those of one rank. */
+static double host_pools_of(const struct json *about)
+{
+    const struct json *memory = json_get(json_at(json_get(about, "internal_states"), 0), "memory_usage");
+    const double pool_bytes = json_number(json_get(memory, "kvcache"), 0) * (1 << 30);
+    const double host_bytes = json_number(json_get(about, "hicache_size"), 0) * 1e9;
+    return host_bytes > 0 && pool_bytes > 0 ? host_bytes / pool_bytes
+                                            : fmax(json_number(json_get(about, "hicache_ratio"), 0), 1);
+}
+
 /* It keeps a few tokens of the context back. After a failover all but the last token of a stream may be prompt. */
 static enum status read_about(const struct json *answer, struct kind_facts *facts, struct error *error)
 {
@@ -156,7 +175,7 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
     facts->block_tokens = parts_read_count(json_get(answer, "page_size"));
     facts->lockstep_ranks = parts_read_count(json_get(answer, "attn_dp_size"));
     if (is_on(answer, "enable_hierarchical_cache")) {
-        facts->host_pools = fmin(fmax(json_number(json_get(answer, "hicache_ratio"), 0), 1), HOST_POOLS_MAX);
+        facts->host_pools = fmin(host_pools_of(answer), HOST_POOLS_MAX);
     }
     if (is_on(answer, "enable_priority_scheduling") &&
         json_kind(json_get(answer, "default_priority_value")) == JSON_NULL) {

@@ -313,6 +313,7 @@ const struct flags_row sglang_flags[] = {
     {"--config", FLAGS_OF_ENGINE, FLAGS_FILE, NULL},
     {"--context-length", FLAGS_OF_ENGINE, FLAGS_PASSED, "context"},
     {"--max-total-tokens", FLAGS_OF_ENGINE, FLAGS_PASSED, "pool_tokens"},
+    {"--hicache-size", FLAGS_OF_ENGINE, FLAGS_HOST_MEMORY, "GB"},
     {"--tp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "tp"},
     {"--pp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "pp"},
     {"--dp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "dp"},

@@ -14,10 +14,21 @@
 #include "worker/kinds/flag_tables.h"
 #include "worker/kinds/parts.h"
 
-static void add_transfer(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
+static void write_peer_tier(const struct kind_launch *launch, struct json_writer *json)
 {
-    const struct kind_transfer *transfer = &launch->transfer;
-    parts_add_ucx(transfer, environment);
+    json_add_text(json, "spec_name", "TieringOffloadingSpec");
+    json_begin_array(json, "secondary_tiers");
+    json_begin_object(json, NULL);
+    json_add_text(json, "type", "p2p");
+    json_add_text(json, "host", launch->own_host); /* as variables, these two would be in its compile cache's key */
+    json_add_count(json, "port", launch->transfer.port);
+    json_end(json);
+    json_end(json);
+}
+
+static void add_host_tier(const struct kind_launch *launch, struct kind_words *arguments,
+                          struct kind_words *environment)
+{
     struct buf config;
     buf_init(&config, JSON_LENGTH_MAX);
     struct json_writer json = parts_begin(&config);
@@ -25,18 +36,13 @@ static void add_transfer(const struct kind_launch *launch, struct kind_words *ar
     json_add_text(&json, "kv_role", "kv_both");
     json_add_text(&json, "kv_load_failure_policy", "recompute");
     json_begin_object(&json, "kv_connector_extra_config");
-    json_add_text(&json, "spec_name", "TieringOffloadingSpec");
-    json_add_count(&json, "cpu_bytes_to_use", transfer->host_bytes / MAX_OF(launch->data_ranks, 1U));
+    json_add_count(&json, "cpu_bytes_to_use", launch->host_bytes / MAX_OF(launch->data_ranks, 1U));
     json_add_bool(&json, "offload_prompt_only", false);
     json_add_bool(&json, "self_describing_kv_events", true);
-    json_begin_array(&json, "secondary_tiers");
-    json_begin_object(&json, NULL);
-    json_add_text(&json, "type", "p2p");
-    json_add_text(&json, "host",
-                  launch->own_host); /* as variables, these two would be in the key of its compile cache */
-    json_add_count(&json, "port", transfer->port);
-    json_end(&json);
-    json_end(&json);
+    if (launch->transfer.ports > 0) {
+        parts_add_ucx(&launch->transfer, environment);
+        write_peer_tier(launch, &json);
+    }
     json_end(&json);
     json_end(&json);
     kind_words_add(arguments, "--kv-transfer-config=%s", buf_text(&config));
@@ -113,8 +119,8 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
         kind_words_add(environment, "VLLM_SERVER_DEV_MODE=1");
         kind_words_add(arguments, "--enable-sleep-mode");
     }
-    if (launch->transfer.host_bytes > 0) {
-        add_transfer(launch, arguments, environment);
+    if (launch->host_bytes > 0 && !launch->embeds) {
+        add_host_tier(launch, arguments, environment);
     }
     kind_words_add(environment, "VLLM_MAX_IMAGE_PIXELS=%d", IMAGE_PIXELS_MAX);
     parts_add_arguments(launch, arguments);
@@ -170,6 +176,8 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
     }
     load->of[SERVER_COMPUTED_TOKENS] = load->of[SERVER_PROMPT_TOKENS] - load->of[SERVER_COMPUTED_TOKENS];
     facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
+    const uint64_t host_tokens = parts_read_label(metrics, "vllm:kv_offload_config_info", "cpu_kv_cache_size_tokens");
+    facts->host_pools = facts->pool_tokens > 0 ? (double)host_tokens / (double)facts->pool_tokens : 0;
     const double pulled = parts_read_labelled(metrics, "vllm:prompt_tokens_cached_by_source_total", "source=\"p2p\"");
     facts->pulled_tokens = pulled > 0 && pulled < 1e18 ? (uint64_t)pulled : 0;
     return STATUS_OK;

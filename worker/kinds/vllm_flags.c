@@ -184,6 +184,7 @@ const char *const vllm_spellings[] = {
 const struct flags_row vllm_flags[] = {
     {"--config", FLAGS_OF_ENGINE, FLAGS_FILE, NULL},
     {"--max-model-len", FLAGS_OF_ENGINE, FLAGS_PASSED, "context"},
+    {"--kv-offloading-size", FLAGS_OF_ENGINE, FLAGS_HOST_MEMORY, "GiB"},
     {"--tensor-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "tp"},
     {"--pipeline-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "pp"},
     {"--data-parallel-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "dp"},

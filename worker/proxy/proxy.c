@@ -227,8 +227,7 @@ static void begin_warming(struct proxy *proxy)
     facts->context_tokens = context_of(proxy);
     const uint32_t told_ranks = MAX_OF(facts->load.ranks, facts->lockstep_ranks);
     const uint32_t ranks = MAX_OF(MAX_OF(proxy->config.data_ranks, told_ranks), 1U);
-    const bool has_unknown_cache =
-        facts->pool_tokens == 0 || facts->host_pools > 0 || (proxy->config.is_attached && ranks > 1);
+    const bool has_unknown_cache = facts->pool_tokens == 0 || (proxy->config.is_attached && ranks > 1);
     proxy->ranks_count = can_name_ranks(proxy, ranks) ? ranks : 0;
     if (facts->pool_tokens == 0) {
         facts->pool_tokens = (uint64_t)POOL_ASSUMED_CONTEXTS * facts->context_tokens;
@@ -252,8 +251,7 @@ static void begin_warming(struct proxy *proxy)
         proxy->config.peers->last_rank = (int)MAX_OF(proxy->ranks_count, 1U) - 1;
     }
     snprintf(proxy->info.cpu_path, sizeof(proxy->info.cpu_path), "%s", kind->name);
-    const uint64_t blocks = proxy_has_kv_events(proxy) ? UINT64_MAX : proxy_cache_tokens(proxy) / KV_BLOCK_TOKENS;
-    proxy->mirror = mirror_new(proxy->info.cache_salt, MIN_OF(MAX_OF(blocks, 1U), (uint64_t)MIRROR_BLOCKS_MAX));
+    proxy->mirror = mirror_new(proxy->info.cache_salt, MIRROR_BLOCKS_MAX);
     if (kind->store != NULL &&
         !proxy->config.is_attached) { /* vLLM's salts must stay those of older engines, which it pulls from */
         mirror_salt_weights(proxy->mirror);

@@ -58,7 +58,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         proxy_guess_prefix(proxy, entry);
     }
     if (entry->first_end > 0) { /* it goes on after a pause; KV events give a good guess of a lost count */
-        stream->has_lost_count = !stream->was_told_cached && !proxy_has_kv_events(proxy);
+        stream->has_lost_count = !stream->was_told_cached && !stream->is_guess_from_events;
         entry->intake.is_untimed = true;
         return;
     }
@@ -70,6 +70,7 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
         return;
     }
     stream->cached_tokens = entry->found_tokens;
+    stream->is_guess_from_events = true;
     const uint32_t held =
         (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->extras.held_tokens, known->ids_count - 1));
     const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
@@ -91,6 +92,8 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     if (proxy_has_kv_events(proxy) ||
         proxy->events_fault.status != STATUS_OK) { /* its mirror is larger than its cache */
         mirror_age_guesses(proxy->mirror, new_tokens, proxy_cache_tokens(proxy));
+    } else { /* vLLM tells the size of its host tier only after its first step */
+        mirror_limit_guesses(proxy->mirror, proxy_cache_tokens(proxy) / KV_BLOCK_TOKENS);
     }
     if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->extras.bytes > 0) && !proxy->target->embeds &&
         known->handle != CANARY) {
@@ -273,6 +276,9 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
         .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
         .slowdown = speed_slowdown(speed),
         .batch_streams = slots_now(proxy),
+        .slots = proxy_known_slots(proxy),
+        .host_tokens = (uint64_t)((double)proxy->info.pool_tokens * proxy->target->facts.host_pools),
+        .record = rating_record(&speed->rating),
         .has_all_streams = intake_has_all_streams(&proxy->intake),
         .has_few_samples = speed_has_few_samples(speed),
         .fatal_tokens = proxy->fatal_tokens,

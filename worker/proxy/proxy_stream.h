@@ -74,6 +74,7 @@ struct proxy_stream {
     uint32_t cached_tokens;
     uint32_t told_pulled_tokens;   /* of those; 0: the server tells only its total */
     bool was_told_cached;          /* by the server */
+    bool is_guess_from_events;     /* until then, cached_tokens is by its KV events */
     bool has_lost_count;           /* a pause has closed the call that would have told it */
     uint32_t image_tokens;         /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source;     /* of its first call */

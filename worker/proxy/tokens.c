@@ -33,6 +33,7 @@ static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
     result->event.position = stream->request.stream.ids_count;
     result->event.id = id;
     result->event.is_cached_guess = awaits_cached(stream);
+    result->event.is_guess_from_events = stream->is_guess_from_events;
     stream->ids[stream->request.stream.ids_count++] = id;
     return result;
 }

@@ -18,7 +18,7 @@ struct shell_options {
     struct opts_list engine_args, engine_env;
     int64_t data_ranks, tensor_ranks;
     int64_t keep_warm_s;
-    int64_t kv_host_mib;
+    int64_t kv_host_mib, kv_offload_mib;
     const char *kv_ports;
     const char *url, *served_name, *listed_name, *key_file; /* of a server that others run */
     bool shared_cache;

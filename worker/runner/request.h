@@ -81,6 +81,9 @@ struct engine_load {
     uint64_t begun_handle;    /* the highest of the streams that it has begun to compute */
     uint32_t batch_streams;   /* as in the message, like the next two */
     bool has_all_streams, has_few_samples;
+    uint32_t slots;       /* as in engine_report, and so is the next one; 0: engine_info has them */
+    uint64_t host_tokens; /* of another server */
+    struct rating_record record;
     uint32_t prompt_room;                 /* prompt tokens that a step takes */
     uint32_t adapters[PLAN_ADAPTERS_MAX]; /* that it holds: the first 4 bytes of each digest */
     uint32_t adapters_count;

@@ -148,11 +148,22 @@ static void log_submit(const struct shell_router *router, const struct proto_sub
           submit->known_name.length > 0 ? " ids=named" : "");
 }
 
-/* Only where a conversation that leaves the pool is known to be computed again. */
+uint64_t shell_host_tokens(const struct shell *shell)
+{
+    return shell->load.host_tokens + shell->tier.blocks * KV_BLOCK_TOKENS;
+}
+
+/* A tier holds copies of what the pool has, so the larger of the two counts. */
+void shell_weigh_conversations(struct shell *shell, uint64_t now_us)
+{
+    const uint64_t cache_tokens = MAX_OF(shell->info.pool_tokens, shell_host_tokens(shell));
+    working_set_report(&shell->working_set, cache_tokens, &shell->load.cost, now_us, &shell->working);
+}
+
+/* Only where the size of the cache is known. */
 static bool counts_conversations(const struct shell *shell)
 {
-    const bool has_second_tier = shell->options.tier_mib > 0 || shell->peers != NULL;
-    return shell->info.vector_length == 0 && !shell->info.has_unknown_cache && !has_second_tier;
+    return shell->info.vector_length == 0 && !shell->info.has_unknown_cache;
 }
 
 /* The stream has its place; whoever can't go on takes it off again. */
@@ -712,6 +723,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
         if (is_first) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
             tokens->is_cached_guess = event->is_cached_guess;
+            tokens->is_guess_from_events = event->is_guess_from_events;
             tokens->image_tokens = report->image_tokens != NULL ? report->image_tokens[i] : 0;
             tokens->pinned_tokens = event->pinned_tokens;
             tokens->pinned_token_hours = event->pinned_token_hours;

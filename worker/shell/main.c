@@ -117,6 +117,8 @@ static const struct opts_entry entries[] = {
      "The server's tensor parallelism, if its groups are divided over the --ranks of all --stages"},
     {"kv-host-mib", 0, OPTS_INT, offsetof(struct shell_options, kv_host_mib), "0", 0, 1e8, NULL, "MIB",
      "Host memory in which the server keeps KV blocks for its siblings; 0: no KV transfer"},
+    {"kv-offload-mib", 0, OPTS_INT, offsetof(struct shell_options, kv_offload_mib), "0", 0, 1e8, NULL, "MIB",
+     "Host memory in which the server keeps KV blocks for itself"},
     {"kv-ports", 0, OPTS_TEXT, offsetof(struct shell_options, kv_ports), KIND_KV_PORTS, 0, 0, NULL, "A-B",
      "Port range for the server's KV transfer"},
     {"url", 0, OPTS_TEXT, offsetof(struct shell_options, url), NULL, 0, 0, NULL, "URL",

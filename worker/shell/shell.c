@@ -1,5 +1,6 @@
 /* worker/shell/shell.c: start, states and end of shoal-engine; what the agent is told. */
 #include "worker/shell/shell.h"
+#include "sched/input/terms.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -180,6 +181,11 @@ static void report_state(struct shell *shell)
                    .tier_blocks_fetched = shell->tier.got,
                    .pulled_tokens = shell_pulled_tokens(shell),
                    .warm_tokens = shell->working.warm_tokens,
+                   .host_tokens = shell_host_tokens(shell),
+                   .slots = shell->load.slots > 0 ? shell->load.slots : shell->info.slots,
+                   .prices = terms_told(&shell->load.record.usual_s),
+                   .work = terms_told(&shell->load.record.work),
+                   .work_s = shell->load.record.seconds,
                    .listed_name = bytes_of_text(shell->foreign != NULL ? foreign_listed_name(shell->foreign) : ""),
                    .pull_trouble = bytes_of_text(trouble),
                    .tokens_per_s = rate_per_s(&shell->tokens, loop_now_us(&shell->loop)),
@@ -414,8 +420,7 @@ static void on_load_due(struct loop_timer *timer)
     struct shell *shell = timer->context;
     shell_drop_late(shell);
     keep_pass(&shell->keep, loop_now_us(&shell->loop));
-    working_set_report(&shell->working_set, shell->info.pool_tokens, &shell->load.cost, loop_now_us(&shell->loop),
-                       &shell->working);
+    shell_weigh_conversations(shell, loop_now_us(&shell->loop));
     shell_end_timeline(shell);
     if (shell->idle_ms == 0 && may_idle(shell)) {
         shell->idle_ms = IDLE_LOAD_MS;

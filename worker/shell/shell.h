@@ -231,7 +231,10 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
 void shell_router_closed(void *context, uint64_t channel);
 void shell_note_activity(struct shell *shell); /* reports are frequent again */
 void shell_send_loads(struct shell *shell);
-void shell_drop_late(struct shell *shell); /* streams for which nobody waits any more */
+void shell_drop_late(struct shell *shell);
+void shell_weigh_conversations(struct shell *shell, uint64_t now_us);
+uint64_t shell_host_tokens(const struct shell *shell); /* as in engine_report */
+                                                       /* streams for which nobody waits any more */
 void shell_cancel_all(struct shell *shell);
 void shell_take_step(struct shell *shell, const struct report *report);
 void shell_take_refusal(struct shell *shell, const struct report *report); /* or fault */

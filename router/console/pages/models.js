@@ -63,9 +63,9 @@ function rolloutItem(rollout) {
       h("small", step.outcome === "waiting" && isBack ? "not reached" : step.outcome, step.result?.detail && `: ${step.result.detail}`)))));
 }
 
-function scalingItem({ model, replicas = 0, replicas_min = 0, replicas_max, scaled_reason, scaled_s, held }) {
+function scalingItem({ model, replicas = 0, replicas_min = 0, replicas_max, is_scheduled, scaled_reason, scaled_s, held }) {
   return item([modelLink(model), pill(`wants ${replicas} of ${replicas_min}–${replicas_max}`, held ? "warn" : "busy"),
-    h("small", scaled_reason ? sentence(`${ago(scaled_s)} it ${scaled_reason}`) : "Its replicas follow the load. ", sentence(held))],
+    h("small", scaled_reason ? sentence(`${ago(scaled_s)} it ${scaled_reason}`) : "Its replicas follow the load. ", is_scheduled && "Its schedule sets this range. ", sentence(held))],
   command(`shoal model set ${word(model)} --replicas MIN..MAX`));
 }
 
@@ -125,6 +125,18 @@ function holdingsCard(fleet, name) {
       [`${tenant} (${tier})`, joined(`${count(running)} running`, `${count(waiting)} waiting`, paused && `${count(paused)} paused`)])));
 }
 
+// By what its replicas report now. `shoal advise` judges by the recorded traffic.
+const LIMITS = [
+  [(row) => row.warm_tokens > 0.8 * Math.max(row.pool_tokens, row.host_tokens ?? 0), "The prefix cache", "Conversations fill it, so turns wait or are computed again."],
+  [(row) => row.waiting && row.kv_permille >= 900, "KV memory", "Running streams fill it, and others wait."],
+  [(row) => row.waiting && row.requests - row.waiting >= row.slots, "Batch slots", "All are taken, and streams wait."],
+  [(row) => row.waiting > 1, "Prefill", "Prompts wait for one another."]];
+
+function limitCard(replicas, name) {
+  const ready = replicas.filter((row) => row.has_load), [, title, text] = LIMITS.find(([has]) => 2 * ready.filter(has).length >= ready.length) ?? [];
+  return ready.length > 0 && card("What limits it", command(`shoal advise ${word(name)}`), facts([title ?? "Nothing now", text ?? "Its replicas have room for more requests."]));
+}
+
 function modelPage(fleet, name) {
   const model = modelsOf(fleet).find((other) => other.name === name), task = use("ui/models", {}, { every: SLOW_POLL_MS }).data?.[name];
   if (!model) return [h(".card", empty("There is no such model.")), eventsCard(name)];
@@ -134,6 +146,7 @@ function modelPage(fleet, name) {
       ["Tokens per second", count(model.tokens_per_s), plural(model.requests, "open request")], waitStat(model.minute), latencyStat(model.minute)),
     problemsCard(failureProblems(fleet, model.counts)),
     decisions(fleet, name),
+    !model.base && limitCard(fleet.replicas, name),
     holdingsCard(fleet, name),
     !model.base && replicasCard(fleet.replicas),
     latencyCharts(fleet),

@@ -260,7 +260,7 @@ static uint32_t flag(const struct child *child, const char *name, uint32_t value
     return value;
 }
 
-/* vLLM sizes its pool by its GPU. Here that has room for the model's --pool-tokens. */
+/* vLLM sizes its pool by its GPU. Here that has room for the model's --pool-tokens, and each MiB of a host tier for half as many. */
 static void begin_listening(void *subject, uint64_t value)
 {
     struct child *child = subject;
@@ -272,12 +272,14 @@ static void begin_listening(void *subject, uint64_t value)
         exit_by(child, 0);
         return;
     }
+    const uint32_t pool_tokens = options->pool_tokens != 0 ? (uint32_t)options->pool_tokens : SIMULATED_POOL_TOKENS;
     const struct simserver_config config = {
         .kind = is_sglang ? SIMSERVER_SGLANG : SIMSERVER_VLLM,
         .ranks = flag(child, is_sglang ? "--dp-size" : "--data-parallel-size", 1),
         .slots = flag(child, is_sglang ? "--max-running-requests" : "--max-num-seqs", STEP_TOKENS),
         .step_tokens = STEP_TOKENS,
-        .pool_tokens = options->pool_tokens != 0 ? (uint32_t)options->pool_tokens : SIMULATED_POOL_TOKENS,
+        .pool_tokens = pool_tokens,
+        .host_tokens = (uint32_t)options->kv_offload_mib * pool_tokens / 2,
         .context_tokens =
             flag(child, is_sglang ? "--context-length" : "--max-model-len", (uint32_t)child->desc->context_tokens),
         .step_adapters = 2 * flag(child, "--enable-lora", 0),

@@ -208,7 +208,7 @@ void world_replica_pass(unsigned number)
     }
     if (is_tick) {
         shell_drop_late(shell);
-        working_set_report(&shell->working_set, world.pool_tokens, &shell->load.cost, world.now_us, &shell->working);
+        shell_weigh_conversations(shell, world.now_us);
         world.has_held |= shell->working.room_told > 0;
         shell_send_loads(shell);
     }
@@ -233,6 +233,7 @@ struct simserver *world_new_server(void)
                                       .pool_tokens = world.pool_tokens,
                                       .context_tokens = WORLD_CONTEXT,
                                       .host_tokens = world.host_tokens,
+                                      .hides_host = world.is_attached && !world.tells_host,
                                       .step_adapters = world.step_adapters,
                                       .has_events = !world.is_attached,
                                       .pace = {.step_s = WORLD_STEP_S, .token_s = WORLD_TOKEN_S}};

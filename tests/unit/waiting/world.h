@@ -50,7 +50,8 @@ struct world {
     enum simserver_kind server_kind;
     bool has_one_key; /* all clients use that of the first group */
     uint32_t slots, pool_tokens;
-    uint32_t host_tokens, step_adapters; /* as in simserver_config; shoal is told of neither */
+    uint32_t host_tokens, step_adapters; /* as in simserver_config */
+    bool tells_host;                     /* an attached vLLM publishes the size of that tier, too */
     double misrated; /* the first proxy reports prompts so many times as dear as it rates them; 0 means 1 */
     struct proto_view_model model; /* its settings */
     struct proto_view_tenant tenants[WORLD_GROUPS];

@@ -142,7 +142,8 @@ static void sglang_gets_its_flags_for_tiers_sleep_and_transfer(void **state)
     launch.gpu_share = 0.85;
     assert_true(command_has("sglang", &launch, "|--enable-memory-saver|--enable-weights-cpu-backup|"));
     assert_true(command_has("sglang", &launch, "|--mem-fraction-static=0.75|"));
-    launch.transfer = (struct kind_transfer){.host_bytes = 16ULL << 30, .port = 7608, .ports = 8, .devices = "eth0"};
+    launch.host_bytes = 16ULL << 30;
+    launch.transfer = (struct kind_transfer){.port = 7608, .ports = 8, .devices = "eth0"};
     assert_true(command_has("sglang", &launch, "|--hicache-size=2|") &&
                 command_has("sglang", &launch, "|UCX_NET_DEVICES=eth0|"));
     assert_true(command_has("sglang", &launch, "\"model\":\"m\",\"host\":\"10.0.0.1\",\"port\":7608,\"ports\":8}|"));

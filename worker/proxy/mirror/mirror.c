@@ -453,6 +453,11 @@ void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_to
         end_guess(mirror, oldest_guess(mirror));
 }
 
+void mirror_limit_guesses(struct mirror *mirror, size_t blocks)
+{
+    mirror->held_max = MIN_OF(MAX_OF(blocks, (size_t)1), mirror->ours.count_max);
+}
+
 /* ---- what routers are told */
 
 struct kv_event *mirror_take_changes(struct mirror *mirror, size_t *count)

@@ -63,6 +63,8 @@ void mirror_cached_by_rank(struct mirror *mirror, const uint8_t cache_key[32], c
                            uint32_t tokens[64]);
 /* The server has computed so many tokens. A guess ends when a pool's worth were computed since it was last made. */
 void mirror_age_guesses(struct mirror *mirror, uint64_t tokens, uint64_t pool_tokens);
+/* The server is thought to hold so many blocks now. The next guess makes room. */
+void mirror_limit_guesses(struct mirror *mirror, size_t blocks);
 
 /* What became findable or went away since the last call, in order; call it after each of those above. The caller
  * frees the array, which is NULL when *count is 0. */

@@ -332,6 +332,8 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .program = options->engine_program != NULL ? options->engine_program : target->kind->program,
         .model_path = launch->folder != NULL ? launch->transfer.model_link : options->model,
         .transfer = launch->transfer.wanted,
+        .host_bytes = (uint64_t)(launch->lacks_transfer ? 0 : MAX_OF(options->kv_host_mib, options->kv_offload_mib))
+                      << 20,
         .hides_images = (target->has_vision || target->task == PASSED_CHAT) && !target->shares_cache,
         .socket_path = launch->socket_path,
         .port = launch->port,

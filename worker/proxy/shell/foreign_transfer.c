@@ -84,8 +84,7 @@ enum status foreign_transfer_open(struct foreign_transfer *transfer, const struc
     snprintf(transfer->devices, sizeof(transfer->devices), "%s%s%s", has_rdma ? options->fabric_devices : "",
              has_rdma ? "," : "", interface);
     snprintf(transfer->model_link, sizeof(transfer->model_link), "model-%016" PRIx64, model_id);
-    transfer->wanted =
-        (struct kind_transfer){.host_bytes = (uint64_t)options->kv_host_mib << 20, .devices = transfer->devices};
+    transfer->wanted = (struct kind_transfer){.devices = transfer->devices};
     enum status status = link_into(options->job, transfer->model_link, options->model, error);
     if (status == STATUS_OK && options->adapters != NULL) {
         status = file_make_dirs(options->adapters, 0700, error);

@@ -305,7 +305,8 @@ static void pairs_and_the_host_tier_are_read(void **state)
         (struct simserver_config){
             .kind = SIMSERVER_SGLANG, .lists_pairs = true, .pool_tokens = 12000, .host_tokens = 60000},
         false);
-    assert_true(run.proxy->info.has_unknown_cache);
+    assert_int_equal(proxy_cache_tokens(run.proxy), 60000);
+    assert_false(run.proxy->info.has_unknown_cache);
     for (uint32_t i = 1; i <= 12; i++) {
         ask(1, text_of(i, 0), 3201, 1, 5);
         finish();

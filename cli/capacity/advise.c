@@ -1,0 +1,277 @@
+/* cli/capacity/advise: `shoal advise`: gathers what the cluster knows of a model and its traffic, and asks sim/advice. Changes nothing. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/input/value.h"
+#include "base/mem.h"
+#include "base/os/progress.h"
+#include "cli/capacity/advise_view.h"
+#include "cli/capacity/deployed.h"
+#include "cli/capacity/traffic.h"
+#include "cli/common/command.h"
+#include "cli/common/json_output.h"
+#include "proto/files.h"
+#include "proto/settings.h"
+#include "sched/input/terms.h"
+#include "worker/kinds/flags.h"
+
+#define SERVERS_GPU_SHARE 0.9 /* that vLLM and SGLang take for weights and KV blocks */
+
+enum { SERVERS_STEP_TOKENS = 8192, OWN_STEP_TOKENS = 512 };
+
+struct advising {
+    ARRAY(struct advised) models;
+    struct progress_line line;
+    const struct advised *current;
+    unsigned plays;
+};
+
+/* ---- what the cluster knows */
+
+/* The value of the model's last such argument. */
+static uint32_t argument_or(const struct proto_view_model *model, enum advice_lever lever, uint32_t otherwise)
+{
+    const char *name = advise_flag(model, lever);
+    struct flags_flag flag;
+    uint64_t value = 0;
+    for (size_t at = 0; name != NULL && flags_next(kind_find(model->engine), model->engine_args,
+                                                   model->engine_args_count, &at, &flag);) {
+        char text[32];
+        if (strcmp(flag.name, name) == 0 && value_count(bytes_to_text(text, sizeof(text), flag.value), &value) &&
+            value > 0 && value <= 1 << 20) {
+            otherwise = (uint32_t)value;
+        }
+    }
+    return otherwise;
+}
+
+/* Its replicas count alike, with the mean of their ratings. */
+static void take_replicas(const struct proto_status *status, struct advised *it)
+{
+    struct replay_fleet *fleet = &it->fleet;
+    struct rating_work sum_s = {{0}};
+    double rated = 0;
+    for (const struct proto_status_row *row = status->rows; row < status->rows + status->rows_count; row++) {
+        if (!bytes_is(row->role, "replica") || !bytes_equal(row->model, it->model->name) || !row->has_load ||
+            row->is_retired) {
+            continue;
+        }
+        const struct rating_work prices_s = terms_taken(&row->prices);
+        fleet->replicas++;
+        fleet->slots = MAX_OF(fleet->slots, (uint32_t)row->slots);
+        fleet->pool_tokens = MAX_OF(fleet->pool_tokens, row->pool_tokens);
+        fleet->host_tokens = MAX_OF(fleet->host_tokens, row->host_tokens);
+        rating_add(&sum_s, &prices_s);
+        rated += row->prices.steps > 0;
+        it->is_changing |= row->on_trial || row->is_outdated;
+    }
+    for (size_t term = 0; rated > 0 && term < RATING_TERMS; term++) {
+        fleet->prices_s.of[term] = sum_s.of[term] / rated;
+    }
+    fleet->is_proxied = settings_are_foreign(it->model);
+    fleet->step_tokens = argument_or(it->model, ADVICE_STEP, fleet->is_proxied ? SERVERS_STEP_TOKENS : OWN_STEP_TOKENS);
+}
+
+/* By a host tier that it has, or else by the GPU memory that its weights leave. */
+static double token_bytes_of(const struct proto_fleet *state, const struct advised *it)
+{
+    const struct proto_view_model *model = it->model;
+    double gpu_bytes = 0;
+    if (it->fleet.host_tokens > 0 && settings_kv_host_mib(model) > 0) {
+        return (double)(settings_kv_host_mib(model) << 20) / (double)it->fleet.host_tokens;
+    }
+    for (size_t i = 0; i < state->replicas_count; i++) {
+        for (size_t j = 0; bytes_equal(state->replicas[i].model, model->name) && j < state->nodes_count; j++) {
+            const struct proto_view_node *node = &state->nodes[j];
+            const bool runs = bytes_equal(node->name, state->replicas[i].node) && node->devices_count > 0;
+            gpu_bytes = runs ? SERVERS_GPU_SHARE * (double)node->devices[0].memory_bytes : gpu_bytes;
+        }
+    }
+    gpu_bytes = model->gpu_memory_mib > 0 ? (double)(model->gpu_memory_mib << 20) : gpu_bytes;
+    const double kv_bytes = gpu_bytes * (double)settings_ranks(model) - (double)proto_files_weights_bytes(model->files);
+    return kv_bytes > 0 && it->fleet.pool_tokens > 0 && !settings_are_attached(model)
+               ? kv_bytes / (double)it->fleet.pool_tokens
+               : 0;
+}
+
+static void find_obstacle(struct advised *it)
+{
+    const struct proto_view_model *model = it->model;
+    const char *obstacle = NULL;
+    if (model->prefill_replicas + model->decode_replicas > 0) {
+        obstacle = "prefill and decode replicas are not simulated; measure it with `shoal bench --find`";
+    } else if (it->is_changing) {
+        obstacle = "its replicas are being replaced; ask again when that is over";
+    } else if (it->fleet.replicas > 0 && (it->fleet.prices_s.of[RATING_STEPS] <= 0 || it->fleet.slots == 0)) {
+        obstacle =
+            "its replicas have not reported their speed, which takes some traffic, and agents of shoal 0.8.0 or later";
+    }
+    if (obstacle != NULL) {
+        (void)error_set(&it->obstacle, STATUS_UNSUPPORTED, "%s", obstacle);
+    }
+}
+
+static enum status gather(struct manage *manage, const char *name, struct advising *advising, struct error *error)
+{
+    const struct proto_fleet *state;
+    const struct proto_status *cluster;
+    enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &state, error);
+    if (status != STATUS_OK || (status = manage_status(manage, &cluster, error)) != STATUS_OK) {
+        return status;
+    }
+    for (const struct proto_view_model *model = state->models; model < state->models + state->models_count; model++) {
+        if (name != NULL && bytes_is(model->name, name) && settings_are_of_adapter(model)) {
+            return error_set(error, STATUS_INVALID,
+                             "%s is an adapter, whose traffic counts for its base: run `shoal advise %.*s`", name,
+                             (int)model->base.length, (const char *)model->base.data);
+        }
+        if (settings_are_of_adapter(model) || (name != NULL && !bytes_is(model->name, name))) {
+            continue;
+        }
+        struct advised *it = ARRAY_PUSH(&advising->models);
+        struct deployed deployed = {0};
+        *it = (struct advised){.model = settings_clone(model)};
+        take_replicas(cluster, it);
+        bool is_deployed =
+            deployed_of(state, (const char *)it->model->name.data, &deployed, &(struct error){0}) == STATUS_OK;
+        it->price_hour = is_deployed ? deployed.price_hour : 0;
+        it->token_bytes = token_bytes_of(state, it);
+        find_obstacle(it);
+    }
+    return name == NULL || advising->models.count > 0
+               ? STATUS_OK
+               : manage_unknown("model", name, state->models, sizeof(state->models[0]), state->models_count, error);
+}
+
+/* ---- the advice */
+
+static void show_progress(void *context)
+{
+    struct advising *advising = context;
+    advising->plays++;
+    if (progress_line_take_turn(&advising->line, clock_mono_us())) {
+        progress_line_show(&advising->line, "model %td of %zu, %s: simulation %u",
+                           advising->current - advising->models.items + 1, advising->models.count,
+                           (const char *)advising->current->model->name.data, advising->plays);
+    }
+}
+
+static bool may_keep_warm(struct proto_view_model model)
+{
+    const bool is_warm = model.keep_warm_s != 0;
+    model.keep_warm_s = 1;
+    return !is_warm && settings_check_engine(&model, &(struct error){0}) == STATUS_OK;
+}
+
+static enum status advise_one(struct manage *manage, struct advising *advising, struct advised *it, struct error *error)
+{
+    const struct proto_view_model *model = it->model;
+    struct recorded recorded;
+    const enum status status = traffic_fetch(manage, (const char *)model->name.data, &recorded, error);
+    const bool has_flags = advise_flag(model, ADVICE_STEP) != NULL;
+    const struct advice_question question = {
+        .recorded = &recorded,
+        .fleet = it->fleet,
+        .replicas_min = (uint32_t)model->replicas_min,
+        .replicas_max = (uint32_t)model->replicas_max,
+        .has_lever = {[ADVICE_CACHE] =
+                          has_flags && (settings_are_attached(model) || settings_offload_fault(model) == NULL),
+                      [ADVICE_SLOTS] = advise_flag(model, ADVICE_SLOTS) != NULL,
+                      [ADVICE_STEP] = has_flags,
+                      [ADVICE_WARM] = may_keep_warm(*model)},
+        .ttft_s = (double)settings_ttft_ms(model) / 1e3,
+        .on_play = show_progress,
+        .context = advising};
+    advising->current = it;
+    advising->plays = 0;
+    it->requests = recorded.trace.count;
+    if (it->requests < ADVICE_REQUESTS_LEAST) {
+        it->obstacle = (struct error){0}; /* that is the first thing to say */
+    }
+    if (status == STATUS_OK && it->obstacle.status == STATUS_OK) {
+        advice_find(&question, &it->advice);
+    }
+    progress_line_erase(&advising->line);
+    recorded_free(&recorded);
+    return status;
+}
+
+static int largest_saving_first(const void *left, const void *right)
+{
+    const struct advised *one = left;
+    const struct advised *another = right;
+    const double keys[][2] = {{advise_saved_gpus(another), advise_saved_gpus(one)},
+                              {another->advice.changes_count > 0, one->advice.changes_count > 0},
+                              {(double)another->requests, (double)one->requests}};
+    int order = 0;
+    for (size_t i = 0; i < COUNT_OF(keys) && order == 0; i++) {
+        order = array_compare_double(&keys[i][0], &keys[i][1]);
+    }
+    return order;
+}
+
+static void print(const struct manage *manage, const struct advising *advising)
+{
+    const bool is_json = manage->options->output == MANAGE_JSON;
+    struct json_writer *json = !is_json                  ? NULL
+                               : manage->words_count > 0 ? json_output_new(JSON_SPACED)
+                                                         : json_output_list();
+    for (size_t i = 0; i < advising->models.count; i++) {
+        if (is_json) {
+            json_output_line(json);
+            advise_write(&advising->models.items[i], json);
+        } else {
+            printf("%s", i > 0 ? "\n" : "");
+            advise_print(&advising->models.items[i]);
+        }
+    }
+    if (is_json) {
+        json_output_print(json, stdout);
+    } else if (advising->models.count == 0) {
+        (void)fputs("The cluster has no model\n", stderr);
+    }
+}
+
+static enum status advise(struct manage *manage, struct error *error)
+{
+    struct advising advising = {.current = NULL};
+    enum status status = gather(manage, manage->words_count > 0 ? manage->words[0] : NULL, &advising, error);
+    progress_line_begin(&advising.line, clock_mono_us() + PROGRESS_PLAIN_US);
+    for (size_t i = 0; i < advising.models.count && status == STATUS_OK; i++) {
+        status = advise_one(manage, &advising, &advising.models.items[i], error);
+    }
+    if (status == STATUS_OK && advising.models.count > 1) {
+        qsort(advising.models.items, advising.models.count, sizeof(struct advised), largest_saving_first);
+    }
+    if (status == STATUS_OK) {
+        print(manage, &advising);
+    }
+    for (size_t i = 0; i < advising.models.count; i++) {
+        mem_free(advising.models.items[i].model);
+    }
+    ARRAY_FREE(&advising.models);
+    return status;
+}
+
+int command_advise(int argc, char **argv)
+{
+    static const struct opts_entry entries[] = {
+        MANAGE_DIR, MANAGE_OUTPUT, MANAGE_TIMEOUT("5", "How long to wait for a leader, and for each router")};
+    static const struct opts opts = {
+        .usage = "shoal advise [options] [MODEL]",
+        .summary = "Finds what limits a model, and which change would make it cheaper or faster.",
+        .details =
+            "It plays the traffic that the routers have recorded again, with one setting changed at a time, and\n"
+            "prints each change that gains over 15 % with its command. It changes nothing itself.\n"
+            "Without MODEL it covers all models, the largest saving first. It needs the access operate.",
+        .examples = "  shoal advise\n"
+                    "  shoal advise coder -o json",
+        .entries = entries,
+        .entries_count = COUNT_OF(entries),
+        .positional_max = 1};
+    struct manage_options options = {0};
+    return manage_run(&opts, argc, argv, &options, advise);
+}

@@ -1,0 +1,186 @@
+/* schedule: see schedule.h. */
+#include "proto/schedule.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "base/check.h"
+#include "base/input/value.h"
+
+enum { DAY_S = 86400, DAYS = 7, WORD_BYTES = 32, REPLICAS_MAX = 4096 };
+enum { LEAD_LEAST_S = 60, LEAD_UNKNOWN_S = 600, LEAD_MOST_S = 7200 };
+
+/* ---- reading */
+
+/* Takes what stands before the first of the marks, and that mark. */
+static struct bytes take_until(struct bytes *text, const char *marks)
+{
+    size_t length = 0;
+    *text = bytes_trim(*text, BYTES_BLANKS);
+    while (length < text->length && strchr(marks, text->data[length]) == NULL) {
+        length++;
+    }
+    const struct bytes word = bytes_of(text->data, length);
+    *text = length < text->length ? bytes_of(text->data + length + 1, text->length - length - 1) : BYTES_LITERAL("");
+    return word;
+}
+
+/* DAYS: it is none. */
+static unsigned day_of(struct bytes word)
+{
+    static const char *const names[DAYS] = {"mon", "tue", "wed", "thu", "fri", "sat", "sun"};
+    unsigned day = 0;
+    while (day < DAYS && (word.length != 3 || strncasecmp((const char *)word.data, names[day], 3) != 0)) {
+        day++;
+    }
+    return day;
+}
+
+/* 0: they can't be read. */
+static unsigned read_days(struct bytes text)
+{
+    unsigned days = 0;
+    if (bytes_is(text, "daily")) {
+        return (1U << DAYS) - 1;
+    }
+    while (text.length > 0) {
+        struct bytes span = take_until(&text, ",");
+        const bool is_span = span.length > 3;
+        const unsigned first = day_of(take_until(&span, "-"));
+        const unsigned last = is_span ? day_of(span) : first;
+        if (first == DAYS || last == DAYS) {
+            return 0;
+        }
+        for (unsigned day = first; day != last; day = (day + 1) % DAYS) {
+            days |= 1U << day;
+        }
+        days |= 1U << last;
+    }
+    return days;
+}
+
+static bool read_digits(struct bytes text, size_t least, uint32_t *out)
+{
+    *out = 0;
+    if (text.length < least || text.length > 2 || bytes_trim(text, "0123456789").length > 0) {
+        return false;
+    }
+    for (size_t i = 0; i < text.length; i++) {
+        *out = *out * 10 + (uint32_t)(text.data[i] - '0');
+    }
+    return true;
+}
+
+static bool read_clock(struct bytes text, uint32_t *seconds)
+{
+    uint32_t hours = 0;
+    uint32_t minutes = 0;
+    const bool is_read = read_digits(take_until(&text, ":"), 1, &hours) && read_digits(text, 2, &minutes);
+    *seconds = 3600 * hours + 60 * minutes;
+    return is_read && minutes < 60 && *seconds <= DAY_S;
+}
+
+static bool read_range(struct bytes text, struct schedule_range *out)
+{
+    char word[WORD_BYTES];
+    uint64_t least = 0;
+    uint64_t most = 0;
+    if (strlen(bytes_to_text(word, sizeof(word), text)) != text.length) {
+        return false;
+    }
+    if (!value_range(word, &least, &most) && value_count(word, &most)) {
+        least = most;
+    }
+    *out = (struct schedule_range){(uint32_t)least, (uint32_t)most};
+    return most >= 1 && most <= REPLICAS_MAX && least <= most;
+}
+
+static const char *read_window(struct bytes text, struct schedule_window *out)
+{
+    uint32_t until_s = 0;
+    out->days = read_days(take_until(&text, BYTES_BLANKS));
+    if (out->days == 0) {
+        return "must begin each window with its days, such as mon-fri, sat,sun or daily";
+    }
+    struct bytes hours = take_until(&text, BYTES_BLANKS);
+    if (!read_clock(take_until(&hours, "-"), &out->from_s) || !read_clock(hours, &until_s) || out->from_s == DAY_S ||
+        out->from_s == until_s) {
+        return "must have each window's hours after its days, such as 08:00-18:00 or 00:00-24:00";
+    }
+    out->length_s = until_s + (until_s < out->from_s ? DAY_S : 0) - out->from_s;
+    if (!read_range(bytes_trim(text, BYTES_BLANKS), &out->range)) {
+        return "must end each window with a range of replicas, such as 4..8 or 0..1, and have a ; before the next";
+    }
+    return NULL;
+}
+
+const char *schedule_read(struct bytes text, struct schedule *out)
+{
+    const struct bytes zone = take_until(&text, BYTES_BLANKS);
+    *out = (struct schedule){.count = 0};
+    if (strlen(bytes_to_text(out->zone, sizeof(out->zone), zone)) != zone.length || read_days(zone) != 0 ||
+        text.length == 0) {
+        return "must be a time zone and windows, as in 'Europe/Berlin mon-fri 08:00-18:00 4..8'";
+    }
+    while (text.length > 0) {
+        if (out->count == SCHEDULE_WINDOWS_MAX) {
+            return "has more than 16 windows";
+        }
+        const char *fault = read_window(take_until(&text, ";"), &out->windows[out->count++]);
+        if (fault != NULL) {
+            return fault;
+        }
+    }
+    return NULL;
+}
+
+bool schedule_read_time(struct bytes text, uint32_t *week_s)
+{
+    const unsigned day = day_of(take_until(&text, BYTES_BLANKS));
+    const bool is_read = day < DAYS && read_clock(text, week_s);
+    *week_s = is_read ? (*week_s + day * DAY_S) % SCHEDULE_WEEK_S : 0;
+    return is_read;
+}
+
+/* ---- the range at a time */
+
+uint32_t schedule_week_s(uint64_t time_s, int32_t offset_s)
+{
+    const int64_t thursday_s = (int64_t)3 * DAY_S; /* on which 1970 began */
+    return (uint32_t)(((int64_t)(time_s % SCHEDULE_WEEK_S) + offset_s + thursday_s) % SCHEDULE_WEEK_S);
+}
+
+struct schedule_range schedule_hull(const struct schedule *schedule)
+{
+    struct schedule_range all = {UINT32_MAX, 0};
+    for (size_t i = 0; i < schedule->count; i++) {
+        all.least = MIN_OF(all.least, schedule->windows[i].range.least);
+        all.most = MAX_OF(all.most, schedule->windows[i].range.most);
+    }
+    return all;
+}
+
+static struct schedule_range range_at(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s)
+{
+    for (const struct schedule_window *it = schedule->windows; it < schedule->windows + schedule->count; it++) {
+        const uint32_t since_s = (week_s + SCHEDULE_WEEK_S - it->from_s) % SCHEDULE_WEEK_S; /* it began on Monday */
+        if ((it->days >> (since_s / DAY_S) & 1U) != 0 && since_s % DAY_S < it->length_s) {
+            const uint32_t most = MIN_OF(MAX_OF(it->range.most, usual.least), usual.most);
+            return (struct schedule_range){MIN_OF(MAX_OF(it->range.least, usual.least), most), most};
+        }
+    }
+    return usual;
+}
+
+struct schedule_range schedule_range(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s,
+                                     uint64_t start_ms)
+{
+    const uint64_t lead_s =
+        start_ms == 0 ? LEAD_UNKNOWN_S : MIN_OF(LEAD_LEAST_S + start_ms / 500, (uint64_t)LEAD_MOST_S);
+    struct schedule_range range = range_at(schedule, usual, week_s);
+    for (uint32_t ahead_s = 60 - week_s % 60; ahead_s <= lead_s; ahead_s += 60) { /* windows begin at whole minutes */
+        range.least = MAX_OF(range.least, range_at(schedule, usual, week_s + ahead_s).least);
+    }
+    range.most = MAX_OF(range.most, range.least);
+    return range;
+}

@@ -1,0 +1,156 @@
+/* shapes: see shapes.h. */
+#include "router/request/shapes.h"
+
+#include <string.h>
+
+#include "base/array.h"
+#include "base/check.h"
+#include "base/crypto.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "proto/relay.h"
+#include "router/request/request.h"
+#include "router/request/stream.h"
+
+#define KEPT_US (86400 * UINT64_C(1000000))
+
+enum { HASHES_MAX = 4096, ANSWER_SHAPES_MAX = 4096, WIRE_BYTES = 64, WIRE_HASH_BYTES = 5 };
+
+struct shape {
+    struct list node;
+    uint64_t number, model, came_us;
+    uint32_t prompt_tokens, cached_tokens, output_tokens;
+    uint32_t ttft_ms, total_ms, wake_ms;
+    uint32_t hashes_count;
+    uint32_t hashes[];
+};
+
+#define SHAPE_OF(at) LIST_ENTRY(at, struct shape, node)
+
+static size_t bytes_for(size_t hashes_count)
+{
+    return sizeof(struct shape) + hashes_count * sizeof(uint32_t);
+}
+
+static uint64_t end_us(const struct shape *shape)
+{
+    return shape->came_us + UINT64_C(1000) * shape->total_ms;
+}
+
+void shapes_init(struct shapes *shapes, size_t bytes_max, uint64_t wall_us)
+{
+    *shapes = (struct shapes){.bytes_max = bytes_max, .complete_since_us = wall_us};
+    list_init(&shapes->all);
+}
+
+static void forget(struct shapes *shapes, struct shape *shape)
+{
+    shapes->bytes -= bytes_for(shape->hashes_count);
+    shapes->complete_since_us = end_us(shape);
+    list_remove(&shape->node);
+    mem_free(shape);
+}
+
+void shapes_free(struct shapes *shapes)
+{
+    LIST_FOR_EACH (node, &shapes->all) {
+        forget(shapes, SHAPE_OF(node));
+    }
+}
+
+/* Each hash stands for all tokens up to the end of its block, under one salt and one model or adapter. */
+static void hash_blocks(const struct stream *stream, struct shape *shape)
+{
+    const struct request *request = stream->request;
+    uint64_t chain = hash_xx64(request->model, strlen(request->model), request->keys.salt);
+    for (size_t i = 0; i < shape->hashes_count; i++) {
+        uint8_t text[sizeof(chain)];
+        chain = hash_xx64(stream->ids.data + i * SHAPE_BLOCK_TOKENS, SHAPE_BLOCK_TOKENS * sizeof(uint32_t), chain);
+        store_u64le(text, chain);
+        shape->hashes[i] = (uint32_t)crypto_mark(request->keys.tenant_secret, bytes_of(text, sizeof(text)));
+    }
+}
+
+static uint32_t ms_between(uint64_t from_us, uint64_t until_us)
+{
+    return (uint32_t)MIN_OF((until_us - MIN_OF(from_us, until_us)) / 1000, (uint64_t)UINT32_MAX);
+}
+
+static struct shape *shape_of(const struct stream *stream, uint64_t now_us)
+{
+    const struct request *request = stream->request;
+    const uint64_t tokens = MIN_OF(MAX_OF(stream_input_tokens(stream), (uint64_t)1), (uint64_t)UINT32_MAX);
+    const uint64_t hashed = stream_within(stream)[0] == '\0' ? MIN_OF(tokens, (uint64_t)stream->prompt_tokens) : 0;
+    const uint32_t count = (uint32_t)MIN_OF(hashed / SHAPE_BLOCK_TOKENS, (uint64_t)HASHES_MAX);
+    struct shape *shape = mem_alloc_array(1, bytes_for(count));
+    *shape = (struct shape){
+        .model = hash_xx64(request->host, strlen(request->host), 0),
+        .came_us = request->access.came_wall_us,
+        .prompt_tokens = (uint32_t)tokens,
+        .cached_tokens = (uint32_t)MIN_OF(stream->cached_tokens, tokens),
+        .output_tokens = (uint32_t)stream_new_tokens(stream),
+        .ttft_ms = ms_between(request->arrived_us, request->access.first_us != 0 ? request->access.first_us : now_us),
+        .total_ms = ms_between(request->arrived_us, now_us),
+        .wake_ms = request->held_us != 0 ? ms_between(request->held_us, stream->queue.queued_us) : 0,
+        .hashes_count = count};
+    hash_blocks(stream, shape);
+    return shape;
+}
+
+void shapes_add(struct shapes *shapes, const struct request *request, uint64_t now_us)
+{
+    for (size_t i = 0; shapes->bytes_max > 0 && request->is_started && i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        if (stream->attempt == 0 || (stream_new_tokens(stream) == 0 && stream->vector == NULL)) {
+            continue;
+        }
+        struct shape *shape = shape_of(stream, now_us);
+        const uint64_t wall_us = end_us(shape);
+        shape->number = ++shapes->last;
+        shapes->bytes += bytes_for(shape->hashes_count);
+        list_push_back(&shapes->all, &shape->node);
+        LIST_FOR_EACH (node, &shapes->all) {
+            if (shapes->bytes <= shapes->bytes_max && end_us(SHAPE_OF(node)) + KEPT_US > wall_us) {
+                break;
+            }
+            forget(shapes, SHAPE_OF(node));
+        }
+    }
+}
+
+enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes_ask *ask, struct buf *out,
+                          struct error *error)
+{
+    const uint64_t model = hash_xx64(ask->model.data, ask->model.length, 0);
+    struct proto_shapes answer = {.complete_since_us = shapes->complete_since_us};
+    ARRAY(struct proto_shape) told = {0};
+    size_t bytes = WIRE_BYTES;
+    if (shapes->bytes_max == 0) {
+        return error_set(error, STATUS_UNSUPPORTED, "it records no traffic, since it has --traffic-mib 0");
+    }
+    for (struct list *node = shapes->all.prev; node != &shapes->all && answer.before == 0; node = node->prev) {
+        struct shape *shape = SHAPE_OF(node);
+        if (shape->model != model || (ask->before != 0 && shape->number >= ask->before)) {
+            continue;
+        }
+        bytes += WIRE_BYTES + (size_t)WIRE_HASH_BYTES * shape->hashes_count;
+        if (bytes > RELAY_ANSWER_BYTES_MAX || told.count == ANSWER_SHAPES_MAX) {
+            answer.before = shape->number + 1;
+            continue;
+        }
+        *ARRAY_PUSH(&told) = (struct proto_shape){.came_us = shape->came_us,
+                                                  .prompt_tokens = shape->prompt_tokens,
+                                                  .cached_tokens = shape->cached_tokens,
+                                                  .output_tokens = shape->output_tokens,
+                                                  .ttft_ms = shape->ttft_ms,
+                                                  .total_ms = shape->total_ms,
+                                                  .wake_ms = shape->wake_ms,
+                                                  .hashes = shape->hashes,
+                                                  .hashes_count = shape->hashes_count};
+    }
+    answer.shapes = told.items;
+    answer.shapes_count = told.count;
+    const enum status status = proto_encode(out, PROTO_SHAPES, &answer, error);
+    ARRAY_FREE(&told);
+    return status;
+}

@@ -1,0 +1,157 @@
+/* The speed test, on simulated replicas that batch continuously. The old one has up to ten times the load of the new one. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <math.h>
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "sched/release/speed_test.h"
+
+enum { SLOTS = 64, LOOKS = 900, RUNS = 100 };
+
+#define COST_MAX 1.2
+
+static const double prices_s[RATING_TERMS] = {0.02, 1e-4, 4e-9, 1e-4, 1e-7};
+
+struct replica {
+    double times[RATING_TERMS]; /* its prices, over those above */
+    double rate, next_s, now_s;
+    uint64_t prompt_most;
+    struct {
+        uint64_t position, left;
+    } streams[SLOTS];
+    struct rating_work work;
+    double seconds;
+    struct speed_watch watch;
+};
+
+static double between(struct rng *rng, double least, double most)
+{
+    return least + rng_unit(rng) * (most - least);
+}
+
+static struct rating_work plan_step(struct replica *replica, struct rng *rng)
+{
+    struct rating_work step = {{0}};
+    for (size_t i = 0; i < SLOTS; i++) {
+        if (replica->streams[i].left > 0) {
+            rating_count(&step, RATING_DECODE_TOKENS, replica->streams[i].position++, 1);
+            replica->streams[i].left--;
+            step.of[RATING_STEPS] = 1;
+        } else if (replica->next_s <= replica->now_s) {
+            replica->streams[i].position = (uint64_t)between(rng, 20, (double)replica->prompt_most);
+            replica->streams[i].left = (uint64_t)between(rng, 10, 300);
+            replica->next_s -= log(1 - rng_unit(rng)) / replica->rate;
+            rating_count(&step, RATING_PREFILL_TOKENS, 0, replica->streams[i].position);
+            step.of[RATING_STEPS] = 1;
+        }
+    }
+    return step;
+}
+
+/* Each second has a speed of its own, and one step in 500 stalls. */
+static void run_until(struct replica *replica, struct rng *rng, double until_s)
+{
+    const double noise = between(rng, 0.9, 1.1);
+    while (replica->now_s < until_s) {
+        const struct rating_work step = plan_step(replica, rng);
+        double seconds = step.of[RATING_STEPS] > 0 && rng_unit(rng) < 0.002 ? 0.3 : 0;
+        for (size_t term = 0; term < RATING_TERMS; term++) {
+            seconds += step.of[term] * prices_s[term] * replica->times[term] * noise;
+        }
+        rating_add(&replica->work, &step);
+        replica->seconds += seconds;
+        replica->now_s = seconds > 0 ? replica->now_s + seconds : replica->next_s;
+    }
+    speed_watch_see(&replica->watch, &replica->work, replica->seconds);
+}
+
+struct outcome {
+    unsigned results[3]; /* for each sequential_result */
+    unsigned covered;    /* runs whose interval has the true cost */
+};
+
+/* Equal hosts differ by up to 3 %. */
+static void roll_out(uint64_t seed, double times, double gpus, struct outcome *out)
+{
+    struct rng rng;
+    rng_init(&rng, seed);
+    const uint64_t prompt_most = (uint64_t)exp(between(&rng, log(200), log(8000)));
+    const double rate = between(&rng, 0.2, 0.8) / (0.08 + 6e-5 * (double)prompt_most);
+    struct replica sides[SIDE_COUNT] = {
+        [SIDE_OTHERS] = {.rate = rate, .prompt_most = prompt_most},
+        [SIDE_CANDIDATE] = {.rate = rate * between(&rng, 0.1, 1), .prompt_most = prompt_most}};
+    const double host = between(&rng, 0.97, 1.03);
+    for (size_t term = 0; term < RATING_TERMS; term++) {
+        sides[SIDE_OTHERS].times[term] = 1;
+        sides[SIDE_CANDIDATE].times[term] = times * host;
+    }
+    enum sequential_result result = SEQUENTIAL_UNDECIDED;
+    struct speed_finding finding = {0};
+    for (unsigned look = 1; look <= LOOKS && result == SEQUENTIAL_UNDECIDED; look++) {
+        struct speed_sums sums[SIDE_COUNT];
+        for (size_t side = 0; side < SIDE_COUNT; side++) {
+            run_until(&sides[side], &rng, look);
+            sums[side] = sides[side].watch.sums;
+        }
+        finding = speed_test_find(sums, gpus);
+        result = speed_test_judge(&finding, COST_MAX);
+    }
+    out->results[result]++;
+    out->covered += finding.low <= times * gpus && times * gpus <= finding.high;
+}
+
+static struct outcome roll_out_many(double times, double gpus)
+{
+    struct outcome outcome = {.covered = 0};
+    for (uint64_t seed = 1; seed <= RUNS; seed++) {
+        roll_out(seed, times, gpus, &outcome);
+    }
+    print_message("%g times as long on %g times the GPUs: %u rolled back, %u passed, %u intervals have the truth\n",
+                  times, gpus, outcome.results[SEQUENTIAL_WORSE], outcome.results[SEQUENTIAL_GOOD], outcome.covered);
+    assert_true(outcome.covered >= 95);
+    return outcome;
+}
+
+static void a_dearer_version_is_rolled_back(void **state)
+{
+    (void)state;
+    assert_true(roll_out_many(1.4, 1).results[SEQUENTIAL_WORSE] >= 95);
+}
+
+static void an_equal_version_passes(void **state)
+{
+    (void)state;
+    assert_true(roll_out_many(1, 1).results[SEQUENTIAL_GOOD] >= 99);
+}
+
+static void a_faster_version_on_twice_the_gpus_may_be_dearer(void **state)
+{
+    (void)state;
+    assert_true(roll_out_many(0.7, 2).results[SEQUENTIAL_WORSE] >= 95);
+}
+
+static void nothing_is_said_of_a_version_without_work(void **state)
+{
+    (void)state;
+    const struct speed_sums sums[SIDE_COUNT] = {0};
+    const struct speed_finding finding = speed_test_find(sums, 1);
+    assert_true(finding.cost <= 0);
+    assert_int_equal(speed_test_judge(&finding, COST_MAX), SEQUENTIAL_UNDECIDED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_dearer_version_is_rolled_back),
+        cmocka_unit_test(an_equal_version_passes),
+        cmocka_unit_test(a_faster_version_on_twice_the_gpus_may_be_dearer),
+        cmocka_unit_test(nothing_is_said_of_a_version_without_work),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
