@@ -68,7 +68,7 @@ options:
     type: str
     default: python3
   nixl:
-    description: The version of NIXL that vLLM gets, for KV transfer; empty for none.
+    description: The version of NIXL that the server gets, for KV transfer; empty for none.
     type: str
     default: ""
   pip_arguments:
@@ -287,7 +287,7 @@ def prepare(module: Any, server: Server) -> bool:
     """Returns whether it installed anything."""
     given, folder = module.params, server.folder
     changed = not (folder / COMPLETE).exists()
-    lacks_nixl = server.kind == "vllm" and not server.image and given["nixl"] not in ("", read(folder / NIXL))
+    lacks_nixl = not server.image and given["nixl"] not in ("", read(folder / NIXL))
     if module.check_mode:
         return changed or lacks_nixl
     if changed:

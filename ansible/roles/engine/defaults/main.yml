@@ -5,7 +5,7 @@ engine_versions: {}
 # Named builds beside them, each with a version, a folder of wheels or an image, such as {vllm@nightly: {version: 0.36.0rc1}}.
 engine_builds: {}
 
-# The version of NIXL to install beside vLLM, such as 1.5.1, for models with kv_transfer. Empty: none.
+# The version of NIXL to install beside vLLM and SGLang, such as 1.5.1, for models with kv_transfer. Empty: none.
 engine_nixl: ""
 
 # Further arguments of `pip install`, such as a mirror or a constraints file.
