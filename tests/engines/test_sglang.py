@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import signal
+import subprocess
 import urllib.error
 from dataclasses import replace
 from pathlib import Path
@@ -122,6 +123,12 @@ def test_it_sleeps_and_wakes_for_nobody_but_shoal(tmp_path: Path) -> None:
             assert (ask(cluster, [prompt], 8)[0].cached, rest()) == (0, engine)
         log = "".join(path.read_text() for path in cluster.folder.rglob("engine.log"))
         assert log.count("memory saver: pause") == 9 and log.count("memory saver: resume") == 6
+
+
+def test_the_store_survives_mutated_questions_and_answers() -> None:
+    sglang = fetched("fetch-engine", "sglang")
+    subprocess.run([ROOT / "tests/engines/paced_sglang/sglang", "1", "2000"], check=True, timeout=START_S,
+                   env={**os.environ, "PACED_SGLANG": str(sglang), "PACED_MAIN": "fuzz_sglang_store", "PYTHONPATH": str(ROOT / "tests/engines")})
 
 
 def test_without_nixl_it_serves_without_sharing_and_says_so(tmp_path: Path) -> None:
