@@ -12,7 +12,7 @@
 #define RETURNED_SHARE 0.25 /* of the cache, at least: first turns alone may be a burst of requests that never return */
 #define PAUSES         5.0  /* times their geometric mean, which is about half of the mean */
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
-#define WASTED_SHARE   0.4  /* of the replica's time, that misses take when holding begins */
+#define WASTED_SHARE   0.25 /* of the replica's time, that misses take when holding begins */
 #define RECENT_S       10.0 /* over which that is measured */
 #define PROVEN_US      240e6 /* of holding, for a cache's worth of misses, and at most */
 #define DOUBLING_US    120e6 /* in which the room doubles afterwards */

@@ -11,7 +11,7 @@
  * share are *surplus*: they lose their seats, and their next turns need room like new conversations. So is one that came in
  * while it was small, and finds no room when it grows.
  *
- * Room is reported only after returning turns have really missed so much of their prefixes that this took two fifths of the replica's time,
+ * Room is reported only after returning turns have really missed so much of their prefixes that this took a quarter of the replica's time,
  * and while holding can gain work: the conversations that fit into the cache come back faster than it could compute them again. Once the misses stop, the
  * room grows, until they return or nobody needs to wait. So a cache that is larger than the replica knows gets used.
  *

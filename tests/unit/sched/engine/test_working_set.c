@@ -36,19 +36,16 @@ static void take_turns(uint32_t tenant, uint32_t first, uint32_t count, uint32_t
     }
 }
 
-static double token_s = 1e-3;
-
 static struct working_set_report report_after(uint64_t seconds)
 {
     struct working_set_report report;
-    working_set_report(&set, POOL, &(struct cost_model){.token_s = token_s}, now_us += seconds * SECOND_US, &report);
+    working_set_report(&set, POOL, &(struct cost_model){.token_s = 1e-3}, now_us += seconds * SECOND_US, &report);
     return report;
 }
 
 static void returning_conversations_fill_the_cache_until_they_pause(void **state)
 {
     (void)state;
-    token_s = 1.6e-3; /* so that the first misses take over 4 s */
     working_set_init(&set);
     take_turns(TENANT, 0, 10, 200);
     take_turns(TENANT, 0, 10, 400);
@@ -70,7 +67,6 @@ static void returning_conversations_fill_the_cache_until_they_pause(void **state
     (void)report_after(120);
     assert_int_equal(set.conversations.count, 0);
     working_set_free(&set);
-    token_s = 1e-3;
 }
 
 /* Computing all of them again takes 8 s. */
