@@ -547,6 +547,9 @@ static void add_replicas(struct proto_status *status, const struct fsm *fsm, con
         row->life = fsm_life_told(&replica->life);
         row->is_outdated = fsm_replica_is_outdated(fsm, replica) || replica->restarts;
         row->is_retired = replica->retired_index != 0 || (row->is_outdated && replica->leaving);
+        const struct fsm_replica *before =
+            replica->instead_of[0] != '\0' ? fsm_replica(fsm, replica->instead_of) : NULL;
+        row->is_substitute = before != NULL && before->retired_index == 0 && !before->leaving;
         row->on_trial = fsm_replica_model(fsm, replica) != NULL && fsm_replica_model(fsm, replica)->spec->on_trial;
         row->start_limit_s =
             fsm_model(fsm, replica->model) != NULL ? fsm_model(fsm, replica->model)->spec->start_limit_s : 0;
@@ -755,6 +758,10 @@ static struct proto_inventory inventory_of(const struct fsm_node *node, const st
     for (size_t i = 0; inventory.devices != NULL && i < heard->devices_count; i++) {
         inventory.devices[inventory.devices_count++] = fsm_device_told(&heard->devices[i]);
         inventory.devices[i].cordon = node->devices[i].cordon;
+    }
+    inventory.device_loads = room_for(arena, heard->loads_count, sizeof(*inventory.device_loads));
+    for (size_t i = 0; inventory.device_loads != NULL && heard->health == HEALTH_UP && i < heard->loads_count; i++) {
+        inventory.device_loads[inventory.device_loads_count++] = heard->loads[i];
     }
     inventory.kinds = room_for(arena, heard->kinds_count, sizeof(*inventory.kinds));
     for (size_t i = 0; inventory.kinds != NULL && i < heard->kinds_count; i++) {

@@ -199,16 +199,21 @@ void node_view_one(const struct proto_node_report *node, bool as_json, size_t co
     }
     struct proto_node_report copy = *node;
     node_view_list(&(struct proto_nodes){.nodes = &copy, .nodes_count = 1}, false, columns, to);
-    struct table *table = table_headed("GPU|KIND|MEMORY|STATE|UUID");
+    struct table *table = table_headed("GPU|KIND|MEMORY|IN USE|BUSY|TEMP|STATE|UUID");
     for (size_t i = 0; i < node->inventory.devices_count; i++) {
         const struct proto_device *device = &node->inventory.devices[i];
+        const struct proto_device_load *load =
+            i < node->inventory.device_loads_count ? &node->inventory.device_loads[i] : NULL;
         TABLE_ROW(table, table_cell(table, "%zu", i), table_bytes(table, device->kind, ""),
-                  amounts_memory(device->memory_bytes, (char[32]){0}), state_of(device),
-                  table_bytes(table, device->uuid, ""));
+                  amounts_memory(device->memory_bytes, (char[32]){0}),
+                  load != NULL ? amounts_memory(load->used_bytes, (char[32]){0}) : "-",
+                  load != NULL ? table_cell(table, "%u%%", (unsigned)load->busy_percent) : "-",
+                  load != NULL && load->celsius > 0 ? table_cell(table, "%u C", (unsigned)load->celsius) : "-",
+                  state_of(device), table_bytes(table, device->uuid, ""));
     }
     if (table->rows > 1) {
         fputc('\n', to);
-        table_print(table, to);
+        table_print_as(table, &(struct table_look){.width = columns, .all_give_way = true}, to);
     }
     table_free(table);
 }

@@ -148,6 +148,8 @@ struct control_node {
     struct fsm_device devices[FSM_DEVICES_MAX]; /* that its engines compute on */
     size_t devices_count;
     char driver_fault[201];
+    struct proto_device_load loads[FSM_DEVICES_MAX];
+    size_t loads_count;
     bool seeks_devices;                          /* it does not know them yet: what was known holds */
     uint64_t models_free_bytes;                  /* room for models' files */
     struct control_lists models, models_missing; /* that it has whole; that it lately could not have */

@@ -18,6 +18,10 @@ void control_take_devices(struct control_node *node, const struct proto_inventor
     for (size_t i = 0; i < node->devices_count; i++) {
         (void)fsm_device_take(&node->devices[i], &inventory->devices[i]);
     }
+    node->loads_count = MIN_OF(inventory->device_loads_count, node->devices_count);
+    for (size_t i = 0; i < node->loads_count; i++) {
+        node->loads[i] = inventory->device_loads[i];
+    }
 }
 
 /* Whether the log has them as the agent tells: not before all can read that, and not while it can't list them. */

@@ -85,7 +85,7 @@ struct status_models status_models_of(const struct proto_status *status)
         const struct proto_status_row *row = &status->rows[i];
         if (bytes_is(row->role, "replica") && !row->is_retired &&
             (model = status_models_find(&models, row->model)) != NULL) {
-            model->replicas++;
+            model->replicas += !row->is_substitute || bytes_is(row->state, "ready");
             model->ready += bytes_is(row->state, "ready") && row->has_load; /* the log's word alone may be stale */
             if (row->sickness.length > 0 && bytes_is(row->state, "ready") && model->suspects++ == 0) {
                 model->first_suspect = row;

@@ -388,7 +388,8 @@ static void check_models(struct search *search, const struct proto_status *statu
     }
 }
 
-/* A refused peer never gets to say its name, and may be a stranger. So its key matters only while a member is missing. */
+/* A refused peer never gets to say its name, and may be a stranger. So its key matters only while a member is missing,
+ * or in a cluster that was restored, which does not know the members that joined after its backup. */
 static void check_refusals(struct search *search, const struct proto_status *status)
 {
     for (size_t i = 0; status->refused_keys_count > 0 && i < status->routers_count; i++) {
@@ -406,6 +407,13 @@ static void check_refusals(struct search *search, const struct proto_status *sta
             "restore, run the command given there",
             TEXT(status->refused_keys[i].name), TEXT(search->absent),
             search->absent_count > 1 ? " and others are" : " is");
+    }
+    for (size_t i = 0; search->absent_count == 0 && status->incarnation > 1 && i < status->refused_keys_count; i++) {
+        add(search, ABOUT(CLUSTER, .next = "member ls"),
+            "The coordinators refuse the key '%s'. If a host joined after the backup that this cluster was restored "
+            "from, "
+            "run the command in its log, or Ansible's site",
+            TEXT(status->refused_keys[i].name));
     }
 }
 

@@ -475,6 +475,6 @@ def test_a_models_page_shows_where_it_is_warm(browser, tmp_path, tiny_model):
         tab.open(f"{cluster.url.removesuffix('/v1')}/ui#key={key}")
         tab.shows("Live")
         tab.go("models?model=coder", "A server sleeps on n1, GPU 0, and wakes in about", "shoal model wake coder")
-        tab.go("nodes?name=n1", "GPU 0", "coder is warm, and keeps")
+        tab.go("nodes?name=n1", "GPU 0", "coder is warm, and keeps", "25% busy", "61 °C")
         assert "NaN" not in tab.text() and not tab.faults()
         tab.close()

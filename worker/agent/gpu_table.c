@@ -131,6 +131,8 @@ bool gpu_table_look(struct gpu_table *table, const struct gpu_survey *survey, ui
                 take_fault(row, i - table->first, survey, j);
                 row->tells_memory = survey->list[j].memory_bytes > 0;
                 row->used_bytes = survey->list[j].memory_used_bytes;
+                row->busy = survey->list[j].busy;
+                row->celsius = survey->list[j].celsius;
                 take_memory(row, row->used_bytes - MIN_OF(row->warm_bytes, row->used_bytes));
                 if (survey->list[j].fatal_xid != 0 && row->xid[0] == '\0') {
                     memcpy(row->xid, row->fault, sizeof(row->xid));

@@ -18,6 +18,7 @@ struct gpu_row {
     uint64_t foreign_bytes; /* held by processes other than our engines */
     uint64_t warm_bytes;    /* held by our warm servers; the caller sets it */
     uint64_t used_bytes;    /* by all, at the last look */
+    double busy, celsius;   /* likewise */
     bool is_missing, tells_memory;
     unsigned busy_looks; /* for so many more looks, the memory in use may be that of our own engines */
 };

@@ -35,11 +35,12 @@ const nodesPage = (fleet) => [
   card("Coordinators and routers", null, table(["Member", "State", "~Address", "#Disk free"], fleet.members.rows.map((row) => [
     [h("b", row.name), h("small", joined(row.role, ...names(row.labels))), h("small", row.reason)], pill(row.state), row.address, row.disk && size(row.disk.free_bytes)])))];
 
-function gpuTile(device, i, placements, warm, isUp) {
+function gpuTile(device, i, load, placements, warm, isUp) {
   const sleepers = warm.filter((one) => gpusOf(one).includes(i)).map((one) => h("p", modelLink(one.model), " is warm", one.gpu_bytes && `, and keeps ${size(one.gpu_bytes)}`));
   const replicas = placements.filter((one) => gpusOf(one).includes(i)).map((one) => replicaLink(one.replica));
   const health = device.fault ? "unhealthy" : [isUp ? "healthy" : "unknown", "held out", "cordoned"][device.cordon ?? 0];
   return h("li", h("header", h("b", { title: device.uuid }, `GPU ${i}`), pill(health)), h("small", joined(device.kind, size(device.memory_bytes))),
+    load && h("small", joined(`${load.busy_percent ?? 0}% busy`, `${size(load.used_bytes)} in use`, load.celsius && `${load.celsius} °C`)),
     replicas.length ? h("p", spaced(replicas)) : !sleepers.length && h("p", h("span.soft", "No replica")), sleepers, h("small.toned.bad", device.fault),
     device.foreign_bytes && h("small.toned.warn", `Other processes hold ${size(device.foreign_bytes)}`));
 }
@@ -62,7 +63,7 @@ function nodePage(fleet, name) {
       ["Memory placed", size(placed), has.memory_bytes && `of ${size(has.memory_bytes)}`],
       ["Disk free", has.models_free_bytes ? size(has.models_free_bytes) : "–", "for model files"]),
     commands(!isDown && `shoal logs ${word(name)}`, `shoal node show ${word(name)}`, "shoal doctor", nextForNode(row)),
-    devices && card("GPUs", command(`shoal node cordon ${word(name)} --gpu N`), h("ul.tiles", devices.map((device, i) => gpuTile(device, i, fleet.placements, warm, !isDown)))),
+    devices && card("GPUs", command(`shoal node cordon ${word(name)} --gpu N`), h("ul.tiles", devices.map((device, i) => gpuTile(device, i, has.device_loads?.[i], fleet.placements, warm, !isDown)))),
     replicasCard(fleet.replicas),
     card("Details", null, facts(["Host", node.host], ["Version", has.version], ["Processor", has.cpu], ["Labels", labelTags(node)],
       ["Preflight", [null, "running", "passed", "failed"][has.fitness]],

@@ -240,7 +240,8 @@ void shell_devices_end(struct shell *shell)
     }
 }
 
-void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_inventory *inventory)
+void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_device_load *loads,
+                        struct proto_inventory *inventory)
 {
     const struct shell_devices *devices = &shell->devices;
     list[0] = (struct proto_device){0}; /* a placeholder, so that nothing is placed on the CPU instead */
@@ -251,8 +252,12 @@ void shell_devices_tell(const struct shell *shell, struct proto_device *list, st
                                         .uuid = bytes_of_text(row->uuid),
                                         .fault = bytes_of_text(gpu_table_fault(row)),
                                         .foreign_bytes = row->foreign_bytes};
+        loads[i] = (struct proto_device_load){row->used_bytes, (uint64_t)MIN_OF(100 * row->busy + 0.5, 100.0),
+                                              (uint64_t)MIN_OF(row->celsius, 1000.0)};
     }
     inventory->devices = list;
+    inventory->device_loads = loads;
+    inventory->device_loads_count = devices->fault[0] == '\0' ? count_own(shell) : 0;
     inventory->devices_count = MAX_OF(count_own(shell), (size_t)devices->is_listed);
     inventory->seeks_devices = shell->agent.seeks_devices;
     inventory->driver_fault = bytes_of_text(devices->fault);

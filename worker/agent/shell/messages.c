@@ -201,6 +201,7 @@ void shell_send_heartbeat(struct shell *shell)
     struct proto_warm_server warm[AGENT_ENGINES_MAX];
     struct proto_check checks[EXAM_CHECKS_MAX];
     struct proto_device devices[SHELL_DEVICES_MAX];
+    struct proto_device_load loads[SHELL_DEVICES_MAX];
     struct proto_engine_kind kinds[SHELL_KINDS_MAX];
     struct proto_adapter_fault faults[SHELL_ADAPTER_FAULTS_MAX];
     struct proto_adapter_misfit misfits[SHELL_ADAPTER_MISFITS_MAX];
@@ -223,7 +224,7 @@ void shell_send_heartbeat(struct shell *shell)
         .version = bytes_of_text(SHOAL_VERSION),
     };
     shell_examine_tell(shell, checks, &heartbeat.inventory);
-    shell_devices_tell(shell, devices, &heartbeat.inventory);
+    shell_devices_tell(shell, devices, loads, &heartbeat.inventory);
     shell_programs_tell(shell, kinds, &heartbeat.inventory);
     shell_supply_tell(shell, &heartbeat.inventory);
     shell_adapters_tell(shell, faults, &heartbeat);

@@ -290,7 +290,8 @@ void shell_seek_devices(struct shell *shell);
 void shell_devices_tick(struct shell *shell);
 void shell_devices_end(struct shell *shell);
 /* `list`: [SHELL_DEVICES_MAX], for the inventory, which becomes unfit if the driver does not work. */
-void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_inventory *inventory);
+void shell_devices_tell(const struct shell *shell, struct proto_device *list, struct proto_device_load *loads,
+                        struct proto_inventory *inventory);
 
 /* programs.c: which other inference servers are installed, and their versions; looked up again every few seconds. */
 void shell_programs_tick(struct shell *shell);

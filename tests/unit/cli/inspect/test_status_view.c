@@ -235,6 +235,37 @@ static void test_a_replica_that_nobody_hears_does_not_serve(void **state)
     free(text);
 }
 
+static void test_a_substitute_counts_once_it_is_ready(void **state)
+{
+    (void)state;
+    add_programs();
+    (void)add_replica("m", "m/1", "n1", "ready");
+    (void)add_replica("m", "m/2", "n1", "wrong");
+    add_replica("m", "m/3", "n2", "starting")->is_substitute = true;
+    char *text = view(&(struct status_look){0});
+    assert_non_null(strstr(text, "degraded    1/2"));
+    free(text);
+}
+
+static void test_a_refused_key_is_named_after_a_restore(void **state)
+{
+    (void)state;
+    struct proto_name key = {BYTES_LITERAL("newer")};
+    add_programs();
+    for (uint64_t incarnation = 1; incarnation <= 2; incarnation++) {
+        char text[4096] = "";
+        FILE *to = fmemopen(text, sizeof(text) - 1, "w");
+        status_view(&(struct proto_status){.rows = rows,
+                                           .rows_count = rows_count,
+                                           .incarnation = incarnation,
+                                           .refused_keys = &key,
+                                           .refused_keys_count = 1},
+                    &(struct status_look){0}, to);
+        assert_int_equal(fclose(to), 0);
+        assert_int_equal(strstr(text, "refuse the key 'newer'") != NULL, incarnation == 2);
+    }
+}
+
 static void test_stages_are_below_their_replica(void **state)
 {
     (void)state;
@@ -334,6 +365,8 @@ int main(void)
         cmocka_unit_test(test_what_is_wrong_is_named),
         cmocka_unit_test(test_pending_for_good_is_said),
         cmocka_unit_test(test_a_replica_that_nobody_hears_does_not_serve),
+        cmocka_unit_test(test_a_substitute_counts_once_it_is_ready),
+        cmocka_unit_test(test_a_refused_key_is_named_after_a_restore),
         cmocka_unit_test(test_stages_are_below_their_replica),
         cmocka_unit_test(test_every_line_fits),
         cmocka_unit_test(test_only_our_own_escapes_get_out),
