@@ -43,7 +43,7 @@ class Case:
 SLOW, STALLED = Sickness(decode=10, prefill=10), Sickness(decode=20, prefill=20)
 CASES = {
     "slow": Case("A node is 10 times slower", SLOW, "as long as it used to", slots=64, rate=12, prompts=(2000,), chats=24),
-    "wrong": Case("A node ends every answer at once", Sickness(is_mute=True), "answers a probe"),
+    "wrong": Case("A node ends every answer at once", Sickness(is_mute=True), "answer to a test prompt"),
     "retries": Case("All are slow for 15 s, and clients retry", STALLED, "missed their TTFT", sick=4, spell_s=15, rate=10, retries=2),
     "retries-sdks": Case("The same with the official SDKs", STALLED, sick=4, spell_s=15, rate=10, retries=2, has_sdks=True),
     "retries-tenants": Case("The same with 20 tenants", STALLED, sick=4, spell_s=15, rate=10, retries=2, prompts=(300,) * 20),

@@ -358,28 +358,28 @@ static enum proof proof_of(const struct checkup *one, const struct votes *with, 
 
 static void find_wrong(struct checkup *one, enum proof proof, unsigned witnesses)
 {
-    static const char *const ways[] = {[SHAPE_TEXT] = "with other bits than at its start",
-                                       [SHAPE_LOOP] = "with a loop",
-                                       [SHAPE_EMPTY] = "with nothing"};
+    static const char *const ways[] = {
+        [SHAPE_TEXT] = "has changed since its start", [SHAPE_LOOP] = "is a loop", [SHAPE_EMPTY] = "is empty"};
     switch (proof) {
     case PROOF_NONE:
         one->finding = (struct checkup_finding){0};
         break;
     case PROOF_CHANGED:
-        FIND(one, SICKNESS_WRONG, false, "it answers a probe otherwise than at its start");
+        FIND(one, SICKNESS_WRONG, false, "its answer to a test prompt has changed since its start");
         break;
     case PROOF_DISPUTED:
         FIND(one, SICKNESS_WRONG, false,
-             "it answers a probe otherwise than a sibling; a replica on another node would decide");
+             "its answer to a test prompt differs from another replica's; a replica on another node would decide");
         one->finding.lesser_cause = SICKNESS_DISPUTED;
         break;
     case PROOF_BY_ITSELF:
-        FIND(one, SICKNESS_WRONG, true, "it answers a probe %s, unlike a sibling", ways[shape_of(&one->answer)]);
+        FIND(one, SICKNESS_WRONG, true, "its answer to a test prompt %s, unlike another replica's",
+             ways[shape_of(&one->answer)]);
         one->convicted = one->answer;
         break;
     case PROOF_BY_MAJORITY:
-        FIND(one, SICKNESS_WRONG, true, "it answers a probe %s than %u siblings, which agree",
-             one->class_id != 0 ? "with other bits" : "quite otherwise", witnesses);
+        FIND(one, SICKNESS_WRONG, true,
+             "its answer to a test prompt differs from that of %u other replicas, which agree", witnesses);
         one->convicted = one->answer;
         break;
     }

@@ -65,7 +65,7 @@ def test_a_sound_server_passes(selftest, gpus, tmp_path, nodes):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("fault", "check", "cause"), [({"replies": {"Japan": "!?!"}}, "chat", "it says '!?!'"),
-                                                       ({"waking": "damaged"}, "sleep", "answers a probe otherwise")])
+                                                       ({"waking": "damaged"}, "sleep", "test prompt has changed")])
 def test_a_fault_is_named(selftest, tmp_path, fault, check, cause):
     scripted_server.script(tmp_path, **SOUND | fault)
     selftest.run("--device", "cuda")

@@ -41,7 +41,7 @@ def test_a_wrong_engine_is_replaced_and_its_blocks_end(tmp_path, slow_model):
         cluster.kill(cluster.child("r1"))  # a new router probes at once
         wait_for("the substitute", lambda: name not in (cluster.rows("replica") or [name]))
         cluster.ready(3)
-        assert re.search(f"{name}.*with other bits than 2 siblings", cluster.shoal("events").stdout)
+        assert re.search(f"{name}.*differs from that of 2 other replicas", cluster.shoal("events").stdout)
         assert row["node"] not in [other["node"] for other in cluster.rows("replica").values()]
         assert [ask(), ask()] == [(right, 0), (right, 96)]
 

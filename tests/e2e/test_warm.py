@@ -90,8 +90,8 @@ def test_only_its_proxy_reaches_a_server_that_can_sleep(cluster):
     assert {cluster.get(path)[0] for path in ("/sleep", "/wake_up", "/collective_rpc")} == {404}
 
 
-@pytest.mark.parametrize(("waking", "reason"), [("drifting", "answers a probe otherwise"),
-                                                pytest.param("damaged", "answers a probe otherwise", marks=pytest.mark.long),
+@pytest.mark.parametrize(("waking", "reason"), [("drifting", "test prompt has changed"),
+                                                pytest.param("damaged", "test prompt has changed", marks=pytest.mark.long),
                                                 pytest.param("refused", "status 500", marks=pytest.mark.long),
                                                 pytest.param("hung", "does not answer", marks=pytest.mark.long)])
 def test_a_bad_wake_is_followed_by_a_cold_start(cluster, waking, reason):

@@ -32,4 +32,4 @@ def test_ten_wakes_give_equal_text_and_damaged_weights_answer_nobody(tmp_path, m
         (tmp_path / "damage").touch()
         assert wait_for("an answer", lambda: (answer := ask()) is not None and [answer], timeout=START_S, every=1) == [text]
         assert pid not in map(servers.engine, NODES)
-        assert "answers a probe otherwise" in " ".join(servers.shoal("status", name).stdout.split())
+        assert "test prompt has changed" in " ".join(servers.shoal("status", name).stdout.split())

@@ -86,7 +86,7 @@ static void take_result(struct sleeper *sleeper, struct proxy_result *result, ui
     } else if (is_unchanged(sleeper, result)) {
         enter(sleeper, SLEEPER_AWAKE, now_us);
     } else {
-        fail(sleeper, "it answers a probe otherwise than before its sleep");
+        fail(sleeper, "its answer to a test prompt has changed in its sleep");
     }
 }
 
