@@ -16,6 +16,7 @@
 #define ALIKE         1.1
 #define UNLIKE        2.0
 #define WAKE_OF_START (1.0 / 8)
+#define WAKE_CHECK_S  0.5 /* for the placement and for the probe after a wake */
 
 enum { CORRECTIONS = 5, TIMES_MOST = 16, GROWTH_MOST = 8 };
 
@@ -207,7 +208,7 @@ static bool try_warmth(const struct advice_question *question, struct advice *ou
         wakes_s += recorded->requests[i].wake_s;
         woken += recorded->requests[i].wake_s > 0;
     }
-    const double saved_s = (1 - WAKE_OF_START) * wakes_s;
+    const double saved_s = (1 - WAKE_OF_START) * wakes_s - WAKE_CHECK_S * woken;
     out->woken = woken / (double)recorded->trace.count;
     out->wake_s = wakes_s / fmax(woken, 1);
     out->all_mean_s = total_s / (double)recorded->trace.count;

@@ -6,13 +6,20 @@ A sound fleet passes if it gets no advice. Each takes about four minutes. Exit s
 
 import json
 import shlex
+import statistics
 import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 from tests.bench.bare_vllm.loads import Client, Turn, arrivals, ids
 from tests.bench.cheaper.common import agents, host_mib, mean_s, paced, play, questions
+from tests.bench.other_engines import tiny_model
+from tests.e2e.cluster import wait_for
 from tests.e2e.model_changes import await_one_version
+from tests.e2e.scripted_cluster import running
 from tests.engines.paced_cluster import START_S, Setup
 
 LOAD_S = 60
@@ -53,6 +60,42 @@ def follow(cluster, change):
     await_one_version(cluster)
 
 
+def holds_with_wakes():
+    """On the scripted vLLM, which loads in 8 s and wakes in 1 s. So this checks the finding, and not that ratio of the two."""
+    def play_bursts():
+        def ask(_):
+            began = time.monotonic()
+            cluster.chat(max_tokens=20)
+            return time.monotonic() - began
+
+        seconds = []
+        for _ in range(4):
+            cluster.shoal("model rest", cluster.model_name)
+            wait_for("its rest", lambda: not cluster.rows("replica") and len(cluster.status().get("warm", ())) == is_warm)
+            with ThreadPoolExecutor(20) as pool:
+                seconds += pool.map(ask, range(20))
+            time.sleep(3)
+        return statistics.mean(seconds)
+
+    with tempfile.TemporaryDirectory() as folder, running(Path(folder), tiny_model(folder), "vllm") as cluster:
+        cluster.script(load_s=8, wake_s=1, step_s=0.02)
+        cluster.shoal("model set", cluster.model_name, "--replicas", "0..1")
+        is_warm = False
+        before_s = play_bursts()
+        print(cluster.shoal("advise").stdout, end="", flush=True)
+        change = json.loads(cluster.shoal("advise", cluster.model_name, "-o", "json").stdout)["advice"][0]
+        cluster.shoal("model set", *shlex.split(change["command"])[3:])
+        await_one_version(cluster)
+        is_warm = True
+        after_s = play_bursts()
+    return change["lever"] == "keep_warm" and is_as_predicted("wakes", change, before_s, after_s)
+
+
+def is_as_predicted(name, change, before_s, after_s):
+    print(f"{name}: {change['lever']} {change['value']}; {before_s:.2f} s became {after_s:.2f} s, and {change['mean_s']:.2f} s were predicted")
+    return abs(after_s / change["mean_s"] - 1) <= 0.25
+
+
 def holds(name):
     lever, setup, load = FLEETS[name]
     with paced(setup) as cluster:
@@ -67,10 +110,9 @@ def holds(name):
             return lever is None and found["verdict"] == "nothing"
         follow(cluster, change)
         after_s = mean_s(play(cluster, load, seed=2))
-    print(f"{name}: {lever} {change['value']}; {before_s:.2f} s became {after_s:.2f} s, and {change['mean_s']:.2f} s were predicted")
-    return abs(after_s / change["mean_s"] - 1) <= 0.25
+    return is_as_predicted(name, change, before_s, after_s)
 
 
 if __name__ == "__main__":
-    failed = [name for name in sys.argv[1:] or FLEETS if not holds(name)]
+    failed = [name for name in sys.argv[1:] or [*FLEETS, "wakes"] if not (holds(name) if name != "wakes" else holds_with_wakes())]
     sys.exit(f"failed: {', '.join(failed)}" if failed else 0)
