@@ -27,7 +27,8 @@ def parse(lines, data):
 
 
 def render(server, body):
-    return server.tokenize("".join(f"{message['role']}: {message['content']}" for message in body["messages"]))
+    text = "".join(f"{message['role']}: {message['content']}" for message in body["messages"])
+    return server.tokenize(re.sub(r"base64,[^']{10000,}", "", text))  # a large medium has few tokens for its size
 
 
 def call(index, **function):
