@@ -31,7 +31,8 @@ struct http1_call {
     struct tls *tls;         /* NULL: plain HTTP */
     struct loop_timer timer; /* connects again, or reports `failure` */
     struct error failure;
-    struct buf request; /* at most until the answer begins */
+    struct buf request;    /* at most until the answer begins */
+    struct piece *sending; /* NULL: no write reads from `request` */
     http_parser parser;
     bool is_over; /* no callback is due any more */
     bool is_reusable, is_reused;
@@ -40,6 +41,7 @@ struct http1_call {
 
 struct piece {
     uv_write_t write;
+    struct http1_call *call;
     struct buf bytes;
 };
 
@@ -92,26 +94,43 @@ static void end_unconnected(struct http1_call *call, ssize_t uv_status)
 static void on_written(uv_write_t *write, int status)
 {
     struct piece *piece = CONTAINER_OF(write, struct piece, write);
-    if (status == UV_EPIPE || status == UV_ECONNRESET) {
-        ((struct http1_call *)write->handle->data)->is_reset = true;
-    }
+    struct http1_call *call = piece->call;
+    call->is_reset |= status == UV_EPIPE || status == UV_ECONNRESET;
+    call->sending = call->sending == piece ? NULL : call->sending;
     if (never_connected(status)) {
-        end_unconnected(write->handle->data, status);
+        end_unconnected(call, status);
     }
     buf_free(&piece->bytes);
     mem_free(piece);
+}
+
+static void send_piece(struct http1_call *call, struct piece *piece, struct bytes bytes)
+{
+    const uv_buf_t data = uv_buf_init((char *)bytes.data, (unsigned)bytes.length);
+    piece->call = call;
+    if (data.len == 0 || uv_write(&piece->write, (uv_stream_t *)&call->stream, &data, 1, on_written) != 0) {
+        on_written(&piece->write, 0);
+    }
 }
 
 /* Takes the bytes. */
 static void send_bytes(struct http1_call *call, struct buf *bytes)
 {
     struct piece *piece = mem_new(struct piece);
-    const uv_buf_t data = uv_buf_init((char *)bytes->data, (unsigned)bytes->length);
     piece->bytes = *bytes;
     buf_init(bytes, 0);
-    if (data.len == 0 || uv_write(&piece->write, (uv_stream_t *)&call->stream, &data, 1, on_written) != 0) {
-        on_written(&piece->write, 0);
+    send_piece(call, piece, buf_bytes(&piece->bytes));
+}
+
+/* A write that still reads from it frees it at its end. */
+static void drop_request(struct http1_call *call)
+{
+    if (call->sending != NULL) {
+        call->sending->bytes = call->request;
+        call->sending = NULL;
+        buf_init(&call->request, 0);
     }
+    buf_free(&call->request);
 }
 
 /* `has_ended`: nothing follows, which also ends a body without a length. */
@@ -119,7 +138,7 @@ static void parse(struct http1_call *call, struct bytes text, bool has_ended)
 {
     static const http_parser_settings settings = {.on_body = on_body, .on_message_complete = on_whole};
     if (text.length > 0) {
-        buf_free(&call->request);
+        drop_request(call);
         (void)http_parser_execute(&call->parser, &settings, (const char *)text.data, text.length);
     }
     const enum http_errno parsed = HTTP_PARSER_ERRNO(&call->parser);
@@ -180,16 +199,13 @@ static void fail_soon(struct http1_call *call, int errno_value)
     loop_timer_start(&call->timer, 0, 0);
 }
 
-/* Copies only what the socket does not take at once. */
 static void send_and_keep(struct http1_call *call)
 {
     const uv_buf_t all = uv_buf_init((char *)call->request.data, (unsigned)call->request.length);
     const int result = uv_try_write((uv_stream_t *)&call->stream, &all, 1);
     const size_t taken = result > 0 ? (size_t)result : 0;
-    struct buf rest;
-    buf_init(&rest, INT32_MAX);
-    buf_append(&rest, all.base + taken, all.len - taken);
-    send_bytes(call, &rest);
+    call->sending = mem_new(struct piece);
+    send_piece(call, call->sending, bytes_of(all.base + taken, all.len - taken));
 }
 
 static void send_request(struct http1_call *call)
@@ -255,6 +271,20 @@ static const char *host_of(const struct http1_call_config *config)
     return config->host != NULL ? config->host : config->port != 0 ? config->address : "localhost";
 }
 
+/* The request takes over the body's memory. */
+static void put_body_behind(struct buf *head, struct buf *body)
+{
+    struct buf request = *body;
+    buf_init(body, body->max);
+    request.max = head->max;
+    CHECK(buf_reserve(&request, head->length) != NULL);
+    memmove(request.data + head->length, request.data, request.length);
+    memcpy(request.data, head->data, head->length);
+    request.length += head->length;
+    buf_free(head);
+    *head = request;
+}
+
 static struct buf request_of(const struct http1_call_config *config)
 {
     struct buf request, *out = &request;
@@ -276,7 +306,11 @@ static struct buf request_of(const struct http1_call_config *config)
                    config->content_type != NULL ? config->content_type : "application/json", config->body.length);
     }
     buf_append_text(out, "\r\n");
-    buf_append_bytes(out, config->body);
+    if (config->body_buf != NULL && config->body.length > 0) {
+        put_body_behind(out, config->body_buf);
+    } else {
+        buf_append_bytes(out, config->body);
+    }
     CHECK(!out->overflow);
     return request;
 }

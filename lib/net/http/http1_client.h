@@ -25,6 +25,7 @@ struct http1_call_config {
     const char *headers;        /* further lines, each with its CRLF; NULL: none */
     const char *path;
     struct bytes body;        /* to POST, which is copied; empty: GET */
+    struct buf *body_buf;     /* NULL, or the buffer that holds just the body: it is taken, which saves the copy */
     const char *content_type; /* NULL: JSON */
     bool keeps_alive;         /* for http1_call_again */
     void *context;

@@ -155,6 +155,30 @@ static void a_request_that_was_read_is_not_repeated(void **state)
     assert_int_equal(accept(listener, NULL, NULL), -1);
 }
 
+/* The answer begins while the kept request is still being written. */
+static void a_long_request_arrives_whole_after_an_early_answer(void **state)
+{
+    (void)state;
+    static const char head[] = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+    static char body[16 << 20];
+    static char part[1 << 20];
+    const int connection = kept_connection();
+    struct http1_call_config own = config;
+    own.path = "/path";
+    own.body = bytes_of(memset(body, '#', sizeof(body)), sizeof(body));
+    call = http1_pool_open(&pool, &own);
+    assert_int_equal(write(connection, head, strlen(head)), strlen(head));
+    for (size_t count = 0; count < sizeof(body);) {
+        ssize_t length = 0;
+        WAIT_UNTIL(&loop, length > 0 || (length = read(connection, part, sizeof(part))) > 0);
+        for (ssize_t i = 0; i < length; i++) {
+            count += part[i] == '#';
+        }
+    }
+    http1_pool_close(call);
+    expect_closed(connection);
+}
+
 static int run_on(struct sockaddr *address, socklen_t length, const char *name, const uint16_t *port)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +187,7 @@ static int run_on(struct sockaddr *address, socklen_t length, const char *name, 
         cmocka_unit_test(the_server_closes_before_the_request),
         cmocka_unit_test(the_server_closes_with_the_request_unread),
         cmocka_unit_test(a_request_that_was_read_is_not_repeated),
+        cmocka_unit_test(a_long_request_arrives_whole_after_an_early_answer),
     };
     listener = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK, 0);
     CHECK(bind(listener, address, length) == 0 && listen(listener, 4) == 0 &&
