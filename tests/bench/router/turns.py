@@ -2,15 +2,17 @@
 
     tests/isolated .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [--dynamo PYTHON] [PROGRAMS ...]
 
-Each of PROGRAMS is a folder with shoal-router and shoal-engine (default: SHOAL_BIN). They and one thread of each peer stand before
-the same stub of vLLM, and get the same requests in turns. Medians of the rounds are printed. Only MODEL's vocabulary and template
-are read. A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365 KB, and each turn adds one call.
+Each of PROGRAMS is a folder with shoal-router and shoal-engine (default: SHOAL_BIN), which run twice: on the token path, and with
+--pass chat. They and one thread of each peer stand before the same stub of vLLM, and get the same requests in turns. Medians of the
+rounds are printed, and how often a process's threads were woken. Only MODEL's vocabulary and template are read.
+A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365 KB, and each turn adds one call.
 
     first   every request is a new conversation, with tools of its own
     later   the next turn of one conversation
     marks   the same with four cache_control marks
     many    the next turns of 40 conversations that have the same tools
     small   chats of 1 KB
+    token   each token of a stream that is alone, and gets one every 2 ms
     messages, responses   later turns through those APIs; the peers get the same conversation as a chat
 
 The gateway leaves rendering and tokenizing to the server. With --dynamo "$(tools/fetch-test-tool ai-dynamo)" and a Hugging Face folder as MODEL,
@@ -25,6 +27,7 @@ import itertools
 import json
 import os
 import random
+import re
 import statistics
 import subprocess
 import sys
@@ -41,16 +44,32 @@ ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
 from tests.bench.other_engines import fetched, get  # noqa: E402
-from tests.bench.router.router import TEXT, cpu_us, proxy  # noqa: E402
+from tests.bench.router.router import TEXT, cpu_us, proxy, threads_of  # noqa: E402
 from tests.e2e.cluster import BIN, wait_for  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
 
 TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS = 90, 80, 3000, 8, 40
 CODE = "".join(path.read_text() for path in sorted((ROOT / "lib/model").rglob("*.c")))
 PROSE = " ".join((ROOT / "LICENSE").read_text().split())
-WORKLOADS = ("first", "later", "marks", "many", "small", "messages", "responses")
+WORKLOADS = ("first", "later", "marks", "many", "small", "token", "messages", "responses")
+SLOW_TOKENS, SLOW_STEP_S, WAKES = 100, 0.002, ": wake-ups"
+ENGINE_TAG, PASS_TAG = 41, 48  # of view_model
 MARK = {"cache_control": {"type": "ephemeral"}}
 Object = dict[str, Any]
+
+
+def events_of(path: str, count: int, prompt_tokens: int) -> list[str]:
+    def event(made: int) -> Object:
+        if not path.endswith("/chat/completions"):
+            return {"choices": [{"token_ids": [300], "finish_reason": None}]}
+        return {"id": "chatcmpl-1", "object": "chat.completion.chunk", "created": 1, "model": "tiny",
+                "choices": [{"index": 0, "delta": {"content": f" w{made}"}, "finish_reason": "length" if made == count else None}],
+                "usage": {"prompt_tokens": prompt_tokens, "completion_tokens": made}}
+
+    events = [event(made + 1) for made in range(count)]
+    if "usage" in events[-1]:
+        events.append(events[-1] | {"choices": []})
+    return [*(f"data: {json.dumps(each)}\n\n" for each in events), "data: [DONE]\n\n"]
 
 
 class Stub(http.server.BaseHTTPRequestHandler):
@@ -77,8 +96,15 @@ class Stub(http.server.BaseHTTPRequestHandler):
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.router_port)) as router:
                 tokens = json.loads(post(router, "/tokenize", body))["tokens"]
             return self.reply(json.dumps({"tokens": tokens, "max_model_len": 1000000}))
-        event = json.dumps({"choices": [{"token_ids": [300], "finish_reason": None}]})
-        return self.reply(f"data: {event}\n\n" * ANSWER_TOKENS + "data: [DONE]\n\n")
+        is_slow = len(body) < 5000 and re.search(rb'_tokens": ?%d\b' % SLOW_TOKENS, body)
+        events = events_of(self.path, SLOW_TOKENS if is_slow else ANSWER_TOKENS, len(body) // 4)
+        if not is_slow:
+            return self.reply("".join(events))
+        self.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Length: {sum(map(len, events))}\r\n\r\n".encode())
+        for event in events:
+            time.sleep(SLOW_STEP_S)
+            self.wfile.write(event.encode())
+        return None
 
     def reply(self, text: str) -> None:
         self.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
@@ -87,13 +113,15 @@ class Stub(http.server.BaseHTTPRequestHandler):
 class Attached(Fleet):
     """A router and a proxy from one folder of programs."""
 
-    def __init__(self, folder: Path, model: Path, programs: Path, stub_port: int) -> None:
-        self.programs = programs
-        super().__init__(folder, model, engines=1,
-                         engine_options=["--engine", "vllm", "--url", f"http://127.0.0.1:{stub_port}", "--context", 1000000, "--job", folder])
+    def __init__(self, folder: Path, model: Path, programs: Path, stub_port: int, is_passed: bool) -> None:
+        self.programs, self.is_passed = programs, is_passed
+        words = ["--engine", "vllm", "--url", f"http://127.0.0.1:{stub_port}", "--context", 1000000, "--job", folder]
+        super().__init__(folder, model, engines=1, engine_options=words + ["--pass", "chat"] * is_passed,
+                         entry={PASS_TAG: "chat", ENGINE_TAG: "vllm"} if is_passed else None)
 
     def _start(self, name: str, *argv: Any) -> None:
-        Stub.router_port = self.router_port
+        if not self.is_passed:
+            Stub.router_port = self.router_port
         super()._start(name, self.programs / argv[0].name, *argv[1:])
 
 
@@ -191,23 +219,32 @@ def rounds_of(workload: str) -> Iterator[tuple[list[bytes], list[bytes]]]:
             yield [next(turns) for turns in many if number == 0], [next(turns) for turns in many]
         elif workload == "small":
             yield [], [body_of([{"role": "user", "content": f"{random.random()} {TEXT}"}]) for _ in range(200)]
+        elif workload == "token":
+            yield [], [body_of([{"role": "user", "content": f"{random.random()}"}], max_tokens=SLOW_TOKENS) for _ in range(2)]
         else:
             bodies = list(itertools.islice(conversation(tools, workload == "marks"), 14))
             yield bodies[:2], bodies[2:]
 
 
+def spent_by(pids: dict[str, int]) -> dict[str, float]:
+    found = {name: cpu_us(pid) / 1000 for name, pid in pids.items()}
+    found |= {f"{name}{WAKES}": sum(int((thread / "schedstat").read_text().split()[2]) for thread in threads_of(pid)) for name, pid in pids.items()}
+    return found | {name.replace("router of", "both of", 1): value + found[name.replace("router of", "proxy of", 1)]
+                    for name, value in found.items() if name.startswith("router of")}
+
+
 def spend(port: int, pids: dict[str, int], bodies: list[bytes], workload: str) -> dict[str, float]:
-    """Each process's milliseconds for a request, and the sum of shoal's two."""
+    """Each process's milliseconds and wake-ups for a request, and the sums of shoal's two."""
     is_shoal, api = len(pids) == 2, "chat/completions"
     if is_shoal and workload in ("messages", "responses"):
         api, bodies = workload, [translated(body, workload) for body in bodies]
-    before = {name: cpu_us(pid) for name, pid in pids.items()}
+    before = spent_by(pids)
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
         for body in bodies:
             post(connection, f"/v1/{api}", body)
     time.sleep(0.03)  # what they do after an answer counts, too
-    ms = {name: (cpu_us(pid) - before[name]) / 1000 / max(len(bodies), 1) for name, pid in pids.items()}
-    return ms | {name.replace("router of", "both of", 1): sum(ms.values()) for name in ms if name.startswith("router of")}
+    count = max(len(bodies), 1) * (SLOW_TOKENS if workload == "token" else 1)
+    return {name: (value - before[name]) / count for name, value in spent_by(pids).items()}
 
 
 def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dict[str, float]:
@@ -218,8 +255,8 @@ def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dic
             spend(port, pids, preparing, workload)
             runs[-1] |= spend(port, pids, measured, workload)
     print(f"== {workload}: {len(measured[0]) / 1000:.0f} KB")
-    for name in runs[0]:
-        print(f"{statistics.median(run[name] for run in runs):7.3f} ms "
+    for name in (name for name in runs[0] if not name.endswith(WAKES)):
+        print(f"{statistics.median(run[name] for run in runs):7.3f} ms {statistics.median(run[name + WAKES] for run in runs):5.1f} wake-ups "
               f"{statistics.median(run[name] / run['sglang-router'] for run in runs):6.2f} times the gateway  {name}", flush=True)
     return {name: statistics.median(run[name] for run in runs) for name in runs[0]}
 
@@ -235,10 +272,11 @@ def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[
         sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}}
         if options.dynamo:
             sides |= stack.enter_context(dynamo(options, folder))
-        for programs in options.programs:
-            fleet = Attached(Path(tempfile.mkdtemp(dir=folder)), options.model.resolve(), programs, stub.server_port)
+        for programs, is_passed in itertools.product(options.programs, (False, True)):
+            fleet = Attached(Path(tempfile.mkdtemp(dir=folder)), options.model.resolve(), programs, stub.server_port, is_passed)
             stack.callback(fleet.stop)
-            sides[fleet.router_port] = {f"router of {programs}": fleet.processes["r1"].pid, f"proxy of {programs}": fleet.processes["e0"].pid}
+            name = f"{programs}, passed" if is_passed else programs
+            sides[fleet.router_port] = {f"router of {name}": fleet.processes["r1"].pid, f"proxy of {name}": fleet.processes["e0"].pid}
         return [measure(workload, sides, options.rounds) for workload in workloads]
 
 

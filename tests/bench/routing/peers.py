@@ -22,7 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 MODEL = "https://huggingface.co/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/"
 CHATS, CODE, SYNTHETIC = "mooncake-conversation-first20min.jsonl.gz", "AzureLLMInferenceTrace_code.csv.gz", "mooncake-synthetic.jsonl.gz"
-ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns")
+ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns", "turn_p90")
 
 
 @dataclass(frozen=True)
@@ -45,6 +45,7 @@ SETTINGS = {
     "chats-mixed": Setting(CHATS, 0.5, routers=4, events=False, slowness=(1, 1, 2, 2)),
     "code": Setting(CODE, 2, routers=4, slowness=(2, 2, 2, 2), scale=8),
     "agents": Setting(agents=54, slowness=(1, 1, 1), pool=200_000),
+    "agents-70": Setting(agents=70, pool=190_000),
     "held-out": Setting(SYNTHETIC, 0.9, events=False),
 }
 DYNAMO = {
@@ -109,7 +110,7 @@ def main():
     print("| TTFT in seconds: p50, p90, p99 | shoal | Dynamo | SGLang's gateway |\n|---|---|---|---|")
     for name in options.setting or SETTINGS:
         cells = [", ".join(f"{best(results, name, routers, figure):.1f}" for figure in ("p50", "p90", "p99")) +
-                 (f"; {best(results, name, routers, 'turns')} turns" if SETTINGS[name].agents else "")
+                 (f"; {best(results, name, routers, 'turns')} turns, p90 {best(results, name, routers, 'turn_p90')} s" if SETTINGS[name].agents else "")
                  for routers in (["shoal"], DYNAMO, ["gateway"])]
         print("|", " | ".join([name, *cells]), "|")
     for (name, router), result in results.items():

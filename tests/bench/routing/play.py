@@ -195,6 +195,8 @@ async def run_agents(client, ports):
     await asyncio.sleep(setting.seconds * 2 / 3)
     end = time.monotonic()
     result.update(turns=sum((request.end or 0) > begin for request in requests), waiting=sum(not request.first for request in requests))
+    turns = sorted((request.end or end) - request.begin for request in requests if (request.end or end) > begin)
+    result.update({f"turn_p{p}": round(turns[len(turns) * p // 100], 2) for p in (50, 90)})
     return [(request.first or end) - request.begin for request in requests if (request.first or end) > begin]
 
 
