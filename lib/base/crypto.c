@@ -52,6 +52,18 @@ void crypto_blake2b(uint8_t out[CRYPTO_HASH_BYTES], struct bytes key, const stru
     sodium_memzero(&state, sizeof state);
 }
 
+/* Poly1305's key may serve many texts here, because no tag is ever shown. */
+void crypto_keyed_digest(uint8_t out[CRYPTO_HASH_BYTES], const uint8_t key[CRYPTO_KEY_BYTES], struct bytes text)
+{
+    uint8_t tag_key[crypto_onetimeauth_KEYBYTES];
+    uint8_t tag[crypto_onetimeauth_BYTES];
+    crypto_blake2b(tag_key, bytes_of(key, CRYPTO_KEY_BYTES), &BYTES_LITERAL("shoal keyed digest: key"), 1);
+    crypto_onetimeauth(tag, text.data, text.length, tag_key);
+    const struct bytes parts[] = {BYTES_LITERAL("shoal keyed digest: tag"), bytes_of(tag, sizeof(tag))};
+    crypto_blake2b(out, bytes_of(key, CRYPTO_KEY_BYTES), parts, COUNT_OF(parts));
+    sodium_memzero(tag_key, sizeof(tag_key));
+}
+
 uint64_t crypto_mark(const uint8_t key[CRYPTO_MARK_KEY_BYTES], struct bytes text)
 {
     uint8_t out[crypto_shorthash_BYTES];

@@ -26,6 +26,8 @@ void crypto_random(void *out, size_t length);
 void crypto_entropy(void *out, size_t length);
 /* Keyed BLAKE2b-256 (RFC 7693) over the parts in order; key may be empty (unkeyed) or up to 64 bytes. */
 void crypto_blake2b(uint8_t out[CRYPTO_HASH_BYTES], struct bytes key, const struct bytes *parts, size_t parts_count);
+/* A keyed digest that is several times faster for long texts: BLAKE2b of their Poly1305 tag. Whoever knows the key can find collisions. */
+void crypto_keyed_digest(uint8_t out[CRYPTO_HASH_BYTES], const uint8_t key[CRYPTO_KEY_BYTES], struct bytes text);
 /* SipHash-2-4 (Aumasson and Bernstein): a quick mark by which the key's owner knows what it wrote itself. */
 uint64_t crypto_mark(const uint8_t key[CRYPTO_MARK_KEY_BYTES], struct bytes text);
 /* SHA-256, for file digests. */

@@ -114,6 +114,7 @@ static void send_body(struct router *router, const struct stream *stream, struct
     submit->answer_ids_count = point->tokens;
     submit->answer_tail = bytes_of(point->tail, point->tail_length);
     submit->ends_in_thought = point->is_thought;
+    submit->body_bytes = stream_body(stream)->bytes.length;
     submits_send_file(router, stream, replica,
                       (struct proto_image){.stream = stream->number,
                                            .attempt = submit->attempt,

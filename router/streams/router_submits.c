@@ -4,27 +4,34 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/crypto.h"
 #include "base/recall.h"
 #include "router/admission/router_overload.h"
 #include "router/request/record.h"
 
 enum { STRIDE_IDS = RECALL_STRIDE_BYTES / sizeof(uint32_t), KNOWN_IDS_MIN = 4096 };
 enum { STEP_BYTES = 8 << 20, UNCONFIRMED_BYTES = 32 << 20 };
+enum {
+    BODY_PIECE_BYTES = 256 << 10
+}; /* encryption copies a piece twice, and one of this size stays in the CPU's cache */
 
 bool submits_may_send(const struct router *router, const struct stream *stream, const struct replica *replica)
 {
+    const struct passed_body *body = stream_body(stream);
+    const bool is_short = body != NULL && body->bytes.length <= ROUTER_SHORT_BODY_BYTES;
     return !stream->request->has_files ||
-           (router->actions->payload.length < STEP_BYTES && replica->image_bytes < UNCONFIRMED_BYTES);
+           (router->actions->payload.length < STEP_BYTES && (is_short || replica->image_bytes < UNCONFIRMED_BYTES));
 }
 
 void submits_send_file(struct router *router, const struct stream *stream, struct replica *replica,
                        struct proto_image message)
 {
     const struct bytes file = message.data;
+    const size_t piece_bytes = stream_body(stream) != NULL ? BODY_PIECE_BYTES : IMAGE_PIECE_BYTES;
     replica->image_bytes += file.length;
     replica->image_submit = replica->submits + 1;
     for (size_t at = 0; at < file.length; at += message.data.length) {
-        message.data = bytes_of(file.data + at, MIN_OF(file.length - at, (size_t)IMAGE_PIECE_BYTES));
+        message.data = bytes_of(file.data + at, MIN_OF(file.length - at, piece_bytes));
         replica_send(replica, &stream->request->residency, PROTO_IMAGE, &message, router->actions);
     }
 }
@@ -49,6 +56,12 @@ void submits_send(struct router *router, struct stream *stream, struct replica *
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
     stream->request->path->submit(router, stream, replica, &message);
+    uint8_t digest[IMAGE_DIGEST_BYTES];
+    if (message.body_bytes > 0 && stream->request->has_media && (replica->features & PROTO_FEATURE_BODY_BYTES) == 0) {
+        const struct bytes body = buf_bytes(&stream_body(stream)->bytes); /* an older proxy checks all of it */
+        crypto_blake2b(digest, (struct bytes){0}, &body, 1);
+        message.body_digest = bytes_of(digest, sizeof(digest));
+    }
     uint8_t name[RECALL_NAME_BYTES], key[sizeof(stream->request->keys.salted)];
     memcpy(key, stream->request->keys.salted, sizeof(key));
     prefix_renew_key(key, replica->cache_generation);

@@ -4,7 +4,8 @@
  * That is a guess. An engine that lacks those IDs refuses, and the next attempt has them all.
  *
  * Every attempt sends all of its files, which are images or a body, so many choices or a failover could copy gigabytes at once. Streams
- * with files therefore wait while the core's step has sent much already, or their replica has yet to confirm much. */
+ * with files therefore wait while the core's step has sent much already, or, unless their body is short, while their replica has yet to
+ * confirm much. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_SUBMITS_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_SUBMITS_H
 

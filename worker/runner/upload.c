@@ -77,10 +77,13 @@ static bool name_images(struct images *images, const struct proto_submit *submit
 
 bool submit_upload_claim(struct submit_upload *upload, const struct proto_submit *submit)
 {
+    const bool is_its_own = upload->stream == submit->stream && upload->attempt == submit->attempt;
+    if (submit->body_bytes > 0) {
+        return is_its_own && upload->pieces.length == submit->body_bytes;
+    }
     if (submit->body_digest.length > 0) {
         return upload->pieces.length > 0 && has_digest(buf_bytes(&upload->pieces), submit->body_digest);
     }
-    const bool is_its_own = upload->stream == submit->stream && upload->attempt == submit->attempt;
     return submit->images == 0 || (is_its_own && name_images(upload->images, submit));
 }
 
@@ -89,7 +92,6 @@ void submit_upload_take(struct submit_upload *upload, const struct proto_submit 
     extras->has_media = submit->images > 0;
     if (submit->body_digest.length > 0) {
         const struct request_body body = {.bytes = upload->pieces,
-
                                           .may_restart = submit->may_restart,
                                           .may_resume = submit->may_resume,
                                           .may_pause = submit->may_pause,

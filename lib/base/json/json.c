@@ -295,13 +295,11 @@ bool json_is_number(const struct json *value)
 
 static void write_escape(struct buf *out, uint8_t c)
 {
-    static const char short_escapes[] = "\"\"\\\\\bb\ff\nn\rr\tt";
-    for (size_t i = 0; i + 1 < sizeof short_escapes; i += 2) {
-        if ((uint8_t)short_escapes[i] == c) {
-            buf_append_u8(out, '\\');
-            buf_append_u8(out, (uint8_t)short_escapes[i + 1]);
-            return;
-        }
+    static const char letters[128] = {
+        ['"'] = '"', ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'};
+    if (letters[c] != 0) {
+        buf_append(out, (const char[]){'\\', letters[c]}, 2);
+        return;
     }
     const char unit[] = {'\\', 'u', '0', '0', (char)('0' + (c >> 4)), "0123456789abcdef"[c & 15]};
     buf_append(out, unit, sizeof unit);
@@ -316,7 +314,7 @@ void json_write_string(struct buf *out, struct bytes text)
         if (i == text.length)
             break;
         uint8_t c = text.data[i];
-        const int length = utf8_measure(bytes_of(text.data + i, text.length - i));
+        const int length = c < 0x80 ? 1 : utf8_measure(bytes_of(text.data + i, text.length - i));
         if (length > 1) {
             i += length;
             continue;

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/crypto.h"
 #include "base/hash.h"
 #include "base/json/writer.h"
@@ -23,6 +24,8 @@ struct writing {
     struct ids *ids;
     struct json *schema; /* of the answer */
     size_t images;       /* so far */
+    uint8_t *digest;     /* of the body's first digested_bytes */
+    size_t digested_bytes;
 };
 
 /* ---- what is served */
@@ -146,9 +149,17 @@ void passed_body_name_ignored(const struct openai_request *asked, struct openai_
 /* None of them is an image's id. */
 static void add_ids(struct writing *it, struct bytes text)
 {
-    for (size_t at = 0; at < text.length && it->ids->count < TEXT_MODEL_IDS_MAX; at += PASSED_TOKEN_BYTES) {
-        const uint64_t hash = hash_xx64(text.data + at, MIN_OF(text.length - at, (size_t)PASSED_TOKEN_BYTES), 0);
-        CHECK(ids_push(it->ids, (uint32_t)(hash >> 33)) == STATUS_OK);
+    _Static_assert(PASSED_TOKEN_BYTES == 4, "as hash_each_four reads them");
+    struct ids *ids = it->ids;
+    const size_t whole = MIN_OF(text.length / PASSED_TOKEN_BYTES, TEXT_MODEL_IDS_MAX - ids->count);
+    const size_t rest = text.length % PASSED_TOKEN_BYTES;
+    if (whole > 0) {
+        ARRAY_RESERVE(ids->data, ids->capacity, ids->count + whole);
+        hash_each_four(text.data, whole, ids->data + ids->count);
+        ids->count += whole;
+    }
+    if (rest > 0 && ids->count < TEXT_MODEL_IDS_MAX) {
+        CHECK(ids_push(ids, (uint32_t)(hash_xx64(text.data + text.length - rest, rest, 0) >> 33)) == STATUS_OK);
     }
 }
 
@@ -175,13 +186,22 @@ static void add_prompt_text(struct writing *it, const char *key, struct bytes te
 
 /* ---- a chat's messages */
 
-/* vLLM's cache of media ignores the salt, and goes by `uuid`. */
+static void digest_until(struct writing *it, size_t end)
+{
+    const struct bytes parts[] = {bytes_of(it->digest, it->digested_bytes > 0 ? IMAGE_DIGEST_BYTES : 0),
+                                  bytes_of(it->json.out->data + it->digested_bytes, end - it->digested_bytes)};
+    crypto_blake2b(it->digest, (struct bytes){0}, parts, COUNT_OF(parts));
+    it->digested_bytes = end;
+}
+
+/* vLLM's cache of media ignores the salt, and goes by `uuid`. In the body's digest, that name stands for the medium. */
 static void end_medium(struct writing *it, size_t from)
 {
     uint8_t hash[CRYPTO_HASH_BYTES];
     char name[2 * sizeof(hash) + 1];
-    const struct bytes parts[] = {BYTES_LITERAL("shoal medium name 1"), written_since(it, from)};
-    crypto_blake2b(hash, bytes_of(it->asked->cache_key, sizeof(it->asked->cache_key)), parts, COUNT_OF(parts));
+    crypto_keyed_digest(hash, it->asked->cache_key, written_since(it, from));
+    digest_until(it, from);
+    it->digested_bytes = it->json.out->length;
     crypto_hex(name, hash, sizeof(hash));
     json_add_text(&it->json, "uuid", name);
     add_ids(it, bytes_of(hash, PASSED_TOKEN_BYTES));
@@ -544,7 +564,8 @@ static void write_input(struct writing *it, size_t index)
 bool passed_body_write(const struct openai_request *asked, size_t prompt, struct passed_body *body, struct ids *ids,
                        struct openai_error *error)
 {
-    struct writing it = {.asked = asked, .json = json_writer_of(&body->bytes, JSON_COMPACT), .ids = ids};
+    struct writing it = {
+        .asked = asked, .json = json_writer_of(&body->bytes, JSON_COMPACT), .ids = ids, .digest = body->digest};
     buf_init(&body->bytes, PASSED_BODY_BYTES_MAX);
     ids_init(ids, 2 * (size_t)TEXT_MODEL_IDS_MAX);
     if (!read_schema(asked, &it.schema, error)) {
@@ -565,8 +586,7 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
     }
     json_free(it.schema);
     find_abilities(asked, body);
-    const struct bytes all = buf_bytes(&body->bytes);
-    crypto_blake2b(body->digest, (struct bytes){0}, &all, 1);
+    digest_until(&it, body->bytes.length);
     add_ids(&it, bytes_of(body->digest, ids->count == 0));
     const uint64_t guess = ids->count + asked->images.guessed_tokens;
     body->input_tokens = asked->context_tokens > 0 ? MIN_OF(guess, asked->context_tokens) : guess;

@@ -9,11 +9,11 @@
 
 struct passed_body {
     struct buf bytes;
-    uint8_t digest[IMAGE_DIGEST_BYTES];
-    uint64_t input_tokens;      /* a guess, */
-    bool is_counted;            /* until a server has counted them */
-    uint64_t margin_tokens;     /* by which that count may exceed the guess */
-    bool may_resume, may_pause; /* as in a submit */
+    uint8_t digest[IMAGE_DIGEST_BYTES]; /* without media, its BLAKE2b */
+    uint64_t input_tokens;              /* a guess, */
+    bool is_counted;                    /* until a server has counted them */
+    uint64_t margin_tokens;             /* by which that count may exceed the guess */
+    bool may_resume, may_pause;         /* as in a submit */
 };
 
 struct text_model *passed_body_model(const char *task_name); /* a blank one; NULL: that names no task */

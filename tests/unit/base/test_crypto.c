@@ -40,6 +40,27 @@ static void blake2b_vectors(void **state)
     assert_hex(out, sizeof out, "4b27895482b5a5b9dc579b795d730c2adf4d190169065b22be5c1f913365c399");
 }
 
+static void a_keyed_digest_depends_on_its_key_and_on_every_byte(void **state)
+{
+    (void)state;
+    uint8_t key[CRYPTO_KEY_BYTES] = {0};
+    uint8_t text[100] = {0};
+    uint8_t first[CRYPTO_HASH_BYTES];
+    uint8_t other[CRYPTO_HASH_BYTES];
+    crypto_keyed_digest(first, key, bytes_of(text, sizeof(text)));
+    for (size_t i = 0; i < sizeof(text) + sizeof(key); i++) {
+        uint8_t *byte = i < sizeof(text) ? &text[i] : &key[i - sizeof(text)];
+        *byte = 1;
+        crypto_keyed_digest(other, key, bytes_of(text, sizeof(text)));
+        assert_memory_not_equal(first, other, sizeof(first));
+        *byte = 0;
+    }
+    crypto_keyed_digest(other, key, bytes_of(text, sizeof(text) - 1));
+    assert_memory_not_equal(first, other, sizeof(first));
+    crypto_keyed_digest(other, key, bytes_of(text, sizeof(text)));
+    assert_memory_equal(first, other, sizeof(first));
+}
+
 static void sha256_vectors(void **state)
 {
     (void)state;
@@ -160,6 +181,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blake2b_vectors),
+        cmocka_unit_test(a_keyed_digest_depends_on_its_key_and_on_every_byte),
         cmocka_unit_test(sha256_vectors),
         cmocka_unit_test(sha256_of_all_lengths),
         cmocka_unit_test(hex_round_trip_and_refusals),

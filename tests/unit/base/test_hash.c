@@ -77,6 +77,11 @@ static void xx64(void **state)
     for (size_t i = 0; i < sizeof(data); i++)
         data[i] = (uint8_t)(i * 7);
     assert_true(hash_xx64(data, sizeof(data), 3) == 0x434ff9c528fb6880u);
+    uint32_t each[sizeof(data) / 4]; /* routers of all releases must give a passed prompt the same stand-ins */
+    hash_each_four(data, sizeof(data) / 4, each);
+    for (size_t i = 0; i < sizeof(data) / 4; i++) {
+        assert_int_equal(each[i], hash_xx64(data + 4 * i, 4, 0) >> 33);
+    }
 }
 
 int main(void)

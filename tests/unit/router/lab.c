@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "model/desc.h"
+#include "proto/passed.h"
 #include "router/core/footprint.h"
 #include "router/core/whole.h"
 #include "router/openai/openai_tokens.h"
@@ -76,6 +77,18 @@ static struct lab_engine *engine_of_link(struct lab *lab, uint64_t link)
     return NULL;
 }
 
+/* As a proxy of 0.7.0 does. */
+static void check_body(struct lab_engine *engine, const struct proto_submit *submit)
+{
+    uint8_t digest[IMAGE_DIGEST_BYTES];
+    const struct bytes body = buf_bytes(&engine->body);
+    if (submit->body_digest.length > 0) {
+        crypto_blake2b(digest, (struct bytes){0}, &body, 1);
+        assert_memory_equal(digest, submit->body_digest.data, sizeof(digest));
+    }
+    buf_clear(&engine->body);
+}
+
 static void take_submit(struct lab_engine *engine, const struct proto_submit *submit)
 {
     assert_true(engine->submits_count < LAB_SUBMITS_MAX && submit->ids_count <= LAB_IDS_MAX);
@@ -102,7 +115,7 @@ static void take_submit(struct lab_engine *engine, const struct proto_submit *su
         assert_true(!image_is_id(submit->ids[i]) ||
                     (submit->ids[i] == engine->image_ids[images++] && submit->attempt == engine->image_attempt));
     }
-    assert_true(images == submit->images && images == engine->images_pending);
+    assert_true((images == submit->images || submit->body_bytes > 0) && images == engine->images_pending);
     engine->images_pending = 0;
     assert_int_equal(submit->cache_key.length, 32);
     memcpy(kept->cache_key, submit->cache_key.data, 32);
@@ -129,12 +142,14 @@ static void take_frame(struct lab *lab, uint64_t link, struct bytes frame)
         engine->attaches++;
         break;
     case PROTO_SUBMIT:
+        check_body(engine, &message.any.submit);
         take_submit(engine, &message.any.submit);
         buf_clear(&engine->frames[engine->submits_count % 2]);
         buf_append_bytes(&engine->frames[engine->submits_count % 2], frame);
         break;
     case PROTO_IMAGE:
         if (lab->pass != NULL) { /* a piece of a body */
+            buf_append_bytes(&engine->body, message.any.image.data);
             break;
         }
         engine->images++;
@@ -571,6 +586,7 @@ struct lab *lab_new_stale(size_t engines, uint64_t keys_stale_us)
         lab->engines[i].epoch = 10 + i;
         buf_init(&lab->engines[i].frames[0], PROTO_FRAME_BYTES_MAX);
         buf_init(&lab->engines[i].frames[1], PROTO_FRAME_BYTES_MAX);
+        buf_init(&lab->engines[i].body, PASSED_BODY_BYTES_MAX);
         buf_init(&lab->engines[i].ask, PROTO_FRAME_BYTES_MAX);
     }
     for (size_t i = 0; i < LAB_REQUESTS; i++) {
@@ -591,6 +607,7 @@ void lab_free(struct lab *lab)
     for (size_t i = 0; i < LAB_ENGINES; i++) {
         buf_free(&lab->engines[i].frames[0]);
         buf_free(&lab->engines[i].frames[1]);
+        buf_free(&lab->engines[i].body);
         buf_free(&lab->engines[i].ask);
     }
     buf_free(&lab->question);

@@ -210,7 +210,7 @@ static void on_ended(void *context, unsigned status, const struct error *error)
     perform(foreign);
 }
 
-static void open_call(struct foreign *foreign, const struct proxy_action *action)
+static void open_call(struct foreign *foreign, struct proxy_action *action)
 {
     const struct bytes body = buf_bytes(&action->body);
     struct call *call = mem_new(struct call);
@@ -227,6 +227,7 @@ static void open_call(struct foreign *foreign, const struct proxy_action *action
         .headers = call->headers,
         .path = action->path,
         .body = body,
+        .body_buf = &action->body,
         .content_type = passed_content_type(body, call->content_type, sizeof(call->content_type)),
         .keeps_alive = action->purpose != PROXY_FOR_SETUP,
         .context = call,
@@ -689,7 +690,7 @@ static struct report *report_ready(struct foreign *foreign)
     report->slots = proxy_slots(foreign->proxy);
     report->link_port = foreign->launch.transfer.wanted.port;
     report->features = (target_sees(&foreign->target) ? PROTO_FEATURE_IMAGES : 0) |
-                       (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES : 0) |
+                       (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES | PROTO_FEATURE_BODY_BYTES : 0) |
                        (foreign->target.probes.resumes ? PROTO_FEATURE_RESUMES : 0);
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;

@@ -290,12 +290,26 @@ static void an_answer_that_ends_in_the_queue_keeps_its_held_parts(void **state)
     assert_int_equal(conclude(&run), 20);
 }
 
+static void an_older_proxy_can_check_a_body_with_media(void **state)
+{
+    (void)state;
+    struct run run = {.choices = 1};
+    begin(&run, 0, 1);
+    const uint64_t request = lab_request(run.lab, "POST", "/v1/chat/completions", "sk-1",
+                                         "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":"
+                                         "\"video_url\",\"video_url\":{\"url\":\"data:video/mp4;base64,BBBB\"}}]}]}");
+    pass_time(&run, 4);
+    assert_int_not_equal(lab_where(run.lab, request), LAB_ENGINES); /* and the lab has compared the digest */
+    lab_free(run.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_that_ends_in_the_queue_keeps_its_held_parts),
         cmocka_unit_test(held_parts_cost_no_more_than_the_resume_point),
         cmocka_unit_test(drawn_chats_keep_their_promises),
+        cmocka_unit_test(an_older_proxy_can_check_a_body_with_media),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
