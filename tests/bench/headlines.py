@@ -146,8 +146,10 @@ def measure_turn(_options: Namespace) -> Iterator[Row]:
     ms, small = turns.measure_all(Namespace(model=Path(fetched("fetch-model")), programs=[BIN], rounds=7, dynamo=None), ["later", "small"])
     yield Row("CPU time to route a chat of 1 KB to another server, with the proxy", "{:.2f} ms", small[f"both of {BIN}"],
               SGLANG, small["sglang-router"], less_is_better=True)
+    yield Row("The same with `--pass chat`", "{:.2f} ms", small[f"both of {BIN}, passed"], SGLANG, small["sglang-router"], less_is_better=True)
     yield Row("CPU time to route a coding agent's turn of 375 KB", "{:.1f} ms", ms[f"both of {BIN}"],
               SGLANG, ms["sglang-router"], less_is_better=True)
+    yield Row("That turn with `--pass chat`", "{:.1f} ms", ms[f"both of {BIN}, passed"], SGLANG, ms["sglang-router"], less_is_better=True)
 
 
 def measure_neighbours(_options: Namespace) -> Iterator[Row]:
