@@ -17,7 +17,7 @@ struct recorded_request {
 };
 
 struct recorded {
-    struct trace trace;                /* its contents are numbered anew, so it has none of the hashes */
+    struct trace trace;                /* its contents are numbered again, so it has none of the hashes */
     struct recorded_request *requests; /* [trace.count] */
 };
 

@@ -1,4 +1,4 @@
-/* cli/capacity/traffic: fetches a model's recorded traffic from all routers (router/request/shapes.h). Blocks. */
+/* cli/capacity/traffic: fetches a model's recorded traffic from all routers (router/records/shapes.h). Blocks. */
 #ifndef SHOAL_CLI_CAPACITY_TRAFFIC_H
 #define SHOAL_CLI_CAPACITY_TRAFFIC_H
 

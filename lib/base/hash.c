@@ -26,6 +26,19 @@ uint64_t hash_xx64(const void *data, size_t length, uint64_t seed)
 #endif
 }
 
+/* From here on, xxHash is compiled in. With a constant length, a hash then takes a few instructions. */
+#undef XXH3_64bits
+#undef XXH3_64bits_withSeed
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+void hash_each_four(const uint8_t *data, size_t count, uint32_t *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        out[i] = (uint32_t)(XXH3_64bits(data + 4 * i, 4) >> 33);
+    }
+}
+
 static uint32_t crc_table[256];
 
 static uint32_t crc_by_table(uint32_t crc, const uint8_t *data, size_t length)

@@ -1,4 +1,4 @@
-/* router/core/router_recent: makes a record (request/history.h) and a count (proto/exchange/tally.h) of each API request that ends.
+/* router/core/router_recent: makes a record (records/history.h) and a count (proto/exchange/tally.h) of each API request that ends.
  *
  * Of what a client wrote, a record has the request's ID, its path and the model's name. An error message may quote anything, so
  * only its fixed words are kept, unless it is of a kind that is known to quote nothing else. */

@@ -131,6 +131,15 @@ static void send_state(struct shell *shell, const struct proto_engine_state *sta
             shell->garbage_told[kind] += state->garbage[kind];
 }
 
+static void write_pull_trouble(struct shell *shell, char trouble[PEERS_TROUBLE_BYTES])
+{
+    if (shell->peers != NULL) {
+        peers_write_trouble(shell->peers, trouble);
+    } else if (shell->own != NULL && shell->own->link_failure.status != STATUS_OK) {
+        (void)format_into(trouble, PEERS_TROUBLE_BYTES, "it has no link: %s", shell->own->link_failure.text);
+    }
+}
+
 static void report_state(struct shell *shell)
 {
     if (shell->agent == NULL || !bus_client_connected(shell->agent))
@@ -142,10 +151,8 @@ static void report_state(struct shell *shell)
     struct shell_paths paths;
     shell_look_at_paths(shell, &paths);
     char trouble[PEERS_TROUBLE_BYTES] = "";
-    if (shell->peers != NULL && shell->phase == PROTO_ENGINE_READY)
-        peers_write_trouble(shell->peers, trouble);
-    else if (shell->phase == PROTO_ENGINE_READY && shell->own != NULL && shell->own->link_failure.status != STATUS_OK)
-        (void)format_into(trouble, sizeof(trouble), "it has no link: %s", shell->own->link_failure.text);
+    if (shell->phase == PROTO_ENGINE_READY)
+        write_pull_trouble(shell, trouble);
     const bool warns = shell->phase == PROTO_ENGINE_READY && shell->reason[0] == '\0';
     struct device_warning warning = shell->info.warning;
     if (shell->foreign != NULL)

@@ -19,7 +19,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 from tests.bench.other_engines import processor_s
-from tests.e2e.test_passing import Passing
+from tests.e2e.passing_cluster import Passing
 
 MIB, ROUNDS = 1 << 20, 20
 

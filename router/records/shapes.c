@@ -1,5 +1,5 @@
 /* shapes: see shapes.h. */
-#include "router/request/shapes.h"
+#include "router/records/shapes.h"
 
 #include <string.h>
 

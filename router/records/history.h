@@ -1,10 +1,10 @@
-/* router/request/history: the records of a router's last requests, encoded, at about 400 bytes each.
+/* router/records/history: the records of a router's last requests, encoded, at about 400 bytes each.
  *
  * Those that went well have one ring. Those that failed, were slow or failed over have another, and belong to lanes by a hash of
  * tenant and status. When that ring is full, a record older than an hour goes, or else the oldest of the longest lane: so a flood
  * pushes out its own kind. Pure. */
-#ifndef SHOAL_ROUTER_REQUEST_HISTORY_H
-#define SHOAL_ROUTER_REQUEST_HISTORY_H
+#ifndef SHOAL_ROUTER_RECORDS_HISTORY_H
+#define SHOAL_ROUTER_RECORDS_HISTORY_H
 
 #include "base/list.h"
 #include "proto/proto.h"

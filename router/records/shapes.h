@@ -1,10 +1,10 @@
-/* router/request/shapes: a router's record of its recent traffic, for `shoal advise` and `shoal workload --from-cluster`.
+/* router/records/shapes: a router's record of its recent traffic, for `shoal advise` and `shoal workload --from-cluster`.
  *
  * A shape has a request's times and lengths, and hashes that show which prompts begin alike. It has no text, tenant or key. The hashes are
  * keyed with the tenant's secret, so all routers agree on them, and nobody else can test a guess. A tenant with a residency rule gets
  * none. A shape takes about 100 bytes, and 4 for each 512 tokens. The oldest go when the memory is full, or after a day. Pure. */
-#ifndef SHOAL_ROUTER_REQUEST_SHAPES_H
-#define SHOAL_ROUTER_REQUEST_SHAPES_H
+#ifndef SHOAL_ROUTER_RECORDS_SHAPES_H
+#define SHOAL_ROUTER_RECORDS_SHAPES_H
 
 #include "base/list.h"
 #include "proto/proto.h"

@@ -1,5 +1,5 @@
 /* history: see history.h. */
-#include "router/request/history.h"
+#include "router/records/history.h"
 
 #include <stdlib.h>
 
