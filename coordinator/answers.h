@@ -8,9 +8,9 @@
 #include "base/buf.h"
 #include "coordinator/accounting/purses.h"
 #include "coordinator/control/control.h"
-#include "coordinator/control/peers.h"
-#include "coordinator/control/roster.h"
-#include "coordinator/control/voters.h"
+#include "coordinator/control/members/peers.h"
+#include "coordinator/control/members/roster.h"
+#include "coordinator/control/members/voters.h"
 #include "coordinator/state/fsm.h"
 
 /* Everything that the node shall run, as of the applied state, and whom its engines let in; roster: NULL: that isn't

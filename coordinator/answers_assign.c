@@ -7,7 +7,7 @@
 #include "base/crypto.h"
 #include "base/mem.h"
 #include "coordinator/answers.h"
-#include "coordinator/control/scale/control_warm.h"
+#include "coordinator/control/control_warm.h"
 #include "proto/levels.h"
 #include "proto/passed.h"
 #include "proto/settings.h"

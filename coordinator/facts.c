@@ -6,10 +6,10 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
 #include "coordinator/control/control_reachable.h"
-#include "coordinator/control/scale/control_demand.h"
-#include "coordinator/control/scale/control_rest.h"
+#include "coordinator/control/control_rest.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/placement/place.h"

@@ -4,7 +4,7 @@
 #define SHOAL_COORDINATOR_FACTS_H
 
 #include "base/metrics/metrics.h"
-#include "coordinator/control/scale/scaling.h"
+#include "coordinator/control/scaling.h"
 #include "coordinator/state/fsm.h"
 
 /* Adds them to a registry that has none of them yet. */

@@ -1,4 +1,4 @@
-/* proto/clocks: when leaders and routers take a clock to be wrong. coordinator/control/cluster_time.h has the rule. */
+/* proto/clocks: when leaders and routers take a clock to be wrong. coordinator/control/members/cluster_time.h has the rule. */
 #ifndef SHOAL_PROTO_CLOCKS_H
 #define SHOAL_PROTO_CLOCKS_H
 

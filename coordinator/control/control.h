@@ -32,7 +32,7 @@
 #include <stdint.h>
 
 #include "coordinator/control/latency.h"
-#include "coordinator/control/scale/scaling.h"
+#include "coordinator/control/scaling.h"
 #include "coordinator/control/signals.h"
 #include "coordinator/state/fsm.h"
 #include "proto/exchange/prepaid.h"

@@ -4,8 +4,8 @@
 #define SHOAL_COORDINATOR_CONTROL_UPKEEP_H
 
 #include "coordinator/control/control.h"
-#include "coordinator/control/peers.h"
-#include "coordinator/control/roster.h"
+#include "coordinator/control/members/peers.h"
+#include "coordinator/control/members/roster.h"
 #include "coordinator/state/fsm.h"
 
 /* What keeps the format level from going up. */

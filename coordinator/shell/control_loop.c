@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
-#include "coordinator/control/cluster_time.h"
+#include "coordinator/control/members/cluster_time.h"
 #include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"

@@ -1,11 +1,11 @@
-/* coordinator/shell/hasher: makes the hashes of the state that coordinators compare (coordinator/control/peers.h). A small state is
+/* coordinator/shell/hasher: makes the hashes of the state that coordinators compare (coordinator/control/members/peers.h). A small state is
  * hashed at once. A large one would hold up commits for tens of milliseconds, so a copy of the process hashes it
  * (consensus/freeze.h); a hash that falls due before that one is done is left out. For the loop's thread. */
 #ifndef SHOAL_COORDINATOR_SHELL_HASHER_H
 #define SHOAL_COORDINATOR_SHELL_HASHER_H
 
 #include "coordinator/consensus/freeze.h"
-#include "coordinator/control/peers.h"
+#include "coordinator/control/members/peers.h"
 
 struct hasher { /* zeros: idle */
     struct freeze freeze;

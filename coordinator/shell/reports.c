@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "base/metrics/garbage.h"
 #include "base/metrics/process_facts.h"
-#include "coordinator/control/cluster_time.h"
+#include "coordinator/control/members/cluster_time.h"
 #include "coordinator/shell/shell.h"
 #include "proto/levels.h"
 

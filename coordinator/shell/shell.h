@@ -18,10 +18,10 @@
 #include "coordinator/consensus/disk.h"
 #include "coordinator/consensus/replog.h"
 #include "coordinator/control/control.h"
-#include "coordinator/control/peers.h"
-#include "coordinator/control/roster.h"
+#include "coordinator/control/members/peers.h"
+#include "coordinator/control/members/roster.h"
+#include "coordinator/control/members/voters.h"
 #include "coordinator/control/upkeep.h"
-#include "coordinator/control/voters.h"
 #include "coordinator/givers.h"
 #include "coordinator/shell/backup.h"
 #include "coordinator/shell/hasher.h"
@@ -322,7 +322,7 @@ void shell_fatal(void *context, enum status status, const char *why) __attribute
 /* reports.c: what coordinators tell each other beside the log. */
 void shell_send_reports(struct shell *shell);
 void shell_check_clock(struct shell *shell);      /* a leader whose clock is off hands on */
-uint64_t shell_time_s(struct shell *shell);       /* control/cluster_time.h */
+uint64_t shell_time_s(struct shell *shell);       /* control/members/cluster_time.h */
 bool shell_lacks_time(const struct shell *shell); /* for a moment: until a majority has told its clock */
 void shell_take_report(struct shell *shell, const struct member *from, struct bytes frame);
 

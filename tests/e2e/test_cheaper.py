@@ -56,7 +56,7 @@ def test_a_size_in_a_fleet_file_has_no_effect_until_offload_is_on(cluster, tmp_p
         return next((json.loads(word.partition("=")[2])["kv_connector_extra_config"] for word in words if "kv-transfer-config" in word), None)
 
     def change(command, *words):
-        done = cluster.shoal(command, *words, "--timeout", 120)
+        done = cluster.shoal(command, "--timeout", 120, *words)
         await_one_version(cluster)
         return done
 

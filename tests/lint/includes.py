@@ -82,6 +82,7 @@ LAYERS = {
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),
     "operate": ". cost manifest".split(),
     "coordinator": "state control accounting".split(),
+    "coordinator/control": "members .".split(),
     "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request records batches console
         core selection admission streams calls endpoints""".split()],
     "router/openai": ". passed answer".split(),

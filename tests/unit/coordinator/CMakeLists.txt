@@ -21,7 +21,7 @@ foreach(path ${tests})
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_agent SOURCES control/little_cluster.c TIMEOUT 180)
     elseif(name STREQUAL "scale") # with a router
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator test_router_lab SOURCES large_cluster.c
-            COUNTED coordinator/answers*.c coordinator/control/*.c coordinator/control/scale/*.c coordinator/state/*.c)
+            COUNTED coordinator/answers*.c coordinator/control/*.c coordinator/control/members/*.c coordinator/state/*.c)
     elseif(name STREQUAL "years")
         shoal_unit_test(coordinator ${name} LIBS shoal_coordinator shoal_router SOURCES ageing.c)
     elseif(name STREQUAL "many_budgets")

@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "coordinator/control/control_power.h"
-#include "coordinator/control/scale/control_rest.h"
+#include "coordinator/control/control_rest.h"
 #include "tests/unit/coordinator/commands.h"
 #include "tests/unit/coordinator/control/little_cluster.h"
 

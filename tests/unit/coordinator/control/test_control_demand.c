@@ -1,7 +1,7 @@
 /* Promises of placement to confined tenants, on the little cluster. n1 and n2 are in the EU, n3 and n4 in the US, and each
  * tenant is named after its rule. */
 #include "base/crypto.h"
-#include "coordinator/control/scale/control_demand.h"
+#include "coordinator/control/control_demand.h"
 #include "coordinator/state/fsm_table.h"
 #include "tests/support/seeds.h"
 #include "tests/unit/coordinator/control/idle_cluster.h"

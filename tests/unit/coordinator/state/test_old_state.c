@@ -17,7 +17,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "coordinator/consensus/replog.h"
-#include "coordinator/control/roster.h"
+#include "coordinator/control/members/roster.h"
 #include "coordinator/state/fsm.h"
 #include "net/bus/identity.h"
 #include "tests/unit/coordinator/commands.h"

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "coordinator/control/voters.h"
+#include "coordinator/control/members/voters.h"
 
 /* "1v 2v! 3v+ 4": ids of the log with their roles (n, s, t, v); ! is silent, + is not wanted; 4 is wanted only. */
 static struct voters voters_of(const char *text)

@@ -1,5 +1,5 @@
-/* coordinator/control/peers.c: see peers.h. */
-#include "coordinator/control/peers.h"
+/* coordinator/control/members/peers.c: see peers.h. */
+#include "coordinator/control/members/peers.h"
 
 #include <string.h>
 

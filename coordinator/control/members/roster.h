@@ -1,12 +1,12 @@
-/* coordinator/control/roster: the keys that may connect to the coordinators: the log's members, and those in our
+/* coordinator/control/members/roster: the keys that may connect to the coordinators: the log's members, and those in our
  * members.json that the log would still accept. Below format level 1, only the file counts.
  *
  * A member that rotates its key is listed with both, until it has used the new one and has not used the old one for a
  * while: a router's former process may still be finishing responses.
  *
  * Pure: the file's members and the applied state in, a list out. Owns both lists. */
-#ifndef SHOAL_COORDINATOR_CONTROL_ROSTER_H
-#define SHOAL_COORDINATOR_CONTROL_ROSTER_H
+#ifndef SHOAL_COORDINATOR_CONTROL_MEMBERS_ROSTER_H
+#define SHOAL_COORDINATOR_CONTROL_MEMBERS_ROSTER_H
 
 #include "coordinator/state/fsm.h"
 

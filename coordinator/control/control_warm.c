@@ -1,5 +1,5 @@
-/* coordinator/control/scale/control_warm.c: see control_warm.h. */
-#include "coordinator/control/scale/control_warm.h"
+/* coordinator/control/control_warm.c: see control_warm.h. */
+#include "coordinator/control/control_warm.h"
 
 #include <string.h>
 

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
-#include "coordinator/control/peers.h"
+#include "coordinator/control/members/peers.h"
 
 enum { TICK_MS = 50, ROUND_MS = 1000, PLAY_MS = 20000, SILENT = INT32_MAX };
 

@@ -1,5 +1,5 @@
-/* coordinator/control/scale/control_demand.c: see control_demand.h. */
-#include "coordinator/control/scale/control_demand.h"
+/* coordinator/control/control_demand.c: see control_demand.h. */
+#include "coordinator/control/control_demand.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,11 +1,11 @@
-/* coordinator/control/peers: what the coordinators tell each other every second beside the log: which format levels they know,
+/* coordinator/control/members/peers: what the coordinators tell each other every second beside the log: which format levels they know,
  * what time it is for them, and a hash of their state at an agreed index. Pure: reports in, answers out.
  *
  * The voters' time is the one that a majority of the clocks has reached, so one clock that is a year off changes nothing.
  * A silent coordinator counts with the time that it last reported. A leader whose clock is off transfers leadership,
  * since agents check their clocks against the leader's. */
-#ifndef SHOAL_COORDINATOR_CONTROL_PEERS_H
-#define SHOAL_COORDINATOR_CONTROL_PEERS_H
+#ifndef SHOAL_COORDINATOR_CONTROL_MEMBERS_PEERS_H
+#define SHOAL_COORDINATOR_CONTROL_MEMBERS_PEERS_H
 
 #include <stdbool.h>
 #include <stddef.h>

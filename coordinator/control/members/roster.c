@@ -1,5 +1,5 @@
-/* coordinator/control/roster.c: see roster.h. */
-#include "coordinator/control/roster.h"
+/* coordinator/control/members/roster.c: see roster.h. */
+#include "coordinator/control/members/roster.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* coordinator/control/voters.c: see voters.h. */
-#include "coordinator/control/voters.h"
+/* coordinator/control/members/voters.c: see voters.h. */
+#include "coordinator/control/members/voters.h"
 
 #include <stdio.h>
 #include <string.h>

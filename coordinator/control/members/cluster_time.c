@@ -1,5 +1,5 @@
-/* coordinator/control/cluster_time.c: see cluster_time.h. */
-#include "coordinator/control/cluster_time.h"
+/* coordinator/control/members/cluster_time.c: see cluster_time.h. */
+#include "coordinator/control/members/cluster_time.h"
 
 #include "base/check.h"
 #include "proto/clocks.h"

@@ -1,15 +1,15 @@
-/* coordinator/control/scale/control_rest.c: gives sched/placement/rest what the log, the routers and the engines say of each model, and proposes what
+/* coordinator/control/control_rest.c: gives sched/placement/rest what the log, the routers and the engines say of each model, and proposes what
  * it decides. Placement gets each model's standing from here, and routers how long a wake will take.
  *
  * Engines count as well as routers: a router that has lost the leader still uses its models. */
-#include "coordinator/control/scale/control_rest.h"
+#include "coordinator/control/control_rest.h"
 
 #include <string.h>
 
 #include "base/check.h"
-#include "coordinator/control/scale/control_demand.h"
-#include "coordinator/control/scale/control_schedule.h"
-#include "coordinator/control/scale/control_warm.h"
+#include "coordinator/control/control_demand.h"
+#include "coordinator/control/control_schedule.h"
+#include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
 #include "sched/placement/rest.h"

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "coordinator/control/contact.h"
+#include "coordinator/control/members/contact.h"
 
 enum { ELECTION_US = 300000 };
 

@@ -1,11 +1,11 @@
-/* coordinator/control/voters: the next Raft membership change that brings the voters closer to the coordinators in the
+/* coordinator/control/members/voters: the next Raft membership change that brings the voters closer to the coordinators in the
  * state.
  *
  * Each step follows from the current membership, so a new leader continues where the last one stopped. The order
  * protects the quorum: remove former coordinators that are silent, add and promote new ones, remove the other former
  * ones, and remove the leader last, after it has transferred leadership. Pure. */
-#ifndef SHOAL_COORDINATOR_CONTROL_VOTERS_H
-#define SHOAL_COORDINATOR_CONTROL_VOTERS_H
+#ifndef SHOAL_COORDINATOR_CONTROL_MEMBERS_VOTERS_H
+#define SHOAL_COORDINATOR_CONTROL_MEMBERS_VOTERS_H
 
 #include "coordinator/state/fsm.h"
 

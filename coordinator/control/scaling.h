@@ -1,4 +1,4 @@
-/* coordinator/control/scale/scaling: the leader's part of replicas that follow the load. Once a second it gives each model's
+/* coordinator/control/scaling: the leader's part of replicas that follow the load. Once a second it gives each model's
  * sched/placement/scale a sample, made of routers' counts and engines' reports, and proposes a step where a model with a range needs
  * another size. Placement does the rest, as after an operator's change; a replica that is too many is drained.
  *
@@ -6,8 +6,8 @@
  * from those, and shrinks nothing before it has observed a whole window itself. Nor does anything shrink while a report
  * that could show more load is missing. Replicas without a node count as had, so they hold up no step. Below format level 2
  * it does nothing. Pure. */
-#ifndef SHOAL_COORDINATOR_CONTROL_SCALE_SCALING_H
-#define SHOAL_COORDINATOR_CONTROL_SCALE_SCALING_H
+#ifndef SHOAL_COORDINATOR_CONTROL_SCALING_H
+#define SHOAL_COORDINATOR_CONTROL_SCALING_H
 
 #include <stdbool.h>
 #include <stdint.h>

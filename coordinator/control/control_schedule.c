@@ -1,5 +1,5 @@
 /* control_schedule: see control_schedule.h. */
-#include "coordinator/control/scale/control_schedule.h"
+#include "coordinator/control/control_schedule.h"
 
 #include "coordinator/state/fsm_table.h"
 

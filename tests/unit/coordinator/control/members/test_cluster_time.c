@@ -1,5 +1,5 @@
 /* Promises of the cluster's time: a leap that other members contradict is not followed, and a real one is. */
-#include "coordinator/control/cluster_time.h"
+#include "coordinator/control/members/cluster_time.h"
 #include "proto/clocks.h"
 #include "tests/unit/coordinator/commands.h"
 

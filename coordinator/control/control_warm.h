@@ -1,9 +1,9 @@
-/* coordinator/control/scale/control_warm: the leader's part of warm servers (worker/agent/agent_warm.c).
+/* coordinator/control/control_warm: the leader's part of warm servers (worker/agent/agent_warm.c).
  *
  * They are a cache of their nodes, and not in the log. Heartbeats list them, and each reply names those that the state no longer
  * has a use for. So none outlives its model, its version or its node's service, whoever leads. */
-#ifndef SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_WARM_H
-#define SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_WARM_H
+#ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_WARM_H
+#define SHOAL_COORDINATOR_CONTROL_CONTROL_WARM_H
 
 #include "coordinator/control/control.h"
 

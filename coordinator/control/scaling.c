@@ -1,5 +1,5 @@
-/* coordinator/control/scale/scaling.c: see scaling.h. */
-#include "coordinator/control/scale/scaling.h"
+/* coordinator/control/scaling.c: see scaling.h. */
+#include "coordinator/control/scaling.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -11,9 +11,9 @@
 #include "base/check.h"
 #include "base/format.h"
 #include "base/mem.h"
-#include "coordinator/control/scale/control_demand.h"
-#include "coordinator/control/scale/control_schedule.h"
-#include "coordinator/control/scale/control_warm.h"
+#include "coordinator/control/control_demand.h"
+#include "coordinator/control/control_schedule.h"
+#include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/levels.h"
 #include "proto/settings.h"

@@ -1,9 +1,9 @@
-/* coordinator/control/scale/control_demand: what confined tenants need, from the demand that routers report (sched/placement/demand). It gives
+/* coordinator/control/control_demand: what confined tenants need, from the demand that routers report (sched/placement/demand). It gives
  * placement each model's residency rules, and names the tenants that nothing serves, or that a drain would cut off.
  *
  * A demand goes by the rule that its tenant has now. Followers take reports too, so a new leader usually knows all of it. */
-#ifndef SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_DEMAND_H
-#define SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_DEMAND_H
+#ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_DEMAND_H
+#define SHOAL_COORDINATOR_CONTROL_CONTROL_DEMAND_H
 
 #include "coordinator/control/control.h"
 

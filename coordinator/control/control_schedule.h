@@ -1,6 +1,6 @@
-/* coordinator/control/scale/control_schedule: a model's range of replicas at the cluster's time, by its schedule (proto/schedule). */
-#ifndef SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_SCHEDULE_H
-#define SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_SCHEDULE_H
+/* coordinator/control/control_schedule: a model's range of replicas at the cluster's time, by its schedule (proto/schedule). */
+#ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_SCHEDULE_H
+#define SHOAL_COORDINATOR_CONTROL_CONTROL_SCHEDULE_H
 
 #include "coordinator/control/control.h"
 #include "proto/schedule.h"

@@ -1,6 +1,6 @@
-/* coordinator/control/scale/control_rest: the leader's part of scaling to zero (sched/placement/rest). */
-#ifndef SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_REST_H
-#define SHOAL_COORDINATOR_CONTROL_SCALE_CONTROL_REST_H
+/* coordinator/control/control_rest: the leader's part of scaling to zero (sched/placement/rest). */
+#ifndef SHOAL_COORDINATOR_CONTROL_CONTROL_REST_H
+#define SHOAL_COORDINATOR_CONTROL_CONTROL_REST_H
 
 #include "coordinator/control/control.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/arena.h"
 #include "coordinator/answers.h"
-#include "coordinator/control/roster.h"
+#include "coordinator/control/members/roster.h"
 #include "tests/unit/coordinator/commands.h"
 
 static const uint8_t router_key[32] = {1}, node_key[32] = {2}, new_key[32] = {3}, nobodys_key[32] = {4};

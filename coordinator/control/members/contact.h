@@ -1,10 +1,10 @@
-/* coordinator/control/contact: how long ago this coordinator was in contact with a majority of them, itself included.
+/* coordinator/control/members/contact: how long ago this coordinator was in contact with a majority of them, itself included.
  *
  * Routers must know whether "nothing newer here" is worth anything: a coordinator that is cut off says so for ever. The
  * leader knows by its peers' answers. A follower knows only its leader, which may itself be cut off and lead on until its
  * election timeout notices; that time is added. Pure. */
-#ifndef SHOAL_COORDINATOR_CONTROL_CONTACT_H
-#define SHOAL_COORDINATOR_CONTROL_CONTACT_H
+#ifndef SHOAL_COORDINATOR_CONTROL_MEMBERS_CONTACT_H
+#define SHOAL_COORDINATOR_CONTROL_MEMBERS_CONTACT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* coordinator/control/contact.c: see contact.h. */
-#include "coordinator/control/contact.h"
+/* coordinator/control/members/contact.c: see contact.h. */
+#include "coordinator/control/members/contact.h"
 
 #include "base/check.h"
 
