@@ -153,6 +153,15 @@ void sources_count_death(struct router *router, const struct request *request)
     }
 }
 
+void sources_count_break(struct router *router, const struct request *request)
+{
+    struct key_failover *key = request_has_client(request) ? find_key(router, request) : NULL;
+    if (key != NULL && key->deaths > 0 && key->loss == request->failover.loss) {
+        key->deaths--;
+        key->loss--; /* once for all of its requests */
+    }
+}
+
 void sources_count_progress(struct router *router, const struct request *request)
 {
     struct batch_failover *batch = request->failover.batch;

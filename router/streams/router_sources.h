@@ -9,6 +9,7 @@
 
 /* In loss number router->losses. */
 void sources_count_death(struct router *router, const struct request *request);
+void sources_count_break(struct router *router, const struct request *request); /* its last death was none */
 void sources_count_progress(struct router *router, const struct request *request);
 void sources_count_quarantine(const struct request *request);
 

@@ -289,6 +289,21 @@ static void acquit(struct router *router, struct request *request)
     }
 }
 
+/* An engine that answers again has not died. Otherwise a lossy network would make suspects, which have a replica to themselves. */
+static void forgive_breaks(struct router *router, struct request *request)
+{
+    struct request_failover *failover = &request->failover;
+    if (failover->losses_count == 0 || failover->deaths == QUARANTINE_DEATHS) {
+        return;
+    }
+    drop_breaks(router, request, NULL);
+    if (failover->losses_count == 0) {
+        acquit(router, request);
+        quarantine_clear(&router->quarantine, failover->fingerprint, router->now_us);
+        sources_count_break(router, request);
+    }
+}
+
 void suspects_clear(struct router *router, struct stream *stream)
 {
     struct request_failover *failover = &stream->request->failover;
@@ -389,6 +404,7 @@ bool suspects_is_quarantined(struct router *router, struct request *request, str
     if (request->failover.inquiry.until_us != 0) {
         inquire(router, request);
     }
+    forgive_breaks(router, request);
     const bool is_refused = sources_refuse_key(router, request, has_news, error);
     look_up(router, request);
     review(router, request);

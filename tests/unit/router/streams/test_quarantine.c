@@ -161,10 +161,13 @@ static void a_broken_connection_convicts_only_if_the_engine_has_died(void **stat
         lab_pass(lab, 50000);
     }
     assert_int_equal(submits(lab), 9);
-    lab_down(lab, 0);
-    lab_up(lab, 0);
-    lab_pass(lab, 50000);
-    assert_int_equal(submits(lab), 10); /* one death after mere breaks may be chance */
+    for (int deaths = 0; deaths < 2; deaths++) {
+        assert_false(is_alone(lab, request)); /* mere breaks make no suspect */
+        lab_down(lab, 0);
+        lab_up(lab, 0);
+        lab_pass(lab, 50000);
+    }
+    assert_int_equal(submits(lab), 11);
     lab_down(lab, 0);
     lab_view(lab, 1, PROTO_REPLICA_PLACED);
     lab_pass(lab, 50000);
