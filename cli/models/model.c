@@ -209,8 +209,9 @@ static enum status add(struct manage *manage, struct error *error)
     const uint64_t begin_us = clock_mono_us();
     enum status status = served_apply(&options->served, &lists, &command.model, error);
     server_flags_print(&lists.flags, &command.model);
-    status = status == STATUS_OK && lists.sizes_host_memory ? model_memory_size_host(manage->dir, &command.model, error)
-                                                            : status;
+    status = status == STATUS_OK && lists.sizes_host_memory
+                 ? model_memory_size_host(manage->channel, &command.model, error)
+                 : status;
     status = status == STATUS_OK ? check_fallback(manage, options->name, error) : status;
     status = status == STATUS_OK ? check_allowed(manage, &command.model, error) : status;
     if (status == STATUS_OK && options->name != NULL) {
@@ -403,8 +404,8 @@ static enum status change_record(struct manage *manage, const struct proto_view_
     struct golden_file golden;
     enum status status = served_apply(&options->served, &lists, &model, error);
     server_flags_print(&lists.flags, &model);
-    status =
-        status == STATUS_OK && lists.sizes_host_memory ? model_memory_size_host(manage->dir, &model, error) : status;
+    status = status == STATUS_OK && lists.sizes_host_memory ? model_memory_size_host(manage->channel, &model, error)
+                                                            : status;
     status = status == STATUS_OK ? settle_names(manage, &lists.flags, &model, error) : status;
     status = status == STATUS_OK ? check_golden(manage, &golden, &model, error) : status;
     if (status == STATUS_OK && options->path != NULL) {

@@ -7,8 +7,6 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "cli/client/home.h"
-#include "cli/client/operator_dir.h"
 #include "cli/local/model_facts.h"
 #include "model/desc.h"
 #include "proto/settings.h"
@@ -89,20 +87,13 @@ static uint64_t host_bytes_in(const struct proto_fleet *state, const struct prot
     return least[true] > 0 ? least[true] : least[false];
 }
 
-enum status model_memory_size_host(const char *dir, struct proto_view_model *model, struct error *error)
+enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
+                                   struct error *error)
 {
     enum { TIMEOUT_MS = 10000 };
-    char *folder = home_folder(dir);
-    struct operator_channel *channel = NULL; /* the caller's has answers that are still in use */
     const struct proto_fleet *state;
-    enum status status = operator_open_dir(folder, &channel, error);
-    mem_free(folder);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
+    const enum status status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
     model->kv_host_mib = status == STATUS_OK ? host_bytes_in(state, model) >> 20 : 0;
-    operator_close(channel);
     if (status == STATUS_OK && model->kv_host_mib == 0) {
         return error_set(error, STATUS_NOT_FOUND,
                          "--kv-host-memory auto needs a node that can run the model; give a size");

@@ -3,11 +3,13 @@
 #ifndef SHOAL_CLI_MODELS_MODEL_MEMORY_H
 #define SHOAL_CLI_MODELS_MODEL_MEMORY_H
 
+#include "operate/operator.h"
 #include "proto/proto.h"
 
 /* Of one replica, as cmd_model_put has it; 0: its files are not on this machine, and the nodes will reckon it. */
 uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_view_model *model);
-/* For --kv-host-memory auto: sets kv_host_mib by the nodes that may run the model, and says so. `dir` is --dir. */
-MUST_CHECK enum status model_memory_size_host(const char *dir, struct proto_view_model *model, struct error *error);
+/* For --kv-host-memory auto: sets kv_host_mib by the nodes that may run the model, and says so. The channel's earlier answers end. */
+MUST_CHECK enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
+                                              struct error *error);
 
 #endif

@@ -113,15 +113,16 @@ static enum status propose_model(struct up *up, const struct proto_cmd_model_put
     return operator_propose(up->channel, PROTO_CMD_MODEL_PUT, command, up_ms_left(up), error);
 }
 
+/* `wanted` may have ended afterwards. */
 static enum status apply_options(const struct up *up, const struct proto_wanted *wanted, struct served_lists *lists,
                                  struct proto_view_model *model, struct error *error)
 {
     enum status status = served_apply(&up->options->served, lists, model, error);
     server_flags_print(&lists->flags, model);
-    status = status == STATUS_OK && lists->sizes_host_memory ? model_memory_size_host(up->dir, model, error) : status;
-    return status == STATUS_OK
-               ? server_flags_settle_names(&lists->flags, model, wanted->models, wanted->models_count, error)
-               : status;
+    status = status == STATUS_OK
+                 ? server_flags_settle_names(&lists->flags, model, wanted->models, wanted->models_count, error)
+                 : status;
+    return status == STATUS_OK && lists->sizes_host_memory ? model_memory_size_host(up->channel, model, error) : status;
 }
 
 static enum status add_model(struct up *up, const struct proto_wanted *wanted, struct error *error)
@@ -160,6 +161,7 @@ static enum status change_model(struct up *up, const struct proto_wanted *wanted
         command.model.source = command.model.files = (struct bytes){0}; /* of what was there */
     }
     struct served_lists lists;
+    const uint64_t level = wanted->level;
     enum status status = apply_options(up, wanted, &lists, &command.model, error);
     status = status == STATUS_OK ? model_pipeline_check(model, &command.model, error) : status;
     if (status != STATUS_OK) {
@@ -173,7 +175,7 @@ static enum status change_model(struct up *up, const struct proto_wanted *wanted
     struct proto_view_model *after = settings_clone(&command.model);
     command.model = *after;
     if (up->runs && (settings_effects(model, after) & SETTING_RESTARTS_ENGINES) != 0) {
-        status = confirm(up, wanted->level, after, error);
+        status = confirm(up, level, after, error);
     }
     if (status == STATUS_OK && (is_moved || served_is_said(said))) {
         status = propose_model(up, &command, error);
@@ -206,7 +208,8 @@ enum status up_put_model(struct up *up, struct error *error)
         if (status != STATUS_OK) {
             return status;
         }
-        const struct proto_view_model *model = manage_find_model(wanted, bytes_of_text(up->asked.model_name));
+        const struct proto_view_model *found = manage_find_model(wanted, bytes_of_text(up->asked.model_name));
+        struct proto_view_model *model = found != NULL ? settings_clone(found) : NULL; /* it outlives the answer */
         if (manage_find_model(wanted, bytes_of_text(up->former_model)) == NULL ||
             strcmp(up->former_model, up->asked.model_name) == 0) {
             up->former_model[0] = '\0';
@@ -214,6 +217,7 @@ enum status up_put_model(struct up *up, struct error *error)
         status = model != NULL                                       ? change_model(up, wanted, model, error)
                  : up->asked.is_logged && up->options->model == NULL ? take_another(up, wanted, error)
                                                                      : add_model(up, wanted, error);
+        mem_free(model);
     } while ((status == STATUS_CONFLICT || status == STATUS_EXISTS) && !up_is_late(up)); /* others change it, too */
     if (status != STATUS_OK) {
         return status;

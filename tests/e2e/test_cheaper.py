@@ -74,6 +74,13 @@ def test_a_size_in_a_fleet_file_has_no_effect_until_offload_is_on(cluster, tmp_p
     assert tier() is None
 
 
+def test_up_and_add_size_the_host_memory(tmp_path, tiny_model):
+    with running(tmp_path, tiny_model, "vllm", "--kv-host-memory=auto") as cluster:
+        assert settings(cluster)["kv_host_mib"] > 128
+        assert "auto is" in cluster.shoal("up", "--kv-host-memory=auto").stderr
+        assert "auto is" in cluster.shoal("model add", tiny_model, "--name=other", "--engine=vllm", "--kv-host-memory=auto", "--detach").stderr
+
+
 def test_replicas_follow_the_clocks_of_their_schedule(cluster):
     def scaling():
         return cluster.status()["scaling"][0]
