@@ -13,6 +13,7 @@ from tests.e2e.rollouts import Traffic, post
 from tests.engines.paced.paced import WORDS
 from tests.engines.paced_cluster import Paced, Setup
 from tests.engines.servers import fetched
+from tests.support.tiny_model import Shape, TinyModel
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -57,7 +58,9 @@ def test_a_llama_server_that_computes_prompts_token_by_token_is_rolled_back(tmp_
         return post(cluster, "/completions", prompt=" ".join(words), max_tokens=random.randint(2, 8), ignore_eos=True)
 
     one_thread = "--engine-arg=--threads=1"
-    cluster = Cluster(tmp_path / "cluster", fetched("fetch-model"), "--coordinators", 1, "--nodes", 1, "--context", 512, "--engine", "llama.cpp",
+    model = tmp_path / "small.gguf"  # a verdict needs 1,600 requests, which take a real model half an hour
+    TinyModel(shape=Shape(dim=256, heads=4, kv_heads=2, head_dim=64, ffn=1024, layers=4, context=512)).write_gguf(model, "Q4_1")
+    cluster = Cluster(tmp_path / "cluster", model, "--coordinators", 1, "--nodes", 1, "--context", 512, "--engine", "llama.cpp",
                       one_thread, "--engine-path", f"llama.cpp={fetched('fetch-engine', 'llama.cpp')}").up("--timeout", 300)
     try:
         rollout, _ = canary_of(cluster, ask, 2, one_thread, "--engine-arg=--ubatch-size=1")
