@@ -270,6 +270,7 @@ def test_the_file_of_shoal_ui_signs_in_and_every_page_fits_a_phone(tab, cluster)
     for page, text in {**PAGES, f"models?model={cluster.model_name}": "Price per million"}.items():
         tab.go(page, text)
         assert not tab.value("[...document.querySelectorAll('html, .scroll')].filter(e => e.scrollWidth > e.clientWidth).length"), page
+    tab.shows("What limits it", "shoal advise")
 
 
 @pytest.mark.long

@@ -146,7 +146,7 @@ function modelPage(fleet, name) {
       ["Tokens per second", count(model.tokens_per_s), plural(model.requests, "open request")], waitStat(model.minute), latencyStat(model.minute)),
     problemsCard(failureProblems(fleet, model.counts)),
     decisions(fleet, name),
-    !model.base && limitCard(fleet.replicas, name),
+    !model.base && limitCard(fleet.replicas?.rows ?? [], name),
     holdingsCard(fleet, name),
     !model.base && replicasCard(fleet.replicas),
     latencyCharts(fleet),
