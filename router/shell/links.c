@@ -336,7 +336,7 @@ void links_ask_coordinators(struct shell *shell)
     }
     router_warn(shell->router, warning, sizeof(warning));
     warn_of_files(shell, warning);
-    if (outbox_is_stalled(shell->outbox)) {
+    if (shell->is_journal_stalled) {
         (void)snprintf(warning, sizeof(warning),
                        "can't write its usage journal, and serves no request under a budget: the disk of its --state "
                        "does not respond");

@@ -299,7 +299,7 @@ static void tick_due(struct loop_timer *timer)
                                  .awaits_time = coordinators_await_time(&shell->asking, now_us)};
     const int64_t behind_s = (int64_t)(coordinators_time_s(&shell->asking, event.wall_s, now_us) - event.wall_s);
     event.is_clock_behind = behind_s > 0;
-    event.is_journal_stalled = outbox_is_stalled(shell->outbox);
+    event.is_journal_stalled = shell->is_journal_stalled = outbox_is_stalled(shell->outbox);
     if (!event.awaits_time) {
         recorder_set_clock(shell->recorder, behind_s);
     }

@@ -89,9 +89,10 @@ struct shell {
     struct loop_timer tick;
     struct bus *bus;
     struct metrics *metrics;
-    uint64_t facts_us;      /* when the process' own were last looked at */
-    struct proto_disk disk; /* as of then */
-    struct scrape *scrape;  /* NULL: the core has the page */
+    uint64_t facts_us;       /* when the process' own were last looked at */
+    bool is_journal_stalled; /* as the core has heard, so that the warning never comes before the refusals */
+    struct proto_disk disk;  /* as of then */
+    struct scrape *scrape;   /* NULL: the core has the page */
     struct router *router;
     struct router_actions actions;
     struct outbox *outbox;
