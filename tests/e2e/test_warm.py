@@ -158,6 +158,7 @@ def test_sleepers_make_room_on_the_gpu(cluster):
     cluster.script(remainder_gib=20)
     cluster.rest("b")
     await_end(pids[1])
+    wait_for("the agent's next heartbeat", lambda: "b" not in cluster.warm())
     assert list(cluster.warm()) == ["c"]
     cluster.add("whole")
     assert not is_alive(pids[2])
