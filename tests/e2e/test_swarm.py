@@ -133,7 +133,7 @@ def test_files_that_nobody_took_are_given_by_the_next_try(nodes, laptop):
     worker.stop()
     added = nodes.operator.shoal("model add", laptop, "--detach", "--timeout", 3, timeout=55)  # not the default of 60
     assert "no node has fetched the files of far, which exist only on this machine" in added.stderr
-    worker.start()
+    nodes.join("n1")
     again = nodes.operator.shoal("model add", laptop, "--timeout", 90)
     assert "model far already exists, but no node has its files" in again.stderr
     refused = nodes.operator.shoal("model add", laptop, "--timeout", 90, check=False)
