@@ -55,7 +55,10 @@ enum status up_wait_for_nodes(struct up *up, struct error *error)
 {
     uint64_t end_us = clock_mono_us() + NODES_MAX_US;
     enum status status = STATUS_OK;
-    while (MAX_OF(up->asked.stages, up->asked.layout_nodes) > 1 && clock_mono_us() < end_us && !up_is_late(up)) {
+    const char *host_memory =
+        up->options->served.values[served_row("kv-host-memory")].text; /* auto goes by the nodes */
+    const bool needs_nodes = MAX_OF(up->asked.stages, up->asked.layout_nodes) > 1 || host_memory != NULL;
+    while (needs_nodes && clock_mono_us() < end_us && !up_is_late(up)) {
         const struct proto_status *answer;
         status = operator_status(up->channel, up_ms_left(up), &answer, error);
         if (status != STATUS_OK || nodes_up(answer) >= up->asked.nodes) {
