@@ -231,6 +231,15 @@ static void find_slots(struct intake *intake, const struct server_load *load, ui
     intake->is_most_all |= intake->is_full || intake->capped_looks >= CAPPED_LOOKS;
 }
 
+/* A server that does not count the prompts that it computes also decodes only while it can compute none. */
+static bool computes_prompts(const struct intake *intake, const struct server_load *load, uint32_t decoding)
+{
+    if (load->lacks_open_prompts) {
+        return !(load->of[SERVER_OUTPUT_TOKENS] > intake->speed.last.of[SERVER_OUTPUT_TOKENS]);
+    }
+    return load->of[SERVER_RUNNING] > decoding;
+}
+
 /* It may still count the streams that have left, and not yet the newest prompts. */
 static void count_requests(struct intake *intake, const struct server_load *load, struct census prompts)
 {
@@ -243,7 +252,7 @@ static void count_requests(struct intake *intake, const struct server_load *load
     const bool is_short = running + waiting < decoding + countable_prompts(intake, load, prompts);
     intake->short_looks = is_short ? intake->short_looks + 1 : 0;
     const uint32_t standing = prompts.old + intake->paused;
-    intake->is_full = standing >= load->ranks && waiting >= standing && running <= decoding;
+    intake->is_full = standing >= load->ranks && waiting >= standing && !computes_prompts(intake, load, decoding);
     find_slots(intake, load, decoding);
 }
 

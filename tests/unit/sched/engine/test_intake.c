@@ -153,12 +153,33 @@ static void a_server_that_gets_only_such_prompts_is_rated_by_them(void **state)
     assert_in_range(first_ms_of(400), 6000, 10000);
 }
 
+static void a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_decodes(void **state)
+{
+    (void)state;
+    struct server_load load = server_load_unknown();
+    open_server(1);
+    for (size_t i = 0; i < 4; i++) {
+        intake_sent(&server.intake, &server.streams[i], server.now_us);
+    }
+    intake_ids(&server.intake, &server.streams[0], TOKENS, 1, server.now_us);
+    load.lacks_open_prompts = true;
+    load.of[SERVER_RUNNING] = 1;
+    load.of[SERVER_WAITING] = 3;
+    for (unsigned look = 0; look < 4; look++) {
+        load.of[SERVER_OUTPUT_TOKENS] = look == 3;
+        intake_tick(&server.intake, server.now_us += 1000000);
+        intake_published(&server.intake, &load, true, server.now_us);
+        assert_int_equal(server.intake.is_full, look == 3);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_server_that_always_has_a_queue_is_measured),
         cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
         cmocka_unit_test(a_server_whose_queue_stands_wants_nothing_however_short_the_prompts),
+        cmocka_unit_test(a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_decodes),
         cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
         cmocka_unit_test(a_grammar_or_an_image_does_not_make_other_prompts_look_slow),
         cmocka_unit_test(a_server_that_gets_only_such_prompts_is_rated_by_them),
