@@ -153,6 +153,9 @@ static bool shares_open_prompt(const struct proxy *proxy, const struct entry *en
 void proxy_note_sent(struct proxy *proxy, struct entry *entry)
 {
     entry->shares_prompt = proxy->target->caches && shares_open_prompt(proxy, entry);
+    if (entry->first_end == 0 && (entry->shares_prompt || entry->intake.sent_us != 0)) {
+        entry->stream.is_guess_from_events = false; /* it may find blocks whose events have not come yet */
+    }
     entry->intake.has_adapter = entry->stream.request.adapter_path != NULL;
     intake_sent(&proxy->intake, &entry->intake, proxy->now_us);
     entry->stream.group_tokens = group_tokens(proxy, &entry->stream);
