@@ -11,6 +11,7 @@
 #define STALLED_STEPS_LEAST 3.0
 #define STALLED_STEPS_MOST  30.0 /* a step that is all waste then costs 3 % of the server's time */
 #define STEP_WAIT_S         1.0
+#define LATELY_FULL_S       (2.0 * FAIR_OVERTAKES_S)
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -168,13 +169,17 @@ static double stall_limit_s(const struct proxy *proxy, const struct cost_model *
     return cost->base_s * fmax(wasted * STALLED_STEPS_MOST, STALLED_STEPS_LEAST);
 }
 
-/* SGLang decodes only while it has no prompt to compute, so prompts in a row stop all answers. A prompt that is sent after the last
- * open one has ended arrives during a step for the answers. */
+/* SGLang decodes only while it can compute no prompt. On its own, it does so once it is full. The account lets prompts pass the one
+ * that finds no room, which would take those steps from the answers. A prompt that is sent after the last open one has ended arrives
+ * during such a step. */
 static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
 {
     const struct intake *intake = &proxy->intake;
     const struct speed *speed = &intake->speed;
     if (!speed->prefills_first || speed->uses_counters || intake->decoding_streams == 0 || speed->last.ranks > 1) {
+        return false;
+    }
+    if (proxy->full_until_s == 0 || proxy->account.now_s > proxy->full_until_s + LATELY_FULL_S) {
         return false;
     }
     struct batch_load ahead = {0};

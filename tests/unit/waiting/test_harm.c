@@ -80,6 +80,14 @@ static void a_paused_turn_keeps_its_discount_on_an_attached_server(void **state)
     assert_true(harm.shoal[0].interrupted > 10 && harm.shoal[0].overbilled == 0);
 }
 
+static void a_turn_that_was_taken_back_and_then_paused_keeps_its_discount(void **state)
+{
+    (void)state;
+    const struct load load = load_draw(6266);
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[2].interrupted > 10 && harm.shoal[2].overbilled == 0);
+}
+
 static void a_request_that_waits_for_its_adapter_does_not_block_the_base_model(void **state)
 {
     (void)state;
@@ -247,15 +255,28 @@ static void adapters_that_wait_leave_places_for_the_base_model(void **state)
     assert_true(20 * harm.shoal[1].shed < harm.shoal[1].requests);
 }
 
-static void prompts_in_a_row_do_not_stop_the_answers_of_an_sglang(void **state)
+static struct load labels_on_sglang(double per_s, struct load_kind others)
+{
+    struct load load = one_server((struct load_kind){"labels", 160, 1, .per_s = per_s, .owner = 1}, others);
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    return load;
+}
+
+static void labels_that_pass_the_queue_of_a_full_sglang_do_not_stop_its_answers(void **state)
 {
     (void)state;
-    struct load load = one_server((struct load_kind){"scripts", 60, 60, .clients = 10},
-                                  (struct load_kind){"questions", 600, 6, .per_s = 1});
+    struct load load = labels_on_sglang(4, (struct load_kind){"scripts", 60, 60, .clients = 30});
     load.fleet.slots = 16;
-    load.fleet.server_kind = SIMSERVER_SGLANG;
     const struct harm harm = judge(&load);
-    assert_true(harm.work >= 0.97 && harm.shoal[0].p90_s[HARM_GAP] < 0.7 * harm.direct[0].p90_s[HARM_GAP]);
+    assert_true(harm.work >= 0.9 && harm.shoal[1].p90_s[HARM_GAP] < 1.15 * harm.direct[1].p90_s[HARM_GAP]);
+}
+
+static void an_sglang_that_has_room_gets_its_prompts_as_it_would_directly(void **state)
+{
+    (void)state;
+    const struct load load = labels_on_sglang(8.6, (struct load_kind){"chats", 80, 50, .per_s = 0.1});
+    const struct harm harm = judge(&load);
+    assert_true(harm.work >= 0.97 && harm.factors[HARM_WORSE] <= 1);
 }
 
 static void routers_do_not_queue_prompts_beside_a_server_that_has_none(void **state)
@@ -288,7 +309,8 @@ int main(void)
         cmocka_unit_test(adapters_that_fit_into_one_step_go_in_order_of_arrival),
         cmocka_unit_test(a_busy_adapter_does_not_starve_another),
         cmocka_unit_test(adapters_that_wait_leave_places_for_the_base_model),
-        cmocka_unit_test(prompts_in_a_row_do_not_stop_the_answers_of_an_sglang),
+        cmocka_unit_test(labels_that_pass_the_queue_of_a_full_sglang_do_not_stop_its_answers),
+        cmocka_unit_test(an_sglang_that_has_room_gets_its_prompts_as_it_would_directly),
         cmocka_unit_test(routers_do_not_queue_prompts_beside_a_server_that_has_none),
         cmocka_unit_test(misses_after_long_pauses_hold_nobody),
         cmocka_unit_test(a_wrong_rating_does_not_split_a_burst_over_equal_servers),
@@ -302,6 +324,7 @@ int main(void)
         cmocka_unit_test(agents_whose_contexts_are_twice_the_cache_get_far_more_turns),
         cmocka_unit_test(a_batch_runs_beside_agents_that_use_half_of_the_cache),
         cmocka_unit_test(a_paused_turn_keeps_its_discount_on_an_attached_server),
+        cmocka_unit_test(a_turn_that_was_taken_back_and_then_paused_keeps_its_discount),
         cmocka_unit_test(a_request_that_waits_for_its_adapter_does_not_block_the_base_model),
         cmocka_unit_test(newest_first_does_not_strand_the_patient_requests_of_the_same_key),
         cmocka_unit_test(equals_whose_answers_outgrow_the_memory_stand_still_no_longer_than_directly),
