@@ -150,29 +150,36 @@ static double gain_s(const struct harm *harm, unsigned kind)
     return (harm->direct[kind].mean_s - harm->shoal[kind].mean_s) * harm->shoal[kind].finished;
 }
 
-static bool is_for_a_gain(const struct load *load, const struct harm *harm, unsigned loser)
+static double gain_of_smaller_s(const struct load *load, const struct harm *harm, unsigned loser)
 {
-    const enum fair_class class = class_of(&load->kinds[loser]);
     double smaller_s = 0;
     for (unsigned i = 0; i < load->kinds_count; i++) {
-        const bool gives_up_less = load->kinds[i].patience_s > 0 && harm->shoal[i].finished > harm->direct[i].finished;
-        if (class_of(&load->kinds[i]) < class && (gain_s(harm, i) > 0 || gives_up_less)) {
-            return true;
-        }
-        if (class_of(&load->kinds[i]) == class &&
+        if (class_of(&load->kinds[i]) == class_of(&load->kinds[loser]) &&
             holder_size(load, harm, i, loser) < holder_size(load, harm, loser, i)) {
             smaller_s += fmax(gain_s(harm, i), 0);
         }
     }
-    return harm->work >= WORK_EXCUSES || smaller_s > fmax(-gain_s(harm, loser), 0);
+    return smaller_s;
 }
 
-static void note_worse(struct harm *harm, double factor, const char *who, const char *what)
+static bool is_for_a_gain(const struct load *load, const struct harm *harm, unsigned loser)
+{
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        const bool gives_up_less = load->kinds[i].patience_s > 0 && harm->shoal[i].finished > harm->direct[i].finished;
+        if (class_of(&load->kinds[i]) < class_of(&load->kinds[loser]) && (gain_s(harm, i) > 0 || gives_up_less)) {
+            return true;
+        }
+    }
+    return harm->work >= WORK_EXCUSES || gain_of_smaller_s(load, harm, loser) > fmax(-gain_s(harm, loser), 0);
+}
+
+static void note_worse(struct harm *harm, double factor, const char *who, const char *what, bool lets_smaller_gain)
 {
     if (factor > harm->factors[HARM_WORSE]) {
         harm->factors[HARM_WORSE] = factor;
         harm->who = who;
         harm->what = what;
+        harm->lets_smaller_gain = lets_smaller_gain;
     }
 }
 
@@ -185,12 +192,13 @@ static void judge_kind(const struct load *load, struct harm *harm, unsigned kind
         return;
     }
     const double bound_s = direct->overtaken_s + OVERTAKEN_S + (harm->has_held ? HOLD_CACHES_S : 0);
-    note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken");
+    note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken", false);
     for (size_t i = 0; i < HARM_TIMES && !is_for_a_gain(load, harm, kind); i++) {
         if (i == HARM_GAP && direct->finished < MIN_OF(direct->requests, (unsigned)JUDGED_REQUESTS)) {
             continue; /* most were given up, and too few answers are left to compare with */
         }
-        note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i]);
+        note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i],
+                   gain_of_smaller_s(load, harm, kind) > 0);
     }
 }
 
@@ -222,6 +230,19 @@ struct harm harm_judge(const struct load *load)
     ARRAY_FREE(&shoal.requests);
     ARRAY_FREE(&direct.requests);
     return harm;
+}
+
+bool harm_is_by_shares(struct load load, const struct harm *harm)
+{
+    if (harm->factors[HARM_WORSE] <= 1 || !harm->lets_smaller_gain || load.is_floor) {
+        return false;
+    }
+    for (struct load_kind *kind = load.kinds; kind < load.kinds + load.kinds_count; kind++) {
+        kind->owner = class_of(kind);
+        kind->keys = 1;
+        kind->tenant = 0;
+    }
+    return harm_judge(&load).factors[HARM_WORSE] <= 1;
 }
 
 void harm_print(const struct load *load, const struct harm *harm)

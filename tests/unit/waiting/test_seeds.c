@@ -67,6 +67,7 @@ int main(int count, char **words)
     const uint64_t first = numbers > 0 ? strtoull(words[count - numbers], NULL, 10) : 1;
     const uint64_t last = numbers > 0 ? strtoull(words[count - 1], NULL, 10) : QUICK_SEEDS;
     unsigned breaks[HARM_RULES] = {0};
+    unsigned by_shares = 0;
     bool holds = true;
     (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* or a failed assertion prints nothing */
     for (uint64_t seed = first; seed <= last; seed++) {
@@ -74,6 +75,10 @@ int main(int count, char **words)
         load.is_floor = is_floor;
         const struct harm harm = harm_judge(&load);
         report("seed", &load, &harm, breaks);
+        if (harm_is_by_shares(load, &harm)) {
+            printf("  The shares cause this: with one key for each tier, rule 2 holds.\n");
+            by_shares++;
+        }
         if (numbers == 1 && fmax(harm.factors[HARM_WASTE], harm.factors[HARM_WORSE]) > 1) {
             const struct harm median = play_again(load, &harm);
             report("median of seed", &load, &median, (unsigned[HARM_RULES]){0});
@@ -88,5 +93,6 @@ int main(int count, char **words)
         printf("Rule %u: %u of %" PRIu64 " seeds break it.\n", rule + 1, breaks[rule], last + 1 - first);
         holds &= breaks[rule] <= (numbers > 0 ? 0 : known_breaks[rule]);
     }
+    printf("Of those that break rule 2, the shares cause %u.\n", by_shares);
     return !holds;
 }
