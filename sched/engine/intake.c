@@ -10,7 +10,7 @@
 #define KV_SHORT  0.9 /* the share of the KV cache from which it limits the batch */
 
 enum { BLOCKED_US = 1000000, STALE_US = 10000000, EXTRA_TOKENS_MAX = 1 << 24, CAPPED_LOOKS = 4 };
-enum { OVERDUE_TIMES = 4 };
+enum { OVERDUE_TIMES = 4, FILLED_STEPS = 3 };
 
 /* Each look costs vLLM's front end as much as a hundred tokens. */
 enum { LOOK_SOON_US = 250000, LOOK_US = 500000 };
@@ -342,10 +342,18 @@ void intake_count(const struct intake *intake, const struct intake_stream *strea
     load->queued_kv_tokens += (uint64_t)(share * (double)cost_kv_tokens(stream->cached_tokens, stream->tokens));
 }
 
+bool intake_fills_steps(const struct intake *intake)
+{
+    const struct cost_model cost = rating_model(&intake->speed.rating, 1);
+    return intake->prefill_step_tokens > 0 &&
+           cost.token_s * (double)take_census(intake, intake->now_us).mean_tokens < cost.base_s;
+}
+
 uint64_t intake_tokens(const struct intake *intake)
 {
+    const uint64_t for_steps = intake_fills_steps(intake) ? FILLED_STEPS * (uint64_t)intake->prefill_step_tokens : 0;
     const uint64_t for_ranks = (intake->speed.last.ranks - 1) * take_census(intake, intake->now_us).mean_tokens;
-    return for_ranks + (intake->is_blocked ? 1 : allowance(intake));
+    return for_ranks + (intake->is_blocked ? 1 : MAX_OF(allowance(intake), for_steps));
 }
 
 bool intake_wants(const struct intake *intake, uint8_t priority)

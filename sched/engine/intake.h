@@ -9,6 +9,9 @@
  *                                                    the further ones that it computes at once
  *   our prompts wait for long, and none passes them  is one prompt for each rank
  *
+ * Where prompts have steps of their own, each further step wastes a step's fixed time. While the open prompts cost less than that
+ * each, the allowance is therefore at least three full steps: one that runs, one that is planned, and one that fills meanwhile.
+ *
  * A server that has no room for another adapter defers that adapter's prompts, and lets others pass them. Such prompts count neither as
  * waiting nor against the allowance.
  *
@@ -42,6 +45,7 @@ struct intake_stream {
 };
 
 struct intake {
+    uint32_t prefill_step_tokens; /* set by the owner: the most of a step, if prompts have steps of their own */
     struct speed speed;
     struct list prompts;
     struct intake_stream *first; /* the one that is being computed; NULL: none */
@@ -89,7 +93,8 @@ void intake_published(struct intake *intake, const struct server_load *published
 struct cost_model intake_cost(const struct intake *intake);
 /* Adds what is left of the stream's prompt, sent or not, to queued_tokens and queued_kv_tokens. */
 void intake_count(const struct intake *intake, const struct intake_stream *stream, struct batch_load *load);
-uint64_t intake_tokens(const struct intake *intake); /* that keep the server busy */
+uint64_t intake_tokens(const struct intake *intake);  /* that keep the server busy */
+bool intake_fills_steps(const struct intake *intake); /* that is far more than RATING_INTAKE_S of work */
 /* It has fewer, without the less important prompts, which one of this priority passes in its queue. */
 bool intake_wants(const struct intake *intake, uint8_t priority);
 /* How many of our streams can run at once now, if its slots or its KV memory are about to run out; otherwise 0. */

@@ -42,10 +42,12 @@ static bool tell_info(const struct asked *asked)
     const struct simserver_config *config = &asked->server->config;
     buf_printf(&asked->server->text,
                "{\"version\":\"1.0.1\",\"incremental_streaming_output\":true,\"max_req_input_len\":%u,"
+               "\"chunked_prefill_size\":%u,"
                "\"max_total_num_tokens\":%u,\"page_size\":%d,\"enable_priority_scheduling\":true,"
                "\"default_priority_value\":%s,\"enable_hierarchical_cache\":%s,\"hicache_ratio\":%g}",
-               config->context_tokens - 1, config->pool_tokens, BLOCK_TOKENS, config->lacks_flags ? "null" : "5",
-               config->host_tokens > 0 ? "true" : "false", (double)config->host_tokens / config->pool_tokens);
+               config->context_tokens - 1, config->step_tokens, config->pool_tokens, BLOCK_TOKENS,
+               config->lacks_flags ? "null" : "5", config->host_tokens > 0 ? "true" : "false",
+               (double)config->host_tokens / config->pool_tokens);
     return answer(asked);
 }
 

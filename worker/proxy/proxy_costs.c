@@ -38,6 +38,7 @@ static void note_queued(struct proxy *proxy)
 
 void proxy_note_load(struct proxy *proxy, bool has_stepped)
 {
+    proxy->intake.prefill_step_tokens = proxy->target->facts.prefill_step_tokens;
     intake_tick(&proxy->intake, proxy->now_us);
     intake_published(&proxy->intake, &proxy->target->facts.load, has_stepped, proxy->asked_us);
     note_queued(proxy);

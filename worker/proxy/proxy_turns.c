@@ -146,15 +146,16 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
     return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat);
 }
 
-/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance. A small
- * holder does not wait for all that a large equal has there. */
+/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance. So does
+ * a queue that fills whole steps. A small holder does not wait for all that a large equal has there. */
 static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
 {
     if (proxy->account.is_full || list_empty(&proxy->intake.prompts)) {
         return false;
     }
     const struct entry *last = LIST_ENTRY(proxy->intake.prompts.prev, struct entry, intake.node);
-    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens;
+    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens ||
+                               intake_fills_steps(&proxy->intake);
     if (!may_take_long || entry->priority == 0 || last->intake.priority != entry->priority) {
         return false;
     }

@@ -173,6 +173,23 @@ static void a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_dec
     }
 }
 
+static void short_prompts_fill_the_steps_of_a_server_that_gives_prompts_steps_of_their_own(void **state)
+{
+    (void)state;
+    open_server(1);
+    for (int round = 0; round < 20; round++) {
+        answer(round % 2 == 0 ? 40 : 400, round % 2 == 0 ? 200 : 560, false);
+    }
+    const uint64_t usual = intake_tokens(&server.intake);
+    server.intake.prefill_step_tokens = 8192;
+    intake_find(&server.streams[0], 60, 0);
+    intake_sent(&server.intake, &server.streams[0], server.now_us);
+    assert_true(usual < 8192 && intake_tokens(&server.intake) > 2 * 8192);
+    intake_find(&server.streams[1], TOKENS, 0);
+    intake_sent(&server.intake, &server.streams[1], server.now_us);
+    assert_int_equal(intake_tokens(&server.intake), usual);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +197,7 @@ int main(void)
         cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
         cmocka_unit_test(a_server_whose_queue_stands_wants_nothing_however_short_the_prompts),
         cmocka_unit_test(a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_decodes),
+        cmocka_unit_test(short_prompts_fill_the_steps_of_a_server_that_gives_prompts_steps_of_their_own),
         cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
         cmocka_unit_test(a_grammar_or_an_image_does_not_make_other_prompts_look_slow),
         cmocka_unit_test(a_server_that_gets_only_such_prompts_is_rated_by_them),
