@@ -10,6 +10,7 @@
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
 #define REFILL_S     5.0   /* within which routers send the next streams of a holder that wants more */
 #define RECENT_S     5.0   /* over which a holder's recent_s fades */
+#define OWED_S       1.0   /* of prompts that a lower tier has had beyond its last one, which it repays */
 #define GIVES_WAY_S  10.0  /* for which a new flex stream lets earlier ones of higher tiers go first */
 
 enum { HEAVY_TIMES = 4, NUMBERS_PER_MS = 4096, PRIORITY_SHIFT = 54 };
@@ -165,7 +166,7 @@ static void use(struct fair_holder *holder, double seconds)
 }
 
 /* Debts fade while nobody waits, and seats cause none beyond two of their lifetimes. A lower tier owes only for the seats that it still
- * holds, or for one. It would otherwise repay at a ninth of the pace what it had borrowed while nobody else wanted it. */
+ * holds, or for its last prompts. It would otherwise repay at a ninth of the pace what it had borrowed while nobody else wanted it. */
 static void pass_children(struct fair *account, struct fair_holder *parent, double seconds)
 {
     double least_s = parent->waiting > 0 ? INFINITY : parent->level_s + seconds;
@@ -179,9 +180,10 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
         if (child->usage_s < parent->level_s + 2 * account->lasts_s) {
             use(child, held_s);
         }
-        if (account->is_full && child->is_lower) {
+        if (child->is_lower) {
             const double share = share_of(account, MAX_OF(child->streams, 1U), (double)child->tokens);
-            child->usage_s = fmin(child->usage_s, parent->level_s + 2 * account->lasts_s * share);
+            const double owed_s = account->is_full ? 2 * account->lasts_s * share : child->last_s + OWED_S;
+            child->usage_s = fmin(child->usage_s, parent->level_s + owed_s);
         }
         child->recent_s = child->recent_s * fmax(1 - seconds / RECENT_S, 0) + held_s;
         const double left = fmax(child->kept_tokens - (double)child->tokens, 0);

@@ -86,6 +86,24 @@ static void a_lower_tier_has_a_ninth_and_a_batch_nothing(void **state)
     fair_free(&account);
 }
 
+static void flex_does_not_repay_the_prefill_that_nobody_else_wanted(void **state)
+{
+    (void)state;
+    const struct fair_claim usual = {.tier = FAIR_DEFAULT};
+    begin();
+    struct fair_seat *begun = add(1, usual, FAIR_STARTS);
+    add(100, (struct fair_claim){.tier = FAIR_FLEX, .tenant = 1}, FAIR_WAITS);
+    for (size_t i = 0; i < 50; i++) {
+        struct fair_seat *seat = fair_next(&account, takes_any, begun);
+        fair_charge(seat, seat->cost_s);
+        fair_leave(seat);
+        fair_pass(&account, seat->cost_s);
+    }
+    add(100, usual, FAIR_WAITS);
+    assert_in_range(serve(90, 1), 7, 10);
+    fair_free(&account);
+}
+
 static void whoever_comes_late_neither_waits_for_a_backlog_nor_has_saved_up(void **state)
 {
     (void)state;
@@ -178,6 +196,7 @@ int main(void)
         cmocka_unit_test(a_stream_whose_answer_a_pause_would_change_is_paused_last),
         cmocka_unit_test(tenants_share_by_weight_however_many_keys_they_have),
         cmocka_unit_test(a_lower_tier_has_a_ninth_and_a_batch_nothing),
+        cmocka_unit_test(flex_does_not_repay_the_prefill_that_nobody_else_wanted),
         cmocka_unit_test(whoever_comes_late_neither_waits_for_a_backlog_nor_has_saved_up),
         cmocka_unit_test(ten_thousand_keys_leave_the_account_small_and_an_old_one_its_turns),
         cmocka_unit_test(flex_is_paused_at_once_down_to_its_ninth),
