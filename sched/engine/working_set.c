@@ -14,6 +14,7 @@
 #define ROUND_PAUSES   2.0  /* for which a turn keeps its room on the mean, since a last turn keeps it for PAUSES */
 #define WASTED_SHARE   0.25 /* of the replica's time, that misses take when holding begins */
 #define RECENT_S       10.0 /* over which that is measured */
+#define GAIN_TIMES     1.2  /* the present turns, that holding must promise */
 #define PROVEN_US      240e6 /* of holding, for a cache's worth of misses, and at most */
 #define DOUBLING_US    120e6 /* in which the room doubles afterwards */
 
@@ -91,6 +92,7 @@ static struct conversation *take_continued(struct working_set *set, const uint64
                 add_to_mean(&set->returns, 1, MEAN_OF_CONVERSATIONS);
             }
             add_pause(set, own_tokens(conversation), now_us - conversation->ended_us, waited_us);
+            set->turns_tokens += own_tokens(conversation);
             add_to_mean(&set->tokens, own_tokens(conversation), MEAN_OF_TURNS);
             add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS, MEAN_OF_TURNS);
         }
@@ -226,16 +228,31 @@ static double recompute_s(const struct working_set *set, const struct cost_model
     return tokens / (double)length * cost_prefill_s(cost, 0, length);
 }
 
-/* In a round, each conversation that fits takes one turn. The end of holding lets everybody in at once, so it needs a clear margin,
+static double pauses_s(const struct working_set *set)
+{
+    return ROUND_PAUSES * expm1(set->log_client_s.value);
+}
+
+/* In a round, each conversation that fits takes one turn. */
+static double round_s(const struct working_set *set, const struct cost_model *cost)
+{
+    return pauses_s(set) + set->answer_tokens.value * cost->base_s;
+}
+
+/* The end of holding lets everybody in at once, so it needs a clear margin,
  * and only the pauses count for it: an answer fills its room in the cache either way. */
 static bool misses_would_saturate(const struct working_set *set, const struct cost_model *cost, double usable_tokens,
                                   uint64_t now_us)
 {
     const double misses_s = recompute_s(set, cost, usable_tokens);
-    const double pauses_s = ROUND_PAUSES * expm1(set->log_client_s.value);
-    const double round_s = pauses_s + set->answer_tokens.value * cost->base_s;
-    const double spare_s = now_us < set->saturated_until_us ? 0.75 * pauses_s : round_s;
+    const double spare_s = now_us < set->saturated_until_us ? 0.75 * pauses_s(set) : round_s(set, cost);
     return set->log_client_s.count > 0 && misses_s > spare_s;
+}
+
+/* While only some turns miss, all conversations together may have more turns than those that fit would have alone. */
+static bool would_gain_turns(const struct working_set *set, const struct cost_model *cost, double usable_tokens)
+{
+    return GAIN_TIMES * set->turns_tokens / RECENT_S * round_s(set, cost) < usable_tokens;
 }
 
 /* Returns the tokens that conversations may hold. Holding removes its own evidence, so misses count for a time that grows with their
@@ -244,7 +261,8 @@ static double weigh_misses(struct working_set *set, const struct cost_model *cos
                            uint64_t now_us)
 {
     set->recent_tokens += set->missed_tokens;
-    const bool are_dear = recompute_s(set, cost, set->recent_tokens) > WASTED_SHARE * RECENT_S;
+    const bool are_dear = recompute_s(set, cost, set->recent_tokens) > WASTED_SHARE * RECENT_S &&
+                          would_gain_turns(set, cost, usable_tokens);
     if (set->missed_tokens > 0 && (are_dear || set->proven_until_us != 0)) {
         const double left_us = fmax((double)set->proven_until_us - (double)now_us, 0);
         set->proven_until_us =
@@ -261,7 +279,7 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
                         struct working_set_report *out)
 {
     const double active_us = fmin(PAUSES * exp(set->log_pause_us.value), WORKING_SET_PAUSE_US);
-    const bool pauses_are_short = 1e6 * ROUND_PAUSES * expm1(set->log_client_s.value) < WORKING_SET_PAUSE_US;
+    const bool pauses_are_short = 1e6 * pauses_s(set) < WORKING_SET_PAUSE_US;
     double present = 0, returned = 0; /* tokens */
     set->small_tokens = find_small_tokens(set, pool_tokens);
     *out = (struct working_set_report){0};
@@ -287,7 +305,9 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
             conversation->is_surplus = false;
         }
     }
-    set->recent_tokens *= exp((set->account.now_s - (double)now_us / 1e6) / RECENT_S);
+    const double fading = exp((set->account.now_s - (double)now_us / 1e6) / RECENT_S);
+    set->recent_tokens *= fading;
+    set->turns_tokens *= fading;
     fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
     const double spare_s = recompute_s(set, cost, usable) - set->answer_tokens.value * cost->base_s;

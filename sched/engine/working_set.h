@@ -12,7 +12,8 @@
  * while it was small, and finds no room when it grows.
  *
  * Room is reported only after returning turns have really missed so much of their prefixes that this took a quarter of the replica's time,
- * and while holding can gain work: the conversations that fit into the cache come back faster than it could compute them again. Once the misses stop, the
+ * and while holding can gain work: the conversations that fit into the cache come back faster than it could compute them again, and
+ * would have a fifth more turns than all of them have now. Once the misses stop, the
  * room grows, until they return or nobody needs to wait. So a cache that is larger than the replica knows gets used.
  *
  * A conversation is forgotten WORKING_SET_MEMORY_US after its last turn. Beyond WORKING_SET_MAX, new ones are not counted. Pure. */
@@ -47,6 +48,7 @@ struct working_set {
     uint64_t proven_until_us; /* misses justify holding until then, and the room grows afterwards; 0: nobody is held */
     double missed_tokens;     /* that returning turns should have found cached: since the last report, */
     double recent_tokens;     /* and as a fading sum */
+    double turns_tokens;      /* of all returning turns, likewise */
     bool has_hits;            /* a server that has never reported one may not count cached tokens, */
     bool overflows;           /* so its misses count only while the conversations exceed its cache */
     uint64_t saturated_until_us; /* holding removes its own evidence, and a rating takes a while to follow */

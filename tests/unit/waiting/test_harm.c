@@ -303,6 +303,14 @@ static void misses_after_long_pauses_hold_nobody(void **state)
     assert_false(judge(&load).has_held);
 }
 
+static void agents_that_only_just_overflow_the_cache_are_not_held_at_a_loss(void **state)
+{
+    (void)state;
+    const struct load load = load_draw(7494);
+    const struct harm harm = judge(&load);
+    assert_true(harm.work >= 0.97 && harm.factors[HARM_WORSE] <= 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -312,6 +320,7 @@ int main(void)
         cmocka_unit_test(labels_that_pass_the_queue_of_a_full_sglang_do_not_stop_its_answers),
         cmocka_unit_test(an_sglang_that_has_room_gets_its_prompts_as_it_would_directly),
         cmocka_unit_test(routers_do_not_queue_prompts_beside_a_server_that_has_none),
+        cmocka_unit_test(agents_that_only_just_overflow_the_cache_are_not_held_at_a_loss),
         cmocka_unit_test(misses_after_long_pauses_hold_nobody),
         cmocka_unit_test(a_wrong_rating_does_not_split_a_burst_over_equal_servers),
         cmocka_unit_test(keys_that_want_about_the_same_go_in_order_of_arrival),
