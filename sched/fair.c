@@ -8,7 +8,7 @@
 #include "base/mem.h"
 
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
-#define REFILL_S     5.0   /* within which routers send the next streams of a holder that wants more */
+#define REFILL_S     15.0  /* over which its freed room goes to others; routers take turns to fill it */
 #define RECENT_S     5.0   /* over which a holder's recent_s fades */
 #define OWED_S       1.0   /* of prompts that a lower tier has had beyond its last one, which it repays */
 #define GIVES_WAY_S  10.0  /* for which a new flex stream lets earlier ones of higher tiers go first */
