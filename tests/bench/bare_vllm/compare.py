@@ -109,7 +109,7 @@ def compare(cluster, name, options):
             runs.append(Run(cluster, name, side, options.times).play(load.clients(random.Random(f"{name} {options.seed}"))))
         if options.records:
             (options.records / file).write_text(json.dumps(runs[-1]).replace("}, ", "},\n"))
-    rows = list(rows_of(load, *runs))
+    rows = list(rows_of(load, options.engine, *runs))
     print(f"\n{name}: {load.clients.__doc__}")
     for row in [("", "through shoal", "directly", ""), *rows]:
         print("  {:<45}{:>25}{:>25}  {}".format(*row).rstrip())

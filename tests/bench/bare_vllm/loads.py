@@ -29,7 +29,7 @@ class Load:
     setup: str
     clients: Callable
     throughput_min: float = 0.97  # 0.95 where keys or tiers compete
-    fills_cache: bool = False  # so that `status` may say so
+    fills_cache: tuple = ()  # of these engines, so that `status` may say so
 
 
 def ids(dice, least, most=None):
@@ -106,10 +106,11 @@ SETUPS = {
 }
 LOADS = {
     "burst": Load("two supervised servers at a third of the pace", burst),
-    "long": Load("two supervised servers", long_prompts),
-    "agents": Load("two supervised servers", agents, throughput_min=0.95, fills_cache=True),
+    # SGLang's answers stand still while prompts keep coming. They then fill over nine tenths of its cache, also without shoal.
+    "long": Load("two supervised servers", long_prompts, fills_cache=("sglang",)),
+    "agents": Load("two supervised servers", agents, throughput_min=0.95, fills_cache=("vllm", "sglang")),
     "people": Load("two supervised servers with small caches", people),
-    "overflow": Load("two supervised servers with small caches", overflow, throughput_min=0.95, fills_cache=True),
+    "overflow": Load("two supervised servers with small caches", overflow, throughput_min=0.95, fills_cache=("vllm", "sglang")),
     "dp": Load("an attached server with four ranks", ranks),
     "others": Load("three attached servers", others),
 }

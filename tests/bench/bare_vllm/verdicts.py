@@ -54,7 +54,7 @@ def bill_rows(shoal, direct):
     yield "streams moved, which servers may count twice", shoal["moved"], "", ""
 
 
-def rows_of(load, shoal, direct):
+def rows_of(load, engine, shoal, direct):
     runs = (shoal, direct)
     for kind in sorted({one["kind"] for one in shoal["requests"]}):
         yield from client_rows(kind, *runs)
@@ -63,7 +63,7 @@ def rows_of(load, shoal, direct):
     yield "output tokens/s", f"{ours:.1f}", f"{theirs:.1f}", f"{verdict(ratio >= load.throughput_min)} ({ratio:.3f}, at least {load.throughput_min})"
     failed = [sum(bool(one["error"]) for one in run["requests"]) for run in runs]
     yield "failed requests", *failed, verdict(not any(failed))
-    findings = [sum(not (load.fills_cache and "KV cache is full" in text) for text in run["findings"]) for run in runs]
+    findings = [sum(not (engine in load.fills_cache and "KV cache is full" in text) for text in run["findings"]) for run in runs]
     yield "findings", *findings, verdict(findings[0] == 0)
     yield from bill_rows(*runs)
     yield "most streams held for full caches", shoal["held_max"], "", ""
