@@ -186,7 +186,7 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
             child->usage_s = fmin(child->usage_s, parent->level_s + owed_s);
         }
         child->recent_s = child->recent_s * fmax(1 - seconds / RECENT_S, 0) + held_s;
-        const double left = fmax(child->kept_tokens - (double)child->tokens, 0);
+        const double left = child->is_lower ? 0 : fmax(child->kept_tokens - (double)child->tokens, 0);
         child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
         parent->light_streams += fair_is_heavy(child) ? 0 : child->streams;
         demands[wants_far_more(child)] += child->seats > 0 ? demand_of(child) : 0;
