@@ -81,7 +81,7 @@ def fill(cluster, name):
                  "--priority 2 --stall-s 40 --speculation off --adapter-mib 64 --route-by-quality shared --fallback tiny "
                  "--pin-share 10% --shadow 5% --canary 10%,50% --shadow-requests 20 --min-top1 90% --max-gap 0.2 --step-time 1m "
                  "--roll-share 30% --start-limit 45m --chat-template deepseek-v4 --embedding-pipeline legacy "
-                 "--step-budget 250ms --probes off --retires 2126-03-01 --wait-limit 90s --pauses off --scale-for-flex off "
+                 "--step-budget 250ms --probes off --retires 2126-03-01 --wait-limit 90s --pauses off --scale-for-flex off --max-cost 1.2 "
                  '--request-defaults {"temperature":0.5} --detach')
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-foreign --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--engine-arg=--max-num-seqs=64 --memory-mib 4096 --replicas 1..3 --engine-env VLLM_USE_DEEP_GEMM=1 "
@@ -92,6 +92,11 @@ def fill(cluster, name):
                  "--keep-warm 12h --replicas 1 --detach")
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-passed --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--pass chat --layout dp=4,nodes=2 --replicas 1 --detach")
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-offloaded --from {WORK}/source --on gpu=h100 --engine vllm "
+                 "--kv-host-memory 4GiB --replicas 1..4 --detach")
+    cluster.shoal("model set", f"{name}-offloaded", "--schedule", "Europe/Berlin mon-fri 08:00-18:00 2..4", "--detach")
+    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-sharing --from {WORK}/source --on gpu=h100 --engine sglang "
+                 "--kv-transfer on --keep-warm 12h --replicas 2 --detach")
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
