@@ -95,8 +95,9 @@ def fill(cluster, name):
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-offloaded --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--kv-host-memory 4GiB --replicas 1..4 --detach")
     cluster.shoal("model set", f"{name}-offloaded", "--schedule", "Europe/Berlin mon-fri 08:00-18:00 2..4", "--detach")
-    say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-sharing --from {WORK}/source --on gpu=h100 --engine sglang "
-                 "--kv-transfer on --keep-warm 12h --replicas 2 --detach")
+    for kind, setting in (("sharing", "--kv-transfer on"), ("sleeping", "--keep-warm 12h")):
+        say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-{kind} --from {WORK}/source --on gpu=h100 --engine sglang "
+                     f"{setting} --replicas 2 --detach")
     say(cluster, f"price set {model} --input 0.25 --cached 0.0125 --output 1.5 --pinned 0.5 --batch-discount 50%")
     say(cluster, f"node set n1 --price 2.10 --label {name}=yes --label region=eu --copies 2")
     say(cluster, f"tenant add {name}")
