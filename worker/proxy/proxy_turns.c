@@ -170,9 +170,9 @@ static double stall_limit_s(const struct proxy *proxy, const struct cost_model *
     return cost->base_s * fmax(wasted * STALLED_STEPS_MOST, STALLED_STEPS_LEAST);
 }
 
-/* SGLang decodes only while it can compute no prompt. On its own, it does so once it is full. The account lets prompts pass the one
- * that finds no room, which would take those steps from the answers. A prompt that is sent after the last open one has ended arrives
- * during such a step. */
+/* SGLang decodes only while it can compute no prompt. On its own, it does so once it is full, and between long prompts. shoal
+ * would take those steps from the answers: the account lets prompts pass the one that finds no room, and routers fill every pause.
+ * A prompt that is sent after the last open one has ended arrives during such a step. */
 static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
 {
     const struct intake *intake = &proxy->intake;
@@ -180,7 +180,9 @@ static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
     if (!speed->prefills_first || speed->uses_counters || intake->decoding_streams == 0 || speed->last.ranks > 1) {
         return false;
     }
-    if (proxy->full_until_s == 0 || proxy->account.now_s > proxy->full_until_s + LATELY_FULL_S) {
+    const struct cost_model cost = intake_cost(intake);
+    const bool was_full = proxy->full_until_s > 0 && proxy->account.now_s <= proxy->full_until_s + LATELY_FULL_S;
+    if (!was_full && cost.token_s * entry->intake.tokens < STALLED_STEPS_MOST * cost.base_s) {
         return false;
     }
     struct batch_load ahead = {0};
@@ -190,7 +192,6 @@ static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
             intake_count(intake, prompt, &ahead);
         }
     }
-    const struct cost_model cost = intake_cost(intake);
     const double stalled_s = (double)(proxy->now_us - MAX_OF(speed->stepped_us, intake->emptied_us)) / 1e6;
     const double left_s = stall_limit_s(proxy, &cost) - stalled_s;
     if (ahead.queued_tokens == 0) { /* a prompt that was cancelled is still computed to the end of its step */
