@@ -165,15 +165,17 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     return since_s(stream->passed_us, question->now_us) >= PATIENCE_S + PATIENCE_TIMES * first_s ? idle : ROUTE_NONE;
 }
 
-/* A full replica that is as good as the best, but for its queue. That is others', and the stream would have its turn beside them. */
+/* A full replica that is as good as the best, but for its queue. That is others', and the stream would have its turn beside them.
+ * Once it holds up later streams of its key, the replica need not be full. */
 static size_t find_turn(const struct hold_question *question, size_t best)
 {
     const struct route_candidate *candidates = question->candidates;
-    for (size_t i = 0; i < question->count && !hold_has_slot(question->replicas[best]); i++) {
+    const bool is_late = since_s(question->stream->came_us, question->now_us) > FAIR_OVERTAKES_S;
+    for (size_t i = 0; i < question->count && (!hold_has_slot(question->replicas[best]) || is_late); i++) {
         const bool is_as_good =
             route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
             candidates[i].cached_tokens >= candidates[best].cached_tokens && !candidates[i].lags;
-        if (is_as_good && !hold_has_slot(question->replicas[i]) &&
+        if (is_as_good && (!hold_has_slot(question->replicas[i]) || is_late) &&
             !hold_has_enough(question->replicas[i], question->stream)) {
             return i;
         }
