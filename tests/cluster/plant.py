@@ -20,7 +20,7 @@ BUILD = COPY / "build/dev"
 SOUND = BUILD / "sound-sim"
 FIXED_SEEDS = 32
 INVARIANTS = ["settles", "serves", "fills", "keeps", "ends"]
-RULES = ["test_waiting_rules", "test_sched_scale"]
+RULES = ["test_waiting_rules", "test_sched_fair", "test_sched_scale"]
 UNUSED = "".join(f'#pragma GCC diagnostic ignored "-Wunused-{what}"\n' for what in ("variable", "parameter", "function", "but-set-variable"))
 HISTORIES = [*sorted(path.stem for path in (HERE / "scripts").glob("*.txt")), *map(str, range(1, FIXED_SEEDS + 1))]
 
