@@ -59,10 +59,9 @@ struct fair_holder {
     bool is_lower;                    /* than its sibling's tier */
     uint32_t seats, waiting, streams; /* the last are those that hold, */
     uint64_t tokens;                  /* with so many tokens */
-    double
-        kept_tokens;   /* the same, but they fall slowly, so that it can refill its room; a lower tier's fall at once */
-    double end_tokens; /* with which its streams usually end */
-    uint32_t active;   /* children that have seats */
+    double kept_tokens;     /* the same, but unless is_lower they fall slowly, so that it can refill its room */
+    double end_tokens;      /* with which its streams usually end */
+    uint32_t active;        /* children that have seats */
     uint32_t key_streams;   /* as its last claim has told; 0: it is not a key */
     uint32_t lightest;      /* the fewest streams of any of its keys that waits */
     bool is_even;           /* the keys that have far more streams than that have less than half of all */

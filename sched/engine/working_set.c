@@ -92,7 +92,7 @@ static struct conversation *take_continued(struct working_set *set, const uint64
                 add_to_mean(&set->returns, 1, MEAN_OF_CONVERSATIONS);
             }
             add_pause(set, own_tokens(conversation), now_us - conversation->ended_us, waited_us);
-            set->turns_tokens += own_tokens(conversation);
+            set->returned_tokens += own_tokens(conversation);
             add_to_mean(&set->tokens, own_tokens(conversation), MEAN_OF_TURNS);
             add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS, MEAN_OF_TURNS);
         }
@@ -252,7 +252,7 @@ static bool misses_would_saturate(const struct working_set *set, const struct co
 /* While only some turns miss, all conversations together may have more turns than those that fit would have alone. */
 static bool would_gain_turns(const struct working_set *set, const struct cost_model *cost, double usable_tokens)
 {
-    return GAIN_TIMES * set->turns_tokens / RECENT_S * round_s(set, cost) < usable_tokens;
+    return GAIN_TIMES * set->returned_tokens / RECENT_S * round_s(set, cost) < usable_tokens;
 }
 
 /* Returns the tokens that conversations may hold. Holding removes its own evidence, so misses count for a time that grows with their
@@ -307,7 +307,7 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
     }
     const double fading = exp((set->account.now_s - (double)now_us / 1e6) / RECENT_S);
     set->recent_tokens *= fading;
-    set->turns_tokens *= fading;
+    set->returned_tokens *= fading;
     fair_pass(&set->account, (double)now_us / 1e6 - set->account.now_s);
     const double usable = USABLE_SHARE * (double)pool_tokens;
     const double spare_s = recompute_s(set, cost, usable) - set->answer_tokens.value * cost->base_s;

@@ -48,7 +48,7 @@ struct working_set {
     uint64_t proven_until_us; /* misses justify holding until then, and the room grows afterwards; 0: nobody is held */
     double missed_tokens;     /* that returning turns should have found cached: since the last report, */
     double recent_tokens;     /* and as a fading sum */
-    double turns_tokens;      /* of all returning turns, likewise */
+    double returned_tokens;   /* of all returning turns, likewise */
     bool has_hits;            /* a server that has never reported one may not count cached tokens, */
     bool overflows;           /* so its misses count only while the conversations exceed its cache */
     uint64_t saturated_until_us; /* holding removes its own evidence, and a rating takes a while to follow */

@@ -172,7 +172,7 @@ static double stall_limit_s(const struct proxy *proxy, const struct cost_model *
 
 /* SGLang decodes only while it can compute no prompt. On its own, it does so once it is full, and between long prompts. shoal
  * would take those steps from the answers: the account lets prompts pass the one that finds no room, and routers fill every pause.
- * A prompt that is sent after the last open one has ended arrives during such a step. */
+ * A prompt that is sent after all open prompts have ended arrives during a step for the answers. */
 static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
 {
     const struct intake *intake = &proxy->intake;
