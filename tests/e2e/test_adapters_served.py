@@ -82,8 +82,10 @@ def test_an_adapter_has_its_own_keys_and_price(cluster):
     for other in ("base", "red"):
         with pytest.raises(openai.NotFoundError):
             complete(cluster, other, key)
-    [row] = wait_for("the bill", lambda: [row for row in json.loads(cluster.shoal("cost", "-o", "json").stdout)["rows"]
-                                          if row["tenant"] == "painters"])
+    # A router reports what it has sent every second, so one answer can reach the bill in two parts.
+    [row] = wait_for("the bill of the whole answer", lambda: [
+        row for row in json.loads(cluster.shoal("cost", "-o", "json").stdout)["rows"]
+        if row["tenant"] == "painters" and row["output_tokens"] >= TOKENS])
     assert row["model"] == "green" and float(row["amount"]) == pytest.approx((usage.prompt_tokens + 2 * TOKENS) / 1000)
 
 
