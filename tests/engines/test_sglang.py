@@ -208,18 +208,6 @@ def test_fourteen_prompts_compute_their_prefix_once_and_another_tenant_finds_not
     assert sharing.findings() == set()
 
 
-def test_a_server_that_is_told_to_pull_another_tenants_pages_gets_none(sharing: PacedSglang) -> None:
-    def cached(server, salt: str, port: int | None = None) -> int:
-        action = {"action_id": "", "action_type": "shoal.pull", "action_version": "1", "payload": {"host": "127.0.0.1", "port": port, "lacks": 0}}
-        hints = {"kv_hints": {"protocol_version": "0.1", "message_id": "", "actions": [action]}} if port else {}
-        body = {"input_ids": prompt, "cache_salt": salt, "sampling_params": {"max_new_tokens": 20}, **hints}
-        return json.loads(server.fetch("/generate", "POST", body))["meta_info"]["cached_tokens"]
-
-    (holder, reader), prompt = sharing.servers, ids(1025)
-    port = int(re.findall(r'"port":(\d+)', Path(f"/proc/{descendants(sharing.engine('n1'))[0]}/cmdline").read_text())[0])
-    assert (cached(holder, "ours"), cached(reader, "theirs", port), cached(reader, "ours", port)) == (0, 0, 1024)
-
-
 def test_prefill_and_decode_run_apart(sharing: PacedSglang) -> None:
     def set_roles(count: int) -> None:
         index = sharing.status()["index"]
@@ -238,6 +226,19 @@ def test_prefill_and_decode_run_apart(sharing: PacedSglang) -> None:
     print(f"the decoder and the prefiller computed {each} tokens")
     assert sum(each) < 18200 and since(before, sharing.counted())["wrong"] == 0, "the decoder computed a prompt again"
     wait_for("the pulls", lambda: pulled(sharing) >= pulled_before + 6000)
+
+
+def test_a_server_that_is_told_to_pull_another_tenants_pages_gets_none(sharing: PacedSglang) -> None:
+    """The reader waits in vain here. For 15 s it then waits for no sibling's newest pages, which the tests above rely on."""
+    def cached(server, salt: str, port: int | None = None) -> int:
+        action = {"action_id": "", "action_type": "shoal.pull", "action_version": "1", "payload": {"host": "127.0.0.1", "port": port, "lacks": 0}}
+        hints = {"kv_hints": {"protocol_version": "0.1", "message_id": "", "actions": [action]}} if port else {}
+        body = {"input_ids": prompt, "cache_salt": salt, "sampling_params": {"max_new_tokens": 20}, **hints}
+        return json.loads(server.fetch("/generate", "POST", body))["meta_info"]["cached_tokens"]
+
+    (holder, reader), prompt = sharing.servers, ids(1025)
+    port = int(re.findall(r'"port":(\d+)', Path(f"/proc/{descendants(sharing.engine('n1'))[0]}/cmdline").read_text())[0])
+    assert (cached(holder, "ours"), cached(reader, "theirs", port), cached(reader, "ours", port)) == (0, 0, 1024)
 
 
 @pytest.mark.parametrize("fate", ["frozen", "drained"])

@@ -58,7 +58,7 @@ def test_a_server_with_damaged_weights_is_named_and_avoided(tmp_path):
         file.write(b"\x11\x35" * (1 << 20))
     with attached(tmp_path, damaged) as (cluster, _):
         (number, reason), = wait_for("the verdict", lambda: sick_ones(cluster), 30, every=1)
-        assert number == "1" and "probe" in reason
+        assert number == "1" and "its answer to a test prompt differs" in reason
         count(cluster, 6)
 
 
