@@ -163,24 +163,26 @@ bool control_is_warm(struct control *control, const struct fsm_replica *replica,
 static void fill_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
                          struct place_replica *to)
 {
-    *to = (struct place_replica){
-        .name = replica->name,
-        .model = replica->model,
-        .nodes_count = (uint32_t)replica->stages_count,
-        .reason = replica->reason,
-        .instead_of = replica->instead_of,
-        .url = replica->url,
-        .serves = control_is_ready(control, replica) && fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave),
-        .is_lost = replica->state == PROTO_REPLICA_LOST,
-        .is_starting = replica->state == PROTO_REPLICA_PLACED,
-        .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
-                  control_sight_of(control, replica) == SIGHT_UNREACHABLE || control_is_ejected(replica),
-        .leaving = replica->leaving,
-        .restarts = replica->restarts,
-        .ended = has_ended(control, fsm, replica),
-        .epoch = replica->epoch,
-        .version = replica->version,
-        .is_retired = replica->retired_index != 0};
+    const bool can_leave = fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave);
+    *to = (struct place_replica){.name = replica->name,
+                                 .model = replica->model,
+                                 .nodes_count = (uint32_t)replica->stages_count,
+                                 .reason = replica->reason,
+                                 .instead_of = replica->instead_of,
+                                 .url = replica->url,
+                                 .serves = can_leave && control_is_ready(control, replica),
+                                 .is_lost = replica->state == PROTO_REPLICA_LOST,
+                                 .is_starting = replica->state == PROTO_REPLICA_PLACED,
+                                 .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
+                                           control_sight_of(control, replica) == SIGHT_UNREACHABLE ||
+                                           control_is_ejected(replica),
+                                 .leaving = replica->leaving,
+                                 .restarts = replica->restarts,
+                                 .ended = has_ended(control, fsm, replica),
+                                 .epoch = replica->epoch,
+                                 .version = replica->version,
+                                 .is_retired = replica->retired_index != 0};
+    to->may_have_streams = can_leave && replica->state == PROTO_REPLICA_READY && !to->is_out;
     for (size_t stage = 0; stage < replica->stages_count; stage++) {
         const struct control_engine *engine = control_engine(control, replica, stage);
         to->nodes[stage] = replica->stages[stage].node;

@@ -59,7 +59,8 @@ void place_stop(struct place_run *run, struct place_seen *seen, bool retires, co
     if (retires && seen->is_placed && !seen->replica->is_starting) {
         seen->grade = GRADE_RETIRED;
     } else {
-        seen->grade = seen->is_placed && seen->replica->serves ? GRADE_LEAVING : GRADE_GONE;
+        const bool is_in_use = seen->replica->serves || seen->replica->may_have_streams;
+        seen->grade = seen->is_placed && is_in_use ? GRADE_LEAVING : GRADE_GONE;
     }
     struct place_action *action = place_act(run, kinds[seen->grade], seen->model, seen->replica);
     bytes_to_text(action->reason, sizeof(action->reason), bytes_of_text(why));

@@ -201,6 +201,7 @@ struct place_replica {
     const char *url;                     /* of the server that it is attached to; NULL or "": none */
     bool moves;                          /* a node found no room for it: it has to go, where another node has */
     bool serves;                         /* ready, and warm where others wait for it */
+    bool may_have_streams;               /* also if it does not count as serving: routers use any that is ready */
     bool is_lost;                        /* with a node */
     bool may_return;                     /* it is lost, but its engines may still be loaded */
     bool restarts;                       /* it goes; before its substitute serves only if there is no room for both */

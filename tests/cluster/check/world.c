@@ -269,6 +269,7 @@ static struct place_replica tell_replica(const struct world *world, const struct
         .reason = reasons[r->reason],
         .instead_of = name_of(r->model, r->instead_of),
         .serves = r->state == READY && r->was_reached && !is_unreachable,
+        .may_have_streams = r->state == READY && !is_unreachable,
         .is_lost = r->state == LOST,
         .may_return = r->state == LOST && r->was_reached && !r->is_retired && r->stages == 1,
         .is_starting = r->state == LOADING && !has_failed,

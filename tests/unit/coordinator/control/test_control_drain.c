@@ -177,6 +177,25 @@ static void test_a_drain_can_be_called_off(void **state)
     }
 }
 
+/* Routers use a substitute from the moment that it is ready, and the leader counts on it only later. */
+static void test_a_substitute_that_is_not_needed_after_all_hands_over_its_streams(void **state)
+{
+    (void)state;
+    make(2);
+    assert_int_equal(wish("n1", PROTO_WISH_DRAINING, 600, false), STATUS_OK);
+    little_cluster_await(&cluster, "m/2", PROTO_REPLICA_READY, 2 * SECOND);
+    assert_int_equal(wish("n1", PROTO_WISH_OPEN, 0, false), STATUS_OK);
+    bool has_left = false;
+    for (const uint64_t end_us = cluster.now_us + 10 * SECOND; has_replicas("n2");) {
+        assert_true(cluster.now_us < end_us);
+        has_left |= fsm_replica(&cluster.fsm, "m/2")->leaving;
+        little_cluster_run(&cluster, LITTLE_STEP_US);
+    }
+    assert_true(has_left);
+    assert_string_equal(node_of("m/1"), "n1");
+    end();
+}
+
 static void test_without_room_elsewhere_a_replica_stays_until_the_deadline(void **state)
 {
     (void)state;
@@ -470,6 +489,7 @@ int main(void)
         cmocka_unit_test(test_a_drained_nodes_replica_leaves_when_its_substitute_serves),
         cmocka_unit_test(test_a_new_leader_goes_on_with_a_drain),
         cmocka_unit_test(test_a_drain_can_be_called_off),
+        cmocka_unit_test(test_a_substitute_that_is_not_needed_after_all_hands_over_its_streams),
         cmocka_unit_test(test_without_room_elsewhere_a_replica_stays_until_the_deadline),
         cmocka_unit_test(test_an_accepted_loss_need_not_wait),
         cmocka_unit_test(test_an_accepted_loss_is_only_that_of_what_has_no_room),
