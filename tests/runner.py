@@ -396,7 +396,8 @@ PARTS = {
     "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
                   lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
-    "engines": Part([RELEASE, "real servers"], lambda results, _: engines(results, "tests/engines", "tests/conformance/test_failover.py")),
+    "engines": Part([RELEASE, "real servers"], lambda results, shard: engines(
+        results, *shard.of([*files_of("tests/engines"), "tests/conformance/test_failover.py"]))),
     "conformance": Part([RELEASE, "servers to conform to"], conformance),
     "yardstick": Part([RELEASE, "real servers"], lambda results, _: script(
         results, "yardstick", sys.executable, "tests/bench/bare_vllm/compare.py", passes=(0, SLOW_HOST))),
@@ -441,7 +442,7 @@ EXCERPTS = {
 }
 QUICK = ",".join(DEFAULT)
 # Long parts run in pieces, so that an interruption or a failure loses one piece, and each server must show a result of its own.
-PIECES = {"long-e2e": 3, "fleet": 3, "conformance": len(SERVERS), "asan-e2e": 2}
+PIECES = {"long-e2e": 3, "fleet": 3, "engines": 4, "conformance": len(SERVERS), "asan-e2e": 2}
 EVERYTHING = [f"{name}:{number + 1}/{PIECES[name]}" if name in PIECES else name for name in PARTS for number in range(PIECES.get(name, 1))]
 BESIDE_RELEASE = [name for name in EVERYTHING if name in inputs.OWN_CODE]
 OF_RELEASE = [name for name in EVERYTHING if name not in BESIDE_RELEASE]

@@ -305,7 +305,7 @@ class Releasing(unittest.TestCase):
         self.outcomes = {"engines": lambda results: (results.passed.append("vllm"), self.commit({"router/router.c": "other"}))}
         self.assertEqual(self.play("--release")[0], 1)
         self.commit({"router/router.c": "\n"})
-        self.assertIn("Not green on these files: engines.", self.objections())
+        self.assertIn("Not green on these files: engines:1/4, engines:2/4, engines:3/4, engines:4/4.", self.objections())
 
     def test_only_whole_runs_on_a_fresh_build_are_kept(self):
         for words in (["--only", "unit:1/2"], ["--only", "unit", "--no-build"], ["--only", "unit", "--repeat", "1"], ["--release", "--no-build"]):
