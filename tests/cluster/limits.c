@@ -11,6 +11,7 @@
 enum {
     MINUTE_US = 60000000,
     QUOTA_US = 70000000,     /* a used permit, or a lost router's, is free again by then */
+    ELECTION_US = 13000000,  /* no permit moves for 5 s without a leader, and for 6.5 s under a new one */
     MIDNIGHT_US = 15000000,  /* so near it, a request may count in either period */
     STANDING_TOKENS = 16384, /* half of the smallest standing share */
     AMPLE_TOKENS = 100000000
@@ -205,7 +206,9 @@ static bool is_withheld(const struct rule *rule, const struct client_request *re
     const uint64_t informed_us = MIN_OF(CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us);
     if (!rule->is_budget) {
         const uint64_t struck_us = MAX_OF(CLUSTER_ROUTER(0)->struck_us, CLUSTER_ROUTER(1)->struck_us);
-        return (struck_us != 0 && struck_us + QUOTA_US > request->receipt.begin_us) || os.lossy_percent != 0;
+        const bool awaits_leader = !faults_is_in_contact(router) && os.now_us < router->informed_us + ELECTION_US;
+        return (struck_us != 0 && struck_us + QUOTA_US > request->receipt.begin_us) || os.lossy_percent != 0 ||
+               awaits_leader;
     }
     if (faults.restored_us != 0 && (has_rebooted || informed_us < faults.restored_us)) {
         return true;
