@@ -14,6 +14,10 @@ from tests.e2e.confined import with_private_disk
 from tests.e2e.fleet import free_port
 from tests.e2e.swarm import ShardedNodes, answer, nodes, source  # noqa: F401
 
+# The magic number and the version of a link's header, which carries the token. The magic number alone is too short: 5 MB of
+# ciphertext contain any given four bytes in one run of 850.
+HEADER_START = b"SHLK\x04\x00"
+
 
 def test_files_are_encrypted_unless_both_nodes_say_plain(nodes, source):
     piece = (source.folder / "far.gguf").read_bytes()[-1000:-968]
@@ -29,7 +33,7 @@ def test_files_are_encrypted_unless_both_nodes_say_plain(nodes, source):
         nodes.spread("far", replicas, "--from", "")
         seen = capture.end()
         assert len(seen) > nodes.files(node, "far.gguf").stat().st_size
-        assert (piece in seen, b"SHLK" in seen) == (links == "plain",) * 2  # the second is the header, with the token
+        assert (piece in seen, HEADER_START in seen) == (links == "plain",) * 2
 
 
 def test_what_one_node_has_the_others_get(nodes, source):
