@@ -28,6 +28,7 @@ READERS: dict[str, set[str]] = {
     r"tests/bench/.*\.py$": set(),
     r"tests/unit/.*/test_\w+\.c$": UNIT,
     r"tests/fuzz/": {"unit", "asan-unit", "fuzz", "tidy"},
+    r"tests/cluster/": E2E | UNIT | {"new-seeds"},
     r"ansible/": E2E | {"fleet"},
 }
 # Parts that run once for a release, whose number is in cmake/, and again only when their own code changes.
@@ -39,11 +40,15 @@ OWN_CODE = {
     "rdma": r"tests/rdma/|lib/fabric/|worker/engine/links/",
     "planted": r"tests/(cluster|simserver|unit/waiting)/",
 }
+# What `tools/release --share` writes. No part reads it.
+SHARED_RESULTS = "tests/releases/results.json"
 # A test that takes an example from the manual names its page so.
 PAGE = re.compile(rb'"(docs/[\w/-]+\.md)"')
 
 
 def is_input(part: str, path: str) -> bool:
+    if path == SHARED_RESULTS:
+        return False
     if part in OWN_CODE:
         return bool(re.match(f"cmake/|{OWN_CODE[part]}", path))
     return part in READ_ALL or next((part in parts for pattern, parts in READERS.items() if re.match(pattern, path)), True)

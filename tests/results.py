@@ -122,18 +122,32 @@ def minutes(seconds: float) -> str:
     return f"{int(seconds // 60):4}:{int(seconds % 60):02}"
 
 
+def read_json(path: Path) -> dict[str, Any]:
+    return dict(json.loads(path.read_text())) if path.exists() else {}
+
+
 class Journal:
-    """The last results of each part, with the digest of its inputs. `digests_of` gives those of the present files, by name."""
+    """The last results of each part, with the digest of its inputs. `digests_of` gives those of the present files, by name.
 
-    def __init__(self, path: Path, names: Sequence[str], digests_of: Callable[[Sequence[str]], dict[str, str]]) -> None:
-        self.path, self.digests_of, self.digests = path, digests_of, digests_of(names)
+    `path` has this checkout's results. `shared` is committed, and has those of other machines, for the parts that did not run here."""
 
-    def _read(self) -> dict[str, Any]:
-        return dict(json.loads(self.path.read_text())) if self.path.exists() else {}
+    def __init__(self, path: Path, shared: Path, names: Sequence[str], digests_of: Callable[[Sequence[str]], dict[str, str]]) -> None:
+        self.path, self.shared, self.digests_of, self.digests = path, shared, digests_of, digests_of(names)
 
     def _current(self) -> dict[str, Results]:
-        saved = self._read()
-        return {name: Results(**saved[name]["results"]) for name, digest in self.digests.items() if saved.get(name, {}).get("inputs") == digest}
+        shared = {name: Results(passed=[name] * row["passed"], **row["results"]) for name, row in self._rows(self.shared).items()}
+        return shared | {name: Results(**row["results"]) for name, row in self._rows(self.path).items()}
+
+    def _rows(self, path: Path) -> dict[str, Any]:
+        return {name: row for name, row in read_json(path).items() if row["inputs"] == self.digests.get(name)}
+
+    def share(self) -> list[str]:
+        """Replaces the shared results with the present ones, also those that failed, and returns their parts. Passed tests are only counted."""
+        rows = {name: {"inputs": self.digests[name], "passed": len(results.passed),
+                       "results": {"failed": results.failed, "failed_before": results.failed_before, "skipped": results.skipped,
+                                   "elapsed": round(results.elapsed)}} for name, results in self._current().items()}
+        self.shared.write_text(json.dumps(rows, indent=1, sort_keys=True) + "\n")
+        return sorted(rows)
 
     def green(self) -> dict[str, Results]:
         """A part that was skipped as a whole is not."""
@@ -146,7 +160,7 @@ class Journal:
         before = self._current().get(name, Results())
         results.failed_before = before.failed_before + before.failed
         draft = self.path.with_suffix(".new")
-        draft.write_text(json.dumps(self._read() | {name: {"inputs": self.digests[name], "results": asdict(results)}}))
+        draft.write_text(json.dumps(read_json(self.path) | {name: {"inputs": self.digests[name], "results": asdict(results)}}))
         draft.replace(self.path)
 
 

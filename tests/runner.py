@@ -487,7 +487,7 @@ def in_pieces(names: Sequence[str]) -> Chosen:
 
 
 def journal_of(names: Sequence[str]) -> Journal:
-    return Journal(ROOT / "build/results.json", names, lambda some: inputs.digests(ROOT, some))
+    return Journal(ROOT / "build/results.json", ROOT / inputs.SHARED_RESULTS, names, lambda some: inputs.digests(ROOT, some))
 
 
 def kept_run(names: Sequence[str]) -> Run:
@@ -602,7 +602,7 @@ def begin(options: argparse.Namespace, chosen: Chosen) -> Run:
         print("This is not a release's version yet, and freezing it will repeat every part; see tests/releases/README.md", flush=True)
     whole = kept_run(options.kept)
     if whole.parts:
-        print(f"green on these files already: {', '.join(whole.parts)}; remove build/results.json to run them again", flush=True)
+        print(f"green on these files already: {', '.join(whole.parts)}; --only runs one again", flush=True)
     return whole
 
 

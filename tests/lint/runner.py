@@ -314,6 +314,30 @@ class Releasing(unittest.TestCase):
         self.assertEqual([self.play("--only", "unit") for _ in range(2)], [(0, {"unit"})] * 2)
         self.assertNotIn("unit", self.play("--release")[1])
 
+    def test_results_of_several_machines_add_up(self):
+        def next_machine():
+            self.assertEqual(self.objections("--share"), "")
+            self.commit({})
+            (self.root / "build/results.json").unlink()
+
+        self.outcomes = {"e2e": lambda results: results.fail("e2e.a", "by chance")}
+        self.play("--only", "unit,e2e,docs,rdma")
+        next_machine()
+        self.outcomes = {}
+        self.assertEqual(self.play("--all")[1] & {"unit", "e2e", "docs", "rdma", "fleet"}, {"e2e", "fleet"})
+        next_machine()
+        self.assertEqual(self.play("--all"), (0, set()))
+        self.assertIn("FLAKY? On the same files, an earlier run had: e2e.a: by chance [e2e]", sys.stdout.getvalue())
+        self.commit({"tests/fleet/test_year.py": "other"})
+        self.assertEqual(self.play("--all"), (0, {"fleet", "docs", "lint"}))
+        self.outcomes = {"unit": lambda results: results.fail("unit.a", "only here")}
+        self.play("--only", "unit")
+        self.assertIn("Not green on these files: unit.", self.objections())
+        self.outcomes = {}
+        self.play("--release")
+        self.assertEqual(self.objections(), "")
+        self.assertFalse((self.root / inputs.SHARED_RESULTS).exists())
+
     def test_only_a_frozen_and_green_commit_is_released(self):
         self.assertIn("Run tools/test --release", self.objections())
         self.play("--release")
