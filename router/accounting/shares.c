@@ -200,6 +200,15 @@ void shares_correct(struct shares_hold *hold, uint64_t tokens, uint64_t now_us)
     }
 }
 
+void shares_refund(struct shares_hold *hold)
+{
+    for (size_t i = 0; hold->taken && i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
+        for (enum limit_kind kind = LIMIT_REQUESTS; kind <= LIMIT_TOKENS; kind++) {
+            share_refund(&hold->owners[i]->parts[kind].share, hold->needs[kind], hold->taken_us);
+        }
+    }
+}
+
 void shares_leave(struct shares_hold *hold)
 {
     for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {

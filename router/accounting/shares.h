@@ -101,6 +101,8 @@ bool shares_refuses(const struct shares *shares, struct shares_hold *hold, uint6
 void shares_count(struct shares_hold *hold, uint64_t tokens, uint64_t now_us);
 /* Corrects the number of tokens that shares_take took. */
 void shares_correct(struct shares_hold *hold, uint64_t tokens, uint64_t now_us);
+/* Undoes what shares_take counted per minute, if anything, for a request that will take it again. */
+void shares_refund(struct shares_hold *hold);
 /* Call when the request ends or stops waiting. Idempotent. */
 void shares_leave(struct shares_hold *hold);
 

@@ -20,6 +20,14 @@ void limits_free(struct request *request)
     request->limited = NULL;
 }
 
+void limits_refund(struct request *request)
+{
+    if (request->limited != NULL) {
+        shares_refund(&request->limited->hold);
+    }
+    limits_free(request);
+}
+
 void limits_leave(struct request *request)
 {
     if (request->limited != NULL) {

@@ -232,7 +232,8 @@ static const struct proto_view_model *fallback_of(const struct router *router, c
 static void begin_again(struct router *router, struct request *request)
 {
     prepare_rewind(router, request);
-    limits_free(request);
+    limits_refund(request);
+    actions_open(router->actions, ROUTER_DROP_HEADERS, request->number);
     request->failover = (struct request_failover){0};
     request->admission = (struct admission){0};
 }
@@ -262,25 +263,28 @@ bool targets_fall_back_instead(struct router *router, struct request *request)
     return true;
 }
 
-bool targets_return_instead(struct router *router, struct request *request)
+bool targets_can_return(const struct router *router, const struct request *request)
 {
     struct view_caller caller;
-    const struct admission before = request->admission;
-    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(before.own.model));
+    const struct admission *admission = &request->admission;
+    if (admission->instead_of[0] == '\0') {
+        return false;
+    }
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(admission->own.model));
     const struct proto_view_model *host = view_host(&router->view, entry);
-    if (host == NULL || host->rest != PROTO_REST_AWAKE || before.is_second ||
-        fleet_prospect_of(&router->fleet, before.instead_of, request->residency.within).when < PROSPECT_FULL) {
-        return false;
-    }
-    if (!view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) ||
-        !(view_key_may_use(caller.key, entry) || view_answers_to(caller.key, entry, before.own.called))) {
-        return false;
-    }
+    return host != NULL && host->rest == PROTO_REST_AWAKE &&
+           fleet_prospect_of(&router->fleet, admission->instead_of, request->residency.within).when >= PROSPECT_FULL &&
+           view_caller_by_hash(&router->view, request->key_hash, (uint64_t)request->wall_s, &caller) &&
+           (view_key_may_use(caller.key, entry) || view_answers_to(caller.key, entry, admission->own.called));
+}
+
+void targets_return(struct router *router, struct request *request)
+{
+    const struct admission before = request->admission;
     begin_again(router, request);
-    request_set_model(request, entry);
+    request_set_model(request, view_model(&router->view, bytes_of_text(before.own.model)));
     request->answer.model = before.own.called;
     request->signals.alias = before.own.alias;
-    return true;
 }
 
 enum gate_verdict targets_gate_fallback(struct router *router, struct request *request, struct openai_error *error)
@@ -293,6 +297,7 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     }
     const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
     request->admission.may_fall_back = true;
+    actions_open(router->actions, ROUTER_KEEP_HEADERS, request->number);
     if (host->rest != PROTO_REST_AWAKE) {
         request->admission.takes_limits_late = true;
         return GATE_PASS;

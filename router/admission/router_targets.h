@@ -17,8 +17,10 @@ gate_check targets_gate_fallback, targets_gate;
 /* The request is about to get a 503, because its model won't wake or serve in its region. True: it has the fallback as its
  * model now, and must go through the gates again from the settings on. */
 bool targets_fall_back_instead(struct router *router, struct request *request);
-/* The reverse: the fallback has no replica for it, and its own model serves by now. It does not fall back again. */
-bool targets_return_instead(struct router *router, struct request *request);
+/* The reverse, for a request without a token for which the fallback has no replica: its own model serves by now. After
+ * targets_return it must go through the gates that follow GATE_FALLBACK, so it does not fall back again. */
+bool targets_can_return(const struct router *router, const struct request *request);
+void targets_return(struct router *router, struct request *request);
 /* The gates are done with the request. If it has fallen back, that is counted, and its client is told. */
 void targets_report_fallback(struct router *router, const struct request *request);
 

@@ -56,8 +56,7 @@ static void start(struct router *router, struct request *request)
         recording_take(request, &router->view, router->actions);
         shared_begin(router, request);
     }
-    for (size_t i = 0; request->admission.is_second && request->failover.deaths > 0 && i < request->streams_count;
-         i++) {
+    for (size_t i = 0; request->failover.deaths > 0 && i < request->streams_count; i++) {
         stream_expose(request->streams[i], request->failover.deaths);
     }
     pacing_feed(router, request);
@@ -83,7 +82,11 @@ static bool changes_model(struct router *router, struct request *request, bool i
     if (request->admission.instead_of[0] == '\0') {
         return is_unserved && targets_fall_back_instead(router, request);
     }
-    return (is_unserved || request->admission.waits) && targets_return_instead(router, request);
+    const bool returns = (is_unserved || request->admission.waits) && targets_can_return(router, request);
+    if (returns) {
+        targets_return(router, request);
+    }
+    return returns;
 }
 
 void gates_enter(struct router *router, struct request *request, enum gate first)
@@ -156,17 +159,25 @@ void gates_readmit(struct router *router)
     router->queues.has_stranded = false;
     LIST_FOR_EACH (node, &router->requests) {
         struct request *request = LIST_ENTRY(node, struct request, node);
-        if (versions_offer_other_weights(router, request)) {
-            if (request->failover.deaths > 0) { /* or a gate would favor a version that dies before its first token */
-                signals_end(router, request, &(struct openai_error){.http_status = 500});
-            }
-            ends_withdraw(router, request);
+        const bool has_other_weights = versions_offer_other_weights(router, request);
+        const unsigned deaths = request->failover.deaths;
+        if (!has_other_weights && !(versions_is_stranded(router, request) && targets_can_return(router, request))) {
+            continue;
+        }
+        if (deaths > 0) { /* or a gate would favor a version that dies before its first token */
+            signals_end(router, request, &(struct openai_error){.http_status = 500});
+        }
+        ends_withdraw(router, request);
+        if (has_other_weights) {
             prepare_rewind(router, request);
             request->failover.exposed = request->failover.fingerprint = request->failover.raises = 0;
             request->failover.next_version = 0;
             request->admission.is_second = true;
-            gates_enter(router, request, GATE_TRIAL);
+        } else {
+            targets_return(router, request);
+            request->failover.deaths = deaths;
         }
+        gates_enter(router, request, GATE_TRIAL);
     }
 }
 

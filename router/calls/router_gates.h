@@ -43,8 +43,8 @@ void gates_retry(struct router *router, struct request *request, enum gate gate)
 void gates_retry_tokenizer(struct router *router, const char *model);
 void gates_retry_limits(struct router *router);
 void gates_retry_wakes(struct router *router);
-/* After queues_tick: a request without a token whose weights have no replica left is admitted again, for weights that have one. Limits
- * and metrics count it once, and it keeps the deaths of engines that it was at. */
+/* After queues_tick: a request without a token whose weights have no replica left is admitted again, for weights that have one:
+ * another version's, or those of the model that it fell back from. Limits count it once, and it keeps the deaths of engines that it was at. */
 void gates_readmit(struct router *router);
 
 #endif

@@ -43,6 +43,8 @@ enum router_action_kind {
     ROUTER_TAKE_PIECE,   /* request: take the next piece of its body; then PIECE, or REQUEST with the last */
     ROUTER_STORE,        /* do `job` in the folder of files and batches; then STORED */
     ROUTER_ADD_HEADER,   /* request: payload is a header line of the answer that will come */
+    ROUTER_KEEP_HEADERS, /* request: the lines so far hold whichever model answers */
+    ROUTER_DROP_HEADERS, /* request: it has changed its model; remove the lines since KEEP_HEADERS */
     ROUTER_ANSWER,       /* request: a whole answer; payload is its body; the request is over */
     ROUTER_STREAM_BEGIN, /* request: 200 and the head of a stream: of server-sent events, or of `content_type` */
     ROUTER_STREAM_DATA,  /* request: payload is one or more events */

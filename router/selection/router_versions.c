@@ -269,12 +269,16 @@ bool versions_have_weights(const struct router *router, const struct request *re
     return fleet_prospect(&router->fleet, &need).when >= PROSPECT_FULL;
 }
 
+bool versions_is_stranded(const struct router *router, const struct request *request)
+{
+    return is_untouched(request) && !versions_have_weights(router, request);
+}
+
 bool versions_offer_other_weights(const struct router *router, const struct request *request)
 {
     const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
     const struct proto_view_model *base = view_host(&router->view, current);
-    if (base == NULL || !bytes_is(base->name, request->host) || !is_untouched(request) ||
-        versions_have_weights(router, request)) {
+    if (base == NULL || !bytes_is(base->name, request->host) || !versions_is_stranded(router, request)) {
         return false;
     }
     const struct proto_view_model *host = draw_both(router, request, current, base).host;

@@ -37,7 +37,9 @@ struct signals_canary versions_canary(const struct router *router, const char *m
  * go with those weights, which is the host's; NULL: an adapter's base is gone. */
 const struct proto_view_model *versions_draw(const struct router *router, struct request *request,
                                              const struct proto_view_model *current);
-/* It waits for its first token, no replica has its weights, and versions_draw would now give it others that have one. */
+/* It waits for its first token, no replica has its weights, and its client could not tell if it got others. */
+bool versions_is_stranded(const struct router *router, const struct request *request);
+/* It is stranded, and versions_draw would now give it other weights that have a replica. */
 bool versions_offer_other_weights(const struct router *router, const struct request *request);
 /* The version whose replicas run the router's own requests for that one: itself, unless it is an adapter's. NULL: as above. */
 const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version);

@@ -52,6 +52,7 @@ struct exchange {
     bool full;                      /* the core was told CLIENT_FULL */
     bool in_pieces, wants_piece;    /* the core takes its body so, and is ready for the next */
     struct buf headers;             /* that the core adds to the answer */
+    size_t headers_kept;            /* their length at ROUTER_KEEP_HEADERS */
     uint64_t tenant;                /* whose body it is; 0: it needs no key */
     struct body body;               /* on its way in */
 };

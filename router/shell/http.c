@@ -60,10 +60,17 @@ struct buf http_give_body(struct http *http, uint64_t request)
     return exchange != NULL ? exchange->carrier->give_body(exchange) : none;
 }
 
-void http_add_header(struct http *http, uint64_t request, struct bytes line)
+void http_change_headers(struct http *http, const struct router_action *action, struct bytes line)
 {
-    struct exchange *exchange = find(http, request);
-    if (exchange != NULL) {
+    struct exchange *exchange = find(http, action->target);
+    if (exchange == NULL) {
+        return;
+    }
+    if (action->kind == ROUTER_KEEP_HEADERS) {
+        exchange->headers_kept = exchange->headers.length;
+    } else if (action->kind == ROUTER_DROP_HEADERS) {
+        exchange->headers.length = exchange->headers_kept;
+    } else {
         buf_append_bytes(&exchange->headers, line);
     }
 }

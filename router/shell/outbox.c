@@ -37,7 +37,9 @@ static void perform(struct shell *shell, const struct router_action *action, str
         http_take_piece(shell->http, action->target);
         break;
     case ROUTER_ADD_HEADER:
-        http_add_header(shell->http, action->target, payload);
+    case ROUTER_KEEP_HEADERS:
+    case ROUTER_DROP_HEADERS:
+        http_change_headers(shell->http, action, payload);
         break;
     case ROUTER_ANSWER:
         http_answer(shell->http, action, payload);
@@ -169,7 +171,7 @@ void outbox_perform(struct outbox *outbox, const struct router_action *action, s
     struct queue *queue = is_commit || shell->defers ? queue_of(outbox, action->target)
                                                      : map_get_u64(&outbox->by_request, action->target);
     if (queue == NULL) {
-        if (action->kind != ROUTER_ADD_HEADER) {
+        if (action->kind < ROUTER_ADD_HEADER || action->kind > ROUTER_DROP_HEADERS) { /* headers send nothing yet */
             (void)commit(outbox);
         }
         perform(outbox->shell, action, payload, may_wait);

@@ -66,6 +66,8 @@ static void perform(struct shell *shell, const struct router_action *action, boo
     case ROUTER_TAKE_BODY:
     case ROUTER_TAKE_PIECE:
     case ROUTER_ADD_HEADER:
+    case ROUTER_KEEP_HEADERS:
+    case ROUTER_DROP_HEADERS:
     case ROUTER_ANSWER:
     case ROUTER_STREAM_BEGIN:
     case ROUTER_STREAM_DATA:

@@ -150,7 +150,7 @@ void http_take_body(struct http *http, uint64_t request, uint64_t tenant);
 void http_take_piece(struct http *http, uint64_t request);
 struct buf http_give_body(struct http *http, uint64_t request); /* of a REQUEST; empty when its client went */
 /* A line, with CRLF, for the answer that will come. */
-void http_add_header(struct http *http, uint64_t request, struct bytes line);
+void http_change_headers(struct http *http, const struct router_action *action, struct bytes line);
 void http_answer(struct http *http, const struct router_action *action, struct bytes body);
 void http_stream_begin(struct http *http, const struct router_action *action);
 /* The head, and data that may wait, go out with what follows; at the latest in the loop's next turn. */

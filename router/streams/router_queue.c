@@ -10,6 +10,7 @@
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_shared.h"
+#include "router/admission/router_targets.h"
 #include "router/admission/router_usage.h"
 #include "router/core/router_counts.h"
 #include "router/selection/router_regions.h"
@@ -546,6 +547,15 @@ static void say_waited_in_vain(struct router *router, struct stream *stream, str
     error->code = is_served ? "overloaded" : error->code;
 }
 
+/* gates_readmit will take it to another version, or back from a fallback. */
+static bool has_other_weights(const struct router *router, const struct proto_view_model *host,
+                              const struct stream *stream)
+{
+    const bool has_versions = host->version != stream->version || router->view.now.formers_count > 0;
+    return (has_versions && versions_offer_other_weights(router, stream->request)) ||
+           (targets_can_return(router, stream->request) && versions_is_stranded(router, stream->request));
+}
+
 /* Ends the stream if it can't be served any more, or has waited too long. `host` is its queue's model; NULL: that is gone. */
 static void judge_wait(struct router *router, const struct proto_view_model *host, const struct clock *clock,
                        struct stream *stream)
@@ -562,8 +572,7 @@ static void judge_wait(struct router *router, const struct proto_view_model *hos
     } else if (host == NULL) { /* it would hold up the queue of a new model of that name */
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S, "The model `%s` has been removed.", stream->request->model);
         ends_fail(router, stream, &error);
-    } else if ((host->version != stream->version || router->view.now.formers_count > 0) &&
-               versions_offer_other_weights(router, stream->request)) {
+    } else if (has_other_weights(router, host, stream)) {
         router->queues.has_stranded = true;
     } else if (host->version != stream->version && !versions_follow(router, stream)) {
         openai_unavailable(&error, ROUTER_RETRY_AFTER_S,

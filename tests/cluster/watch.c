@@ -250,6 +250,20 @@ static void stream_is_cancelled(const char *text, uint32_t prompt_tokens, uint64
     }
 }
 
+/* The class of the weights that the request is bound to, now that a stream with its prompt begins. Requests with the same prompt
+ * can't be told apart. If they run on different weights, each may be bound to either, and no engine is sure to suit it. */
+static uint64_t class_after(const struct client_request *request, const struct simulated_stream *stream)
+{
+    bool has_twin = false;
+    CLUSTER_EACH (client_request, open, clients.open) {
+        has_twin |= open != request && open->client != NULL && strcmp(open->mark, request->mark) == 0;
+    }
+    if (request->call.first_us != 0) {
+        return request->class_id;
+    }
+    return has_twin && request->class_id != 0 && request->class_id != stream->class_id ? UINT64_MAX : stream->class_id;
+}
+
 static void stream_begins(const struct simulated_stream *stream)
 {
     struct tenant *tenant = author_of(stream->text);
@@ -261,7 +275,7 @@ static void stream_begins(const struct simulated_stream *stream)
             request->attempts++;
             request->node = os.current->host->name;
             request->model = model->name;
-            request->class_id = request->call.first_us == 0 ? stream->class_id : request->class_id;
+            request->class_id = class_after(request, stream);
             request->weights = request->call.first_us == 0 ? engines_weights(os.current) : request->weights;
             tenant = request->client->tenant;
         }

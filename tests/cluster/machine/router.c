@@ -131,7 +131,7 @@ void http_stream_begin(struct http *http, const struct router_action *action) {}
 void http_stream_end(struct http *http, uint64_t request) { end(http, request, 200); }
 void http_abort(struct http *http, uint64_t request) { end(http, request, 0); }
 enum status http_listen(struct http *http, struct error *error) { return STATUS_OK; }
-void http_add_header(struct http *http, uint64_t request, struct bytes line) {}
+void http_change_headers(struct http *http, const struct router_action *action, struct bytes line) {}
 void http_close(struct http *http) {}
 void http_stop_listening(struct http *http) {}
 void http_reload(struct http *http) {}

@@ -200,6 +200,11 @@ static void perform_for_client(struct lab_client *client, const struct router_ac
     case ROUTER_TAKE_BODY:
         client->wanted = true;
         break;
+    case ROUTER_KEEP_HEADERS:
+        break;
+    case ROUTER_DROP_HEADERS:
+        client->header[0] = '\0';
+        break;
     case ROUTER_ADD_HEADER:
         assert_false(client->begun || client->over);
         (void)snprintf(client->header, sizeof(client->header), "%.*s", (int)payload.length, payload.data);

@@ -2,6 +2,7 @@
 #include "base/arena.h"
 #include "sched/quota/share.h"
 #include "tests/unit/router/lab_images.h"
+#include "tests/unit/router/lab_pair.h"
 
 /* The leader gives all that there is, but for what others use. */
 static bool answer_one(struct lab *lab, uint64_t elsewhere)
@@ -223,9 +224,34 @@ static void a_request_that_moves_to_other_weights_counts_once(void **state)
     lab_free(lab);
 }
 
+static void a_request_that_returns_from_its_fallback_counts_once(void **state)
+{
+    (void)state;
+    struct pair pair;
+    pair_open(&pair);
+    pair.models[0].fallback_model = BYTES_LITERAL("o");
+    pair.tenants[0].takes_fallback = true;
+    pair.tenants[0].limit_requests = pair.lab->limits[LIMIT_REQUESTS] = 1;
+    pair_view(&pair);
+    lab_down(pair.lab, 0);
+    pass(pair.lab, 100000);
+    const uint64_t request = lab_complete(pair.lab, "ab", "");
+    pass(pair.lab, 100000);
+    assert_int_equal(lab_where(pair.lab, request), 1);
+    lab_down(pair.lab, 1);
+    lab_up(pair.lab, 0);
+    pass(pair.lab, 200000);
+    assert_int_equal(pair_answer(&pair, request, "x", PROTO_FINISH_STOP), 0);
+    const uint64_t next = lab_complete(pair.lab, "ab", "");
+    pass(pair.lab, 2000000);
+    assert_over(pair.lab, next, 429);
+    lab_free(pair.lab);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_request_that_returns_from_its_fallback_counts_once),
         cmocka_unit_test(who_reaches_a_limit_learns_when_to_come_again),
         cmocka_unit_test(answers_count_and_are_never_held_up),
         cmocka_unit_test(answers_at_once_are_limited),

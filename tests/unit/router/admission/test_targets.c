@@ -238,6 +238,29 @@ static void a_request_returns_from_a_fallback_that_cannot_wake(void **state)
     lab_free(pair.lab);
 }
 
+/* The fallback had accepted both. The one that has a token can't change its model. */
+static void a_request_returns_from_a_fallback_that_has_died(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    lab_down(pair.lab, 0);
+    const uint64_t request = ask(&pair, "sk-1", ""), begun = ask(&pair, "sk-1", "");
+    assert_true(lab_where(pair.lab, request) == 1 && lab_where(pair.lab, begun) == 1);
+    lab_tokens(pair.lab, 1, begun, 0, "x");
+    lab_down(pair.lab, 1);
+    lab_pass(pair.lab, 1000000);
+    lab_up(pair.lab, 0);
+    lab_pass(pair.lab, 200000);
+    assert_int_equal(pair_answer(&pair, request, "x", PROTO_FINISH_STOP), 0);
+    assert_true(said(pair.lab, request, "\"model\":\"m\""));
+    assert_null(strstr(lab_of(pair.lab, request)->header, "fallback"));
+    assert_true(pair_metric(&pair, "shoal_cost_total{tenant=\"t1\",model=\"m\"}") == 0.09);
+    lab_pass(pair.lab, 70000000);
+    assert_over(pair.lab, begun, 503);
+    lab_free(pair.lab);
+}
+
 static void a_fallback_has_only_its_own_defaults(void **state)
 {
     (void)state;
@@ -313,6 +336,7 @@ int main(void)
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
         cmocka_unit_test(a_fallback_has_only_its_own_defaults),
         cmocka_unit_test(a_request_returns_from_a_fallback_that_cannot_wake),
+        cmocka_unit_test(a_request_returns_from_a_fallback_that_has_died),
         cmocka_unit_test(the_lowest_tier_falls_back_first),
         cmocka_unit_test(some_requests_never_fall_back),
         cmocka_unit_test(a_fallback_that_is_late_itself_gets_no_more),
