@@ -380,6 +380,12 @@ static size_t rank(struct place_pool *pool, struct place_need **open, size_t cou
     return count;
 }
 
+/* Its model has a minimum, and no replica that stays. During a change, another version may have one. */
+static bool ends_outage(const struct place_need *need)
+{
+    return need->claim == CLAIM_MINIMUM && need->pool->keep == 0 && !need->pool->current->has_formers;
+}
+
 static int compare_needs(const void *left, const void *right)
 {
     const struct place_need *a = *(struct place_need *const *)left, *b = *(struct place_need *const *)right;
@@ -389,6 +395,9 @@ static int compare_needs(const void *left, const void *right)
     }
     if (a->claim != b->claim) {
         return place_compare_ranks(b->claim, of_b, a->claim, of_a);
+    }
+    if (of_a->priority == of_b->priority && ends_outage(a) != ends_outage(b)) {
+        return ends_outage(b) - ends_outage(a);
     }
     if (place_compare_standings(of_b, of_a) != 0) {
         return place_compare_standings(of_b, of_a);

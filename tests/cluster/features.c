@@ -3,7 +3,6 @@
 
 #include "base/check.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/schedule.h"
 #include "proto/settings.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
@@ -41,20 +40,9 @@ static bool has_backlog(const struct fsm_model *model)
     return waiting >= BACKLOG;
 }
 
-/* The windows of scripts last all week. */
-static struct proto_view_model as_scheduled(struct proto_view_model spec)
-{
-    struct schedule schedule;
-    if (schedule_read(spec.schedule, &schedule) == NULL) {
-        spec.replicas_min = schedule.windows[0].range.least;
-        spec.replicas_max = schedule.windows[0].range.most;
-    }
-    return spec;
-}
-
 static void check_size(const struct fsm_model *model, struct before *before)
 {
-    const struct proto_view_model scheduled = as_scheduled(*model->spec);
+    const struct proto_view_model scheduled = placement_as_scheduled(*model->spec);
     const struct proto_view_model *spec = &scheduled;
     const struct fsm_table replicas = fsm_replicas_of(cluster_state(), model->name);
     bool is_steady = is_undisturbed() && settings_scale(spec) && spec->rest == PROTO_REST_AWAKE &&

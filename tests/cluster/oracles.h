@@ -21,6 +21,7 @@ bool placement_exists(const char *tenant, const char *model, enum placement kind
 bool placement_runs_on(const char *name, const char *model);
 bool placement_is_visible(const struct fsm_model *model, const char *tenant);
 bool placement_answers_to(const struct fsm_model *model, const char *name);
+struct proto_view_model placement_as_scheduled(struct proto_view_model spec); /* with the range that holds now */
 bool placement_is_on_trial(const struct fsm_replica *replica, const struct fsm_model *model);
 bool placement_is_for_clients(const struct fsm_replica *replica, const struct fsm_model *model); /* if it works */
 void oracles_check_settles(void);                                                                /* at each look */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "proto/schedule.h"
 #include "proto/settings.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
@@ -24,6 +25,17 @@ bool placement_runs_on(const char *name, const char *model)
     return false;
 }
 
+/* The windows of scripts last all week. */
+struct proto_view_model placement_as_scheduled(struct proto_view_model spec)
+{
+    struct schedule schedule;
+    if (schedule_read(spec.schedule, &schedule) == NULL) {
+        spec.replicas_min = schedule.windows[0].range.least;
+        spec.replicas_max = schedule.windows[0].range.most;
+    }
+    return spec;
+}
+
 /* By docs/guides/scale/scaling.md. Neither may be changing, except for the other's rollout. */
 static bool gives_way(const struct fsm_model *other, const struct fsm_model *model)
 {
@@ -35,7 +47,7 @@ static bool gives_way(const struct fsm_model *other, const struct fsm_model *mod
             return false;
         }
     }
-    return settings_may_rest(other->spec) &&
+    return settings_may_rest(other->spec) && placement_as_scheduled(*other->spec).replicas_min == 0 &&
            (!settings_may_rest(model->spec) || other->spec->priority < model->spec->priority);
 }
 

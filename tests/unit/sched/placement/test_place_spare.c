@@ -35,6 +35,9 @@ static void test_room_for_one_node_stays_free(void **state)
     settle(&world);
     assert_int_equal(count_serving(&world, "b"), 0);
     world.models[0].keeps_room = false;
+    settle(&world); /* the third node is free for anybody now, and b has no replica */
+    assert_int_equal(count_serving(&world, "b"), 1);
+    world.models[1].replicas = 0;
     settle(&world);
     assert_int_equal(count_serving(&world, "a"), 3);
 }

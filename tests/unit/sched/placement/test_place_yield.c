@@ -55,6 +55,25 @@ static void unneeded_replicas_give_way_to_needed_ones_of_no_lower_priority(void 
     }
 }
 
+/* A fleet that is too small for its models' minimums gets one node back. */
+static void free_room_goes_first_to_a_model_without_a_replica(void **state)
+{
+    (void)state;
+    for (uint32_t a_priority = 0; a_priority < 2; a_priority++) {
+        struct world world = make(2, 0);
+        world.nodes[1].usable = false;
+        world.models[0] = (struct place_model){.name = "a", .replicas = 2, .memory_bytes = 900};
+        world.models[0].standing.priority = a_priority;
+        world.models_count = 1;
+        settle(&world);
+        world.models[world.models_count++] = (struct place_model){.name = "b", .replicas = 1, .memory_bytes = 900};
+        settle(&world);
+        world.nodes[1].usable = true;
+        settle(&world);
+        assert_int_equal(count_serving(&world, "b"), 1 - a_priority);
+    }
+}
+
 static void a_model_goes_where_it_is_warm_also_by_preemption(void **state)
 {
     (void)state;
@@ -191,6 +210,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rollout_is_named_if_its_room_would_do),
         cmocka_unit_test(a_lower_one_stays_if_its_room_is_not_needed),
+        cmocka_unit_test(free_room_goes_first_to_a_model_without_a_replica),
         cmocka_unit_test(unneeded_replicas_give_way_to_needed_ones_of_no_lower_priority),
         cmocka_unit_test(a_model_goes_where_it_is_warm_also_by_preemption),
         cmocka_unit_test(nobody_gives_way_in_vain),
