@@ -32,15 +32,25 @@ void proxy_decoding_note_ids(struct proxy *proxy, const struct entry *entry)
     }
 }
 
+static bool times_its_steps(const struct proxy *proxy)
+{
+    return proxy->decoding.busy_s > 0;
+}
+
+static void count_prompts(struct proxy_decoding *decoding, const struct server_load *load)
+{
+    decoding->first_tokens += load->of[SERVER_COMPUTED_TOKENS] > decoding->computed_tokens;
+    decoding->computed_tokens = load->of[SERVER_COMPUTED_TOKENS];
+}
+
 /* A counter that the server does not publish is NAN, which differs at each look, so such a server never seems to hang. */
 static void follow_counters(struct proxy_decoding *decoding, const struct server_load *load)
 {
     const double decoded_tokens = load->of[SERVER_OUTPUT_TOKENS] - load->first_tokens;
-    decoding->first_tokens += load->of[SERVER_COMPUTED_TOKENS] > decoding->computed_tokens;
+    count_prompts(decoding, load);
     if (decoded_tokens != decoding->decoded_tokens) {
         decoding->first_tokens = decoding->stalled_us = 0;
     }
-    decoding->computed_tokens = load->of[SERVER_COMPUTED_TOKENS];
     decoding->decoded_tokens = decoded_tokens;
 }
 
@@ -57,6 +67,8 @@ void proxy_decoding_note_load(struct proxy *proxy)
     decoding->busy_s = busy_s;
     if (answers_whole(proxy)) {
         follow_counters(decoding, &proxy->target->facts.load);
+    } else if (times_its_steps(proxy)) {
+        count_prompts(decoding, &proxy->target->facts.load);
     }
 }
 
@@ -81,17 +93,31 @@ static bool computes_prompt(const struct proxy *proxy, uint32_t begun)
 static bool should_decode(const struct proxy *proxy)
 {
     const struct intake *intake = &proxy->intake;
+    const bool runs_streams = !list_empty(&proxy->sent) && proxy->target->facts.load.of[SERVER_RUNNING] > 0;
     if (answers_whole(proxy)) {
-        return !list_empty(&proxy->sent) && proxy->target->facts.load.of[SERVER_RUNNING] > 0;
+        return runs_streams;
     }
     const uint32_t begun = count_begun_streams(proxy);
-    if (begun == 0 || computes_prompt(proxy, begun)) {
+    const bool has_only_answers = begun > 0 && !computes_prompt(proxy, begun);
+    if (!has_only_answers && !(times_its_steps(proxy) && runs_streams)) {
         return false;
     }
     if (intake->paused > 0 || (intake->others > 0 && intake->speed.last.of[SERVER_WAITING] > 0)) {
         return false; /* it has preempted our streams, or may have */
     }
     return !proxy->config.is_attached || proxy_knows_intake(proxy); /* other clients' work would be invisible */
+}
+
+/* Its first token may be held back like any other. It has begun all the same if the server has had it for long, and nothing waits. */
+static bool has_canary_begun(const struct proxy *proxy)
+{
+    const struct entry *canary = map_get_u64(&proxy->by_handle, CANARY);
+    if (canary == NULL || !is_our_canary(canary) || canary->intake.state == INTAKE_OUTSIDE) {
+        return false;
+    }
+    const bool is_overdue = proxy->now_us >= canary->intake.sent_us + proxy->config.stall_us / 2;
+    return canary->intake.state == INTAKE_DECODING ||
+           (times_its_steps(proxy) && is_overdue && proxy->target->facts.load.of[SERVER_WAITING] == 0);
 }
 
 bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us)
@@ -101,9 +127,7 @@ bool proxy_decoding_watch(struct proxy *proxy, uint64_t passed_us)
         return true;
     }
     decoding->stalled_us += passed_us;
-    const struct entry *canary = map_get_u64(&proxy->by_handle, CANARY);
-    const bool has_canary_begun = canary != NULL && is_our_canary(canary) && canary->intake.state == INTAKE_DECODING;
-    if (has_canary_begun || answers_whole(proxy)) {
+    if (has_canary_begun(proxy) || answers_whole(proxy)) {
         return decoding->stalled_us < proxy->config.stall_us;
     }
     if (decoding->stalled_us >= proxy->config.stall_us / 4) {

@@ -8,6 +8,9 @@
  * A transcription comes whole, so there the server's counters take the place of the streams. Nothing is held back from them, and no
  * canary is needed. A server that works for minutes on one recording counts tokens all the time.
  *
+ * A parser may hold back first tokens too, and the streams then look like open prompts. If the server publishes the time of its steps,
+ * as SGLang does, its counter of computed prompts also starts the clock, and only that time excuses it.
+ *
  * The clock stops while the server has a reason not to decode. SGLang, for example, computes all waiting prompts first. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_DECODING_H
 #define SHOAL_WORKER_PROXY_PROXY_DECODING_H

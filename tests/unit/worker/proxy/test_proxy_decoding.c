@@ -11,6 +11,7 @@ struct server {
     bool is_busy;            /* all the time, with other clients' prompts */
     bool preempts;           /* every stream after its first token */
     bool buffers;            /* it decodes, but sends the tokens only when an answer ends */
+    bool hides_first; /* its parser holds back first tokens too; it counts the time and the tokens of its prompts */
 };
 
 static struct call {
@@ -50,14 +51,17 @@ static void step_call(const struct server *server, uint64_t number, unsigned tic
     if (call->state == LOAD) {
         (void)snprintf(load, sizeof(load),
                        "{\"loads\":[{\"total_prefill_steps\":%u,\"total_prefill_busy_us\":%u,\"num_running_reqs\":%u,"
-                       "\"num_waiting_reqs\":%u,\"max_running_requests\":%u}]}",
-                       *steps, server->is_busy ? tick * TICK_US : 0, begun - preempted,
-                       is_full ? count_calls(PROMPT) : preempted, slots);
+                       "\"num_waiting_reqs\":%u,\"max_running_requests\":%u,\"total_prefill_uncached_tokens\":%u}]}",
+                       *steps, server->is_busy ? tick * TICK_US : server->hides_first * *steps * 1000,
+                       begun - preempted, is_full ? count_calls(PROMPT) : preempted, slots,
+                       server->hides_first * *steps * 100);
         lab_end(&lab, number, 200, bytes_of_text(load));
     } else if (call->state == PROMPT && !is_full && call->ticks++ >= server->prompt_ticks) {
         call->state = BEGUN;
         ++*steps;
-        lab_send(&lab, number, 200, token);
+        if (!server->hides_first) {
+            lab_send(&lab, number, 200, token);
+        }
     } else if (call->state == BEGUN && call->is_canary && server->buffers) {
         lab_send(&lab, number, 200, token);
     }
@@ -101,6 +105,7 @@ static void first_tokens_do_not_hide_a_hang(void **state)
     assert_true(hangs((struct server){.prompt_ticks = 5}));
     assert_true(hangs((struct server){.patience_ticks = 10}));
     assert_true(hangs((struct server){.patience_ticks = 80, .slots = 4}));
+    assert_true(hangs((struct server){.patience_ticks = 30, .hides_first = true}));
 }
 
 static void a_server_with_a_reason_may_pause_its_streams(void **state)
@@ -110,6 +115,8 @@ static void a_server_with_a_reason_may_pause_its_streams(void **state)
     assert_false(hangs((struct server){.is_busy = true}));
     assert_false(hangs((struct server){.preempts = true}));
     assert_false(hangs((struct server){.buffers = true}));
+    assert_false(hangs((struct server){.hides_first = true, .is_busy = true}));
+    assert_false(hangs((struct server){.hides_first = true, .buffers = true}));
 }
 
 int main(void)
