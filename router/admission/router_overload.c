@@ -13,11 +13,12 @@
 
 enum { OVERTAKEN_US = 5000000 };
 
-/* The time for which a suspect has a replica to itself says nothing about the model's pace. */
+/* The time for which a suspect has a replica to itself says nothing about the model's pace. Nor does a wait for a region or for
+ * weights that no replica serves. */
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
     model->waiting = waiting;
-    const size_t serving = waiting > 0 ? fleet_serving(&router->fleet, model->name) : 0;
+    const size_t serving = waiting > model->waiting_unserved ? fleet_serving(&router->fleet, model->name) : 0;
     pace_scale(&model->pace, serving);
     pace_pass(&model->pace, serving > 0 && fleet_suspect(&router->fleet, model->name) == NULL, router->now_us);
 }
@@ -125,7 +126,9 @@ static void count_waiting(const struct router *router, struct router_model *mode
         if (!stream_is_suspect(stream) && !stream->queue.is_admitted) {
             model->waiting++;
             model->classes[stream->request->class].waiting++;
-            model->waiting_confined += is_confined(router, stream);
+            const bool is_bound = is_confined(router, stream);
+            model->waiting_confined += is_bound;
+            model->waiting_unserved += is_bound && !versions_have_weights(router, stream->request);
         }
     }
 }
@@ -142,7 +145,7 @@ void overload_tick(struct router *router)
                 model->classes[i].share = (struct pace_share){0};
             }
         }
-        model->waiting = model->waiting_confined = 0;
+        model->waiting = model->waiting_confined = model->waiting_unserved = 0;
         if (queue != NULL && model == router_model(router, model->name)) {
             count_waiting(router, model, queue);
         }

@@ -43,6 +43,7 @@ struct router_model {
     struct cost_model cost;  /* of its replicas' steps, as of the last submit; zero: not known */
     size_t waiting;          /* in its queue, as far as is known between two ticks */
     size_t waiting_confined; /* of them, those that may not go everywhere; as of the last tick */
+    size_t waiting_unserved; /* of those, the ones for which no replica serves */
     struct {
         size_t waiting;
         uint64_t overtaken_until_us; /* shortly after a higher class last got a place */

@@ -211,6 +211,26 @@ static void the_first_request_in_a_region_waits_for_its_replica(void **state)
     assert_int_equal(answer(request), 0);
 }
 
+/* Other regions' replicas finished two requests while one waited for 20 s. That is not the pace at which the model frees places. */
+static void a_wait_for_a_region_is_no_overload(void **state)
+{
+    (void)state;
+    start();
+    lab_down(world.lab, 0);
+    const uint64_t waiting = ask("sk-1", "m", "abcd");
+    for (int i = 0; i < 2; i++) {
+        lab_pass(world.lab, 10 * SECOND);
+        assert_int_not_equal(answer(ask("sk-2", "m", "abcd")), 0);
+    }
+    bring_up(0);
+    lab_pass(world.lab, 100000);
+    assert_int_equal(answer(waiting), 0);
+    lab_down(world.lab, 0);
+    for (int i = 0; i < 30; i++) {
+        assert_false(lab_of(world.lab, ask("sk-1", "m", "abcd"))->over);
+    }
+}
+
 static void what_is_not_known_to_be_inside_is_outside(void **state)
 {
     (void)state;
@@ -656,6 +676,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
         TEST(the_first_request_in_a_region_waits_for_its_replica),
+        TEST(a_wait_for_a_region_is_no_overload),
         TEST(what_is_not_known_to_be_inside_is_outside),
         TEST(a_refusal_is_demand_until_the_rule_is_lifted),
         TEST(a_stream_waits_for_its_region_and_fails_rather_than_leave_it),
