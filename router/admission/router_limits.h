@@ -20,7 +20,7 @@ struct request *limits_waiter(struct list *node); /* of shares.waiting */
 void limits_count(struct router *router, struct request *request, uint64_t tokens); /* of its answers */
 void limits_leave(struct request *request);                                         /* it is over; may come again */
 void limits_free(struct request *request);
-void limits_refund(struct request *request); /* frees them too: it will be admitted anew, for another model */
+void limits_refund(struct request *request); /* frees them too: it will be admitted again, for another model */
 /* True: those that wait are to be tried again. */
 bool limits_tick(struct router *router);
 bool limits_answered(struct router *router, const struct proto_limit_answer *answer);
