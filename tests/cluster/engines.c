@@ -254,7 +254,9 @@ void engines_check_answer(const struct client_request *request)
     bad->shown_us = bad->count <= SYMPTOMS ? os.now_us : bad->shown_us;
     const uint64_t struck_us =
         MAX_OF(MAX_OF(engine->node->struck_us, CLUSTER_ROUTER(router)->struck_us), faults.lossy_us);
-    const bool is_bad = !request->is_sound && (ailment == OS_EMPTY || ailment == OS_WRONG);
+    /* Wrong letters in well-formed calls make no loop. Such text shows only in a routine probe, as the manual says. */
+    const bool shows_loop = ailment == OS_WRONG && strcmp(request->kind, "tools") != 0;
+    const bool is_bad = !request->is_sound && (ailment == OS_EMPTY || shows_loop);
     if (!is_bad || struck_us > bad->first_us || !may_be_judged(engine) ||
         !has_had_witness(engine, router, bad->first_us)) {
         bad->count = 0;
