@@ -24,6 +24,7 @@ enum {
     PRIORITY = 4,          /* as the highest tier */
     JUDGE_US = 250000,
     UNRECEIVED_US = 5000000,
+    OVERTAKEN_US = 10000000,
     UNANSWERED_US = 120000000,
     FINDINGS_MAX = 1024
 };
@@ -160,14 +161,17 @@ static void hear_of_probe(struct router *router, struct replica *replica, const 
     }
 }
 
-/* An engine counts a submit with its next step. One that has it may keep it waiting behind long streams. */
+/* An engine counts a submit with its next step. One that has it may keep it waiting behind long streams. A probe
+ * that a server has dropped must not stay open: the proxy would rate the server as if it computed that prompt all the time. */
 static void watch_probe(struct router *router, struct replica *replica)
 {
     const struct replica_probe *probe = &replica->probe;
     const bool is_lost = replica->load.report.submits_end <= probe->submit && replica->isolated <= 1 &&
                          replica->load_us >= probe->trial.sent_us + UNRECEIVED_US &&
                          (replica->running == 0 || replica->step > probe->step + 1);
-    if (is_lost || router->now_us >= probe->trial.sent_us + UNANSWERED_US) {
+    const bool is_dropped = replica->engine[0] != '\0' && !replica->load.report.has_all_streams && probe->count == 0 &&
+                            replica->hold.served_us > probe->trial.sent_us + OVERTAKEN_US;
+    if (is_lost || is_dropped || router->now_us >= probe->trial.sent_us + UNANSWERED_US) {
         const struct proto_cancel message = {.stream = PROBE_STREAM, .attempt = probe->attempt};
         actions_send(router->actions, replica->link, PROTO_CANCEL, &message);
         end_probe(router, replica, is_lost ? CHECKUP_LOST : CHECKUP_VOID);

@@ -222,6 +222,28 @@ static void a_stream_that_its_server_keeps_dropping_moves_twice(void **state)
     lab_free(lab);
 }
 
+static void a_probe_that_its_server_has_dropped_is_cancelled(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(1);
+    lab->lacks = PROTO_FEATURE_PROMPT_SCORES;
+    lab->takes_probes = true;
+    lab->engines[0].running = 1;
+    lab->engines[0].submits_uncounted = 1000;
+    lab_down(lab, 0);
+    lab_up(lab, 0);
+    lab_pass(lab, 1000000);
+    const struct lab_submit probe = *lab_last(lab, 0);
+    assert_true(probe.is_probe);
+    lab_pass(lab, 15000000);
+    assert_int_equal(lab->engines[0].cancels, 0); /* it may wait behind long streams */
+    assert_non_null(answer_greedily(lab));
+    lab_pass(lab, 500000);
+    assert_int_equal(lab->engines[0].cancelled_stream, probe.stream);
+    assert_reported(lab, SICKNESS_NONE, false);
+    lab_free(lab);
+}
+
 static void servers_get_half_the_batch_that_they_have_twice_died_of(void **state)
 {
     (void)state;
@@ -253,6 +275,7 @@ int main(void)
         cmocka_unit_test(probes_are_no_demand_and_can_be_switched_off),
         cmocka_unit_test(a_new_generation_ends_blocks_and_responses_and_old_replicas_add_none),
         cmocka_unit_test(a_stream_that_its_server_keeps_dropping_moves_twice),
+        cmocka_unit_test(a_probe_that_its_server_has_dropped_is_cancelled),
         cmocka_unit_test(servers_get_half_the_batch_that_they_have_twice_died_of)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
