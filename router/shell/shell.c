@@ -330,6 +330,11 @@ static void tick_due(struct loop_timer *timer)
 static void on_stop(struct loop_signals *signals, int number)
 {
     struct shell *shell = signals->context;
+    /* A service manager tells every process, and those that are left once more when the main one has ended. This comes first,
+     * because the loop has just given the signal its default action. */
+    if (shell->succeeded) {
+        (void)signal(number, SIG_IGN);
+    }
     LOG_I("router", "stopping", "signal=%d requests=%zu", number, router_open_requests(shell->router));
     service_stopping(&shell->service);
     if (shell->leaving || shell->options.leave_s == 0) { /* the second signal is in a hurry */
@@ -337,8 +342,6 @@ static void on_stop(struct loop_signals *signals, int number)
     }
     shell->leaving = true;
     if (shell->succeeded) {
-        /* A service manager tells every process, and those that are left once more when the main one has ended. */
-        (void)signal(number, SIG_IGN);
         shell->succeeded = false; /* somebody waits */
     }
     shell->leaving_since_us = loop_now_us(&shell->loop);
