@@ -112,7 +112,7 @@ static void start(struct simserver_config config, bool is_attached)
     assert_int_equal(run.proxy->phase, PROXY_SERVING);
 }
 
-static void stop(void)
+static void stop_serving(void)
 {
     proxy_stop(run.proxy);
     perform();
@@ -177,7 +177,7 @@ static void a_hung_rank_is_found_although_the_others_work(void **state)
         assert_int_equal(run.proxy->phase, PROXY_SERVING);
         pass(2);
         assert_has(run.proxy->failure.text, "hangs: its data-parallel rank 1 has made no progress for 15 s");
-        stop();
+        stop_serving();
     }
 }
 
@@ -194,7 +194,7 @@ static void a_rank_that_forgets_a_stream_or_computes_for_long_has_not_hung(void 
         ask(3, text_of(3, 0), 60000, 10, 5);
         pass(4 * STALL_S);
         assert_true(run.proxy->phase == PROXY_SERVING && run.tokens[2] == 0 && run.tokens[3] == 10);
-        stop();
+        stop_serving();
     }
 }
 
@@ -228,7 +228,7 @@ static void conversations_stay_on_their_ranks(void **state)
               i % 4 == 1);
         assert_int_equal(run.proxy->info.pool_tokens, 4 * 48000);
         assert_in_range(100 * converse(16, 8000, cases[i / 2][0], cases[i / 2][1]), 98, 100);
-        stop();
+        stop_serving();
     }
 }
 
@@ -241,7 +241,7 @@ static void new_prompts_go_to_idle_ranks(void **state)
     }
     pass(3.5);
     assert_int_equal(run.open, 0);
-    stop();
+    stop_serving();
 }
 
 /* ---- counts */
@@ -263,7 +263,7 @@ static void prompts_that_sglang_computes_are_not_missed_but_a_forgotten_one_is(v
     ask(1, text_of(1, 0), 100, 10, 5);
     pass(7);
     assert_true(run.has_missed);
-    stop();
+    stop_serving();
 }
 
 static void other_clients_prompts_are_seen_and_our_own_are_not_taken_for_them(void **state)
@@ -281,7 +281,7 @@ static void other_clients_prompts_are_seen_and_our_own_are_not_taken_for_them(vo
     }
     pass(2);
     assert_true(run.proxy->intake.speed.is_shared);
-    stop();
+    stop_serving();
 }
 
 static void sglang_sends_ids_in_groups_where_that_is_allowed(void **state)
@@ -293,7 +293,7 @@ static void sglang_sends_ids_in_groups_where_that_is_allowed(void **state)
     perform();
     pass(0.6);
     assert_int_equal(run.tokens[1], 1 + 16);
-    stop();
+    stop_serving();
 }
 
 /* ---- events */
@@ -313,7 +313,7 @@ static void pairs_and_the_host_tier_are_read(void **state)
     }
     assert_int_equal(known_tokens(text_of(1, 0), 3201), 3200);
     assert_string_equal(warning(), "");
-    stop();
+    stop_serving();
 }
 
 static void an_attached_servers_host_tier_is_guessed(void **state)
@@ -325,7 +325,7 @@ static void an_attached_servers_host_tier_is_guessed(void **state)
         finish();
     }
     assert_int_equal(known_tokens(text_of(1, 0), 3201), 3200);
-    stop();
+    stop_serving();
 }
 
 static void after_a_refused_batch_it_guesses_and_says_so(void **state)
@@ -340,7 +340,7 @@ static void after_a_refused_batch_it_guesses_and_says_so(void **state)
         assert_int_equal(known_tokens(text_of(i, 0), 3201), 3200);
     }
     assert_int_equal(known_tokens(text_of(1, 0), 3201), 0);
-    stop();
+    stop_serving();
 }
 
 static void a_load_that_cannot_be_read_shows(void **state)
@@ -364,14 +364,14 @@ static void a_missing_default_priority_is_a_problem_once_others_use_the_server(v
     (void)state;
     start((struct simserver_config){.kind = SIMSERVER_SGLANG}, true);
     assert_string_equal(warning(), "");
-    stop();
+    stop_serving();
     start((struct simserver_config){.kind = SIMSERVER_SGLANG, .lacks_flags = true}, true);
     assert_has(warning(), "note: its other clients wait");
     ask_as_another_client(100, 1000);
     pass(6);
     assert_has(warning(), "--default-priority-value=5");
     assert_null(strstr(warning(), "note: "));
-    stop();
+    stop_serving();
 }
 
 static void sglang_is_asked_again_while_it_refuses_to_sleep(void **state)
@@ -389,7 +389,7 @@ static void sglang_is_asked_again_while_it_refuses_to_sleep(void **state)
     sleeper_sleep(&run.sleeper, run.now_us);
     pass(10);
     assert_has(run.sleeper.failure.text, "sglang did not go to sleep: it answered with status 400");
-    stop();
+    stop_serving();
 }
 
 int main(void)
