@@ -442,9 +442,9 @@ EXCERPTS = {
 }
 QUICK = ",".join(DEFAULT)
 # Long parts run in pieces, so that an interruption or a failure loses one piece, and each server must show a result of its own.
-PIECES = {"long-e2e": 3, "fleet": 3, "engines": 4, "conformance": len(SERVERS), "asan-e2e": 2}
+PIECES = {"long-e2e": 3, "fleet": 3, "engines": 4, "conformance": len(SERVERS), "asan-e2e": 2, "ubuntu": len(UBUNTU)}
 EVERYTHING = [f"{name}:{number + 1}/{PIECES[name]}" if name in PIECES else name for name in PARTS for number in range(PIECES.get(name, 1))]
-BESIDE_RELEASE = [name for name in EVERYTHING if name in inputs.OWN_CODE]
+BESIDE_RELEASE = [name for name in EVERYTHING if name.partition(":")[0] in inputs.OWN_CODE]
 OF_RELEASE = [name for name in EVERYTHING if name not in BESIDE_RELEASE]
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.
 SLICES = ["unprivileged", "tsan", "fuzz", "debian13-quickstart", "fleet-site", "fleet-upgrade", "fleet-units", "fleet-releases",
@@ -484,6 +484,21 @@ def in_pieces(names: Sequence[str]) -> Chosen:
         return replace(part, work=lambda results, whole: part.work(results, replace(shard, seed=whole.seed)))
 
     return [(name, piece(part, shard), Shard()) for word in names for name, part, shard in parse_parts(word)]
+
+
+def in_kept_pieces(text: str, chosen: Chosen) -> Chosen:
+    """--only runs "engines" as the pieces whose results are kept, and takes several pieces of one part."""
+    words = text.split(",")
+    rows: Chosen = []
+    for name, part, shard in chosen:
+        whole = name.partition(":")[0]
+        pieces = [piece for piece in EVERYTHING if piece.startswith(f"{whole}:") and (name == whole or piece in words)]
+        rows += in_pieces(pieces) if len(pieces) > 1 else [(name, part, shard)]
+    return rows
+
+
+def keeps_results(options: argparse.Namespace) -> bool:
+    return bool(options.kept or options.only) and not (options.repeat or options.no_build or options.ci)
 
 
 def journal_of(names: Sequence[str]) -> Journal:
@@ -593,7 +608,7 @@ def build_for_paths(names: list[str], files: list[str], whole: Run) -> Chosen:
 
 def begin(options: argparse.Namespace, chosen: Chosen) -> Run:
     """--only adds to the kept results, but never takes from them."""
-    if options.repeat or options.no_build or options.ci or not (options.kept or options.only):
+    if not keeps_results(options):
         return Run()
     if not options.kept:
         names = [name for name, _, _ in chosen if name in EVERYTHING]
@@ -625,7 +640,7 @@ def main() -> int:
         options.only = parts_of_ci(output_of("git", "rev-parse", "--verify", "HEAD").strip())
     try:
         chosen = parse_parts("debian13" if options.debian else QUICK if options.only is None else options.only)
-        chosen = in_pieces(options.kept) if options.kept else chosen
+        chosen = in_pieces(options.kept) if options.kept else in_kept_pieces(options.only, chosen) if keeps_results(options) else chosen
         names, files = parse_paths(options.paths)
     except ValueError as problem:
         parser.error(str(problem))

@@ -341,7 +341,10 @@ class Releasing(unittest.TestCase):
     def test_only_a_frozen_and_green_commit_is_released(self):
         self.assertIn("Run tools/test --release", self.objections())
         self.play("--release")
-        self.assertIn("Run tools/test --only rdma,arm64,planted,debian13,ubuntu", self.objections())
+        self.play("--only", "ubuntu:2/3")
+        self.assertIn("Run tools/test --only rdma,arm64,planted,debian13,ubuntu:1/3,ubuntu:3/3\n", self.objections())
+        self.play("--only", "ubuntu:1/3,ubuntu:3/3")
+        self.assertNotIn("ubuntu", self.objections())
         self.play("--only", "rdma,arm64,planted,debian13,ubuntu")
         self.assertEqual(self.objections("--check"), "")
         (self.root / "docs/concepts.md").write_text("other")
