@@ -343,6 +343,9 @@ void suspects_tick(struct router *router)
 {
     LIST_FOR_EACH (node, &router->fleet.replicas) {
         struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        LIST_FOR_EACH (on, &replica->streams) { /* by the next death, the engine that answered again may be gone */
+            forgive_breaks(router, LIST_ENTRY(on, struct stream, on_replica)->request);
+        }
         if (replica->abandoned == 0 || !(replica->failed || replica->stalled)) {
             continue;
         }

@@ -34,6 +34,28 @@ static void a_suspect_is_cleared_after_sixteen_tokens(void **state)
     lab_free(lab);
 }
 
+/* The first engine answered again while the request ran on the second. So the second one's hang is its first death. */
+static void broken_connections_are_forgiven_while_the_request_runs(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(LAB_ENGINES);
+    const uint64_t request = lab_complete(lab, "abc", "\"stream\":true");
+    const size_t first = lab_where(lab, request);
+    lab_down(lab, first);
+    lab_pass(lab, 100000);
+    const size_t second = lab_where(lab, request), third = 0 + 1 + 2 - first - second;
+    lab->engines[second].running = 1;
+    lab->engines[first].incarnation--; /* the same process answers */
+    lab_up(lab, first);
+    lab_pass(lab, 100000);
+    lab_down(lab, first);
+    lab->engines[second].failed = true;
+    lab_pass(lab, 100000);
+    assert_int_equal(lab_where(lab, request), third);
+    assert_false(lab_last(lab, third)->alone);
+    lab_free(lab);
+}
+
 static void the_time_of_a_suspect_is_not_taken_for_the_models_pace(void **state)
 {
     (void)state;
@@ -192,6 +214,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_suspect_is_cleared_after_sixteen_tokens),
+        cmocka_unit_test(broken_connections_are_forgiven_while_the_request_runs),
         cmocka_unit_test(the_time_of_a_suspect_is_not_taken_for_the_models_pace),
         cmocka_unit_test(two_kills_under_fifty_streams_lose_nothing),
         cmocka_unit_test(a_poisoned_one_takes_nobody_with_it),
