@@ -27,9 +27,9 @@ HISTORIES = [*sorted(path.stem for path in (HERE / "scripts").glob("*.txt")), *m
 
 def patched(patch: Path, root: Path) -> dict[Path, str]:
     """The new text of each file. Exits if the patch no longer applies."""
-    texts = {}
+    texts: dict[Path, str] = {}
     for name, hunks in re.findall(r"(?ms)^\+\+\+ b/(\S+)\n(.*?)(?=^--- a/|\Z)", patch.read_text()):
-        text = (root / name).read_text() if (root / name).exists() else ""
+        text = texts.get(root / name) or ((root / name).read_text() if (root / name).exists() else "")
         for hunk in re.split(r"(?m)^@@.*\n", hunks)[1:]:
             old, new = ("\n" + "".join(line[1:] for line in hunk.splitlines(True) if line[0] == sign) for sign in "-+")
             if text.count(old) != 1:

@@ -177,6 +177,8 @@ static void perform(const struct step *step)
                       (uint64_t)number(step, 6));
     } else if (bytes_is(verb, "flawless")) {
         oracles_allow_no_failure();
+    } else if (bytes_is(verb, "never")) {
+        os.never = mem_strdup(step->rests[2]);
     } else if (bytes_is(verb, "slow")) {
         os.slow_us = (uint64_t)number(step, 2) * OS_SECOND;
     } else if (bytes_is(verb, "foreign")) {

@@ -221,7 +221,7 @@ void calls_forget(const struct os_process *process)
 
 WRAP(void, log_event, enum log_level level, const char *room, const char *event, const char *format, ...)
 {
-    if (level == LOG_ERROR || (os.is_loud && level != LOG_DEBUG)) {
+    if (level == LOG_ERROR || ((os.is_loud || os.never != NULL) && level != LOG_DEBUG)) {
         char text[1024];
         va_list args;
         va_start(args, format);
@@ -229,6 +229,7 @@ WRAP(void, log_event, enum log_level level, const char *room, const char *event,
         va_end(args);
         os_log("%s %s %s", room, event, text);
         PROMISE("alive", strstr(event, "unencodable") == NULL, "%s can't encode a message: %s", room, text);
+        PROMISE("expected", os.never == NULL || strstr(text, os.never) == NULL, "%s logs %s %s", room, event, text);
     }
 }
 

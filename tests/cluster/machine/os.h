@@ -72,6 +72,7 @@ struct os {
     uint64_t sync_us;       /* that a coordinator takes to sync its log, on average */
     uint64_t node_mib;      /* of agents that start from now on, which then have 64 cores; 0: the usual node */
     bool is_loud;           /* log lines go to standard error */
+    const char *never;      /* no program may log this; NULL: anything */
 };
 extern struct os os;
 
