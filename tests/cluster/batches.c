@@ -171,6 +171,18 @@ static bool is_held_by_other_region(const struct client_batch *batch)
            strstr(cluster_shoal("status --all").out, words) != NULL;
 }
 
+/* By docs/guides/operate/backup.md, a router whose machine has rebooted can't report after a restore, and budgets wait for an operator. */
+static bool is_held_by_restore(const struct client_batch *batch)
+{
+    char words[96];
+    if (faults.restored_us == 0 || CLUSTER_ROUTER(0)->host.boots + CLUSTER_ROUTER(1)->host.boots == 0) {
+        return false;
+    }
+    snprintf(words, sizeof(words), "budget show --tenant %s -o json", batch->tenant->name);
+    return strstr(cluster_shoal(words).out, "\"limit\"") != NULL &&
+           strstr(cluster_shoal("status --all").out, "no usage reported since the restore") != NULL;
+}
+
 void batches_check_progress(void)
 {
     for (size_t i = 0; i < clients.batches.count; i++) {
@@ -182,7 +194,7 @@ void batches_check_progress(void)
             done = lines_done(state);
             was_named = stalled_s > 0 && (was_named || is_held_by_lifted_rule(batch));
             if (done + (batch->other_model[0] != '\0') >= batch->lines ||
-                (stalled_s == STALL_S && (was_named || is_held_by_other_region(batch)))) {
+                (stalled_s == STALL_S && (was_named || is_held_by_other_region(batch) || is_held_by_restore(batch)))) {
                 break;
             }
             PROMISE("ends", stalled_s < STALL_S,

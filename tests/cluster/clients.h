@@ -77,6 +77,7 @@ struct client_request {
     uint64_t weights;         /* and their number in the state */
     const char *fallback;     /* the model that had to take it over when it began; NULL: none */
     const char *node, *model; /* of its last attempt; NULL: it had none */
+    const char *deadly_node;  /* the last one that killed an engine under it; NULL: none */
     unsigned retries;         /* before this one */
     bool is_sound;            /* the text of its answer */
     uint32_t prompt_tokens;   /* as the first engine counted them */

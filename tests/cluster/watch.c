@@ -250,6 +250,22 @@ static void stream_is_cancelled(const char *text, uint32_t prompt_tokens, uint64
     }
 }
 
+/* Two hosts that kill engines under one request, even long apart, leave the same evidence as a deadly request. */
+static void note_deadly_host(const char *model)
+{
+    const char *node = os.current->host->name;
+    for (size_t i = 0; os.current->host->kills_engines && i < clients.open.count; i++) {
+        struct client_request *request = clients.open.items[i];
+        if (request->node == NULL || strcmp(request->node, node) != 0 || strcmp(request->model, model) != 0) {
+            continue;
+        }
+        if (request->deadly_node != NULL && strcmp(request->deadly_node, node) != 0) {
+            request->client->tenant->framed_us = os.now_us;
+        }
+        request->deadly_node = node;
+    }
+}
+
 /* The class of the weights that the request is bound to, now that a stream with its prompt begins. Requests with the same prompt
  * can't be told apart. If they run on different weights, each may be bound to either, and no engine is sure to suit it. */
 static uint64_t class_after(const struct client_request *request, const struct simulated_stream *stream)
@@ -280,6 +296,7 @@ static void stream_begins(const struct simulated_stream *stream)
             tenant = request->client->tenant;
         }
     }
+    note_deadly_host(stream->model);
     if (tenant == NULL) {
         return;
     }
