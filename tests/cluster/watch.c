@@ -256,7 +256,8 @@ static void note_deadly_host(const char *model)
     const char *node = os.current->host->name;
     for (size_t i = 0; os.current->host->kills_engines && i < clients.open.count; i++) {
         struct client_request *request = clients.open.items[i];
-        if (request->node == NULL || strcmp(request->node, node) != 0 || strcmp(request->model, model) != 0) {
+        if (request->client == NULL || request->node == NULL || strcmp(request->node, node) != 0 ||
+            strcmp(request->model, model) != 0) {
             continue;
         }
         if (request->deadly_node != NULL && strcmp(request->deadly_node, node) != 0) {
