@@ -69,7 +69,7 @@ void http_change_headers(struct http *http, const struct router_action *action, 
     if (action->kind == ROUTER_KEEP_HEADERS) {
         exchange->headers_kept = exchange->headers.length;
     } else if (action->kind == ROUTER_DROP_HEADERS) {
-        exchange->headers.length = exchange->headers_kept;
+        exchange->headers.length = MIN_OF(exchange->headers.length, exchange->headers_kept);
     } else {
         buf_append_bytes(&exchange->headers, line);
     }

@@ -149,7 +149,7 @@ bool http_is_over(const struct http *http); /* no connection is left */
 void http_take_body(struct http *http, uint64_t request, uint64_t tenant);
 void http_take_piece(struct http *http, uint64_t request);
 struct buf http_give_body(struct http *http, uint64_t request); /* of a REQUEST; empty when its client went */
-/* A line, with CRLF, for the answer that will come. */
+/* Performs ROUTER_ADD_HEADER, whose line ends with CRLF, ROUTER_KEEP_HEADERS or ROUTER_DROP_HEADERS. */
 void http_change_headers(struct http *http, const struct router_action *action, struct bytes line);
 void http_answer(struct http *http, const struct router_action *action, struct bytes body);
 void http_stream_begin(struct http *http, const struct router_action *action);
