@@ -174,12 +174,10 @@ static bool is_held_by_other_region(const struct client_batch *batch)
 /* By docs/guides/operate/backup.md, a router whose machine has rebooted can't report after a restore, and budgets wait for an operator. */
 static bool is_held_by_restore(const struct client_batch *batch)
 {
-    char words[96];
     if (faults.restored_us == 0 || CLUSTER_ROUTER(0)->host.boots + CLUSTER_ROUTER(1)->host.boots == 0) {
         return false;
     }
-    snprintf(words, sizeof(words), "budget show --tenant %s -o json", batch->tenant->name);
-    return strstr(cluster_shoal(words).out, "\"limit\"") != NULL &&
+    return strstr(cluster_shoal("budget show --tenant %s -o json", batch->tenant->name).out, "\"limit\"") != NULL &&
            strstr(cluster_shoal("status --all").out, "no usage reported since the restore") != NULL;
 }
 
