@@ -67,7 +67,7 @@ static bool skips(const struct request *request, unsigned gate)
     const bool is_never_late = request->batch_charge != NULL;
     const bool is_limit = gate == GATE_LIMITS_EARLY || gate == GATE_LIMITS || gate == GATE_LIMITS_LATE;
     return (is_never_late && (gate == GATE_FALLBACK || gate == GATE_TARGET)) ||
-           (request->admission.is_second && is_limit) ||
+           (request->admission.is_second && (is_limit || gate == GATE_OVERLOAD)) ||
            gate == (request->admission.takes_limits_late ? GATE_LIMITS : GATE_LIMITS_LATE);
 }
 

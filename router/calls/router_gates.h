@@ -3,7 +3,7 @@
  * A request goes through the gates in the order below. Each lets it pass, has it wait, or refuses it (request/gate.h).
  * A request that waits stays at its gate until gates_retry; the gates that it has passed are not asked again. After the
  * last one its streams enter the queue. Cheap refusals come first, and nothing is reserved for a request that an earlier
- * gate still holds. A request goes through gates a second time only in place of a 503: to fall back, or for other weights.
+ * gate still holds. A request goes through gates a second time only to fall back in place of a 503, or for other weights.
  *
  * A new gate is a name here and a row in router_gates.c; if it waits, also a call of gates_retry when its wait may be over. */
 #ifndef SHOAL_ROUTER_CALLS_ROUTER_GATES_H
@@ -43,8 +43,8 @@ void gates_retry(struct router *router, struct request *request, enum gate gate)
 void gates_retry_tokenizer(struct router *router, const char *model);
 void gates_retry_limits(struct router *router);
 void gates_retry_wakes(struct router *router);
-/* After queues_tick: a request without a token whose weights have no replica left is admitted again, for weights that have one:
- * another version's, or those of the model that it fell back from. Limits count it once, and it keeps the deaths of engines that it was at. */
+/* After queues_tick: a request without a token whose weights are going is admitted again, for weights that can serve it: another
+ * version's, or those of the model that it fell back from. Limits count it once, and it keeps the deaths of engines that it was at. */
 void gates_readmit(struct router *router);
 
 #endif

@@ -262,11 +262,16 @@ static bool is_untouched(const struct request *request)
     return is && openai_request_is_portable(&request->asked);
 }
 
-bool versions_have_weights(const struct router *router, const struct request *request)
+static enum prospect_when prospect_with(const struct router *router, const struct request *request, uint64_t weights)
 {
     const struct fleet_need need = {
-        .model = request->host, .within = request->residency.within, .weights = request->weights, .has_begun = true};
-    return fleet_prospect(&router->fleet, &need).when >= PROSPECT_FULL;
+        .model = request->host, .within = request->residency.within, .weights = weights, .has_begun = true};
+    return fleet_prospect(&router->fleet, &need).when;
+}
+
+bool versions_have_weights(const struct router *router, const struct request *request)
+{
+    return prospect_with(router, request, request->weights) >= PROSPECT_FULL;
 }
 
 bool versions_is_stranded(const struct router *router, const struct request *request)
@@ -278,11 +283,17 @@ bool versions_offer_other_weights(const struct router *router, const struct requ
 {
     const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->model));
     const struct proto_view_model *base = view_host(&router->view, current);
-    if (base == NULL || !bytes_is(base->name, request->host) || !versions_is_stranded(router, request)) {
+    if (base == NULL || !bytes_is(base->name, request->host) || !is_untouched(request)) {
+        return false;
+    }
+    const char *within = request->residency.within;
+    const bool has_own = versions_have_weights(router, request);
+    if (has_own && fleet_active(&router->fleet, request->host, request->version, within) > 0) {
         return false;
     }
     const struct proto_view_model *host = draw_both(router, request, current, base).host;
-    return host->weights != request->weights && part_of(router, request->host, host, request->residency.within) > 0;
+    return host->weights != request->weights && part_of(router, request->host, host, within) > 0 &&
+           (!has_own || prospect_with(router, request, host->weights) == PROSPECT_NOW);
 }
 
 bool versions_follow(const struct router *router, struct stream *stream)

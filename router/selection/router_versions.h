@@ -3,7 +3,7 @@
  *
  * A request is given a version before it is tokenized, in proportion to the replicas that take new requests. From then on it
  * keeps that version's weights: its tokenizer and template are theirs, and its streams go only to replicas that have them. Only
- * a request that has no token yet, and whose weights have no replica, is given a version again (router_gates.h).
+ * a request that has no token yet, and whose version is gone or retired, is given a version again (router_gates.h).
  * During a rollout the new version gets only its canary's share, whatever replicas there are.
  * The leader lets the last old replicas go when no router has a request for their version, and no old one before every router
  * has the new tokenizer.
@@ -39,7 +39,8 @@ const struct proto_view_model *versions_draw(const struct router *router, struct
                                              const struct proto_view_model *current);
 /* It waits for its first token, no replica has its weights, and its client could not tell if it got others. */
 bool versions_is_stranded(const struct router *router, const struct request *request);
-/* It is stranded, and versions_draw would now give it other weights that have a replica. */
+/* It waits for its first token, its version has no replica that takes new requests, and versions_draw would now give it other weights
+ * that have a replica. As long as a retired replica has its own weights, that other replica must also have room. */
 bool versions_offer_other_weights(const struct router *router, const struct request *request);
 /* The version whose replicas run the router's own requests for that one: itself, unless it is an adapter's. NULL: as above. */
 const struct proto_view_model *versions_host(const struct router *router, const struct proto_view_model *version);
