@@ -16,7 +16,7 @@ ENGINE_OPTIONS = ("--log-level", "debug", "--nice", 0, "--streams", 1, "--contex
 
 def write_model(folder: Path) -> Path:
     """It has one layer, so only a prompt's last token attends. It is wide enough for a pull to pay on a fast processor, too."""
-    TinyModel(3, Shape(dim=128, layers=1, heads=4, kv_heads=4, head_dim=16, ffn=32, context=CONTEXT)).write(folder / "long.gguf", "Q8_0")
+    TinyModel(3, Shape(dim=512, layers=1, heads=4, kv_heads=4, head_dim=16, ffn=32, context=CONTEXT)).write(folder / "long.gguf", "Q8_0")
     return folder / "long.gguf"
 
 

@@ -12,6 +12,7 @@ import pytest
 from tests.e2e import long_prefix
 from tests.e2e.capture import Capture
 from tests.e2e.cluster import ROOT, wait_for
+from tests.e2e.conftest import make_model
 from tests.e2e.fleet import Fleet, in_parallel
 from tests.e2e.lab import LabCluster
 
@@ -57,6 +58,13 @@ def holder_of(fleet, blocks=1):
     """The engine that says it has so many cached; engines say so a moment after their answers."""
     return wait_for("who holds the prefix", lambda: next(
         (str(n) for n in (0, 1) if (fleet.of_replica("shoal_replica_blocks_cached", n) or 0) >= blocks), None))
+
+
+@pytest.fixture(scope="module")
+def slow_model(tmp_path_factory):
+    """Routers expect 200 MB/s of an untried link. With this feed-forward layer, even a fast processor computes a token's KV more slowly."""
+    return make_model(tmp_path_factory, "--seed", "7", "--dim", "256", "--heads", "8", "--kv-heads", "4", "--head-dim", "32",
+                      "--ffn", "1536", "--layers", "6")
 
 
 @pytest.fixture(scope="module")
