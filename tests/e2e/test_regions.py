@@ -130,11 +130,19 @@ def test_engines_outside_compute_and_hold_nothing_of_the_tenant(regions):
             cluster.lab.fault(node, "kill", "shoal-engine")
 
     def freeze_within_answers():
-        """The clients keep in step, so at some moments none of them is in the middle of an answer."""
-        for fault in ("resume", "pause"):
+        """The clients keep in step, so at some moments none of them is in the middle of an answer. Engines must then run again before
+        the next try: an agent replaces an engine that it finds stopped, and its successor needs time to load."""
+        def streams_run():
+            return cluster.metric("shoal_replica_own_begun") >= 4
+
+        def signal_engines(fault):
             for node in ("n1", "n2"):
                 cluster.lab.fault(node, fault, "shoal-engine")
-        return cluster.metric("shoal_replica_own_begun") >= 4
+
+        signal_engines("resume")
+        wait_for("streams run", streams_run)
+        signal_engines("pause")
+        return streams_run()
 
     disturbed_by(lambda: wait_for("frozen streams", freeze_within_answers) and kill_engines("n1", "n2"))
     assert cluster.metric("shoal_streams_resumed_total") > 0
