@@ -15,6 +15,7 @@
 #include "worker/shell/shell.h"
 
 enum { HOP_US = 200, EXIT_US = 100000, SEGMENT_BYTES = 2000, DAMAGED_WAKES = 8 /* one in so many */ };
+enum { QUEUED_US = 300000 }; /* many steps; a short prompt that waits so long in a server has no room there */
 
 struct http1_pooled {
     struct list node;
@@ -37,6 +38,7 @@ struct child {
     bool is_over, has_exited; /* the first: it will never work again */
     bool has_zombie;
     uint64_t looked_us, full_us, stuck_us;
+    uint64_t queued_us; /* since when its own queue has not been empty; 0: it is */
 };
 
 void server_describe(const struct child *child, struct simulated_engine *engine)
@@ -115,14 +117,18 @@ static os_event deliver;
 static void attend(struct child *child)
 {
     const struct shell *shell = os.current->shell;
-    const uint32_t running = simserver_totals(child->server).running;
+    const struct simserver_totals totals = simserver_totals(child->server);
+    const uint32_t running = totals.running;
     child->faults.slowdown = os.current->host->ailment == OS_SLOW ? SLOW_TIMES : 1;
     child->faults.stops_decoding = os.current->host->ailment == OS_STUCK;
     simserver_set_faults(child->server, child->faults, os.now_us);
     const bool is_stuck = child->faults.stops_decoding && running > 0 && shell->phase != PROTO_ENGINE_LOADING;
     child->stuck_us = is_stuck ? child->stuck_us + MIN_OF(os.now_us - child->looked_us, OS_SECOND) : 0;
     child->looked_us = os.now_us;
-    if (running + 1 >= child->slots || shell->load.batch.waiting > 0) {
+    /* The proxy counts one prompt of each rank as running, also if that waits for memory. */
+    child->queued_us = totals.waiting == 0 ? 0 : child->queued_us != 0 ? child->queued_us : os.now_us;
+    const bool lacks_memory = child->queued_us != 0 && os.now_us - child->queued_us > QUEUED_US;
+    if (running + 1 >= child->slots || shell->load.batch.waiting > 0 || lacks_memory) {
         child->full_us = os.now_us;
     }
     /* Nobody asks a server that is stuck in its first probe, and it must still notice that its host has healed. */
