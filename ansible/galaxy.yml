@@ -1,7 +1,7 @@
 ---
 namespace: shoal
 name: fleet
-version: 0.8.0
+version: 0.9.0-dev
 readme: README.md
 authors:
   - the authors of shoal
