@@ -19,8 +19,8 @@ SKIP_LINE = re.compile(r"^SKIP ([^\s:]+(?:::[^\s:]+)*): *(.*)$", re.M)
 CMOCKA_SKIP = re.compile(r"^\[ RUN      \] ([^\n]+)\n((?:(?!\[ RUN      \]).)*?)\[  SKIPPED \] \1$", re.M | re.S)
 BUILD_PREFIX = re.compile(r"^[\w.]+:(?!:)")  # "asan:" and the like, in front of a test's name
 # What LeakSanitizer says when SIGKILL takes the threads of an exiting process from under its search.
-LOST_THREAD = re.compile(r"^==\d+==(Unable to get registers from thread \d+|Running thread \d+ was not suspended\. False leaks are possible)\.$",
-                         re.M)
+LOST_THREAD = re.compile(r"^(==[\w.-]+)?==\d+==(Unable to get registers from thread \d+|"
+                         r"Running thread \d+ was not suspended\. False leaks are possible)\.$", re.M)
 
 
 def first_line(text: str | None) -> str:

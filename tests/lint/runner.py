@@ -126,7 +126,7 @@ class Counting(unittest.TestCase):
                          [(0, 1, 0), (0, 1, 0), (1, 1, 0)])
 
     def test_a_sanitizer_fails_a_run_unless_a_kill_ended_its_search_for_leaks(self):
-        lost = "==12==Unable to get registers from thread 10.\n==12==Running thread 11 was not suspended. False leaks are possible.\n"
+        lost = "==shoal-engine==12==Unable to get registers from thread 10.\n==12==Running thread 11 was not suspended. False leaks are possible.\n"
         reports = {"empty": "", "lost": lost, "cut": "=====\n", "overflow": "a.c:1:2: runtime error: signed integer overflow\n",
                    "leak": lost + "==12==ERROR: LeakSanitizer: detected memory leaks\nSUMMARY: AddressSanitizer: 8 byte(s) leaked\n"}
         results = Results()
