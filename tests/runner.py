@@ -120,7 +120,9 @@ LONG_TESTS_NEED = {
     "test_codex": fetch("codex"),
     "test_events_logs": [["sh", "-c", "tests/older 0.3.0 || true"]],  # the last release without events
     "test_kserve": fetch("tritonclient", "kserve", "litellm"),
-    "test_onnx_models": fetch("onnx") + pull(EMBEDDER, "--engine onnx Xenova/all-MiniLM-L6-v2"),
+    "test_onnx_models": fetch("onnx") + pull(EMBEDDER, "--engine onnx Xenova/all-MiniLM-L6-v2",
+                                             "--engine vllm sentence-transformers/all-mpnet-base-v2",
+                                             "--engine vllm cross-encoder/ms-marco-MiniLM-L6-v2"),
     "test_people": fetch("schemathesis"),
     "test_pulls": [["sh", "-c", "tests/older 0.4.0 || true"]],
     "test_sign_in": fetch("glewlwyd"),
