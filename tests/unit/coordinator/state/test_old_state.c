@@ -377,13 +377,31 @@ static void test_the_log_of_0_7_0_opens(void **state)
     open_release("tests/releases/0.7.0/state.tar.xz", check_0_7_0);
 }
 
+static void check_0_8_0(struct fsm *fsm, const char *folder)
+{
+    (void)folder;
+    assert_int_equal(fsm->level, 7);
+    assert_int_equal(fsm->models.count, 23);
+    assert_true(bytes_is(fsm_model(fsm, "early-model")->spec->max_cost, "1.2"));
+    assert_true(fsm_model(fsm, "late-offloaded")->spec->offloads_kv);
+    assert_true(bytes_is(fsm_model(fsm, "early-offloaded")->spec->schedule, "Europe/Berlin mon-fri 08:00-18:00 2..4"));
+    assert_int_equal(fsm_model(fsm, "late-sleeping")->spec->keep_warm_s, 12 * 3600);
+    assert_true(fsm_model(fsm, "tiny")->spec->capacity_tokens > 0);
+}
+
+static void test_the_log_of_0_8_0_opens(void **state)
+{
+    (void)state;
+    open_release("tests/releases/0.8.0/state.tar.xz", check_0_8_0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_log_of_0_1_0_opens), cmocka_unit_test(test_the_log_of_0_2_0_opens),
         cmocka_unit_test(test_the_log_of_0_3_0_opens), cmocka_unit_test(test_the_log_of_0_4_0_opens),
         cmocka_unit_test(test_the_log_of_0_5_0_opens), cmocka_unit_test(test_the_log_of_0_6_0_opens),
-        cmocka_unit_test(test_the_log_of_0_7_0_opens),
+        cmocka_unit_test(test_the_log_of_0_7_0_opens), cmocka_unit_test(test_the_log_of_0_8_0_opens),
     };
     log_init(LOG_ERROR, "test");
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
