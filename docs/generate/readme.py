@@ -22,6 +22,6 @@ def page() -> str:
     if len(shown) != len(SHOWN):
         sys.exit("docs/generate/readme.py: SHOWN must name one row of docs/BENCHMARKS.md with each of its entries")
     worst = max(rows, key=loss)
-    if loss(worst) > 0 and worst not in shown:
-        shown.append(worst)
+    if loss(worst) > 0:
+        shown = [row for row in rows if row in shown or row == worst]  # in its place, since it may refer to the row above
     return TABLE.sub(lambda _: "".join([head, rule, *shown]), (ROOT / "README.md").read_text(encoding="utf-8"))

@@ -45,7 +45,7 @@ from tests.e2e.cluster import BIN  # noqa: E402
 PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
 CHATS = "mooncake-conversation-first20min.jsonl.gz"
 TRACES = [CHATS, "AzureLLMInferenceTrace_code.csv.gz", "servegen-language-m-small.tar.gz"]
-SGLANG, VLLM = "SGLang's gateway", "Bare vLLM"
+SGLANG, VLLM = "SGLang's gateway", "Bare vLLM, asked in turn"
 BUSY_CORES = 0.2  # more than an idle machine uses
 SAME = 1.05  # a ratio below this is noise
 
@@ -111,7 +111,7 @@ def measure_vllm(_options: Namespace) -> Iterator[Row]:
                          for load in ("burst", "agents"))
     yield Row("Tokens/s in bursts of 600 short prompts, at a third of a GPU's pace", "{:,.0f}", verdicts.tokens_per_s(burst[0]), VLLM, verdicts.tokens_per_s(burst[1]))
     ours, theirs = (verdicts.percentile([one for one in run["requests"] if one["kind"] == "agent"], "ttft_s", 0.9) for run in agents)
-    yield Row("p90 TTFT of agents on two servers", "{:.1f} s", ours, VLLM, theirs, less_is_better=True)
+    yield Row("p90 TTFT of agents on two servers", "{:.2f} s", ours, VLLM, theirs, less_is_better=True)
 
 
 def measure_scaling(options: Namespace) -> Iterator[Row]:
