@@ -97,6 +97,7 @@ static void preempt(struct rank *rank)
     }
     enqueue(rank, victim);
     rank->counted.preemptions++;
+    rank->lacks_memory = true;
 }
 
 /* False: memory has run out. */
@@ -201,6 +202,7 @@ static uint32_t admit_waiting(struct rank *rank, uint32_t budget)
         }
         const struct found found = blocks_find(request);
         if (!has_memory(rank, request, found)) {
+            rank->lacks_memory = true;
             break;
         }
         admit(rank, request, found, budget);
@@ -269,6 +271,7 @@ static void begin_step(struct rank *rank, uint64_t seen_us)
     }
     rank->seen_us = seen_us;
     rank->restored_tokens = 0;
+    rank->lacks_memory = false;
     (is_sglang(server) ? plan_as_sglang : plan_as_vllm)(rank);
     publish(rank);
     double seconds = pace->step_s + pace->host_token_s * rank->restored_tokens;

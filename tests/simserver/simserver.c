@@ -201,6 +201,7 @@ struct simserver_totals simserver_totals(const struct simserver *server)
         totals.running += rank->running_count;
         totals.waiting += rank->waiting_count;
         totals.free_tokens += blocks_available(rank) * BLOCK_TOKENS;
+        totals.lacks_memory |= rank->lacks_memory && rank->waiting_count > 0;
         totals.computed_tokens += rank->counted.computed_tokens;
         totals.preemptions += rank->counted.preemptions;
         totals.busy_s += rank->counted.prefill_s + rank->counted.decode_s;

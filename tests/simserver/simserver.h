@@ -95,6 +95,7 @@ struct simserver_totals {
     uint32_t running, waiting, free_tokens;
     uint64_t computed_tokens, preemptions;
     double busy_s;
+    bool lacks_memory; /* a request waits at some rank, because its KV memory is full */
 };
 
 struct simserver;

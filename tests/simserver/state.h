@@ -76,6 +76,7 @@ struct rank {
     uint32_t restored_tokens;    /* that this step brings back from host memory */
     double reserve_share; /* SGLang keeps memory for this share of the tokens that running requests may still make */
     struct figures counted, published;
+    bool lacks_memory; /* the last plan has preempted a request, or found no room for the next one */
     bool is_lost;
 };
 

@@ -34,9 +34,9 @@ static void ask(uint32_t text, const char *adapter)
     simserver_submit(run.server, run.calls++, &prompt, run.now_us);
 }
 
-static void pass_second(void)
+static void pass(uint64_t time_us)
 {
-    run.now_us += SECOND_US;
+    run.now_us += time_us;
     for (struct simserver_output output; simserver_next(run.server, run.now_us, &output);) {
         run.has_exited |= output.kind == SIMSERVER_EXIT;
         if (output.kind == SIMSERVER_PART) {
@@ -56,7 +56,7 @@ static void an_evicted_prefix_is_found_as_far_as_the_host_tier_holds_it(void **s
         start((struct simserver_config){.pool_tokens = 176, .host_tokens = host_tokens[i], .has_events = true});
         for (uint32_t turn = 0; turn < 3; turn++) {
             ask(turn % 2, NULL);
-            pass_second();
+            pass(SECOND_US);
         }
         assert_int_equal(run.cached[2], 80 * i);
         simserver_free(run.server);
@@ -70,7 +70,7 @@ static void a_request_waits_for_its_adapters_place_and_others_pass_it(void **sta
     ask(1, "a");
     ask(1, "b");
     ask(1, NULL);
-    pass_second();
+    pass(SECOND_US);
     assert_true(run.ended_us[1] == 2 * run.ended_us[0] && run.ended_us[2] < run.ended_us[1]);
     assert_int_equal(run.cached[1] + run.cached[2], 0);
     simserver_free(run.server);
@@ -84,10 +84,32 @@ static void a_lost_rank_ends_vllm_and_hangs_its_share_of_sglang(void **state)
         ask(1, NULL);
         ask(2, NULL);
         simserver_lose_rank(run.server, 0, run.now_us += 1000);
-        pass_second();
+        pass(SECOND_US);
         assert_int_equal(run.has_exited, kind == SIMSERVER_VLLM);
         assert_int_equal(run.ended_us[0] != 0, kind == SIMSERVER_VLLM);
         assert_int_equal(run.tokens[1], kind == SIMSERVER_VLLM ? 0 : ANSWER_TOKENS);
+        simserver_free(run.server);
+    }
+}
+
+/* The cluster's simulator excuses a wait by this figure, so a queue that has another cause must not set it. */
+static void only_a_queue_for_memory_counts_as_a_lack_of_it(void **state)
+{
+    (void)state;
+    static const struct {
+        uint32_t pool_tokens, requests;
+        bool lacks_memory;
+    } cases[] = {{256, 2, true}, {4096, 5, false}};
+    for (size_t i = 0; i < 2; i++) {
+        start((struct simserver_config){.pool_tokens = cases[i].pool_tokens});
+        for (uint32_t text = 0; text < cases[i].requests; text++) {
+            ask(text, NULL);
+        }
+        pass(SECOND_US / 20);
+        assert_int_equal(simserver_totals(run.server).waiting, 1);
+        assert_int_equal(simserver_totals(run.server).lacks_memory, cases[i].lacks_memory);
+        pass(SECOND_US);
+        assert_false(simserver_totals(run.server).lacks_memory);
         simserver_free(run.server);
     }
 }
@@ -98,6 +120,7 @@ int main(void)
         cmocka_unit_test(an_evicted_prefix_is_found_as_far_as_the_host_tier_holds_it),
         cmocka_unit_test(a_request_waits_for_its_adapters_place_and_others_pass_it),
         cmocka_unit_test(a_lost_rank_ends_vllm_and_hangs_its_share_of_sglang),
+        cmocka_unit_test(only_a_queue_for_memory_counts_as_a_lack_of_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,7 +15,6 @@
 #include "worker/shell/shell.h"
 
 enum { HOP_US = 200, EXIT_US = 100000, SEGMENT_BYTES = 2000, DAMAGED_WAKES = 8 /* one in so many */ };
-enum { QUEUED_US = 300000 }; /* many steps; a short prompt that waits so long in a server has no room there */
 
 struct http1_pooled {
     struct list node;
@@ -38,7 +37,6 @@ struct child {
     bool is_over, has_exited; /* the first: it will never work again */
     bool has_zombie;
     uint64_t looked_us, full_us, stuck_us;
-    uint64_t queued_us; /* since when its own queue has not been empty; 0: it is */
 };
 
 void server_describe(const struct child *child, struct simulated_engine *engine)
@@ -126,9 +124,7 @@ static void attend(struct child *child)
     child->stuck_us = is_stuck ? child->stuck_us + MIN_OF(os.now_us - child->looked_us, OS_SECOND) : 0;
     child->looked_us = os.now_us;
     /* The proxy counts one prompt of each rank as running, also if that waits for memory. */
-    child->queued_us = totals.waiting == 0 ? 0 : child->queued_us != 0 ? child->queued_us : os.now_us;
-    const bool lacks_memory = child->queued_us != 0 && os.now_us - child->queued_us > QUEUED_US;
-    if (running + 1 >= child->slots || shell->load.batch.waiting > 0 || lacks_memory) {
+    if (running + 1 >= child->slots || shell->load.batch.waiting > 0 || totals.lacks_memory) {
         child->full_us = os.now_us;
     }
     /* Nobody asks a server that is stuck in its first probe, and it must still notice that its host has healed. */
