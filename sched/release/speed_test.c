@@ -151,9 +151,12 @@ struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], d
 
 enum sequential_result speed_test_judge(const struct speed_finding *finding, double cost_max)
 {
-    const bool is_clear = finding->low > cost_max || finding->high <= cost_max;
-    if (finding->cost <= 0 || !(is_clear || finding->is_settled)) {
+    if (finding->cost <= 0) {
         return SEQUENTIAL_UNDECIDED;
     }
-    return finding->cost > cost_max ? SEQUENTIAL_WORSE : SEQUENTIAL_GOOD;
+    if (finding->cost <= cost_max) {
+        return finding->high <= cost_max || finding->is_settled ? SEQUENTIAL_GOOD : SEQUENTIAL_UNDECIDED;
+    }
+    const bool is_dearer = finding->is_settled && finding->low > 1;
+    return finding->low > cost_max || is_dearer ? SEQUENTIAL_WORSE : SEQUENTIAL_UNDECIDED;
 }

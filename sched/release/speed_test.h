@@ -43,7 +43,8 @@ struct speed_finding {
 
 /* `gpus` is the ratio of the GPUs of a new replica to those of an old one. */
 struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], double gpus);
-/* Once the finding is settled, its estimate decides. */
+/* An interval on one side of the limit decides at once, and otherwise the estimate of a settled finding. But an estimate is never
+ * WORSE while its interval includes 1: on hosts whose speed varies, an equal replica with less load can look dearer. */
 enum sequential_result speed_test_judge(const struct speed_finding *finding, double cost_max);
 
 #endif

@@ -15,6 +15,8 @@
 enum { SLOTS = 64, LOOKS = 900, RUNS = 100 };
 
 #define COST_MAX 1.2
+#define QUIET    1.1
+#define NOISY    1.5
 
 static const double prices_s[RATING_TERMS] = {0.02, 1e-4, 4e-9, 1e-4, 1e-7};
 
@@ -54,10 +56,10 @@ static struct rating_work plan_step(struct replica *replica, struct rng *rng)
     return step;
 }
 
-/* Each second has a speed of its own, and one step in 500 stalls. */
-static void run_until(struct replica *replica, struct rng *rng, double until_s)
+/* Each second is faster or slower by a factor of up to `spread`, and one step in 500 stalls. */
+static void run_until(struct replica *replica, struct rng *rng, double spread, double until_s)
 {
-    const double noise = between(rng, 0.9, 1.1);
+    const double noise = pow(spread, between(rng, -1, 1));
     while (replica->now_s < until_s) {
         const struct rating_work step = plan_step(replica, rng);
         double seconds = step.of[RATING_STEPS] > 0 && rng_unit(rng) < 0.002 ? 0.3 : 0;
@@ -77,7 +79,7 @@ struct outcome {
 };
 
 /* Equal hosts differ by up to 3 %. */
-static void roll_out(uint64_t seed, double times, double gpus, struct outcome *out)
+static void roll_out(uint64_t seed, double times, double gpus, double spread, struct outcome *out)
 {
     struct rng rng;
     rng_init(&rng, seed);
@@ -96,7 +98,7 @@ static void roll_out(uint64_t seed, double times, double gpus, struct outcome *o
     for (unsigned look = 1; look <= LOOKS && result == SEQUENTIAL_UNDECIDED; look++) {
         struct speed_sums sums[SIDE_COUNT];
         for (size_t side = 0; side < SIDE_COUNT; side++) {
-            run_until(&sides[side], &rng, look);
+            run_until(&sides[side], &rng, spread, look);
             sums[side] = sides[side].watch.sums;
         }
         finding = speed_test_find(sums, gpus);
@@ -106,11 +108,11 @@ static void roll_out(uint64_t seed, double times, double gpus, struct outcome *o
     out->covered += finding.low <= times * gpus && times * gpus <= finding.high;
 }
 
-static struct outcome roll_out_many(double times, double gpus)
+static struct outcome roll_out_many(double times, double gpus, double spread)
 {
     struct outcome outcome = {.covered = 0};
     for (uint64_t seed = 1; seed <= RUNS; seed++) {
-        roll_out(seed, times, gpus, &outcome);
+        roll_out(seed, times, gpus, spread, &outcome);
     }
     print_message("%g times as long on %g times the GPUs: %u rolled back, %u passed, %u intervals have the truth\n",
                   times, gpus, outcome.results[SEQUENTIAL_WORSE], outcome.results[SEQUENTIAL_GOOD], outcome.covered);
@@ -121,19 +123,34 @@ static struct outcome roll_out_many(double times, double gpus)
 static void a_dearer_version_is_rolled_back(void **state)
 {
     (void)state;
-    assert_true(roll_out_many(1.4, 1).results[SEQUENTIAL_WORSE] >= 95);
+    assert_true(roll_out_many(1.4, 1, QUIET).results[SEQUENTIAL_WORSE] >= 95);
 }
 
 static void an_equal_version_passes(void **state)
 {
     (void)state;
-    assert_true(roll_out_many(1, 1).results[SEQUENTIAL_GOOD] >= 99);
+    assert_true(roll_out_many(1, 1, QUIET).results[SEQUENTIAL_GOOD] >= 99);
 }
 
 static void a_faster_version_on_twice_the_gpus_may_be_dearer(void **state)
 {
     (void)state;
-    assert_true(roll_out_many(0.7, 2).results[SEQUENTIAL_WORSE] >= 95);
+    assert_true(roll_out_many(0.7, 2, QUIET).results[SEQUENTIAL_WORSE] >= 95);
+}
+
+static void noisy_hosts_seldom_change_a_verdict(void **state)
+{
+    (void)state;
+    assert_true(roll_out_many(1, 1, NOISY).results[SEQUENTIAL_GOOD] >= 97);
+    assert_true(roll_out_many(1.4, 1, NOISY).results[SEQUENTIAL_WORSE] >= 95);
+}
+
+static void a_version_that_may_be_equal_is_not_rolled_back(void **state)
+{
+    (void)state;
+    assert_int_equal(speed_test_judge(&(struct speed_finding){1.29, 0.74, 2.26, true}, COST_MAX), SEQUENTIAL_UNDECIDED);
+    assert_int_equal(speed_test_judge(&(struct speed_finding){1.29, 1.05, 1.58, true}, COST_MAX), SEQUENTIAL_WORSE);
+    assert_int_equal(speed_test_judge(&(struct speed_finding){1.15, 0.91, 1.52, true}, COST_MAX), SEQUENTIAL_GOOD);
 }
 
 static void nothing_is_said_of_a_version_without_work(void **state)
@@ -151,6 +168,8 @@ int main(void)
         cmocka_unit_test(a_dearer_version_is_rolled_back),
         cmocka_unit_test(an_equal_version_passes),
         cmocka_unit_test(a_faster_version_on_twice_the_gpus_may_be_dearer),
+        cmocka_unit_test(noisy_hosts_seldom_change_a_verdict),
+        cmocka_unit_test(a_version_that_may_be_equal_is_not_rolled_back),
         cmocka_unit_test(nothing_is_said_of_a_version_without_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
