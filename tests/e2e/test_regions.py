@@ -115,7 +115,8 @@ def test_engines_outside_compute_and_hold_nothing_of_the_tenant(regions):
     cluster, routers = regions, routers_of(regions)
     client = types.SimpleNamespace(url=cluster.url, api_key=cluster.key, model_name=cluster.model_name)
     cluster.shoal("model set", cluster.model_name, "--hedge", "on")
-    undisturbed = run(client, requests_of(client, 12, 48))
+    # With equal lengths the clients would keep in step, and a kill could fall between their answers.
+    undisturbed = run(client, [{**request, "max_tokens": 48 + 7 * number} for number, request in enumerate(requests_of(client, 12))])
 
     def disturbed_by(what):
         async def disturb(_round, _tasks):
@@ -129,22 +130,13 @@ def test_engines_outside_compute_and_hold_nothing_of_the_tenant(regions):
         for node in nodes:
             cluster.lab.fault(node, "kill", "shoal-engine")
 
-    def freeze_within_answers():
-        """The clients keep in step, so at some moments none of them is in the middle of an answer. Engines must then run again before
-        the next try: an agent replaces an engine that it finds stopped, and its successor needs time to load."""
-        def streams_run():
-            return cluster.metric("shoal_replica_own_begun") >= 4
+    def kill_region():
+        """Both stop first, so that no stream goes on at the second engine while the first one is being killed."""
+        for node in ("n1", "n2"):
+            cluster.lab.fault(node, "pause", "shoal-engine")
+        kill_engines("n1", "n2")
 
-        def signal_engines(fault):
-            for node in ("n1", "n2"):
-                cluster.lab.fault(node, fault, "shoal-engine")
-
-        signal_engines("resume")
-        wait_for("streams run", streams_run)
-        signal_engines("pause")
-        return streams_run()
-
-    disturbed_by(lambda: wait_for("frozen streams", freeze_within_answers) and kill_engines("n1", "n2"))
+    disturbed_by(kill_region)
     assert cluster.metric("shoal_streams_resumed_total") > 0
     cluster.ready(3)
     disturbed_by(lambda: kill_engines("n3"))  # a new engine is offered the prefixes that are in demand
