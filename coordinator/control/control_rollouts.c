@@ -528,8 +528,7 @@ static void judge_cost(struct judge *judge, bool is_gate)
     } else if (verdict == SEQUENTIAL_UNDECIDED && judge->look.verdict == SEQUENTIAL_GOOD) {
         judge->look.verdict = SEQUENTIAL_UNDECIDED;
         judge->is_held = watched_s(judge) >= (speed.obstacle != NULL ? ROLLOUT_HOLD_AFTER_S : ROLLOUT_PATIENCE_S);
-        const char *work = speed.finding.is_settled ? "a narrower interval, but the replicas' speed varies"
-                                                    : "more work by both versions";
+        const char *work = speed.finding.is_settled ? "a narrower interval" : "more work by both versions";
         SAY(judge->waits_for, "max_cost needs %s%s", speed.obstacle != NULL ? "that figure" : work,
             judge->is_held ? ": `shoal deploy promote --step` goes on without it" : "");
     }
