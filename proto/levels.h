@@ -9,8 +9,8 @@
 
 #include "proto/proto.h"
 
-enum { PROTO_LEVEL = 7 };           /* the highest that this build understands */
-#define PROTO_LEVEL_VERSION "0.8.0" /* of shoal, the first that has it */
+enum { PROTO_LEVEL = 8 };           /* the highest that this build understands */
+#define PROTO_LEVEL_VERSION "0.9.0" /* of shoal, the first that has it */
 
 /* Constants, such as PROTO_COMMAND_LEVEL(cmd_node_stop) and PROTO_FIELD_LEVEL(view_model, base). An unknown name does not
  * compile, and neither does a field whose row states no level. */

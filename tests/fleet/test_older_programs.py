@@ -62,7 +62,7 @@ class Mixed(Cluster):
         return len(rows) == len(COORDINATORS) and all(row["state"] != "silent" for row in rows)
 
     def await_present_level(self):
-        wait_for("level 7", lambda: self.status()["format_level"] == 7, 60)
+        wait_for("level 8", lambda: self.status()["format_level"] == 8, 60)
         assert "format level" not in self.shoal("status").stdout
 
     def new_routers(self, load):
