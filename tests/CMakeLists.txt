@@ -39,7 +39,7 @@ add_custom_target(smoke_programs)
 add_dependencies(smoke_programs shoal shoal-coordinator shoal-router shoal-worker shoal-engine shoal-fabric cluster-sim fake_nvml
     fake_libcuda print_protocol_doc print_settings_doc)
 add_custom_target(e2e_programs)
-foreach(target smoke_programs age-backup schema_walk instant_engine simserver-play gpu_speed shoal-cuda shoal_cuda_test shoal-ucx)
+foreach(target smoke_programs age-backup print_advice schema_walk instant_engine simserver-play gpu_speed shoal-cuda shoal_cuda_test shoal-ucx)
     if(TARGET ${target})
         add_dependencies(e2e_programs ${target})
     endif()

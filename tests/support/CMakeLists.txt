@@ -16,6 +16,10 @@ shoal_unit_test(support seeds)
 add_executable(schema_walk ${CMAKE_CURRENT_SOURCE_DIR}/schema_walk.c)
 target_link_libraries(schema_walk PRIVATE shoal_flags shoal_grammar)
 
+# For tests/e2e/test_advice.py.
+add_executable(print_advice ${CMAKE_CURRENT_SOURCE_DIR}/print_advice.c)
+target_link_libraries(print_advice PRIVATE shoal_flags shoal_cli)
+
 # For tests/e2e/test_large_requests.py.
 add_executable(instant_engine ${CMAKE_CURRENT_SOURCE_DIR}/instant_engine.c)
 target_link_libraries(instant_engine PRIVATE shoal_flags shoal_net shoal_proto)

@@ -273,7 +273,7 @@ static enum status take_arguments(const struct opts *opts, int argc, char **argv
         char *argument = argv[at];
         if (!options_ended && strcmp(argument, "--") == 0) {
             options_ended = true;
-        } else if (options_ended && opts->rest != NULL && count >= opts->positional_max) {
+        } else if (options_ended && opts->rest != NULL && count >= opts->positional_min) {
             *opts->rest = (struct opts_rest){argv + at, (size_t)(argc - at)};
             break;
         } else if (!options_ended && argument[0] == '-' && argument[1] != '\0') {

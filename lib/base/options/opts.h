@@ -96,8 +96,9 @@ struct opts {
     void *shared;
     size_t needed; /* the first so many entries, all of them texts, must be given */
     size_t positional_min, positional_max;
-    struct opts_rest *rest; /* gets what follows `--` and the last positional; NULL: that is a usage error */
-    bool has_config;        /* its entries end with OPTS_CONFIG_ENTRIES, and there are no positionals */
+    struct opts_rest
+        *rest;       /* gets what follows `--` and the positionals that must be there; NULL: that is a usage error */
+    bool has_config; /* its entries end with OPTS_CONFIG_ENTRIES, and there are no positionals */
     /* What the table can't say about the values. Its errors begin with the option at fault: "--listen …". */
     enum status (*check)(const void *options, struct error *error);
 };

@@ -54,7 +54,8 @@ FLEETS = {  # the lever that cures it, its servers, and its load
 
 
 def follow(cluster, change):
-    """Without a canary, and with exact sizes: no GPU tells the size of a token here, and a range would shrink only after minutes."""
+    """Without a canary, and with exact sizes: no GPU tells the size of a token here, and a range would shrink only after minutes.
+    tests/e2e/test_advice.py runs the commands as they are printed."""
     words = {"cache": ["--kv-host-memory", f"{host_mib(change['value'])}MiB"], "replicas": ["--replicas", change["value"]]}
     cluster.shoal("model set", cluster.model_name, "--timeout", START_S, *words.get(change["lever"], shlex.split(change["command"])[3:]))
     await_one_version(cluster)
