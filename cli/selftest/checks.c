@@ -113,7 +113,7 @@ static enum status post(struct trial *trial, const char *path, const char *field
     struct json_writer json = json_writer_of(&body, JSON_COMPACT);
     json_begin_object(&json, NULL);
     json_add_text(&json, "model", trial->client.model);
-    json_add_count(&json, "temperature", 0);
+    json_add_count(&json, "temperature", strstr(fields, "'top_p'") != NULL ? 1 : 0);
     buf_append_u8(&body, ',');
     for (const char *at = fields; *at != '\0'; at++) {
         buf_append_u8(&body, (uint8_t)(*at == '\'' ? '"' : *at));
@@ -251,12 +251,13 @@ static const struct json *of_message(const struct trial *trial, const char *fiel
     return json_get(json_get(json_at(json_get(trial->answer, "choices"), 0), "message"), field);
 }
 
+/* It uses the server's sampler, which may have to be compiled. Its top_p leaves only the likeliest token. */
 static enum status try_chat(struct trial *trial, struct error *found)
 {
     char text[121];
     if (post(trial, "chat/completions",
-             CHAT("What is the capital of Japan?") ",'stop':'Tokyo','include_stop_str_in_output':true", take,
-             found) != STATUS_OK) {
+             CHAT("What is the capital of Japan?") ",'top_p':0.01,'stop':'Tokyo','include_stop_str_in_output':true",
+             take, found) != STATUS_OK) {
         return STATUS_IO;
     }
     if (bytes_contains(buf_bytes(&trial->output), "Tokyo")) {

@@ -26,6 +26,7 @@ struct child {
     int family[FAMILY_MAX]; /* itself, and then its descendants */
     size_t family_count;
     int killed; /* the one that the last call found; 0: none */
+    uint64_t compilers_cpu_us;
     size_t line_length;
     char line[CHILD_LINE_BYTES_MAX];
 };
@@ -198,6 +199,20 @@ int child_find_killed(struct child *child)
         }
     }
     return 0;
+}
+
+bool child_has_compiled(struct child *child)
+{
+    static const char *const compilers[] = {"nvcc", "cicc", "ptxas", "cudafe++", "cc1", "cc1plus", "clang", "clang++"};
+    const uint64_t before_us = child->compilers_cpu_us;
+    child->compilers_cpu_us = 0;
+    child_list_descendants(child);
+    for (size_t i = 1; i < child->family_count; i++) {
+        if (proc_is_named(child->family[i], compilers, COUNT_OF(compilers))) {
+            child->compilers_cpu_us += proc_cpu_us(child->family[i]);
+        }
+    }
+    return child->compilers_cpu_us != before_us; /* less, if one has finished */
 }
 
 void child_close(struct child *child)

@@ -32,6 +32,8 @@ void child_signal(const struct child *child, int number); /* to its group, unles
 void child_list_descendants(struct child *child);
 /* The signal, other than SIGTERM, that has ended one of those, if its parent has left it unreaped since the last call. Otherwise 0. */
 int child_find_killed(struct child *child);
+/* Whether a compiler of C++ or CUDA among its descendants has used processor time since the last call. It lists them again. */
+bool child_has_compiled(struct child *child);
 /* Kills the group if it still runs. No callback comes after it; NULL is fine. */
 void child_close(struct child *child);
 

@@ -173,6 +173,19 @@ char proc_state(int pid)
     return state == NULL ? 0 : *state;
 }
 
+bool proc_is_named(int pid, const char *const *names, size_t count)
+{
+    char text[STAT_BYTES_MAX];
+    const char *state = stat_field(pid, STAT_FIELD_STATE, text); /* it follows "PID (NAME) " */
+    const char *name = state != NULL ? strchr(text, '(') + 1 : NULL;
+    for (size_t i = 0; name != NULL && i < count; i++) {
+        if (bytes_is(bytes_of(name, (size_t)(state - name) - 2), names[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int proc_zombie_signal(int pid)
 {
     char text[STAT_BYTES_MAX];

@@ -43,6 +43,8 @@ MUST_CHECK enum status proc_kill(int pid, uint64_t start_ticks, int signal_numbe
 uint64_t proc_start_ticks(int pid);
 /* Field 3 of /proc/PID/stat (R, S, T, Z, ...); 0: no such process. */
 char proc_state(int pid);
+/* Whether the file that it runs has one of these names. */
+bool proc_is_named(int pid, const char *const *names, size_t count);
 /* The signal that has ended a process which its parent has not reaped yet; 0: it is not such a process. */
 int proc_zombie_signal(int pid);
 /* Writes the children of all its threads, at most `max`. Returns how many. */

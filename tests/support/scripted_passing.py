@@ -91,7 +91,8 @@ async def chat_of_llama(server, body):
 
 def of_vllm(server, context):
     def check_chat(body):
-        prompt = body.get("kv_transfer_params", {}).get("prompt_token_ids") or render(server, body)
+        takes_ids = not server.needs_ids_flag or "--enable-prompt-token-ids" in server.flags
+        prompt = takes_ids and body.get("kv_transfer_params", {}).get("prompt_token_ids") or render(server, body)
         if "max_completion_tokens" in body:
             body["max_tokens"] = body["max_completion_tokens"]
         if refused := refusals(server, body):

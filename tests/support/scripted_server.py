@@ -51,13 +51,16 @@ With the script's key staggers, tokens come at random times, step_s apart on ave
 
 vLLM also takes passed requests, and llama-server passed chats: scripted_passing.py.
 
+With the script's key compile_s, the first request that has top_p below 1 waits until a child called cicc has run for so long, and
+so does the first one whose prompt has the key compiles_for.
+
 The script's key sick_gpus lists entries of CUDA_VISIBLE_DEVICES on which a start fails.
 
 The script's key missed_events is how many of the first KV events only a replay brings, as for a subscriber that comes late.
 
 With --enable-lora they load up to 64 adapters of rank 16 or less. An adapter's log-probabilities are minus its alpha.
 
-The script's keys: step_s (between tokens, but for the first `quick` ones); version; shift (added to the ids of /tokenize);
+The script's keys: step_s (between tokens, but for the first `quick` ones); version; version_line and version_s (what --version prints, and when); shift (added to the ids of /tokenize);
 load_s (before it listens); token_s (that vLLM takes for each token of a prompt that it computes); tells_seeds (it logs whether each request has one);
 keeps_alive (after so many streams it closes a connection, unannounced; each adds its number to the file `streams`);
 crash (a line to die with at the start); faults ({name of a fault: how many requests of several tokens get it}, counted by
@@ -192,7 +195,7 @@ class Server:
         self.folder, self.ids, self.flags = folder, byte_ids(Path(model)), flags
         self.name, self.key = flags.get("--served-model-name", model), flags.get("--api-key")
         self.bytes = {id_: bytes([byte]) for byte, id_ in enumerate(self.ids)}
-        self.steps, self.blocks, self.faults = 0, set(), {}
+        self.steps, self.blocks, self.faults, self.kernels = 0, set(), {}, set()
         self.stops_decoding = self.script.get("stops_decoding")
         self.queue = Slots(self.script.get("slots", sys.maxsize))
 
@@ -239,6 +242,22 @@ class Server:
             self.steps += 1
             yield id_
 
+    async def compile(self, prompt, top_p):
+        script, said = self.script, b"".join(self.bytes.get(id_, b"?") for id_ in prompt)
+        kernel = "sampler" if top_p < 1 else "shape" if script.get("compiles_for", "\0\0").encode() in said else None
+        if "compile_s" not in script or kernel is None or kernel in self.kernels:
+            return
+        print(f"compiling the {kernel}", flush=True)
+        end = time.monotonic() + script["compile_s"]
+        if (compiler := os.fork()) == 0:
+            Path("/proc/self/comm").write_text("cicc")
+            while time.monotonic() < end:
+                sum(range(200000))
+                time.sleep(0.05)
+            os._exit(0)
+        os.waitpid(compiler, 0)  # within its step, so the whole server stands still
+        self.kernels.add(kernel)
+
     def is_probe(self, prompt):
         """The router's, whose text a vocabulary may merge and cut short."""
         if isinstance(prompt, str):
@@ -284,9 +303,10 @@ class Server:
                 "/v1/completions": self.check_completion}
 
     async def sample(self, prompt, max_tokens, seed=None, min_tokens=0, stop_token_ids=(), ignore_eos=False, logit_bias=(),
-                     grammar=None, images=(), **_):
+                     grammar=None, images=(), top_p=1, **_):
         """Each id, and why it is the last or None."""
         biases = {int(id_): bias for id_, bias in dict(logit_bias).items()} | ({EOS: -100} if ignore_eos else {})
+        await self.compile(prompt, top_p)
         ends, made = {*stop_token_ids, *([] if ignore_eos else [EOS])}, 0
         async for id_ in self.compute(prompt, max_tokens, biases, grammar, seed, images):
             id_, made = id_ if id_ not in ends or made >= min_tokens else self.ids[ord(".")], made + 1
@@ -481,6 +501,8 @@ class Vllm(WithWorker):
         super().__init__(folder, arguments[1], flags_of(arguments))
         assert "--uds" not in self.flags or os.environ["VLLM_NO_USAGE_STATS"] == "1"
         assert ("--headless" in self.flags) == (self.flags.get("--node-rank", "0") != "0")
+        self.needs_ids_flag = self.script.get("version", self.version) >= "0.36"
+        assert self.needs_ids_flag or "--enable-prompt-token-ids" not in self.flags, "unrecognized arguments"
         self.images, self.sessions, self.pulled = {}, set(), 0
         self.transfers = "secondary_tiers" in self.flags.get("--kv-transfer-config", "")
         script, self.prompt_ends = self.script, set()
@@ -869,7 +891,8 @@ def main(kind, folder, *arguments):
     global CONTEXT
     folder, server = Path(folder), dict(zip(PROGRAMS, (Vllm, Llama, Sglang, TensorRt, Basic)))[kind]
     if arguments in (("--version",), ("version",), ("--help",)):
-        print(server.version_line)
+        time.sleep(server.script_of(folder).get("version_s", 0))
+        print(server.script_of(folder).get("version_line", server.version_line))
     elif set(os.environ.get("CUDA_VISIBLE_DEVICES", "").split(",")) & set(server.script_of(folder).get("sick_gpus", ())):
         sys.exit("RuntimeError: CUDA error: uncorrectable ECC error encountered")
     elif "crash" in server.script_of(folder):

@@ -253,11 +253,20 @@ static bool gets_devices(const struct agent *agent, struct agent_engine *engine,
     return room == AGENT_HAS_ROOM;
 }
 
+/* A server's flags depend on its version. */
+static bool awaits_version(const struct agent *agent, const struct agent_job *job)
+{
+    char server[SETTING_SERVER_BYTES];
+    (void)settings_server(bytes_of_text(job->kind), bytes_of_text(job->build), server);
+    const bool is_started_here = agent_job_is_foreign(job) && !agent_job_is_attached(job);
+    return is_started_here && setting_word_position(agent->unversioned, bytes_of_text(server)) >= 0;
+}
+
 /* The report stays what it was: a stage that fails again for the same reason is no news. */
 static void prepare(const struct agent *agent, struct agent_engine *engine, uint64_t now_us,
                     struct agent_actions *actions)
 {
-    if (!gets_devices(agent, engine, now_us)) {
+    if (awaits_version(agent, &engine->job) || !gets_devices(agent, engine, now_us)) {
         return;
     }
     if (engine->job.files[0] != '\0' && !engine->supply.ready) {

@@ -204,6 +204,8 @@ struct agent_config {
     uint8_t token_seed[32];                    /* secret; session tokens are derived from it */
 };
 
+enum { AGENT_SERVERS_BYTES = 2048 };
+
 struct agent {
     struct agent_config config;
     uint64_t ticked_us;
@@ -211,12 +213,13 @@ struct agent {
     bool assigned; /* this process has taken an assignment: the leader need not tell it again */
     struct agent_engine *engines[AGENT_ENGINES_MAX];
     size_t engines_count;
-    /* The shell keeps these three up to date. Nothing starts on devices that are not listed. */
+    /* The shell keeps the following up to date. Nothing starts on devices that are not listed. */
     bool seeks_devices;
-    const char *lacks_devices;    /* why there is no list; NULL: there is one */
-    uint64_t devices_count;       /* of the node; 0: not known */
-    const struct gpu_table *gpus; /* likewise, for warm servers; NULL: it has none */
-    uint64_t memory_free_bytes;   /* 0: not known */
+    const char *lacks_devices;             /* why there is no list; NULL: there is one */
+    uint64_t devices_count;                /* of the node; 0: not known */
+    const struct gpu_table *gpus;          /* likewise, for warm servers; NULL: it has none */
+    uint64_t memory_free_bytes;            /* 0: not known */
+    char unversioned[AGENT_SERVERS_BYTES]; /* the servers whose version is being asked, as "vllm|sglang@new" */
     uint64_t heartbeats;
     uint64_t restarts[AGENT_ENDS]; /* of engines, since this process began */
 };

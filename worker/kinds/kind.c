@@ -98,6 +98,11 @@ enum status kind_check_version(const struct kind *kind, const char *version, str
     return STATUS_OK;
 }
 
+bool kind_is_from(const struct kind_launch *launch, const char *version)
+{
+    return launch->version != NULL && compare_versions(launch->version, version) >= 0;
+}
+
 bool kind_is_too_old(struct bytes name, struct bytes version, struct error *error)
 {
     char text[KIND_VERSION_MAX];

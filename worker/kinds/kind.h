@@ -60,6 +60,7 @@ struct kind_transfer {
 
 struct kind_launch {
     const char *program;
+    const char *version; /* of that program; NULL or "": not known */
     const char *model_path;
     const char *socket_path;                       /* where it is to listen */
     uint16_t port;                                 /* instead, for KIND_LOOPBACK */
@@ -265,6 +266,8 @@ const struct kind *kind_at(size_t index);        /* NULL after the last */
 bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX]);
 /* STATUS_UNSUPPORTED: it is older than version_min, or is not a version. Unnumbered builds pass. */
 MUST_CHECK enum status kind_check_version(const struct kind *kind, const char *version, struct error *error);
+/* Whether the launch's server is known to be of that version or a later one. */
+bool kind_is_from(const struct kind_launch *launch, const char *version);
 /* For placement: whether a node's server is known to be too old. `error` may be NULL. */
 bool kind_is_too_old(struct bytes name, struct bytes version, struct error *error);
 

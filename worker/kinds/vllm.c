@@ -75,6 +75,9 @@ static void add_generation(const struct kind_launch *launch, struct kind_words *
     } else if (parts_has_flag(launch, "--tool-call-parser") && !parts_has_flag(launch, "--enable-auto-tool-choice")) {
         kind_words_add(arguments, "--enable-auto-tool-choice");
     }
+    if (launch->passes && kind_is_from(launch, "0.36")) { /* or it ignores the IDs with which a chat is resumed */
+        kind_words_add(arguments, "--enable-prompt-token-ids");
+    }
     kind_words_split(arguments, "--scheduling-policy=priority --enable-prompt-tokens-details");
     parts_add_kv_events(launch, "\"enable_kv_cache_events\":true", arguments);
 }

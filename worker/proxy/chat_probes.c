@@ -14,8 +14,9 @@ enum { LONG_TEXT_TOKENS_MIN = 64 };
 
 /* clang-format off */
 #define SAYS(role, text) "{\"role\":\"" role "\",\"content\":\"" text "\"},"
-#define CHAT(options, members, earlier) \
-    "{\"temperature\":0," options "\n" members "\"messages\":[" earlier "{\"role\":\"user\",\"content\":\"a b c d e f g\"}]}"
+#define CHAT(options, members, earlier) DRAWN_CHAT("\"temperature\":0," options, members, earlier)
+#define DRAWN_CHAT(options, members, earlier) \
+    "{" options "\n" members "\"messages\":[" earlier "{\"role\":\"user\",\"content\":\"a b c d e f g\"}]}"
 #define SYSTEM SAYS("system", "a")
 #define TURN   SAYS("user", "a") SAYS("assistant", "a")
 #define EFFORT "\"reasoning_effort\":\"low\","
@@ -40,6 +41,7 @@ static const struct probe {
     {CHAT_RESUMED, NULL, CHAT("", THINKING("false"), "")},
     {0, "/v1/responses", CHAT("\"" PASSED_DEVELOPERS "\":[1],", "", SYSTEM SYSTEM)},
     {0, "/v1/messages", CHAT("", SWITCH, SYSTEM)},
+    {0, NULL, DRAWN_CHAT("\"temperature\":1,\"top_p\":0.01,\"top_k\":2,", "", "")}, /* as in proxy_send_canary */
 };
 /* clang-format on */
 
@@ -83,6 +85,9 @@ bool chat_probes_next(struct chat_probes *probes, unsigned cut_part, const struc
         note_failure(probes, probe, error);
     } else if (is_short && strstr(probe->body, LONG_TEXT) != NULL) {
         probes->lacks |= probe->form;
+    }
+    if (error != NULL && error->status != STATUS_FULL && chat_probes_cuts(probes)) {
+        (void)format_into(probes->why_no_resume, sizeof(probes->why_no_resume), "%s", error->text);
     }
     probes->misreads |= error != NULL ? cut_part : 0;
     probes->resumes = (probes->resumes | cut_part) & ~probes->misreads;

@@ -325,7 +325,7 @@ static const char *follow_ids(struct proxy_stream *stream, const struct json *ch
 {
     struct resume *resume = &stream->resume;
     if (resume->prompt != NULL && counts->input != json_count(resume->prompt) + resume->kept) {
-        return "the server does not take a prompt's tokens";
+        return RESUME_IDS_IGNORED;
     }
     if (counts->input > resume->kept) {
         counts->input -= (uint32_t)resume->kept;

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/crypto.h"
@@ -19,9 +20,11 @@ enum {
     STREAMS_MAX = 1 << 17,
     BODY_BYTES_MAX = 128 << 20,
     UPLOADS_BYTES_MAX = 1 << 30,
-    COUNT_EVERY_US = 2000000, /* while it pulls, or may have other clients */
-    ASK_EVERY_US = 250000,    /* while it loads, and while no id comes */
-    USAGE_WAIT_US = 1000000,  /* after the last id */
+    COUNT_EVERY_US = 2000000,  /* while it pulls, or may have other clients */
+    ASK_EVERY_US = 250000,     /* while it loads, and while no id comes */
+    COMPILES_FOR_US = 2000000, /* after a compiler was seen at work; the shell looks once a second */
+    STANDS_STILL_US = 500000,
+    USAGE_WAIT_US = 1000000, /* after the last id */
     /* When a server dies, it sends errors or its connections break first. That is one failure of the replica, so a
      * request has a fault of its own only if the server still makes a token this much later. */
     FAULT_DELAY_US = 250000,
@@ -58,6 +61,7 @@ static void note_progress(struct proxy *proxy)
 {
     proxy->step++;
     proxy->stalled_us = 0;
+    proxy->compiled_us = 0;
 }
 
 /* ---- streams ---- */
@@ -408,9 +412,19 @@ static void settle(struct proxy *proxy)
     proxy_load_adapter(proxy);
 }
 
+/* Servers build some kernels at their first use, inside a step. That is a late part of their start, and has its limit. */
+static bool is_compiling(const struct proxy *proxy)
+{
+    return proxy->now_us < proxy->compiles_until_us && proxy->compiled_us < proxy->config.start_limit_us;
+}
+
 static void watch_progress(struct proxy *proxy, uint64_t passed_us)
 {
     struct error error = {0};
+    if (is_compiling(proxy)) {
+        proxy->compiled_us += passed_us;
+        return;
+    }
     proxy->stalled_us += proxy_is_busy(proxy) ? passed_us : 0; /* it adds up over streams that gave up */
     const int hung_rank = proxy_ranks_watch(proxy, passed_us);
     if (proxy->stalled_us >= proxy->config.stall_us) {
@@ -496,6 +510,11 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
         ask(proxy);
     }
     settle(proxy);
+}
+
+void proxy_note_compiler(struct proxy *proxy, uint64_t now_us)
+{
+    proxy->compiles_until_us = now_us + COMPILES_FOR_US;
 }
 
 void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct bytes part, uint64_t now_us)
@@ -605,15 +624,30 @@ bool proxy_is_busy(const struct proxy *proxy)
     return proxy->by_call.count > 0 || proxy->adapter_call != 0;
 }
 
+bool proxy_stands_still(const struct proxy *proxy)
+{
+    uint64_t stalled_us = MAX_OF(proxy->stalled_us, proxy->decoding.stalled_us);
+    for (uint32_t i = 0; i < proxy->ranks_count; i++) {
+        stalled_us = MAX_OF(stalled_us, proxy->ranks[i].stalled_us);
+    }
+    return proxy_is_busy(proxy) && stalled_us >= STANDS_STILL_US;
+}
+
 void proxy_write_warning(const struct proxy *proxy, struct device_warning *out)
 {
     const struct kind_facts *facts = &proxy->target->facts;
+    const struct chat_probes *probes = &proxy->target->probes;
     const bool is_attached = proxy->config.is_attached;
+    const bool is_refused = strstr(probes->why_no_resume, RESUME_IDS_IGNORED) != NULL; /* the operator can mend that */
     if (proxy->events_fault.status != STATUS_OK) {
         device_warn(out, "shoal guesses what it has cached, since its KV events can't be read: %s",
                     proxy->events_fault.text);
     } else if (is_attached && facts->harm_to_others != NULL) {
         device_warn(out, "%s%s", proxy->intake.speed.is_shared ? "" : "note: ", facts->harm_to_others);
+    } else if (probes->resumes == 0 && probes->why_no_resume[0] != '\0') {
+        device_warn(out, "%sits chats can't fail over or pause%s: %s", is_refused ? "" : "note: ",
+                    is_refused ? "; start vLLM 0.36 or later with --enable-prompt-token-ids" : "",
+                    probes->why_no_resume);
     } else if (proxy->load_fault.status != STATUS_OK) {
         device_warn(out, "%sshoal guesses its load: %s", proxy->target->lacks_load ? "note: " : "",
                     proxy->load_fault.text);

@@ -25,7 +25,8 @@ void proxy_free(struct proxy *proxy); /* after proxy_stop and its actions */
 
 /* ---- what happens ---- */
 
-void proxy_tick(struct proxy *proxy, uint64_t now_us); /* every 50 to 100 ms, from the server's start on */
+void proxy_tick(struct proxy *proxy, uint64_t now_us);          /* every 50 to 100 ms, from the server's start on */
+void proxy_note_compiler(struct proxy *proxy, uint64_t now_us); /* one of the server's has used processor time */
 void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct bytes part, uint64_t now_us);
 /* `broken` is NULL after a whole answer. */
 void proxy_ended(struct proxy *proxy, uint64_t call, unsigned status, const struct error *broken, uint64_t now_us);
@@ -41,7 +42,8 @@ void proxy_stop(struct proxy *proxy); /* the last event: it drops all streams, a
 
 /* The oldest action; false: there is none. After each event the caller performs all of them in order, and frees their bodies. */
 bool proxy_next_action(struct proxy *proxy, struct proxy_action *out);
-bool proxy_is_busy(const struct proxy *proxy); /* it has calls by whose progress the server is judged */
+bool proxy_is_busy(const struct proxy *proxy);      /* it has calls by whose progress the server is judged */
+bool proxy_stands_still(const struct proxy *proxy); /* it, or one of its ranks, has work and does not get on */
 /* Adds what `status` should say of a server that works, if anything. */
 void proxy_write_warning(const struct proxy *proxy, struct device_warning *out);
 /* The oldest result, until proxy_result_free; NULL: none. */

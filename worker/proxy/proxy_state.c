@@ -99,9 +99,15 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
     CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
 }
 
-/* A canary for several tokens has half of the sentence, since a whole one may be answered by the end token alone. */
+/* A canary for several tokens has half of the sentence, since a whole one may be answered by the end token alone.
+ *
+ * On a GPU, SGLang compiles its sampler for minutes when the first unseeded request has top_p or top_k. So the canary before `ready` has them, where
+ * only the start limit applies. Its values leave only the likeliest token. It has no min_p, which vLLM refuses beside speculation. */
 void proxy_send_canary(struct proxy *proxy, uint32_t tokens)
 {
+    const bool warms_sampler = proxy->phase == PROXY_WARMING;
+    const struct plan_sampling greedy = {.top_p = 1};
+    const struct plan_sampling drawn = {.temperature = 1, .top_p = 0.01F, .top_k = 2};
     const struct ids *probe = &proxy->target->probe;
     const uint32_t whole = (uint32_t)MIN_OF(probe->count, (size_t)proxy->info.context_tokens - 1);
     const uint32_t count = tokens > 1 ? (whole + 1) / 2 : whole;
@@ -110,7 +116,8 @@ void proxy_send_canary(struct proxy *proxy, uint32_t tokens)
                                                       .ids_count = count,
                                                       .prompt_tokens = count,
                                                       .max_tokens = tokens},
-                                           .sampling = {.top_p = 1}};
+                                           .sampling = warms_sampler ? drawn : greedy,
+                                           .is_unseeded = warms_sampler};
     if (map_get_u64(&proxy->by_handle, CANARY) == NULL) {
         proxy->canary_us = proxy->now_us;
         proxy_enqueue(proxy, &request, &(struct request_extras){0});

@@ -27,10 +27,11 @@ struct proxy_config {
     uint64_t settings_hash;  /* of whatever else decides the server's numbers: devices, ranks, arguments */
     uint32_t context_tokens; /* at most; 0: the server's */
     uint64_t stall_us;
-    bool lacks_events;   /* it was started without KV events */
-    uint32_t data_ranks; /* each has a pool of the size that the server tells; 0 means 1 */
-    uint32_t streams;    /* that all ranks run at once, by the server's flag or by assumption */
-    bool is_attached;    /* somebody else started the server: it sends no KV events, and may lack our flags */
+    uint64_t start_limit_us; /* for which it may compile without progress */
+    bool lacks_events;       /* it was started without KV events */
+    uint32_t data_ranks;     /* each has a pool of the size that the server tells; 0 means 1 */
+    uint32_t streams;        /* that all ranks run at once, by the server's flag or by assumption */
+    bool is_attached;        /* somebody else started the server: it sends no KV events, and may lack our flags */
 };
 
 /* Calls for streams share connections, and so do those for the load. Any other call gets one of its own. */
@@ -132,6 +133,7 @@ struct proxy {
     struct error sleep_failure;
     /* Progress. */
     uint64_t step, stalled_us;
+    uint64_t compiles_until_us, compiled_us; /* the latter since its last progress */
     struct proxy_decoding decoding;
     uint64_t canary_us; /* when the last canary was made */
     struct intake intake;

@@ -17,6 +17,7 @@
 #include "proto/resume_point.h"
 
 #define RESUME_LOCATE_PATH "/detokenize"
+#define RESUME_IDS_IGNORED "the server does not take a prompt's tokens"
 
 enum resume_step { RESUME_FOLLOWING, RESUME_LOCATING, RESUME_RENDERING, RESUME_READY, RESUME_CHECKING };
 

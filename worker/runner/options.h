@@ -9,9 +9,9 @@ enum { OPTIONS_DATA_RANKS_MAX = 64 };
 struct shell_options {
     const char *identity, *members, *agent_endpoint, *listen, *job, *replica, *model, *draft, *model_name, *cpu,
         *device, *pool_file, *link_host, *link_devices, *fabric_devices, *siblings, *tier_file, *needs, *engine,
-        *engine_program;
+        *engine_program, *engine_version;
     int64_t epoch, link_port, ranks, stage, stages, threads, nice, pool_tokens, context, streams, step_tokens, step_ms,
-        tier_mib, stall_s;
+        tier_mib, stall_s, start_limit_s;
     const char *adapters;
     int64_t adapter_mib;
     int64_t gpu_memory_mib, gpu_total_mib;

@@ -107,6 +107,8 @@ static const struct opts_entry entries[] = {
      "Engine kind: shoal, onnx, or a server to start as a child, such as vllm, which needs --job"},
     {"engine-program", 0, OPTS_TEXT, offsetof(struct shell_options, engine_program), NULL, 0, 0, NULL, "PATH",
      "Program of that server, or ONNX Runtime's library (default: its usual name, on PATH)"},
+    {"engine-version", 0, OPTS_TEXT, offsetof(struct shell_options, engine_version), "", 0, 0, NULL, "VERSION",
+     "Version of that program, which decides some of its flags"},
     {"engine-arg", 0, OPTS_LIST, offsetof(struct shell_options, engine_args), NULL, 0, 0, NULL, "ARG",
      "Extra argument for the server"},
     {"engine-env", 0, OPTS_LIST, offsetof(struct shell_options, engine_env), NULL, 0, 0, NULL, "NAME=VALUE",
@@ -137,6 +139,8 @@ static const struct opts_entry entries[] = {
      "Unless it is 0, start the server so that the agent can put it to sleep"},
     {"stall-s", 0, OPTS_INT, offsetof(struct shell_options, stall_s), "0", 0, 86400, NULL, "SECONDS",
      "Time without progress after which a busy engine counts as hung; 0: 10, or 60 for a server"},
+    {"start-limit-s", 0, OPTS_INT, offsetof(struct shell_options, start_limit_s), "1800", 1, INT32_MAX, NULL, "SECONDS",
+     "Time for which a server may compile kernels in the middle of a request"},
     SERVICE_LAST_ENTRIES(struct shell_options),
 };
 

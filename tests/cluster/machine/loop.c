@@ -155,6 +155,7 @@ void loop_signals_close(struct loop_signals *signals) {}
 void proc_detach(struct proc *proc) {}
 char **proc_environment(const char *const *added) { UNREACHABLE(); }
 char proc_state(int pid) { return 'S'; }
+bool proc_is_named(int pid, const char *const *names, size_t count) { UNREACHABLE(); }
 int proc_zombie_signal(int pid) { UNREACHABLE(); }
 size_t proc_children(int pid, int *children, size_t max) { UNREACHABLE(); }
 uint64_t proc_own_bytes(int pid) { return 0; }

@@ -390,6 +390,7 @@ int uv_queue_work(uv_loop_t *loop, uv_work_t *req, uv_work_cb work_cb, uv_after_
 /* clang-format off */
 int child_pid(const struct child *child) { return child->has_exited ? 0 : os.current->pid; }
 void child_list_descendants(struct child *child) {}
+bool child_has_compiled(struct child *child) { return false; }
 int child_find_killed(struct child *child) { return child->has_zombie ? SIGKILL : 0; }
 void http1_pool_init(struct http1_pool *pool, struct loop *loop) {}
 void http1_pool_tick(struct http1_pool *pool, uint64_t now_us) {}

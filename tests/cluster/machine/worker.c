@@ -48,7 +48,7 @@ void shell_give_tick(struct shell *shell) {}
 void shell_give_tell(struct shell *shell, struct proto_giver_report *report) {}
 void shell_programs_tick(struct shell *shell) {}
 void shell_programs_end(struct shell *shell) {}
-const char *shell_program_of(const struct shell *shell, const char *kind) { return "server"; }
+const struct shell_program *shell_program_of(const struct shell *shell, const char *kind) { static const struct shell_program program = {.path = "server"}; return &program; }
 enum status shell_deal_ports(struct shell *shell, const struct agent_job *job, struct shell_engine *slot, struct error *error) { return STATUS_OK; }
 void shell_ports_told(struct shell *shell) {}
 /* clang-format on */

@@ -111,7 +111,9 @@ static void add_server(struct engine_command *command, const struct shell *shell
     if (!agent_job_is_attached(running)) {
         char server[SETTING_SERVER_BYTES];
         (void)settings_server(bytes_of_text(running->kind), bytes_of_text(running->build), server);
-        add_text(command, "--engine-program", shell_program_of(shell, server));
+        const struct shell_program *program = shell_program_of(shell, server);
+        add_text(command, "--engine-program", program->path);
+        add_text(command, "--engine-version", program->version);
     } else if (policy_key_file(&shell->options.engine_keys, running->url) != NULL) {
         add_text(command, "--key-file", policy_key_file(&shell->options.engine_keys, running->url));
     }

@@ -5,7 +5,7 @@
 #include "proto/settings.h"
 #include "worker/agent/shell/shell.h"
 
-enum { ENGINE_ARGS_MAX = 112 + 2 * (SETTING_ARGUMENTS_MAX + SETTING_VARIABLES_MAX), ENGINE_NUMBERS_MAX = 28 };
+enum { ENGINE_ARGS_MAX = 116 + 2 * (SETTING_ARGUMENTS_MAX + SETTING_VARIABLES_MAX), ENGINE_NUMBERS_MAX = 29 };
 
 struct engine_command {
     const char *argv[ENGINE_ARGS_MAX];

@@ -1,7 +1,7 @@
 /* worker/agent/shell/programs.c: which other inference servers this node has.
  *
  * A kind counts from the moment its program is found. Its version follows when the program has printed it, which takes
- * vLLM many seconds, and placement avoids one that is too old. The engine also checks the running server.
+ * vLLM many seconds, and placement avoids one that is too old. Starts wait for it, since flags depend on it. The engine also checks the running server.
  * A library's version is in the name of its file. */
 #include <glob.h>
 #include <limits.h>
@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "proto/servers.h"
@@ -94,6 +95,17 @@ static char *output_path(const struct shell_program *program)
     return file_join(program->shell->options.state, name);
 }
 
+static void list_unversioned(struct shell *shell)
+{
+    char *list = shell->agent.unversioned;
+    list[0] = '\0';
+    for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
+        if (shell->programs[i].proc.pid != 0) {
+            (void)format_into(list + strlen(list), AGENT_SERVERS_BYTES - strlen(list), "%s|", shell->programs[i].name);
+        }
+    }
+}
+
 static void answered(struct proc *proc, int exit_status, int signal_number)
 {
     struct shell_program *program = proc->context;
@@ -110,6 +122,7 @@ static void answered(struct proc *proc, int exit_status, int signal_number)
     }
     buf_free(&output);
     mem_free(path);
+    list_unversioned(program->shell);
 }
 
 static void ask_version(struct shell_program *program, uint64_t now_us)
@@ -127,6 +140,7 @@ static void ask_version(struct shell_program *program, uint64_t now_us)
         LOG_W("agent", "engine_version_unknown", "kind=%s detail=%s", program->name, log_quoted(error.text));
     }
     mem_free(output);
+    list_unversioned(program->shell);
 }
 
 /* With its children: the program may be a script. */
@@ -213,12 +227,12 @@ void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *li
     }
 }
 
-const char *shell_program_of(const struct shell *shell, const char *kind)
+const struct shell_program *shell_program_of(const struct shell *shell, const char *kind)
 {
     for (size_t i = 0; i < COUNT_OF(shell->programs); i++) {
         const struct shell_program *program = &shell->programs[i];
         if (program->stamp != 0 && strcmp(program->name, kind) == 0) {
-            return program->path;
+            return program;
         }
     }
     return NULL;

@@ -298,7 +298,8 @@ void shell_programs_tick(struct shell *shell);
 void shell_programs_end(struct shell *shell);
 /* `list`: [SHELL_KINDS_MAX], for the inventory. */
 void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory);
-const char *shell_program_of(const struct shell *shell, const char *kind); /* or KIND@BUILD; NULL: not installed */
+/* `kind` may be KIND@BUILD. NULL: it is not installed. */
+const struct shell_program *shell_program_of(const struct shell *shell, const char *kind);
 
 /* supply.c: the models' files: checked before an engine starts, and fetched where they are missing. */
 void shell_open_supplies(struct shell *shell);

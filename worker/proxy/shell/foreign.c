@@ -436,6 +436,15 @@ static void watch_descendants(struct foreign *foreign)
     }
 }
 
+/* Listing the descendants reads a file for each of their threads, so that waits until the server stands still. */
+static void watch_compilers(struct foreign *foreign)
+{
+    const bool is_due = foreign->proxy != NULL && foreign->ticks % WATCH_DESCENDANTS_TICKS == 0;
+    if (is_due && proxy_stands_still(foreign->proxy) && child_has_compiled(foreign->child)) {
+        proxy_note_compiler(foreign->proxy, now_us(foreign));
+    }
+}
+
 static void on_tick(struct loop_timer *timer)
 {
     struct foreign *foreign = timer->context;
@@ -458,6 +467,7 @@ static void on_tick(struct loop_timer *timer)
         wake_shell(foreign);
     }
     if (foreign->phase == RUNNING && foreign->child != NULL) {
+        watch_compilers(foreign);
         watch_descendants(foreign);
     }
 }
@@ -544,6 +554,7 @@ static void start_proxy(struct foreign *foreign)
                                          .settings_hash = foreign->launch.settings_hash,
                                          .context_tokens = (uint32_t)options->context,
                                          .stall_us = (uint64_t)options->stall_s * 1000000,
+                                         .start_limit_us = (uint64_t)options->start_limit_s * 1000000,
                                          .is_attached = is_attached(foreign),
                                          .lacks_events = !kind_words_have(&foreign->launch.arguments, KIND_EVENTS_FLAG),
                                          .data_ranks = (uint32_t)options->data_ranks,

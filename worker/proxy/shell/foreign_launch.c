@@ -330,6 +330,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         options->tensor_ranks > 0 ? options->tensor_ranks : options->ranks / options->data_ranks;
     const struct kind_launch wanted = {
         .program = options->engine_program != NULL ? options->engine_program : target->kind->program,
+        .version = options->engine_version,
         .model_path = launch->folder != NULL ? launch->transfer.model_link : options->model,
         .transfer = launch->transfer.wanted,
         .host_bytes = (uint64_t)(launch->lacks_transfer ? 0 : MAX_OF(options->kv_host_mib, options->kv_offload_mib))
