@@ -11,6 +11,7 @@ struct admin_options {
     const char *issuer, *client_id, *url, *router_url, *secret_file, *session_file, *scopes, *audience;
     const char *listen, *tls_cert, *tls_key, *identity, *members, *dir;
     struct opts_list admins, finance, portals;
+    bool plain_http;
     int log_level;
     struct opts_config config;
 };

@@ -6,6 +6,7 @@
 #include "base/input/value.h"
 #include "base/log.h"
 #include "base/options/nearest.h"
+#include "base/os/dumps.h"
 #include "base/os/terminal.h"
 #include "cli/common/command.h"
 #include "cli/help.h"
@@ -267,6 +268,7 @@ static bool asks_help_of_verb(const struct command *command, int argc, char **ar
 int main(int argc, char **argv)
 {
     terminal_fill_standard();
+    dumps_forbid();
     log_set_level(LOG_WARN); /* people read this terminal; shoal supervise, which has a log, sets its own */
     const char *name = argc > 1 ? argv[1] : "";
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {

@@ -4,6 +4,7 @@ all:
   vars:
     ansible_pipelining: true
     shoal_model: qwen3-8b
+    router_plain_http: true # on a trusted network; otherwise set router_tls_pem
 
 coordinators:
   hosts:

@@ -15,6 +15,12 @@
       loop: "{{ host_programs | difference(['operator']) }}"
   roles:
     - role: shoal.fleet.host
+  tasks:
+    - name: Check the routers' encryption before anything stops
+      ansible.builtin.include_role:
+        name: shoal.fleet.router
+        tasks_from: plain
+      when: "'routers' in group_names"
 
 - name: Adopt the coordinators
   hosts: coordinators
@@ -51,13 +57,6 @@
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Mark the router as an existing one, whose metrics stay on the API's port
-      ansible.builtin.copy:
-        content: ""
-        dest: /etc/shoal/router.conf
-        mode: "0644"
-        force: false
-
     - name: Stop the old router
       shoal.fleet.former:
         name: router

@@ -75,6 +75,13 @@
         host_upgrade: true
       when: host_copied is not defined # one host may have several groups
 
+    - name: Report a router that stays without TLS # the package has written plain-http
+      ansible.builtin.include_role:
+        name: shoal.fleet.router
+        tasks_from: plain
+      vars:
+        router_stays_plain: true
+
     - name: Hand over to the new router
       shoal.fleet.program:
         name: "{{ item }}"
@@ -115,6 +122,11 @@
         name: shoal.fleet.firewall
         tasks_from: unit
       when: upgrade_filter.stat.exists
+
+    - name: Close the inference servers' ports
+      ansible.builtin.include_role:
+        name: shoal.fleet.firewall
+        tasks_from: servers
 
     - name: Restart sign-in and the admin API
       shoal.fleet.program:

@@ -48,12 +48,13 @@ static void warn_of_groups(const char *option, const struct opts_list *groups, c
 static enum status check(const void *given, struct error *error)
 {
     const struct admin_options *options = given;
-    (void)error;
+    struct address address;
     if (options->issuer != NULL) {
         warn_of_groups("admins", &options->admins, options->issuer);
         warn_of_groups("finance", &options->finance, options->issuer);
     }
-    return STATUS_OK;
+    const enum status status = address_read("--listen", options->listen, &address, error);
+    return status == STATUS_OK ? address_check_protected(address.host, options->tls_cert != NULL, options->plain_http, error) : status;
 }
 
 static enum status serve(struct admin_options options, const struct address *address,
@@ -91,6 +92,7 @@ static const struct opts_entry entries[] = {
     ENTRY("listen", TEXT, listen, "127.0.0.1:8100", "HOST:PORT", "Address to listen on"),
     ENTRY("tls-cert", TEXT, tls_cert, NULL, "FILE", "Serve HTTPS with this certificate chain (PEM); SIGHUP reloads it"),
     ENTRY("tls-key", TEXT, tls_key, NULL, "FILE", "Its private key"),
+    ENTRY("plain-http", FLAG, plain_http, NULL, NULL, ADDRESS_PLAIN_HELP),
     ENTRY("identity", TEXT, identity, NULL, "FILE", "Key file of an operator with the access tenants, in place of the folder's"),
     ENTRY("members", TEXT, members, NULL, "FILE", "The cluster's members file, with --identity"),
     ENTRY("session-key-file", TEXT, session_file, NULL, "FILE", "Random text that several instances share, to sign groups that come from userinfo"),

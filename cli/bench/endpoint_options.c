@@ -2,20 +2,10 @@
 #include "cli/bench/endpoint_options.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
-#include "base/input/server_url.h"
 #include "base/mem.h"
 #include "cli/client/api_access.h"
-
-static bool is_same_server(const char *a, const char *b)
-{
-    struct server_url first;
-    struct server_url second;
-    return b != NULL && server_url_parse(bytes_of_text(a), &first) == NULL &&
-           server_url_parse(bytes_of_text(b), &second) == NULL && server_url_equal(&first, &second);
-}
 
 static enum status take_local_cluster(struct endpoint_options *options, const char *dir, struct endpoint_config *config,
                                       struct error *error)
@@ -39,20 +29,6 @@ static enum status take_local_cluster(struct endpoint_options *options, const ch
     return status;
 }
 
-static const char *default_key(struct endpoint_options *options, const char *dir)
-{
-    struct error ignored;
-    if (options->url == NULL) {
-        return options->client.api_key;
-    }
-    if (is_same_server(options->url, getenv("OPENAI_BASE_URL")) && getenv("OPENAI_API_KEY") != NULL) {
-        return getenv("OPENAI_API_KEY");
-    }
-    const bool is_ours = home_client_read(dir, &options->client, &ignored) == STATUS_OK &&
-                         home_client_is_at(&options->client, options->url);
-    return is_ours ? options->client.api_key : "";
-}
-
 enum status endpoint_options_open(struct endpoint_options *options, struct endpoint **out, struct error *error)
 {
     struct endpoint_config config = {.url = options->url,
@@ -66,7 +42,7 @@ enum status endpoint_options_open(struct endpoint_options *options, struct endpo
     char *dir = home_folder(options->dir);
     const enum status status = options->url == NULL ? take_local_cluster(options, dir, &config, error) : STATUS_OK;
     if (status == STATUS_OK && config.keys_count == 0) {
-        options->keys.items[0] = default_key(options, dir);
+        options->keys.items[0] = options->url != NULL ? home_key_for(dir, options->url, &options->client) : options->client.api_key;
         config.keys_count = options->keys.items[0][0] != '\0';
     }
     mem_free(dir);

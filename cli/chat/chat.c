@@ -147,7 +147,7 @@ static const struct opts_entry entries[] = {
     {"url", 0, OPTS_TEXT, offsetof(struct chat_options, url), NULL, 0, 0, NULL, "URL",
      "API base URL, http://host:port/v1 or https:// (default: the local cluster's)"},
     {"key", 0, OPTS_TEXT, offsetof(struct chat_options, key), NULL, 0, 0, NULL, "KEY",
-     "API key for --url (default: the local cluster's, if the URL is on its host)"},
+     "API key for --url (default: the local cluster's, if the URL has its scheme, host and port)"},
     {"ca", 0, OPTS_TEXT, offsetof(struct chat_options, ca), NULL, 0, 0, NULL, "FILE",
      "Also trust these CA certificates (PEM), like $SSL_CERT_FILE"},
     {"model", 'm', OPTS_TEXT, offsetof(struct chat_options, model), NULL, 0, 0, NULL, "NAME",

@@ -87,10 +87,10 @@ static enum status find_router(struct chat *chat, struct error *error)
             status = error_set(error, STATUS_UNREACHABLE, "%s", missing.text);
         if (status == STATUS_OK && options->url == NULL)
             trust_own_certificate(chat, dir);
+        if (options->url != NULL && !home_client_is_at(dir, client, options->url))
+            client->api_key[0] = '\0'; /* our cluster's is none of theirs */
         mem_free(dir);
     }
-    if (options->url != NULL && !home_client_is_at(client, options->url))
-        client->api_key[0] = '\0'; /* our cluster's is none of theirs */
     if (options->url != NULL)
         snprintf(client->url, sizeof(client->url), "%s", options->url);
     if (options->key != NULL)

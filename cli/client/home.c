@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/file.h"
 #include "base/input/input.h"
+#include "base/input/server_url.h"
 #include "base/json/json.h"
 #include "base/mem.h"
 #include "base/os/quote.h"
@@ -210,6 +211,8 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     take_text(up.tool_format, sizeof(up.tool_format), json_get(root, "tool_format"));
     take_text(up.reasoning_format, sizeof(up.reasoning_format), json_get(root, "reasoning_format"));
     up.client_specials = json_bool(json_get(root, "client_specials"), false);
+    /* Releases before the word served this way unasked, and an upgrade must not stop them. */
+    up.plain_http = json_bool(json_get(root, "plain_http"), up.listen[0] != '\0' && up.tls_cert[0] == '\0');
     up.is_logged = json_bool(json_get(root, "is_logged"), false);
     const struct json *ports = json_get(root, "coordinator_ports");
     bool sound = up.coordinators >= 1 && up.coordinators <= HOME_COORDINATORS_MAX && up.nodes >= 1 &&
@@ -265,6 +268,7 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     json_add_integer(json, "devices", up->devices);
     json_break(json, "\n ");
     json_add_text(json, "listen", up->listen);
+    json_add_bool(json, "plain_http", up->plain_http);
     json_add_text(json, "metrics_host", up->metrics_host);
     json_add_integer(json, "metrics_port", up->metrics_port);
     json_add_integer(json, "http_port", up->http_port);
@@ -366,27 +370,29 @@ int home_child(const char *dir, const char *name)
     return runs ? (int)pid : 0;
 }
 
-/* What stands between "://" and a port or a path. */
-static struct bytes host_of(const char *url)
+bool home_is_same_server(const char *url, const char *other)
 {
-    const char *begin = strstr(url, "://");
-    begin = begin != NULL ? begin + 3 : url;
-    return bytes_of(begin, begin[0] == '[' ? strcspn(begin, "]/") : strcspn(begin, ":/"));
+    struct server_url a, b;
+    return url != NULL && server_url_parse(bytes_of_text(url), &a) == NULL &&
+           server_url_parse(bytes_of_text(other), &b) == NULL && a.is_tls == b.is_tls &&
+           strcmp(a.authority, b.authority) == 0;
 }
 
-static bool is_loopback(struct bytes host)
+bool home_client_is_at(const char *dir, const struct home_client *client, const char *url)
 {
-    size_t digits = 0;
-    while (digits < host.length && strchr("0123456789.", host.data[digits]) != NULL)
-        digits++;
-    return bytes_equal(host, BYTES_LITERAL("localhost")) || bytes_equal(host, BYTES_LITERAL("[::1")) ||
-           (bytes_starts_with(host, BYTES_LITERAL("127.")) && digits == host.length);
+    /* Any program may take the port of a cluster that is stopped, and 8000 is vLLM's default too. */
+    return home_is_same_server(client->url, url) && home_check_runs(dir, &(struct error){0}) == STATUS_OK;
 }
 
-bool home_client_is_at(const struct home_client *client, const char *url)
+const char *home_key_for(const char *dir, const char *url, struct home_client *client)
 {
-    const struct bytes own = host_of(client->url), other = host_of(url);
-    return strchr(url, '@') == NULL && (bytes_equal(own, other) || (is_loopback(own) && is_loopback(other)));
+    const char *exported = getenv("OPENAI_API_KEY");
+    if (exported != NULL && home_is_same_server(getenv("OPENAI_BASE_URL"), url)) {
+        return exported;
+    }
+    const bool is_ours =
+        home_client_read(dir, client, &(struct error){0}) == STATUS_OK && home_client_is_at(dir, client, url);
+    return is_ours ? client->api_key : "";
 }
 
 void home_up_forget(const char *dir, const char *command, const char *model)

@@ -42,6 +42,7 @@ struct home_up {
     char device[16];                            /* cuda or cuda-fast; "": the CPU */
     char fabric_devices[256];                   /* of --fabric ucx; "": TCP */
     char tool_format[17], reasoning_format[17]; /* "": as the model's template has it */
+    bool plain_http; /* `listen` may be served without a certificate */
     bool client_specials;
     bool is_logged; /* the coordinators had this model once: where they have it no more, it was removed */
     int64_t coordinators, nodes, routers, replicas;
@@ -96,8 +97,13 @@ MUST_CHECK enum status home_up_write(const char *dir, const struct home_up *up, 
  * is said on behalf of `command`. */
 void home_up_forget(const char *dir, const char *command, const char *model);
 MUST_CHECK enum status home_client_read(const char *dir, struct home_client *out, struct error *error);
-/* Whether the address is on the host that the cluster's API is on, so that its key may go there. */
-bool home_client_is_at(const struct home_client *client, const char *url);
+/* Whether two URLs have the same scheme, host and port, as they are written. The first may be NULL. */
+bool home_is_same_server(const char *url, const char *other);
+/* Whether the cluster in `dir` answers at the URL, so that its key may go there. */
+bool home_client_is_at(const char *dir, const struct home_client *client, const char *url);
+/* The key for a URL that came without one: the environment's or the cluster's, each only for its own server, or else "".
+ * It may point into `client`. */
+const char *home_key_for(const char *dir, const char *url, struct home_client *client);
 MUST_CHECK enum status home_client_write(const char *dir, const struct home_client *client, struct error *error);
 /* All are empty where there is no file, and on failure. */
 MUST_CHECK enum status home_defaults_read(const char *dir, struct home_defaults *out, struct error *error);

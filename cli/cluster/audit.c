@@ -21,7 +21,7 @@ struct audit_options {
     struct manage_options manage; /* the first, as its rows want it */
     const char *since, *who, *head;
     int64_t after;
-    bool verify;
+    bool verify, overflow;
     uint64_t since_s;
     uint64_t head_sequence; /* 0: no --head */
     uint8_t head_hash[AUDIT_HASH_BYTES];
@@ -35,6 +35,7 @@ static enum status fetch(struct manage *manage, take_entry *take, void *context,
     const struct audit_options *options = (const void *)manage->options;
     struct proto_audit_ask ask = {.after = (uint64_t)options->after,
                                   .since_s = options->since_s,
+.of_overflow = options->overflow,
                                   .who = bytes_of_text(options->who != NULL ? options->who : "")};
     do {
         const struct proto_audit *page;
@@ -48,6 +49,9 @@ static enum status fetch(struct manage *manage, take_entry *take, void *context,
         }
         if (page->dropped > ask.after) {
             fprintf(stderr, "Entries up to %" PRIu64 " are no longer kept\n", page->dropped);
+        }
+        if (page->next == 0 && page->overflow > 0 && !options->overflow) {
+            fprintf(stderr, "%" PRIu64 " more refusals are kept apart: see `shoal audit --overflow`\n", page->overflow);
         }
         *last = page->last;
         ask.after = page->next;
@@ -244,6 +248,8 @@ int command_audit(int argc, char **argv)
          "Only this operator's entries; coordinator: only the leader's own"},
         {"after", 0, OPTS_INT, offsetof(struct audit_options, after), "0", 0, 1e15, NULL, "ENTRY",
          "Only entries after this one, to continue an export"},
+        {"overflow", 0, OPTS_FLAG, offsetof(struct audit_options, overflow), NULL, 0, 0, NULL, NULL,
+         "Use the latest refusals that did not fit into the log, which are a chain of their own"},
         {"verify", 0, OPTS_FLAG, offsetof(struct audit_options, verify), NULL, 0, 0, NULL, NULL,
          "Check the hash chain of the cluster's log, or of exported files, and print its head"},
         {"head", 0, OPTS_TEXT, offsetof(struct audit_options, head), NULL, 0, 0, NULL, "HEAD",

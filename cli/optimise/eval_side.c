@@ -168,21 +168,12 @@ static enum status exchange(const struct eval_side *side, const char *path, stru
     return status;
 }
 
-/* A key that was not given goes only to the server that it is for. */
 static char *default_key(const char *url, const char *given_dir)
 {
-    const char *base = getenv("OPENAI_BASE_URL"), *key = getenv("OPENAI_API_KEY");
-    const size_t length = strlen(url);
-    if (base != NULL && key != NULL && strncmp(base, url, length) == 0 &&
-        base[length + strspn(base + length, "/")] == '\0') {
-        return mem_strdup(key);
-    }
     struct home_client client = {0};
-    struct error ignored;
-    char *dir = home_folder(given_dir);
-    const bool is_ours = home_client_read(dir, &client, &ignored) == STATUS_OK && home_client_is_at(&client, url);
+    char *dir = home_folder(given_dir), *key = mem_strdup(home_key_for(dir, url, &client));
     mem_free(dir);
-    return mem_strdup(is_ours ? client.api_key : "");
+    return key;
 }
 
 static enum status open_served(struct eval_side *side, const struct eval_options *options,

@@ -380,7 +380,7 @@ static void build_command(const struct child *child, struct child_command *comma
     command->argv[at++] = own(command, home_path(supervisor->dir, "keys", "members.json"));
     command->argv[at++] = "--state";
     command->argv[at++] = own(command, home_path(supervisor->dir, child->name, NULL));
-    if (child->role != CHILD_ROUTER || targets_are_apart(up)) {
+    if (child->role != CHILD_ROUTER || targets_are_apart(up, &supervisor->hosts)) {
         command->argv[at++] = "--metrics";
         command->argv[at++] = own(command, mem_strdup(metrics_address(child, address, text)));
     }
@@ -402,6 +402,8 @@ static void build_command(const struct child *child, struct child_command *comma
             command->argv[at++] = supervisor->up.tls_cert;
             command->argv[at++] = "--tls-key";
             command->argv[at++] = supervisor->up.tls_key;
+        } else if (up->plain_http || !address_is_loopback(address)) { /* a lab's hosts are all on this machine */
+            command->argv[at++] = "--plain-http";
         }
     } else {
         at = add_shares(child, address, command, at);

@@ -56,9 +56,9 @@ static void add_told(const char *dir, const char *role, char letter, int64_t cou
     }
 }
 
-bool targets_are_apart(const struct home_up *up)
+bool targets_are_apart(const struct home_up *up, const struct hosts *hosts)
 {
-    return up->listen[0] != '\0' || up->metrics_host[0] != '\0';
+    return up->listen[0] != '\0' || up->metrics_host[0] != '\0' || !address_is_loopback(hosts_address(hosts, "r1"));
 }
 
 void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out)
@@ -66,8 +66,8 @@ void targets_write(const char *dir, const struct home_up *up, const struct hosts
     struct json_writer json = json_writer_of(out, JSON_SPACED);
     json_begin_array(&json, NULL);
     add_told(dir, "coordinator", 'c', up->coordinators, &json);
-    add_told(dir, "router", 'r', targets_are_apart(up) ? up->routers : 0, &json);
-    for (int64_t i = 1; i <= up->routers && !targets_are_apart(up); i++) {
+    add_told(dir, "router", 'r', targets_are_apart(up, hosts) ? up->routers : 0, &json);
+    for (int64_t i = 1; i <= up->routers && !targets_are_apart(up, hosts); i++) {
         char name[32], address[ADDRESS_TEXT_MAX];
         (void)snprintf(name, sizeof(name), "r%" PRId64, i);
         (void)hosts_api(hosts, up, i, address);

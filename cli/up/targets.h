@@ -10,7 +10,7 @@
 #include "cli/up/hosts.h"
 
 /* Whether the routers serve their metrics elsewhere than on the API's port. */
-bool targets_are_apart(const struct home_up *up);
+bool targets_are_apart(const struct home_up *up, const struct hosts *hosts);
 /* The whole text. Whoever has not said yet where it listens is absent. */
 void targets_write(const char *dir, const struct home_up *up, const struct hosts *hosts, struct buf *out);
 /* Writes the file if that text has changed. */

@@ -114,7 +114,7 @@ static enum status show_result(struct up *up, struct error *error)
         char url[ADDRESS_TEXT_MAX + 16];
         write_url(up, url, sizeof(url));
         if (up->asked.listen[0] != '\0' && up->asked.tls_cert[0] == '\0') {
-            up_say(up, "keys and prompts travel unencrypted; see --tls-cert");
+            up_say(up, "serving with --plain-http: keys and prompts travel unencrypted; see --tls-cert");
         }
         show_status_table(answer, up->dir, stdout);
         /* A line each: the key fits 80 columns so, and can be copied whole. */
@@ -263,7 +263,7 @@ static const struct opts_entry entries[] = {
     {"router-label", 0, OPTS_LIST, offsetof(struct up_options, router_labels), NULL, 0, 0, NULL, "KEY=VALUE",
      "Label for the routers, such as region=eu, or r2:region=us for one of them; '' removes all"},
     {"listen", 0, OPTS_TEXT, offsetof(struct up_options, listen), NULL, 0, 0, NULL, "HOST[:PORT]",
-     "Serve other machines at this address, such as 0.0.0.0; the API's port then has no /metrics (default 127.0.0.1)"},
+     "Serve other machines at this address, such as 0.0.0.0, with --tls-cert or --plain-http; the API's port then has no /metrics (default 127.0.0.1)"},
     {"metrics", 0, OPTS_TEXT, offsetof(struct up_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
      "Serve metrics without a key on consecutive ports: nodes, routers, then coordinators (default '': free ports of "
      "127.0.0.1)"},
@@ -273,6 +273,7 @@ static const struct opts_entry entries[] = {
      "Serve HTTPS with this certificate (PEM); '' switches back to plain HTTP"},
     {"tls-key", 0, OPTS_TEXT, offsetof(struct up_options, tls_key), NULL, 0, 0, NULL, "FILE",
      "The certificate's private key (PEM, not readable by others)"},
+    {"plain-http", 0, OPTS_FLAG, offsetof(struct up_options, plain_http), NULL, 0, 0, NULL, NULL, ADDRESS_PLAIN_HELP},
     {"tier-mib", 0, OPTS_INT, offsetof(struct up_options, tier_mib), NULL, 0, 1e9, NULL, "MIB",
      "KV offload tier on disk per engine, for blocks evicted from the pool (default 0: none)"},
     {"device", 0, OPTS_TEXT, offsetof(struct up_options, device), NULL, 0, 0, "cpu|cuda|cuda-fast", "WHAT",

@@ -25,7 +25,7 @@ struct up_options {
     int64_t replicas; /* with another range and default than the setting, to which it is copied */
     int64_t nodes, coordinators, routers, port, tier_mib;
     double timeout_s;
-    bool has_timeout, quiet;
+    bool has_timeout, quiet, plain_http;
 };
 
 struct up {

@@ -58,5 +58,10 @@ enum status up_take_certificate(struct up *up, struct error *error)
         status = tls_server_open(&files, &side, error);
         tls_side_free(side);
     }
+    const bool has_certificate = asked->tls_cert[0] != '\0';
+    asked->plain_http = !has_certificate && (asked->plain_http || up->options->plain_http);
+    if (status == STATUS_OK && asked->listen[0] != '\0') {
+        status = address_check_protected(asked->listen, has_certificate, asked->plain_http, error);
+    }
     return status;
 }

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/options/opts.h"
 #include "base/os/log_queue.h"
+#include "base/os/dumps.h"
 #include "base/os/terminal.h"
 #include "coordinator/shell/shell.h"
 #include "net/address.h"
@@ -89,6 +90,7 @@ int main(int argc, char **argv)
     struct error error = {0};
     int exit_code;
     terminal_fill_standard();
+    dumps_forbid();
     service_ignore_hangup();
     service_heed_term();
     if (!opts_take(&options_table, "shoal-coordinator", argc, argv, &options, NULL, NULL, &exit_code))

@@ -13,6 +13,7 @@
 #include "coordinator/control/members/contact.h"
 #include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
+#include "coordinator/webhook_paths.h"
 #include "coordinator/state/fsm_table.h"
 
 enum { PAGES_AT_ONCE_BYTES = 1 << 20 /* for one view_ask: a few milliseconds of encoding */ };
@@ -405,7 +406,7 @@ static void on_members_ask(struct shell *shell, uint64_t channel, const struct p
 }
 
 /* WANTED, FLEET, the KEYS that they leave out, or AUDIT. */
-static void on_wanted_ask(struct shell *shell, uint64_t channel, const struct proto_message *ask)
+static void on_wanted_ask(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_message *ask)
 {
     if (!shell->leading) {
         shell_answer_not_leader(shell, channel);
@@ -422,7 +423,7 @@ static void on_wanted_ask(struct shell *shell, uint64_t channel, const struct pr
         : ask->opcode == PROTO_WANTED_ASK
             ? fsm_wanted(&shell->fsm, &any->wanted_ask, &frame, &error)
             : fsm_key_pages(&shell->fsm, any->keys_ask.request, any->keys_ask.page, KEY_PAGES, &frame, &error);
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && webhook_paths_hide(&shell->fsm, from->name, &frame, &error) == STATUS_OK) {
         (void)send_frame(shell, channel, &frame);
     } else {
         LOG_E("shell", "wanted_unencodable", "detail=%s", log_quoted(error.text));
@@ -450,7 +451,7 @@ static void on_budgets(struct shell *shell, const struct member *from, uint64_t 
     } else if (message->opcode == PROTO_PURSE_ASK) {
         shell_take_purses(shell, from, channel, &message->any.purse_ask);
     } else {
-        shell_answer_budgets(shell, channel, &message->any.budgets_ask);
+        shell_answer_budgets(shell, from, channel, &message->any.budgets_ask);
     }
 }
 
@@ -628,7 +629,7 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
     } else if (from->role == MEMBER_OPERATOR &&
                (message->opcode == PROTO_WANTED_ASK || message->opcode == PROTO_FLEET_ASK ||
                 message->opcode == PROTO_KEYS_ASK || message->opcode == PROTO_AUDIT_ASK)) {
-        on_wanted_ask(shell, channel, message);
+        on_wanted_ask(shell, from, channel, message);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_MEMBERS_ASK) {
         on_members_ask(shell, channel, &message->any.members_ask);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_HAND_ON) {

@@ -289,7 +289,7 @@ void shell_take_purses(struct shell *shell, const struct member *from, uint64_t 
                        const struct proto_purse_ask *ask);
 void shell_step_purses(struct shell *shell); /* every few milliseconds */
 void shell_purses_done(struct shell *shell, enum status status, const char *detail);
-void shell_answer_budgets(struct shell *shell, uint64_t channel, const struct proto_budgets_ask *ask);
+void shell_answer_budgets(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_budgets_ask *ask);
 /* Whether an operator may release what the command names: not while its router is heard. */
 MUST_CHECK enum status shell_check_release(struct shell *shell, struct bytes command, struct error *error);
 

@@ -61,6 +61,8 @@ enum { FSM_THING_KINDS = PROTO_THING_ISSUER + 1 };
 
 /* The audit log: the oldest entries go when there are too many, or their texts and hashes take too many bytes. */
 enum { FSM_AUDIT_MAX = 65536, FSM_AUDIT_BYTES_MAX = 16 << 20 };
+/* Refusals have this much room besides, and as much again in a ring of their own. */
+enum { FSM_REFUSALS_MAX = 4096, FSM_REFUSALS_BYTES_MAX = 1 << 20, FSM_AUDIT_SLOTS = FSM_AUDIT_MAX + FSM_REFUSALS_MAX };
 
 /* Events: the oldest go, first those of a replica, model or node that has too many. */
 enum { FSM_EVENTS_MAX = 4096, FSM_SUBJECT_EVENTS_MAX = 100, FSM_LAST_EXIT_MAX = 200 };
@@ -364,9 +366,9 @@ struct fsm_server {
 };
 
 struct fsm_audit {
-    struct proto_audit_entry *
-        *entries; /* a ring of FSM_AUDIT_MAX, each one allocation with its texts; NULL: none so far */
+    struct proto_audit_entry **entries; /* a ring of FSM_AUDIT_SLOTS, each one allocation with its texts, or NULL */
     size_t first, count, bytes;
+    size_t refusals, refusals_bytes; /* among them */
 };
 
 /* Indexes of the tables (fsm_groups.c). */
@@ -420,7 +422,7 @@ struct fsm {
     struct fsm_table members, tokens;
     struct fsm_revoked removed_keys;
     uint64_t members_index; /* of the last command that changed who may speak; not in snapshots */
-    struct fsm_audit audit;
+    struct fsm_audit audit, audit_overflow;
     struct proto_event *events; /* [FSM_EVENTS_MAX], oldest first; NULL: none so far */
     size_t events_count;
 };

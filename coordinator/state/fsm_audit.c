@@ -2,7 +2,10 @@
  *
  * It is part of the state, so snapshots, backups and new coordinators have it, and coordinators compare it. The leader puts each
  * command into words (coordinator/notes.h); the state machine adds the outcome and the hash (proto/audit.h). So a release can
- * describe commands better without a new format level. The oldest entries go when there are too many, or too many bytes. */
+ * describe commands better without a new format level. The oldest entries go when there are too many, or too many bytes.
+ *
+ * Every operator can cause refusals, so they must not push out what was done. Only the oldest entry can leave a chain, so those
+ * that exceed their room in the log go to a second chain, the overflow. */
 #include <stdio.h>
 #include <string.h>
 
@@ -32,28 +35,37 @@ static size_t list_fields(struct proto_audit_entry *entry, struct bytes *out[FIE
 
 static struct proto_audit_entry *entry_at(const struct fsm_audit *audit, size_t position)
 {
-    return audit->entries[(audit->first + position) % FSM_AUDIT_MAX];
+    return audit->entries[(audit->first + position) % FSM_AUDIT_SLOTS];
+}
+
+static bool is_refusal(const struct proto_audit_entry *entry)
+{
+    return !bytes_is(entry->note.status, status_name(STATUS_OK));
 }
 
 static void drop_oldest(struct fsm_audit *audit)
 {
     struct bytes *fields[FIELDS];
-    audit->bytes -= list_fields(entry_at(audit, 0), fields);
+    const size_t length = list_fields(entry_at(audit, 0), fields);
+    if (is_refusal(entry_at(audit, 0))) {
+        audit->refusals--;
+        audit->refusals_bytes -= length;
+    }
+    audit->bytes -= length;
     mem_free(entry_at(audit, 0));
-    audit->first = (audit->first + 1) % FSM_AUDIT_MAX;
+    audit->first = (audit->first + 1) % FSM_AUDIT_SLOTS;
     audit->count--;
 }
 
-void fsm_audit_take(struct fsm *fsm, const struct proto_audit_entry *from)
+void fsm_audit_take(struct fsm_audit *audit, const struct proto_audit_entry *from)
 {
-    struct fsm_audit *audit = &fsm->audit;
     struct proto_audit_entry entry = *from;
     struct bytes *fields[FIELDS];
     const size_t length = list_fields(&entry, fields);
     if (audit->entries == NULL) {
-        audit->entries = mem_new_array(struct proto_audit_entry *, FSM_AUDIT_MAX);
+        audit->entries = mem_new_array(struct proto_audit_entry *, FSM_AUDIT_SLOTS);
     }
-    while (audit->count == FSM_AUDIT_MAX || audit->bytes + length > FSM_AUDIT_BYTES_MAX) {
+    while (audit->count == FSM_AUDIT_SLOTS || audit->bytes + length > FSM_AUDIT_BYTES_MAX + FSM_REFUSALS_BYTES_MAX) {
         drop_oldest(audit);
     }
     struct proto_audit_entry *kept = mem_alloc(sizeof(*kept) + length);
@@ -65,8 +77,32 @@ void fsm_audit_take(struct fsm *fsm, const struct proto_audit_entry *from)
         fields[i]->data = at;
     }
     *kept = entry;
-    audit->entries[(audit->first + audit->count++) % FSM_AUDIT_MAX] = kept;
+    audit->entries[(audit->first + audit->count++) % FSM_AUDIT_SLOTS] = kept;
     audit->bytes += length;
+    if (is_refusal(kept)) {
+        audit->refusals++;
+        audit->refusals_bytes += length;
+    }
+}
+
+static bool has_overflow(const struct fsm *fsm)
+{
+    return fsm->level >= PROTO_FIELD_LEVEL(snapshot_part, audit_overflow);
+}
+
+/* For one more of any length. */
+static bool has_room_for_refusal(const struct fsm_audit *audit)
+{
+    return audit->refusals < FSM_REFUSALS_MAX &&
+           audit->refusals_bytes + (size_t)2 * AUDIT_DETAIL_MAX <= FSM_REFUSALS_BYTES_MAX;
+}
+
+static bool is_too_long(const struct fsm *fsm)
+{
+    const struct fsm_audit *audit = &fsm->audit;
+    const bool is_apart = has_overflow(fsm);
+    return audit->count - (is_apart ? audit->refusals : 0) > FSM_AUDIT_MAX ||
+           audit->bytes - (is_apart ? audit->refusals_bytes : 0) > FSM_AUDIT_BYTES_MAX;
 }
 
 void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes name, uint64_t wall_s,
@@ -80,7 +116,9 @@ void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes na
     }
     FSM_SET(own, name);
     (void)snprintf(who, sizeof(who), "%s/%s", fsm_role_name(role), own);
-    const struct proto_audit_entry *last = fsm->audit.count > 0 ? entry_at(&fsm->audit, fsm->audit.count - 1) : NULL;
+    const bool overflows = outcome->status != STATUS_OK && has_overflow(fsm) && !has_room_for_refusal(&fsm->audit);
+    struct fsm_audit *audit = overflows ? &fsm->audit_overflow : &fsm->audit;
+    const struct proto_audit_entry *last = audit->count > 0 ? entry_at(audit, audit->count - 1) : NULL;
     struct proto_audit_entry entry = {.sequence = last != NULL ? last->sequence + 1 : 1,
                                       .index = fsm->index,
                                       .wall_s = wall_s,
@@ -91,16 +129,28 @@ void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes na
     entry.note.status = bytes_of_text(status_name(outcome->status));
     entry.note.reason = audit_cut(bytes_of_text(outcome->detail), AUDIT_REASON_MAX);
     audit_hash(&entry, hash);
-    fsm_audit_take(fsm, &entry);
+    while (overflows && !has_room_for_refusal(audit)) {
+        drop_oldest(audit);
+    }
+    fsm_audit_take(audit, &entry);
+    while (is_too_long(fsm)) {
+        drop_oldest(&fsm->audit);
+    }
+}
+
+static void free_ring(struct fsm_audit *audit)
+{
+    while (audit->count > 0) {
+        drop_oldest(audit);
+    }
+    mem_free((void *)audit->entries);
+    *audit = (struct fsm_audit){0};
 }
 
 void fsm_audit_free(struct fsm *fsm)
 {
-    while (fsm->audit.count > 0) {
-        drop_oldest(&fsm->audit);
-    }
-    mem_free((void *)fsm->audit.entries);
-    fsm->audit = (struct fsm_audit){0};
+    free_ring(&fsm->audit);
+    free_ring(&fsm->audit_overflow);
 }
 
 /* ---- commands ---------------------------------------------------------------------------------------------------- */
@@ -119,11 +169,11 @@ void fsm_apply_leader(struct fsm *fsm, const struct proto_cmd_leader *command, c
 
 /* ---- messages ---------------------------------------------------------------------------------------------------- */
 
-struct proto_audit_entry *fsm_audit_told(const struct fsm *fsm, struct arena *arena)
+struct proto_audit_entry *fsm_audit_told(const struct fsm_audit *audit, struct arena *arena)
 {
-    struct proto_audit_entry *list = fsm_view_room(arena, fsm->audit.count, sizeof(*list));
-    for (size_t i = 0; i < fsm->audit.count; i++) {
-        list[i] = *entry_at(&fsm->audit, i);
+    struct proto_audit_entry *list = fsm_view_room(arena, audit->count, sizeof(*list));
+    for (size_t i = 0; i < audit->count; i++) {
+        list[i] = *entry_at(audit, i);
     }
     return list;
 }
@@ -141,12 +191,13 @@ static bool is_by(struct bytes who, struct bytes sought)
 enum status fsm_audit_page(const struct fsm *fsm, const struct proto_audit_ask *ask, struct buf *out,
                            struct error *error)
 {
-    const struct fsm_audit *audit = &fsm->audit;
+    const struct fsm_audit *audit = ask->of_overflow ? &fsm->audit_overflow : &fsm->audit;
     struct proto_audit page = {.request = ask->request,
                                .entries = mem_new_array(struct proto_audit_entry, PAGE_ENTRIES),
                                .dropped = audit->count > 0 ? entry_at(audit, 0)->sequence - 1 : 0,
                                .last = audit->count > 0 ? entry_at(audit, audit->count - 1)->sequence : 0,
-                               .level = fsm->level};
+                               .overflow = fsm->audit_overflow.count,
+.level = fsm->level};
     for (size_t i = 0; i < audit->count && page.next == 0; i++) {
         const struct proto_audit_entry *entry = entry_at(audit, i);
         if (entry->sequence > ask->after && entry->wall_s >= ask->since_s && is_by(entry->who, ask->who)) {

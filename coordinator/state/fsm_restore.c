@@ -340,7 +340,10 @@ static bool take_members(struct fsm *fsm, const struct proto_snapshot_part *part
 static bool take_part(struct fsm *fsm, const struct proto_snapshot_part *part)
 {
     for (size_t i = 0; i < part->audit_count; i++) {
-        fsm_audit_take(fsm, &part->audit[i]);
+        fsm_audit_take(&fsm->audit, &part->audit[i]);
+    }
+    for (size_t i = 0; i < part->audit_overflow_count; i++) {
+        fsm_audit_take(&fsm->audit_overflow, &part->audit_overflow[i]);
     }
     for (size_t i = 0; i < part->events_count; i++) {
         fsm_event_take(fsm, &part->events[i]);

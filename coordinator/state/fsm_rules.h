@@ -87,8 +87,8 @@ enum status fsm_status_of_name(struct bytes name); /* STATUS_COUNT: there is non
 /* fsm_audit.c. A note without an action adds nothing. */
 void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes name, uint64_t wall_s,
                    const struct proto_audit_note *note, const struct fsm_outcome *outcome);
-void fsm_audit_take(struct fsm *fsm, const struct proto_audit_entry *from); /* as it is: operators check the chain */
-struct proto_audit_entry *fsm_audit_told(const struct fsm *fsm, struct arena *arena);
+void fsm_audit_take(struct fsm_audit *audit, const struct proto_audit_entry *from); /* as it is: operators check the chain */
+struct proto_audit_entry *fsm_audit_told(const struct fsm_audit *audit, struct arena *arena);
 void fsm_audit_free(struct fsm *fsm);
 
 /* fsm_events.c */

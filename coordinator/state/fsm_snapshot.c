@@ -18,7 +18,7 @@
     LIST(removed_keys, 4096) LIST(tokens, 256) LIST(formers, 15) LIST(rollouts, 64) LIST(audit, 320) \
     LIST(events, 320) LIST(revoked, 16384) LIST(servers, 1024) \
     LIST(issuers, CAPACITY_ISSUERS) LIST(blocked, 2048) LIST(ended_keys, 4096) LIST(people, 256) \
-    LIST(former_issuers, CAPACITY_ISSUERS)
+    LIST(former_issuers, CAPACITY_ISSUERS) LIST(audit_overflow, 320)
 #define KIND(list, most) KIND_##list,
 #define MOST(list, most) most,
 #define COUNT(list, most) all->list##_count,
@@ -133,7 +133,9 @@ static void fill_all(const struct fsm *fsm, const struct proto_view *view, struc
                                         .members_count = fsm->members.count,
                                         .removed_keys = fsm_removed_keys_told(fsm, arena),
                                         .removed_keys_count = fsm->removed_keys.hashes.count,
-                                        .audit = fsm_audit_told(fsm, arena),
+                                        .audit = fsm_audit_told(&fsm->audit, arena),
+.audit_overflow = fsm_audit_told(&fsm->audit_overflow, arena),
+.audit_overflow_count = fsm->audit_overflow.count,
                                         .audit_count = fsm->audit.count,
                                         .events = fsm->events,
                                         .events_count = fsm->events_count,

@@ -53,6 +53,8 @@ LIMITS = {
         "FSM_HISTORY_MAX": "Revisions in `shoal history`",
         "FSM_AUDIT_MAX": "Entries in `shoal audit`",
         "FSM_AUDIT_BYTES_MAX": "Size of the audit log",
+        "FSM_REFUSALS_MAX": "Refusals in it besides, and in `shoal audit --overflow`",
+        "FSM_REFUSALS_BYTES_MAX": "Size of either",
         "YAML_BYTES_MAX": "Size of a fleet file",
         "RPC_ENTRY_BYTES_MAX": "Size of one transaction; a larger `shoal apply` uses several",
         "FSM_PAST_BYTES_MAX": "Size of what a transaction replaces, if it is to be reverted",

@@ -70,6 +70,33 @@ bool address_is_local_alias(const char *host, const char *number)
            address_hides_loopback(host, number);
 }
 
+bool address_is_exposed(const char *host)
+{
+    struct addrinfo *found = NULL;
+    if (getaddrinfo(host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0) {
+        return true;
+    }
+    bool is_exposed = false;
+    for (const struct addrinfo *one = found; one != NULL; one = one->ai_next) {
+        char number[INET6_ADDRSTRLEN];
+        is_exposed |= getnameinfo(one->ai_addr, one->ai_addrlen, number, sizeof(number), NULL, 0, NI_NUMERICHOST) != 0 ||
+                      !address_is_loopback(number);
+    }
+    freeaddrinfo(found);
+    return is_exposed;
+}
+
+enum status address_check_protected(const char *host, bool has_certificate, bool allows_plain, struct error *error)
+{
+    if (has_certificate || allows_plain || !address_is_exposed(host)) {
+        return STATUS_OK;
+    }
+    return error_set(error, STATUS_INVALID,
+                     "--listen %.255s would serve other machines without encryption: give --tls-cert and --tls-key, or "
+                     "--plain-http if the network or a proxy protects the keys",
+                     host);
+}
+
 enum status address_resolve(const char *host, char *out, size_t out_size, struct error *error)
 {
     char bare[ADDRESS_HOST_MAX + 1];

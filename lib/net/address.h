@@ -31,6 +31,12 @@ bool address_is_loopback(const char *number);
 bool address_hides_loopback(const char *host, const char *number);
 /* The same for the two addresses that installers give a machine's own name in /etc/hosts. Any other may be deliberate. */
 bool address_is_local_alias(const char *host, const char *number);
+/* Whether other machines can reach a listener on that host. A name that does not resolve yet counts as reachable. */
+bool address_is_exposed(const char *host);
+/* The rule for every API's listener: one that is exposed has a certificate, or else was asked for with --plain-http. */
+MUST_CHECK enum status address_check_protected(const char *host, bool has_certificate, bool allows_plain,
+                                               struct error *error);
+#define ADDRESS_PLAIN_HELP "Without a certificate, serve other machines anyway: keys and requests then travel unencrypted"
 /* The numeric address of a name or an interface (eth0): IPv4 if it has one, otherwise IPv6. "*" is 0.0.0.0. */
 MUST_CHECK enum status address_resolve(const char *host, char *out, size_t out_size, struct error *error);
 /* The same of an endpoint, tcp://HOST:PORT, for a socket that listens there. */

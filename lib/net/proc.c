@@ -45,7 +45,7 @@ static void child_exited(uv_process_t *uv, int64_t exit_status, int signal_numbe
 static bool same_name(const char *a, const char *b)
 {
     size_t length = strcspn(a, "=");
-    return strncmp(a, b, length + 1) == 0;
+    return length == strcspn(b, "=") && strncmp(a, b, length) == 0;
 }
 
 static bool overridden(const char *variable, const char *const *added)
@@ -74,7 +74,9 @@ char **proc_environment(const char *const *added)
         }
     }
     for (size_t i = 0; i < more; i++) {
-        merged[count++] = (char *)added[i];
+        if (strchr(added[i], '=') != NULL) {
+            merged[count++] = (char *)added[i];
+        }
     }
     return merged;
 }

@@ -51,6 +51,7 @@ struct router_config {
     bool strict_fields;    /* members of a request that nobody knows are an error */
     bool traces;           /* SPANS of the requests whose trace is recorded */
     bool is_successor;     /* another process is this router until ROUTER_SERVES, and ends its answers after that */
+    bool is_exposed;       /* other machines reach it, so it tells nothing of tenants or models without a key */
     bool metrics_apart;    /* /metrics is not for clients: whoever wants the page asks elsewhere */
 };
 

@@ -31,6 +31,7 @@ static const struct endpoint {
     const char *method;
     const char *allow; /* not NULL: all of its methods, of which `method` is the first */
     bool needs_key, needs_view;
+    bool takes_key;  /* with a query, it checks a key if there is one */
     bool is_console; /* then the name behind a prefix may be empty */
     api_handler *answer;
     api_handler *takes_head;                    /* of a POST, whose body is a form */
@@ -111,7 +112,8 @@ static const struct endpoint {
     {.path = "/ready",
      OPERATIONS(GET("/ready", "ready", "Readiness", "of_model", "Health")),
      .method = "GET",
-     .answer = facts_ready},
+     .answer = facts_ready,
+     .takes_key = true},
     {.path = "/version",
      OPERATIONS(GET("/version", "version", "Show the version", NULL, "Version")),
      .method = "GET",
@@ -244,6 +246,12 @@ static bool is_allowed(struct bytes method, const char *allowed)
     return false;
 }
 
+static bool has_key(const struct api_http *http)
+{
+    struct bytes key;
+    return api_key(http, &key, &(struct openai_error){0});
+}
+
 /* Proxies' clients send the whole address. */
 static struct bytes without_host(struct bytes target)
 {
@@ -299,7 +307,7 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     }
     call->answer = endpoint->answer;
     call->makes_text = call->endpoint != NULL && call->endpoint->is_batchable;
-    call->needs_key = endpoint->needs_key;
+    call->needs_key = endpoint->needs_key || (endpoint->takes_key && call->query.length > 0 && has_key(http));
     call->needs_view = endpoint->needs_view;
     return true;
 }

@@ -142,8 +142,15 @@ void facts_warn(const struct router *router, char *out, size_t out_size)
     }
 }
 
+/* Without a key, only the models that every tenant has are known. */
+static bool is_hidden(const struct router *router, const struct proto_view_key *key, const char *model)
+{
+    static const struct proto_view_key nobody;
+    return !view_key_may_use(key != NULL ? key : &nobody, view_model(&router->view, bytes_of_text(model)));
+}
+
 /* Why a balancer should send requests elsewhere; NULL: nothing speaks against this router. */
-static const char *why_not_ready(const struct router *router, const char *model)
+static const char *why_not_ready(const struct router *router, const char *model, bool hides_model)
 {
     if (router->view.now.index == 0) {
         return "The router has no view of the cluster yet.";
@@ -164,7 +171,7 @@ static const char *why_not_ready(const struct router *router, const char *model)
         model = ((const struct router_model *)map_get(&router->models_by_name, host->name))->name;
     }
     const bool wakes = entry != NULL && entry->rest != PROTO_REST_AWAKE; /* only if requests get here */
-    if (!wakes && fleet_prospect_of(&router->fleet, model, "").when < PROSPECT_FULL) {
+    if (hides_model || (!wakes && fleet_prospect_of(&router->fleet, model, "").when < PROSPECT_FULL)) {
         return "No replica of the model is ready.";
     }
     return has_tokenizer(router, model) ? NULL
@@ -180,7 +187,12 @@ void facts_ready(struct router *router, const struct router_event *event, const 
         replies_refuse(router, event, call, &error);
         return;
     }
-    const char *why = why_not_ready(router, model);
+    if (model[0] != '\0' && call->caller.key == NULL && router->config.is_exposed) {
+        /* A stranger learns no name. Refusing instead would take every router out of a balancer that probes without a key. */
+        actions_add_header(router->actions, event->target, "x-shoal-ignored: model");
+        model[0] = '\0';
+    }
+    const char *why = why_not_ready(router, model, is_hidden(router, call->caller.key, model));
     if (why != NULL) {
         openai_unavailable(&error, 1, "%s", why);
         replies_refuse(router, event, call, &error);
@@ -205,7 +217,7 @@ void facts_for_dialect(struct router *router, const struct router_event *event, 
         }
         (void)format_into(model, sizeof(model), "%.*s", (int)entry->name.length, (const char *)entry->name.data);
     }
-    const char *why = task == DIALECT_READY || task == DIALECT_MODEL_READY ? why_not_ready(router, model) : NULL;
+    const char *why = task == DIALECT_READY || task == DIALECT_MODEL_READY ? why_not_ready(router, model, false) : NULL;
     if (why != NULL) {
         openai_unavailable(&error, 1, "%s", why);
         replies_refuse(router, event, call, &error);
@@ -271,9 +283,9 @@ void facts_print_metrics(struct router *router, uint64_t now_us, struct buf *out
 
 void facts_metrics(struct router *router, const struct router_event *event, const struct api_call *call)
 {
-    if (router->config.metrics_apart) {
+    if (router->config.metrics_apart || router->config.is_exposed) {
         struct openai_error error;
-        openai_fail(&error, 404, "unknown_url", NULL, "This router serves its metrics on a separate address.");
+        openai_fail(&error, 404, "unknown_url", NULL, "This router serves its metrics only at the address of its --metrics.");
         replies_refuse(router, event, call, &error);
         return;
     }

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/options/opts.h"
 #include "base/os/log_queue.h"
+#include "base/os/dumps.h"
 #include "base/os/terminal.h"
 #include "net/address.h"
 #include "net/service.h"
@@ -24,7 +25,7 @@ static const struct opts_entry entries[] = {
     {"label", 0, OPTS_LIST, offsetof(struct shell_options, labels), NULL, 0, 0, NULL, "KEY=VALUE",
      "Where the router is, such as region=eu: it prefers replicas in its region, and serves the tenants that must stay "
      "within one of its labels"},
-    SERVICE_METRICS_ENTRY(struct shell_options, "the API address then no longer serves /metrics"),
+    SERVICE_METRICS_ENTRY(struct shell_options, "otherwise only a --listen on loopback serves /metrics"),
     {"traces", 0, OPTS_TEXT, offsetof(struct shell_options, traces), NULL, 0, 0, NULL, "URL",
      "Send request spans to this OpenTelemetry collector, http://HOST:4318, by OTLP over HTTP (default: "
      "$OTEL_EXPORTER_OTLP_ENDPOINT)"},
@@ -39,6 +40,7 @@ static const struct opts_entry entries[] = {
      "The certificate's private key (PEM, without a passphrase, not readable by others)"},
     {"tls-client-ca", 0, OPTS_TEXT, offsetof(struct shell_options, tls.client_ca), NULL, 0, 0, NULL, "FILE",
      "mTLS: require a client certificate signed by one of these CAs (PEM)"},
+    {"plain-http", 0, OPTS_FLAG, offsetof(struct shell_options, plain_http), NULL, 0, 0, NULL, NULL, ADDRESS_PLAIN_HELP},
     {"reuse-port", 0, OPTS_FLAG, offsetof(struct shell_options, reuse_port), NULL, 0, 0, NULL, NULL,
      "Share the port with other router processes on this host (SO_REUSEPORT)"},
     {"requests-max", 0, OPTS_INT, offsetof(struct shell_options, requests_max), "4096", 1, 1000000, NULL, "N",
@@ -127,6 +129,9 @@ static enum status check(const void *taken, struct error *error)
     struct labels labels;
     enum status status = address_read("--listen", options->listen, &address, error);
     if (status == STATUS_OK) {
+        status = address_check_protected(address.host, options->tls.certificate != NULL, options->plain_http, error);
+    }
+    if (status == STATUS_OK) {
         status = shell_read_labels(&options->labels, &labels, error);
     }
     if (status == STATUS_OK && options->metrics != NULL) {
@@ -163,6 +168,7 @@ int main(int argc, char **argv)
     struct error error = {0};
     int exit_code;
     terminal_fill_standard();
+    dumps_forbid();
     service_ignore_hangup();
     service_heed_term();
     handover_begin();

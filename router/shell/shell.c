@@ -225,18 +225,6 @@ static void set_address(struct shell *shell)
                    (unsigned)shell->port);
 }
 
-static void warn_of_public_metrics(const struct shell *shell)
-{
-    const char *host = shell->host;
-    const bool is_loopback =
-        strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
-    if (shell->options.metrics == NULL && !is_loopback) {
-        LOG_W("router", "metrics_public", "detail=%s",
-              log_quoted("anybody who reaches the API can read tenants' names, tokens and cost at /metrics; "
-                         "--metrics 127.0.0.1:7492 moves it"));
-    }
-}
-
 static enum status listen_to_clients(struct shell *shell, struct error *error)
 {
     const struct scrape_config scrape = {.address = shell->options.metrics,
@@ -248,7 +236,6 @@ static enum status listen_to_clients(struct shell *shell, struct error *error)
     if (status == STATUS_OK) {
         set_address(shell); /* the port may be the system's choice */
         shell->scrape = scrape_open(&shell->loop, &scrape);
-        warn_of_public_metrics(shell);
     }
     return status;
 }
@@ -471,6 +458,7 @@ static void open_core(struct shell *shell)
         .batches_keep_s = (uint64_t)shell->options.batches_keep_s,
         .strict_fields = shell->options.fields == 1,
         .is_successor = handover_is_successor(),
+        .is_exposed = address_is_exposed(shell->host),
         .metrics_apart = shell->options.metrics != NULL,
         .traces = shell->tracer != NULL,
         .book = ledger_book(shell->ledger),

@@ -34,7 +34,7 @@ struct shell_options {
     const char *members;
     const char *state;
     const char *listen;  /* host:port */
-    const char *metrics; /* host:port; NULL: where clients come */
+    const char *metrics; /* host:port; NULL: where clients come, if that is loopback */
     const char *traces;  /* a collector's address; NULL: nobody gets spans */
     struct opts_list traces_headers;
     double trace_share;
@@ -57,6 +57,7 @@ struct shell_options {
     int64_t drain_s;
     int fields;              /* 1: strict */
     const char *cors_origin; /* NULL: none */
+    bool plain_http;
     bool reuse_port;
     struct tls_files tls; /* no certificate: plain HTTP */
     int log_level;

@@ -15,7 +15,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
-from tests.e2e.swarm import ShardedNodes, nodes, source  # noqa: F401
+from tests.e2e.swarm import ShardedNodes
 from tests.fleet.installed import Load, built_release
 from tests.releases import COMMITS
 from tests.support import many_keys
@@ -259,23 +259,6 @@ def test_no_old_program_serves_the_base_under_an_adapters_name(tmp_path):
         assert ask("red", second) != ask("base", first)
     finally:
         cluster.shoal("down", check=False)
-
-
-def test_nodes_of_the_last_release_give_and_take_files(nodes, source):  # noqa: F811
-    """That release knows no encryption. Its n2 takes from n1, and is then the only one to give to n3."""
-    right = (source.folder / "far.gguf").read_bytes()
-    words = nodes.workers["n2"].words
-    words[words.index(BIN / "shoal-worker")] = built_release("0.2.0") / "bin/shoal-worker"
-    nodes.begin(source, "far.gguf")
-    nodes.join("n2")
-    nodes.spread("far", 2, "--from", "")
-    nodes.workers["n1"].stop()
-    nodes.workers["n1"].write(models_rate_mib=0)
-    nodes.workers["n1"].start()
-    nodes.join("n3")
-    nodes.spread("far", 3)
-    assert nodes.files("n3", "far.gguf").read_bytes() == right
-    assert "event=not_encrypted node=n2" in nodes.workers["n3"].log.read_text()
 
 
 def test_nodes_that_seed_only_whole_models_give_and_take_shards(tmp_path):

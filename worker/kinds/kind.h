@@ -23,6 +23,9 @@
 #define KIND_STORE_MODULE "shoal_store"        /* the name under which a server imports its row's `store` */
 
 enum { KIND_PULL_TOKENS_MIN = 64 }; /* fewer are computed within the steps that asking takes */
+/* The variables with which an agent fetches models. Servers don't inherit them. */
+#define KIND_AGENTS_SECRETS "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN", "HF_TOKEN_PATH", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"
+
 enum { KIND_VERSION_MAX = 48, KIND_WORDS_MAX = 192, KIND_SCORES_MAX = 21, KIND_MODEL_MAX = 1024 };
 
 /* What a server does by itself. The proxy makes up for what is missing, or refuses the request. */
@@ -66,6 +69,7 @@ struct kind_launch {
     uint16_t port;                                 /* instead, for KIND_LOOPBACK */
     const char *key;                               /* that requests to the port carry as a bearer token */
     const char *settings_path;                     /* a private file with what write_settings gave; ends with .yaml */
+    const char *rendezvous_path;                   /* absolute, and no such file exists; NULL: there is none */
     const char *events_endpoint, *replay_endpoint; /* ipc://…, for KIND_KV_EVENTS */
     unsigned ranks;                                /* tensor parallelism; at least 1 */
     unsigned data_ranks;                           /* groups of so many ranks; 0 means 1 */

@@ -18,7 +18,7 @@ void parts_add_host(const struct kind_launch *launch, const char *variable, stru
 {
     kind_words_add(environment, "%s=%s", variable, launch->nodes > 1 ? launch->own_host : "127.0.0.1");
     if (launch->nodes <= 1) {
-        kind_words_add(environment, "GLOO_SOCKET_IFNAME=lo");
+        kind_words_split(environment, "GLOO_SOCKET_IFNAME=lo NCCL_SOCKET_IFNAME==lo"); /* =: exactly */
     }
 }
 

@@ -63,12 +63,26 @@ static void add_transfer(const struct kind_launch *launch, struct kind_words *ar
     buf_free(&config);
 }
 
+/* PyTorch's store for the ranks' rendezvous would listen on all interfaces, without a key. One file can't serve several
+ * data-parallel groups that each have ranks to introduce. */
+static void add_rendezvous(const struct kind_launch *launch, struct kind_words *environment)
+{
+    const bool has_groups = launch->data_ranks > 1 && (launch->ranks > 1 || launch->stages > 1);
+    if (launch->rendezvous_path == NULL || launch->nodes > 1 || has_groups) {
+        return;
+    }
+    kind_words_add(environment, "SGLANG_DISTRIBUTED_INIT_METHOD_OVERRIDE=file://%s", launch->rendezvous_path);
+    kind_words_add(environment, "MASTER_ADDR=127.0.0.1");
+    kind_words_add(environment, "MASTER_PORT=%u", launch->port); /* on CPUs, these two name its shared memory */
+}
+
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     kind_words_split(environment, PARTS_NO_TELEMETRY);
     /* After a failed step it would hold its streams open for 5 to 65 s, to collect stack traces and core dumps. */
     kind_words_split(environment, "SGLANG_PYSPY_DUMP_BEFORE_CRASH=0 SGLANG_CUDA_COREDUMP_BEFORE_CRASH=0");
     parts_add_host(launch, "SGLANG_HOST_IP", environment);
+    add_rendezvous(launch, environment);
     kind_words_add(arguments, "%s", launch->program);
     kind_words_split(arguments, "serve --model-type=llm");
     kind_words_add(arguments, "--model-path=%s", launch->model_path);

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/options/opts.h"
 #include "base/os/log_queue.h"
+#include "base/os/dumps.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
 #include "proto/settings.h"
@@ -220,6 +221,7 @@ int main(int argc, char **argv)
     struct error error = {0};
     int exit_code;
     terminal_fill_standard();
+    dumps_forbid();
     service_ignore_hangup();
     if (argc == 3 && strcmp(argv[1], "devices") == 0)
         return devices_write(argv[2]);

@@ -1,7 +1,10 @@
 /* url: see url.h. */
 #include "base/input/url.h"
 
+#include <stdio.h>
 #include <string.h>
+
+#include "base/crypto.h"
 #include <strings.h>
 
 size_t url_host_length(const char *url)
@@ -40,4 +43,22 @@ const char *url_fault(struct bytes text)
         }
     }
     return end == scheme || text.data[scheme] == ':' ? "names no host" : NULL;
+}
+
+static const char hidden_path[] = "/hidden-by-shoal-";
+
+struct bytes url_hide(struct bytes url, char out[URL_HIDDEN_BYTES])
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    char host[URL_HIDDEN_BYTES - 32], digits[9];
+    crypto_blake2b(hash, (struct bytes){0}, &url, 1);
+    crypto_hex(digits, hash, sizeof(digits) / 2);
+    host[url_host_length(bytes_to_text(host, sizeof(host), url))] = '\0';
+    (void)snprintf(out, URL_HIDDEN_BYTES, "%s%s%s", host, hidden_path, digits);
+    return bytes_of_text(out);
+}
+
+bool url_is_hidden(struct bytes url)
+{
+    return bytes_contains(url, hidden_path);
 }

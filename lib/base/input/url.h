@@ -10,4 +10,9 @@ const char *url_fault(struct bytes text);
 /* The length of scheme://host:port. */
 size_t url_host_length(const char *url);
 
+enum { URL_HIDDEN_BYTES = 320 };
+/* The URL with a short hash in place of what follows its host, which for a webhook is a secret. It points into `out`. */
+struct bytes url_hide(struct bytes url, char out[URL_HIDDEN_BYTES]);
+bool url_is_hidden(struct bytes url);
+
 #endif

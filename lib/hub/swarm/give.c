@@ -257,7 +257,6 @@ static bool accepted(void *context, int fd)
                                  .beat_us = SWARM_BEAT_US,
                                  .silence_us = SWARM_SILENCE_US,
                                  .plain = giver->config.plain,
-                                 .admits_legacy = true,
                                  .calls = {.context = taker, .joined = joined, .message = message, .lost = lost}};
     memcpy(config.token, giver->told.token, sizeof config.token);
     crypto_random(&config.incarnation, sizeof config.incarnation);

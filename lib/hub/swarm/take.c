@@ -48,7 +48,6 @@ struct swarm_take {
     bool is_partial;
     char giver[NODE_BYTES], address[129];
     uint8_t token[LINK_TOKEN_BYTES];
-    bool is_legacy;    /* it, or the leader that tells of it, is of release 0.2.0 */
     bool is_passed_on; /* it is an operator's machine */
     struct relay relay;
     bool relays; /* the relay is in use */
@@ -167,7 +166,6 @@ void swarm_told(struct swarm *swarm, const struct proto_giver *giver)
         take->is_partial = giver->is_partial;
         take->waits = giver->waits;
         take->has_turn = take->has_turn || giver->has_turn;
-        take->is_legacy = !giver->handshakes;
         take->is_passed_on = giver->passed_on;
         snprintf(take->giver, sizeof take->giver, "%.*s", (int)giver->node.length, (const char *)giver->node.data);
         snprintf(take->address, sizeof take->address, "%.*s", (int)giver->link.length, (const char *)giver->link.data);
@@ -246,14 +244,10 @@ static enum status dial(struct swarm_take *take, struct error *error)
     const enum status status = address_read("link", take->address, &address, error);
     if (status != STATUS_OK)
         return status;
-    if (take->is_legacy)
-        LOG_W("swarm", "not_encrypted", "node=%s detail=\"that node or the leader runs an older release\"",
-              take->giver);
     const struct link_host host = {.address = address.host,
                                    .port = address.port,
                                    .token = take->token,
-                                   .epoch = SWARM_EPOCH,
-                                   .is_legacy = take->is_legacy};
+                                   .epoch = SWARM_EPOCH};
     take->joined = take->gave = false;
     take->asked = take->at;
     return link_visit(take->link, &host, clock_mono_us() + DIAL_US, &take->peer, error);

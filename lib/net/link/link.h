@@ -10,8 +10,7 @@
  * messages, lost once, closed once; behind lost it may not be used, behind closed its pointer is gone.
  *
  * Every connection begins with a TLS 1.3 handshake in which both ends prove that they know the group's token, and stays
- * encrypted unless both are configured `plain`. A changed, repeated or reordered byte ends it. Only release 0.2.0 has no
- * handshake: see `admits_legacy` and `link_host.is_legacy`.
+ * encrypted unless both are configured `plain`. A changed, repeated or reordered byte ends it.
  *
  * Members only: every message carries the group's token, its epoch and the sender's (member, incarnation), a sequence
  * and checksums (link_header.h). What does not fit is refused, counted by reason, and ends the connection it came over.
@@ -80,7 +79,6 @@ struct link_config {
     uint32_t beat_us;     /* 0: no heartbeats */
     uint32_t silence_us;  /* 0: 600,000 */
     bool plain;           /* connections with others that say so, too, are not encrypted */
-    bool admits_legacy;   /* members may dial without a handshake, as release 0.2.0 does */
     struct link_calls calls;
 };
 
@@ -110,7 +108,6 @@ struct link_host {
     uint16_t port;
     const uint8_t *token; /* LINK_TOKEN_BYTES */
     uint64_t epoch;
-    bool is_legacy; /* it knows no handshake: everything is sent in the clear, the token, too */
 };
 MUST_CHECK enum status link_visit(struct link *link, const struct link_host *host, uint64_t deadline_us,
                                   struct link_peer **out, struct error *error);

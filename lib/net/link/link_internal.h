@@ -24,8 +24,7 @@ enum {
 
 enum link_peer_state { LINK_PEER_GREETING, LINK_PEER_JOINED, LINK_PEER_DYING, LINK_PEER_CLOSING };
 
-/* What the bytes of a connection are:  UNKNOWN ──connected───▶ HANDSHAKE ──▶ TLS
- *                                          └──legacy──▶ PLAIN ◀──both want it */
+/* What the bytes of a connection are:  UNKNOWN ──connected──▶ HANDSHAKE ──▶ TLS, or PLAIN if both want it */
 enum link_wire { LINK_WIRE_UNKNOWN, LINK_WIRE_HANDSHAKE, LINK_WIRE_TLS, LINK_WIRE_PLAIN };
 
 /* Encrypted bytes on their way to the kernel. The sends that they stand for end only when it has them all. */

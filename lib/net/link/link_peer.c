@@ -128,7 +128,6 @@ enum status link_visit(struct link *link, const struct link_host *host, uint64_t
         return status;
     }
     *out = peer;
-    peer->wire = host->is_legacy ? LINK_WIRE_PLAIN : LINK_WIRE_UNKNOWN;
     const struct link_out_spec hello = {.kind = LINK_HELLO, .deadline_us = UINT64_MAX}; /* the peer has its own */
     CHECK(link_out_send(peer, &hello) == STATUS_OK); /* waits until we are connected */
     return STATUS_OK;

@@ -27,8 +27,6 @@ static void choose_wire(struct link_peer *peer, uint8_t first_byte)
 {
     if (first_byte == TLS_FIRST_BYTE)
         link_tls_begin(peer);
-    else if (peer->link->config.admits_legacy)
-        peer->wire = LINK_WIRE_PLAIN;
     else
         link_peer_breach(peer, first_byte == (LINK_MAGIC & 0xff) ? LINK_REFUSED_VERSION : LINK_REFUSED_MAGIC);
 }

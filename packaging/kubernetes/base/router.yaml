@@ -69,6 +69,7 @@ spec:
             - --members=/var/lib/shoal/keys/members.json
             - --state=/var/lib/shoal/router
             - --listen=0.0.0.0:8000
+            - --plain-http # inside the cluster; end TLS at an Ingress
             - --advertise=http://shoal.$(POD_NAMESPACE):8000
             - --metrics=0.0.0.0:7492
             - --leave-s=10 # until every node has taken the pod out of the Service

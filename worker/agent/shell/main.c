@@ -15,6 +15,7 @@
 #include "base/options/opts.h"
 #include "base/os/log_queue.h"
 #include "base/os/module.h"
+#include "base/os/dumps.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
 #include "worker/agent/shell/launch.h"
@@ -150,6 +151,7 @@ int main(int argc, char **argv)
     struct error error = {0};
     int exit_code;
     terminal_fill_standard();
+    dumps_forbid();
     service_ignore_hangup();
     service_heed_term();
     if (argc > 1 && strcmp(argv[1], "launch") == 0)

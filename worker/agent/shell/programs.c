@@ -130,7 +130,7 @@ static void ask_version(struct shell_program *program, uint64_t now_us)
     struct error error = {0};
     char *output = output_path(program);
     const char *const argv[] = {program->path, program->kind->version_argument, NULL};
-    const char *const environment[] = {"VLLM_NO_USAGE_STATS=1", "DO_NOT_TRACK=1", NULL};
+    const char *const environment[] = {"VLLM_NO_USAGE_STATS=1", "DO_NOT_TRACK=1", KIND_AGENTS_SECRETS, NULL};
     const struct proc_config config = {
         .argv = argv, .env = environment, .log_path = output, .new_session = true, .nice = 10};
     (void)unlink(output);

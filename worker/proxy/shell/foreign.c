@@ -888,8 +888,7 @@ struct foreign *foreign_start(const struct foreign_config *config, uint16_t *lin
     CHECK(uv_queue_work(&config->loop->uv, &foreign->opening, open_model, on_model_opened) == 0);
     if (config->options->stages > 1) {
         struct error error = {0};
-        *link_port = (uint16_t)config->options->link_port;
-        if (*link_port == 0 && foreign_launch_find_port(config->options->link_host, link_port, &error) != STATUS_OK) {
+        if (foreign_launch_find_leader_port(config->options->link_host, link_port, &error) != STATUS_OK) {
             end(foreign, &error);
         }
     }

@@ -23,6 +23,9 @@
 enum { FOLDER_BYTES_MAX = 90, DEVICES_BYTES_MAX = 4096, DEVICE_MAX = 1023 }; /* a socket's path has 107 bytes at most */
 /* A server binds its port only after minutes of loading. These are below the ports that the kernel hands out meanwhile. */
 enum { PORT_FIRST = 10000, PORTS = 10000, PORT_TRIES = 100, SETTINGS_BYTES_MAX = 4096 };
+/* A leader's port has no key. It is where SGLang has such ports, which Ansible closes, and not among the agent's --ports,
+ * which routers must reach. */
+enum { LEADER_PORT_FIRST = 22000, LEADER_PORTS = 7900 };
 
 static enum status name_sockets(struct foreign_launch *launch, const char *job, struct error *error)
 {
@@ -46,22 +49,28 @@ static enum status name_sockets(struct foreign_launch *launch, const char *job, 
     snprintf(launch->events_endpoint, sizeof(launch->events_endpoint), "%s%s/events", scheme, folder);
     snprintf(launch->replay_endpoint, sizeof(launch->replay_endpoint), "%s%s/replay", scheme, folder);
     snprintf(launch->settings_path, sizeof(launch->settings_path), "%s/server.yaml", folder);
+    snprintf(launch->rendezvous_path, sizeof(launch->rendezvous_path), "%s/rendezvous", folder);
+    (void)unlink(launch->rendezvous_path); /* it would have the addresses of dead ranks */
     (void)unlink(launch->socket_path); /* ZeroMQ does this for the other two */
     return STATUS_OK;
 }
 
-enum status foreign_launch_find_port(const char *address, uint16_t *port, struct error *error)
+static enum status find_port(const char *address, unsigned first, unsigned count, uint16_t *port, struct error *error)
 {
     for (unsigned tries = 0; tries < PORT_TRIES; tries++) {
         uint32_t random;
         crypto_random(&random, sizeof(random));
-        *port = (uint16_t)(PORT_FIRST + random % (PORTS - 1));
+        *port = (uint16_t)(first + random % (count - 1));
         if (port_look_at(address, *port) == PORT_FREE && port_look_at(address, *port + 1U) == PORT_FREE) {
             return STATUS_OK;
         }
     }
-    return error_set(error, STATUS_IO, "found no free port for the server between %d and %d", PORT_FIRST,
-                     PORT_FIRST + PORTS - 1);
+    return error_set(error, STATUS_IO, "found no free port for the server between %u and %u", first, first + count - 1);
+}
+
+enum status foreign_launch_find_leader_port(const char *address, uint16_t *port, struct error *error)
+{
+    return find_port(address, LEADER_PORT_FIRST, LEADER_PORTS, port, error);
 }
 
 static enum status write_settings(const struct kind *kind, const struct kind_launch *wanted, struct error *error)
@@ -216,6 +225,29 @@ static void add_no_proxy(struct foreign_launch *launch)
     }
 }
 
+/* The agent fetches the models, so a server gets such a secret only from a variable that is meant for servers. */
+static void hide_secrets(struct foreign_launch *launch)
+{
+    static const char *const names[] = {KIND_AGENTS_SECRETS};
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        char meant[64];
+        snprintf(meant, sizeof(meant), "SHOAL_SERVER_%s", names[i]);
+        const char *value = getenv(meant);
+        kind_words_add(&launch->environment, "%s%s%s", names[i], value != NULL ? "=" : "", value != NULL ? value : "");
+    }
+}
+
+static void add_environment(struct foreign_launch *launch, const struct shell_options *options, const char *program)
+{
+    add_path(launch, program);
+    add_interface(launch, options);
+    add_no_proxy(launch);
+    hide_secrets(launch);
+    for (size_t i = 0; i < options->engine_env.count; i++) {
+        kind_words_set(&launch->environment, options->engine_env.items[i]);
+    }
+}
+
 static uint64_t hash_settings(const struct shell_options *options)
 {
     const int64_t layout[] = {options->ranks, options->stages, options->device != NULL};
@@ -316,7 +348,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         uint8_t key[FOREIGN_KEY_BYTES / 2];
         crypto_random(key, sizeof(key));
         crypto_hex(launch->key, key, sizeof(key));
-        status = foreign_launch_find_port("127.0.0.1", &launch->port, error);
+        status = find_port("127.0.0.1", PORT_FIRST, PORTS, &launch->port, error);
     }
     launch->settings_hash = hash_settings(options);
     if (status == STATUS_OK && options->kv_host_mib > 0) {
@@ -340,6 +372,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .port = launch->port,
         .key = launch->key,
         .settings_path = launch->settings_path,
+        .rendezvous_path = launch->rendezvous_path,
         .events_endpoint = launch->events_endpoint,
         .replay_endpoint = launch->replay_endpoint,
         .ranks = (unsigned)tensor_ranks,
@@ -366,12 +399,7 @@ enum status foreign_launch_make(struct foreign_launch *launch, const struct shel
         .arguments_count = options->engine_args.count};
     target->kind->command(&wanted, &launch->arguments, &launch->environment);
     json_free(config);
-    add_path(launch, wanted.program);
-    add_interface(launch, options);
-    add_no_proxy(launch);
-    for (size_t i = 0; i < options->engine_env.count; i++) {
-        kind_words_set(&launch->environment, options->engine_env.items[i]);
-    }
+    add_environment(launch, options, wanted.program);
     status = target->kind->write_settings != NULL ? write_settings(target->kind, &wanted, error) : STATUS_OK;
     status = status == STATUS_OK ? tell_metrics(launch, target->kind, options->job, error) : status;
     return status == STATUS_OK ? show_devices(launch, options, error) : status;

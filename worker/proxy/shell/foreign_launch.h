@@ -13,8 +13,8 @@ struct foreign_launch {
     bool lacks_transfer;  /* the caller sets it, too: whatever the options say */
     int folder_fd;        /* stands for a job's folder whose name is relative, or too long for a socket; 0: it isn't */
     char socket_path[FOREIGN_PATH_BYTES], events_endpoint[FOREIGN_PATH_BYTES], replay_endpoint[FOREIGN_PATH_BYTES];
-    char settings_path[FOREIGN_PATH_BYTES];
-    char *short_folder;          /* beside the job's, for those four; removed with the launch. NULL: none is needed */
+    char settings_path[FOREIGN_PATH_BYTES], rendezvous_path[FOREIGN_PATH_BYTES];
+    char *short_folder;          /* beside the job's, for those five; removed with the launch. NULL: none is needed */
     uint16_t port;               /* of 127.0.0.1; 0: it listens at socket_path */
     char key[FOREIGN_KEY_BYTES]; /* for the port */
     struct kind_words arguments, environment;
@@ -25,9 +25,8 @@ struct foreign_launch {
 
 /* Whether the model has a part for images that no argument turns off. */
 bool foreign_launch_has_vision(const struct shell_options *options, const struct kind *kind);
-/* A port that is free at that address now, and likely to stay so while a server loads. */
-/* The next port is free, too. */
-MUST_CHECK enum status foreign_launch_find_port(const char *address, uint16_t *port, struct error *error);
+/* For the ranks of several nodes to meet at. It and the next one are free now, and likely to stay so while a server loads. */
+MUST_CHECK enum status foreign_launch_find_leader_port(const char *address, uint16_t *port, struct error *error);
 /* Also removes the sockets that an earlier server left, and writes its settings file. Free it after a failure, too. */
 MUST_CHECK enum status foreign_launch_make(struct foreign_launch *launch, const struct shell_options *options,
                                            const struct target *target, struct error *error);

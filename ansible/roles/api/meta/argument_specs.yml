@@ -15,4 +15,4 @@ argument_specs:
       api_tls_pem:
         type: str
         default: ""
-        description: Certificate chain and private key, as PEM text. With them it serves HTTPS on port 8100; without, HTTP on loopback.
+        description: Certificate chain and private key, as PEM text. With them it serves HTTPS on port 8100; without, HTTP on loopback, or with C(plain-http) at another C(listen).

@@ -13,6 +13,17 @@
   loop: "{{ {'secret': api_client_secret, 'pem': api_tls_pem} | dict2items | selectattr('value') | list }}"
   no_log: true
 
+- name: Read its present settings
+  ansible.builtin.slurp:
+    src: /etc/shoal/api.conf
+  register: api_found
+  failed_when: false
+
+- name: Report that it stays without TLS
+  ansible.builtin.debug:
+    msg: "shoal api on {{ inventory_hostname }} keeps serving without TLS. Set api_tls_pem, or confirm it with plain-http: true in api_options"
+  when: api_stays_plain | bool
+
 - name: Write the settings
   ansible.builtin.template:
     src: api.conf.j2

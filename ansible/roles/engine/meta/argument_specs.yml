@@ -19,8 +19,7 @@ argument_specs:
         type: str
         default: ""
         description: >-
-          The version of NIXL to install beside vLLM and SGLang, such as C(1.5.1), for models with C(kv_transfer). Its ports are then open only
-          to workers, also without C(firewall_enabled).
+          The version of NIXL to install beside vLLM and SGLang, such as C(1.5.1), for models with C(kv_transfer).
       engine_pip_arguments:
         type: list
         elements: str

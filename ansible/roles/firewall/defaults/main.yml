@@ -8,6 +8,9 @@ firewall_interface: ""
 # Addresses and networks of operators' own machines, which may reach the coordinators on any interface.
 firewall_operators: []
 
+# Addresses and networks of other machines that may reach the ports of inference servers, such as workers outside the inventory.
+firewall_peers: []
+
 # Who may use the API: addresses and networks; nobody named: everyone.
 firewall_clients: []
 

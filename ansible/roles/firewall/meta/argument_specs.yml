@@ -6,7 +6,7 @@ argument_specs:
       firewall_enabled:
         type: bool
         default: false
-        description: Whether C(shoal.fleet.site) closes the ports of coordinators and engines.
+        description: Whether C(shoal.fleet.site) closes the ports of coordinators and engines. It always closes those of inference servers.
       firewall_interface:
         type: str
         default: ""
@@ -16,6 +16,11 @@ argument_specs:
         elements: str
         default: []
         description: Addresses and networks of operators' own machines, which may reach the coordinators on any interface.
+      firewall_peers:
+        type: list
+        elements: str
+        default: []
+        description: Addresses and networks that may reach the ports of inference servers and Open MPI, in addition to the group C(workers).
       firewall_clients:
         type: list
         elements: str

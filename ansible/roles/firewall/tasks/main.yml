@@ -24,7 +24,16 @@
       register: firewall_random
       changed_when: false
       check_mode: false
-      when: firewall_has_ranks
+      when: firewall_has_servers | bool
+
+    - name: Find the ports of SSH # noqa: risky-shell-pipe
+      ansible.builtin.shell: >-
+        { /usr/sbin/sshd -T; systemctl show --property=Listen ssh.socket sshd.socket; } 2>/dev/null
+        | sed -nE 's/^(port |listenaddress [^ ]*:|Listen=[^ ]*:)([0-9]+)( .*)?$/\2/p' | sort -u
+      register: firewall_ssh
+      changed_when: false
+      check_mode: false
+      when: firewall_has_servers | bool
 
     - name: Write the rules
       ansible.builtin.template:

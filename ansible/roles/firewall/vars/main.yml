@@ -2,14 +2,21 @@
 # Coordinators listen on the first, engines and their links on the second.
 firewall_inner: "{{ [coordinator_port | default(7401), worker_ports | default('7500-7599')] }}"
 
-# Open MPI, and the NCCL and Gloo of vLLM and SGLang, listen on every interface, on ports that the kernel picks.
-firewall_has_ranks: >-
-  {{ firewall_enabled | bool and 'workers' in group_names
-  and ('mpirun' in worker_options | default({}) or engine_versions | default({}) | length + engine_builds | default({}) | length > 0) }}
+# The ports of other inference servers and of Open MPI have no authentication, so they are closed with or without firewall_enabled.
+firewall_has_servers: >-
+  {{ 'workers' in group_names and (worker_options | default({}) | list | intersect(['mpirun', 'engine-path']) | length
+  + engine_versions | default({}) | length + engine_builds | default({}) | length + engine_nixl | default('') | length > 0) }}
+firewall_workers: "{{ groups.workers if firewall_has_servers | bool else [] }}"
 
-# KV transfer has no authentication, so its ports are for workers alone, with or without firewall_enabled.
-firewall_lenders: "{{ groups.workers if 'workers' in group_names and engine_nixl | default('') else [] }}"
+# Ranks meet at a port of the first range. NCCL, Gloo and Open MPI then listen on ports that the kernel picks.
+firewall_rank_ports: "{{ ['22000-29999', firewall_random.stdout.split() | join('-')] }}"
 firewall_kv_ports: "{{ (worker_options | default({}))['kv-ports'] | default('7600-7799') }}"
+
+# Ports that may lie in those ranges, and are not the servers': the operators' ways in, and those with rules of their own.
+firewall_spared: >-
+  {{ ([ansible_port | default(22, true), router_port | default(8000), (api_options | default({})).listen | default(8100)]
+  + firewall_ssh.stdout_lines | default([]) + firewall_inner + firewall_metrics)
+  | map('string') | map('regex_replace', '^.*:', '') | unique | list }}
 
 firewall_metrics: >-
   {{ ((host_metrics.values() | list if host_watched else [])
@@ -20,7 +27,7 @@ firewall_metrics: >-
 # Whose addresses are in the rules.
 firewall_members: "{{ (groups.coordinators + groups.routers + groups.workers) | unique if firewall_enabled | bool else [] }}"
 firewall_watchers: "{{ groups.monitoring | default([]) }}"
-firewall_hosts: "{{ (firewall_members + firewall_watchers + firewall_lenders) | unique }}"
+firewall_hosts: "{{ (firewall_members + firewall_watchers + firewall_workers) | unique }}"
 firewall_unseen: >-
   {{ firewall_hosts | map('extract', hostvars) | selectattr('ansible_facts.all_ipv4_addresses', 'undefined')
   | map(attribute='inventory_hostname') | list }}

@@ -9,8 +9,8 @@ router_labels: {}
 
 # The certificate chain and its private key, as PEM text.
 router_tls_pem: ""
+# Whether it may serve without a certificate.
+router_plain_http: false
+
 # Further options of `shoal-router --help`, such as cors-origin.
 router_options: {}
-
-# Who may read /metrics where there is no group monitoring: public, private, or auto, which leaves an existing fleet as it is.
-router_metrics: auto

@@ -23,16 +23,13 @@ argument_specs:
         type: str
         default: ""
         description: Certificate chain and private key, as PEM text. With them it serves HTTPS, and a change reloads it.
+      router_plain_http:
+        type: bool
+        default: false
+        description: Serve without a certificate, so that keys and prompts travel unencrypted. A fleet that does so already goes on without it.
       router_options:
         type: dict
         default: {}
         description: >-
           Further options of C(shoal-router --help), such as C({tls-cert: /etc/ssl/shoal.pem, tls-key: /etc/ssl/shoal.key}) for files
           that you install yourself, and that the user C(shoal) can read.
-      router_metrics:
-        type: str
-        default: auto
-        choices: [auto, private, public]
-        description: >-
-          Without a group C(monitoring), C(private) serves metrics on 127.0.0.1:7492, and C(public) on the API port, to anybody. C(auto) is
-          private in a new fleet, and leaves an existing one as it is.

@@ -4,22 +4,8 @@
     msg: "router_count must be from 1 to 16, not {{ router_count }}"
   when: router_count | int not in range(1, 17)
 
-- name: Read the router's present settings
-  ansible.builtin.slurp:
-    src: /etc/shoal/router.conf
-  register: router_found
-  failed_when: false
-
-- name: Record whether it serves metrics to clients
-  ansible.builtin.set_fact:
-    router_was_public: "{{ router_found.content is defined and router_found.content | b64decode is not search('(?m)^ *metrics *=') }}"
-
-- name: Warn that clients can read the metrics
-  ansible.builtin.debug:
-    msg: >-
-      WARNING: whoever reaches port {{ router_port }} of {{ inventory_hostname }} can read tenants' names, tokens and cost at /metrics,
-      without a key. Set router_metrics to private to close it, or to public to keep it without this warning
-  when: router_metrics == 'auto' and router_is_public | bool and not router_is_watched and 'metrics' not in router_options
+- name: Decide whether it may serve without TLS
+  ansible.builtin.import_tasks: plain.yml
 
 - name: Find the host's memory
   ansible.builtin.setup:

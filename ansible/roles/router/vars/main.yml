@@ -6,7 +6,19 @@ router_settings:
   leave-s: 5
   drain-s: 120
 
-router_secured: "{{ {'tls-cert': '/etc/shoal/router.pem', 'tls-key': '/etc/shoal/router.pem'} if router_tls_pem else {} }}"
+router_loopback: "(127[.]|localhost:|.::1.:)"
+router_is_plain: >-
+  {{ not router_tls_pem and 'tls-cert' not in router_options and router_options.listen | default('') is not match(router_loopback) }}
+router_is_unasked: "{{ router_is_plain | bool and not router_plain_http | bool and not router_options['plain-http'] | default(false) | bool }}"
+
+# A new router follows its fleet.
+router_stays_plain: >-
+  {{ router_was_plain | default(groups.routers | map('extract', hostvars) | selectattr('router_was_plain', 'defined')
+  | map(attribute='router_was_plain') | map('bool') | select | list | length > 0) }}
+
+router_secured: >-
+  {{ {'tls-cert': '/etc/shoal/router.pem', 'tls-key': '/etc/shoal/router.pem'} if router_tls_pem
+  else {'plain-http': true} if '--plain-http' in router_help.stdout | default('') else {} }}
 router_labelled: "{{ {'label': router_labels | dictsort | map('join', '=') | list} if router_labels else {} }}"
 
 # Routers of one host share the port, the folder of batches, and the memory that one would take for requests.
@@ -16,14 +28,8 @@ router_shared: >-
   256] | max}
   if router_count | int > 1 else {} }}
 
-# A fleet that has served its metrics on the API's port goes on doing so, also on new routers: somebody may scrape them there.
-# On a shared port, scrapes would alternate between routers.
-router_is_public: >-
-  {{ router_count | int == 1 and (router_metrics == 'public' or router_metrics == 'auto' and groups.routers | map('extract', hostvars)
-  | selectattr('router_was_public', 'defined') | map(attribute='router_was_public') | map('bool') | select | list | length > 0) }}
-
 # With a group monitoring, every program has an address for its metrics already.
-router_private: "{{ {} if router_is_public | bool or router_is_watched else {'metrics': '127.0.0.1:7492'} }}"
+router_private: "{{ {} if router_is_watched else {'metrics': '127.0.0.1:7492'} }}"
 
 # As host_watched, which is defined only inside the role host.
 router_is_watched: "{{ groups.monitoring | default([]) | length > 0 }}"

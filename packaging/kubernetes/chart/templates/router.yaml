@@ -44,6 +44,9 @@ spec:
             - --members=/var/lib/shoal/keys/members.json
             - --state=/var/lib/shoal/router
             - --listen={{ include "shoal.any" $ }}:8000
+            {{- if not (contains "--tls-cert" (join " " .Values.router.args)) }}
+            - --plain-http # inside the cluster; end TLS at an Ingress
+            {{- end }}
             - --advertise=http://shoal.$(POD_NAMESPACE):8000
             - --metrics={{ include "shoal.any" $ }}:7492
             - --leave-s=10 # until every node has taken the pod out of the Service

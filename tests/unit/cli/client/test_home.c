@@ -260,26 +260,27 @@ static int remove_folder(void **state)
     return rmdir(folder);
 }
 
-static void test_a_clusters_key_stays_on_its_host(void **state)
+static void test_only_scheme_host_and_port_make_a_server_the_same(void **state)
 {
     (void)state;
     static const struct {
         const char *own, *other;
         bool same;
     } rows[] = {
-        {"http://127.0.0.1:8000/v1", "http://127.0.0.1:8001/v1", true},
-        {"http://127.0.0.1:8000/v1", "http://localhost:8000", true},
-        {"http://127.0.0.1:8000/v1", "http://[::1]:8000/v1", true},
-        {"http://10.0.0.5:8000/v1", "http://10.0.0.5/v1", true},
+        {"http://127.0.0.1:8000/v1", "http://127.0.0.1:8000/", true},
+        {"https://llm.example.com/v1", "https://LLM.example.com:443/v1", true},
+        {"https://llm.example.com:8000/v1", "http://llm.example.com:8000/v1", false},
+        {"http://127.0.0.1:8000/v1", "http://127.0.0.1:8001/v1", false},
+        {"http://127.0.0.1:8000/v1", "http://localhost:8000", false}, /* which may be the next one */
+        {"http://127.0.0.1:8000/v1", "http://[::1]:8000/v1", false},
+        {"http://10.0.0.5:8000/v1", "http://10.0.0.5/v1", false},
         {"http://127.0.0.1:8000/v1", "http://10.0.0.5:8000/v1", false},
         {"http://127.0.0.1:8000/v1", "http://127.example.com:8000/v1", false},
         {"http://127.0.0.1:8000/v1", "http://127.0.0.1:8000@example.com/v1", false},
         {"http://10.0.0.5:8000/v1", "http://10.0.0.50:8000/v1", false},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
-        struct home_client client = {0};
-        snprintf(client.url, sizeof(client.url), "%s", rows[i].own);
-        if (home_client_is_at(&client, rows[i].other) != rows[i].same)
+        if (home_is_same_server(rows[i].own, rows[i].other) != rows[i].same)
             fail_msg("%s", rows[i].other);
     }
 }
@@ -287,7 +288,7 @@ static void test_a_clusters_key_stays_on_its_host(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_a_clusters_key_stays_on_its_host),
+        cmocka_unit_test(test_only_scheme_host_and_port_make_a_server_the_same),
         cmocka_unit_test(test_folder_is_where_it_was_told),
         cmocka_unit_test(test_commands_name_the_folder_where_it_is_needed),
         cmocka_unit_test(test_a_cluster_that_is_not_there_or_stopped_is_said_to_be),

@@ -67,7 +67,7 @@ static void start_with_operators(struct fsm *fsm)
 
 static const struct proto_audit_entry *entry_at(const struct fsm *fsm, size_t position)
 {
-    return fsm->audit.entries[(fsm->audit.first + position) % FSM_AUDIT_MAX];
+    return fsm->audit.entries[(fsm->audit.first + position) % FSM_AUDIT_SLOTS];
 }
 
 static void pass_through_snapshot(struct fsm *fsm)
@@ -193,6 +193,7 @@ static void test_the_log_is_bounded_and_the_same_after_a_snapshot(void **state)
     for (size_t which = 0; which < 2; which++) {
         struct fsm *fsm = &fsms[which];
         start(fsm);
+        fsm->level = 7; /* where refusals count like other entries */
         for (size_t i = 0; i < count; i++) {
             const struct proto_cmd_once refused = {.sequence = i,
                                                    .seen_index = fsm->index,
@@ -213,6 +214,37 @@ static void test_the_log_is_bounded_and_the_same_after_a_snapshot(void **state)
     assert_memory_equal(hashes[0], hashes[1], 32);
 }
 
+static void test_refusals_push_no_entry_out(void **state)
+{
+    (void)state;
+    static char detail[AUDIT_DETAIL_MAX];
+    struct fsm fsm;
+    uint8_t hashes[2][32];
+    memset(detail, 'x', sizeof(detail));
+    start_with_operators(&fsm);
+    const size_t count = FSM_AUDIT_BYTES_MAX / AUDIT_DETAIL_MAX, before = fsm.audit.count;
+    for (size_t i = 0; i < count; i++) {
+        const struct proto_cmd_once refused = {.client = 2,
+                                               .sequence = i,
+                                               .seen_index = fsm.index,
+                                               .note = {.action = BYTES_LITERAL("apply"),
+                                                        .detail = bytes_of(detail, sizeof(detail)),
+                                                        .status = BYTES_LITERAL("denied")}};
+        assert_int_equal(apply(&fsm, PROTO_CMD_ONCE, &refused), STATUS_DENIED);
+    }
+    assert_int_equal(give(&fsm, "otto", add_tenant()), STATUS_OK);
+    fsm_hash(&fsm, hashes[0]);
+    pass_through_snapshot(&fsm);
+    fsm_hash(&fsm, hashes[1]);
+    assert_memory_equal(hashes[0], hashes[1], 32);
+    assert_int_equal(verify(&fsm).first, 1);
+    assert_int_equal(fsm.audit.count, before + fsm.audit.refusals + 1);
+    const struct fsm_audit *overflow = &fsm.audit_overflow;
+    assert_true(overflow->count > 0 && overflow->bytes <= FSM_REFUSALS_BYTES_MAX);
+    assert_int_equal(overflow->entries[overflow->count - 1]->sequence, count - fsm.audit.refusals); /* the latest */
+    fsm_free(&fsm);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -221,6 +253,7 @@ int main(void)
         cmocka_unit_test(test_a_repeated_command_is_recorded_once_and_without_secrets),
         cmocka_unit_test(test_the_chain_shows_changed_and_missing_entries),
         cmocka_unit_test(test_the_log_is_bounded_and_the_same_after_a_snapshot),
+        cmocka_unit_test(test_refusals_push_no_entry_out),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -64,7 +64,7 @@ static bool relays(void)
 }
 
 struct setup {
-    bool a_plain, b_plain, a_legacy, b_admits_legacy;
+    bool a_plain, b_plain;
 };
 
 static void open_all(struct setup setup)
@@ -74,7 +74,6 @@ static void open_all(struct setup setup)
     memcpy(of_b.token, of_a.token, LINK_TOKEN_BYTES);
     of_a.plain = setup.a_plain;
     of_b.plain = setup.b_plain;
-    of_b.admits_legacy = setup.b_admits_legacy;
     open_end(&a, &of_a);
     open_end(&b, &of_b);
 
@@ -83,7 +82,7 @@ static void open_all(struct setup setup)
     const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(bind(listener, (struct sockaddr *)&address, length) == 0 && listen(listener, 1) == 0 &&
                 getsockname(listener, (struct sockaddr *)&address, &length) == 0);
-    const struct link_host host = {"127.0.0.1", ntohs(address.sin_port), of_a.token, of_a.epoch, setup.a_legacy};
+    const struct link_host host = {"127.0.0.1", ntohs(address.sin_port), of_a.token, of_a.epoch};
     struct link_peer *peer = NULL;
     assert_int_equal(link_visit(a.link, &host, 0, &peer, NULL), STATUS_OK);
     memset(&relay, 0, sizeof(relay));
@@ -138,9 +137,7 @@ static void test_nothing_is_readable_unless_both_ends_want_it(void **state)
     } cases[] = {{{0}, false},
                  {{.a_plain = true}, false},
                  {{.b_plain = true}, false},
-                 {{.b_admits_legacy = true}, false},
-                 {{.a_plain = true, .b_plain = true}, true},
-                 {{.a_legacy = true, .b_admits_legacy = true}, true}};
+                 {{.a_plain = true, .b_plain = true}, true}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         join_all(cases[i].setup);
         send_block(&a, 1);
@@ -176,8 +173,10 @@ static void test_a_host_that_was_reached_gets_time_for_the_handshake(void **stat
 static void test_a_member_without_a_handshake_is_refused(void **state)
 {
     (void)state;
-    open_all((struct setup){.a_legacy = true, .b_plain = true});
-    UNTIL(&a, &b, relays() && refused_by_b(LINK_REFUSED_VERSION) == 1);
+    open_all((struct setup){.b_plain = true});
+    const uint8_t header[LINK_HEADER_BYTES] = {LINK_MAGIC & 0xff};
+    pass_on(relay.to_b, header, sizeof(header));
+    UNTIL(&a, &b, refused_by_b(LINK_REFUSED_VERSION) == 1);
     assert_int_equal(b.joined, 0);
     close_all();
 }
