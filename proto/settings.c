@@ -66,8 +66,19 @@ size_t setting_bytes(const struct setting *setting)
 uint64_t setting_number(const struct setting *setting, const void *record)
 {
     const void *field = (const char *)record + setting->offset;
+    if (setting->third_offset != 0 && *((const bool *)record + setting->third_offset)) {
+        return 2;
+    }
     return setting->type == SETTING_SWITCH ? *(const bool *)field
                                            : MAX_OF(*(const uint64_t *)field, (uint64_t)setting->zero_is_one);
+}
+
+void setting_set_switch(const struct setting *setting, void *record, uint64_t position)
+{
+    *(bool *)setting_field(setting, record) = position == 1;
+    if (setting->third_offset != 0) {
+        *((bool *)record + setting->third_offset) = position == 2;
+    }
 }
 
 struct bytes setting_text(const struct setting *setting, const void *record)
@@ -96,6 +107,8 @@ void setting_reset(const struct setting *setting, void *record)
     memset(setting_field(setting, record), 0, setting_bytes(setting));
     if (setting->type == SETTING_NUMBER) {
         *(uint64_t *)setting_field(setting, record) = setting->otherwise;
+    } else if (setting->type == SETTING_SWITCH) {
+        setting_set_switch(setting, record, 0);
     }
 }
 
@@ -110,6 +123,10 @@ bool setting_equal(const struct setting *setting, const void *a, const void *b)
 
 void setting_copy(const struct setting *setting, void *to, const void *from)
 {
+    if (setting->type == SETTING_SWITCH) {
+        setting_set_switch(setting, to, setting_number(setting, from));
+        return;
+    }
     memmove(setting_field(setting, to), (const char *)from + setting->offset, setting_bytes(setting));
 }
 

@@ -115,6 +115,7 @@ struct setting {
     uint64_t item_bytes_max; /* of a list */
     const char *words;       /* "a|b|c" */
     uint64_t otherwise;      /* the default: a number, or the position of a word */
+    size_t third_offset;     /* of a switch that has got a third word: the bool that stands for it */
     enum setting_syntax syntax;
     bool is_plus_one;  /* stored as the number + 1, so that 0 can mean none */
     bool zero_is_one;  /* 1 is stored as 0, which older format levels can hold */
@@ -144,6 +145,7 @@ size_t setting_bytes(const struct setting *setting); /* the size of that type */
 bool setting_is_text(const struct setting *setting); /* its field is a struct bytes */
 /* Of a uint64_t or a switch. */
 uint64_t setting_number(const struct setting *setting, const void *record);
+void setting_set_switch(const struct setting *setting, void *record, uint64_t position); /* of its word */
 /* Of a text; of a word or a switch, the word that applies. */
 struct bytes setting_text(const struct setting *setting, const void *record);
 const struct proto_name *setting_list(const struct setting *setting, const void *record, size_t *count);

@@ -133,9 +133,10 @@ const struct setting settings[] = {
     {ROW("chat_template", chat_template, TEXT, RESTART), .most = 65536, .flag = "chat-template", .value = "TEMPLATE",
      .is_in_up = true, .label = "chat template", .unset = "the model's own",
      .help = "Chat template to use instead of the model's own: a Jinja file, its text, or the built-in deepseek-v3.2 or deepseek-v4"},
-    {ROW("client_specials", client_specials, SWITCH, ROUTING), .words = "text|tokens",
+    {ROW("client_specials", client_specials, SWITCH, ROUTING), .words = "auto|tokens|text",
+     .third_offset = offsetof(struct proto_view_model, text_prompts),
      .flag = "client-specials", .value = "KIND", .is_in_up = true, .label = "special tokens",
-     .help = "How special tokens in messages and prompts are read; as tokens, they let clients forge turns"},
+     .help = "How clients' special tokens are read; with auto, as tokens in raw prompts, and as text in messages, where they could forge turns"},
     {ROW("tool_calls", tool_format, WORD, ROUTING),
      .words = "auto|none|hermes|mistral|llama3|granite|qwen-xml|seed|glm|minimax|deepseek-r1|deepseek-v3.1|"
               "deepseek-v3.2|deepseek-v4|kimi|gemma4|harmony|deepseek-v4.1|muse|inkling",

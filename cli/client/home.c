@@ -213,6 +213,7 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     up.client_specials = json_bool(json_get(root, "client_specials"), false);
     /* Releases before the word served this way unasked, and an upgrade must not stop them. */
     up.plain_http = json_bool(json_get(root, "plain_http"), up.listen[0] != '\0' && up.tls_cert[0] == '\0');
+    up.text_prompts = json_bool(json_get(root, "text_prompts"), false);
     up.is_logged = json_bool(json_get(root, "is_logged"), false);
     const struct json *ports = json_get(root, "coordinator_ports");
     bool sound = up.coordinators >= 1 && up.coordinators <= HOME_COORDINATORS_MAX && up.nodes >= 1 &&
@@ -248,6 +249,7 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     json_add_text(json, "tool_format", up->tool_format);
     json_add_text(json, "reasoning_format", up->reasoning_format);
     json_add_bool(json, "client_specials", up->client_specials);
+    json_add_bool(json, "text_prompts", up->text_prompts);
     json_add_bool(json, "is_logged", up->is_logged);
     json_break(json, "\n ");
     json_add_integer(json, "coordinators", up->coordinators);

@@ -43,7 +43,7 @@ struct home_up {
     char fabric_devices[256];                   /* of --fabric ucx; "": TCP */
     char tool_format[17], reasoning_format[17]; /* "": as the model's template has it */
     bool plain_http; /* `listen` may be served without a certificate */
-    bool client_specials;
+    bool client_specials, text_prompts;
     bool is_logged; /* the coordinators had this model once: where they have it no more, it was removed */
     int64_t coordinators, nodes, routers, replicas;
     int64_t ranks, stages;                     /* of each replica; 1 and up */

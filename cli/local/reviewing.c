@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/os/terminal.h"
+#include "model/builtin_templates.h"
 #include "model/onnx.h"
 
 void reviewing_warn(const char *path, const struct review *review)
@@ -30,11 +31,18 @@ enum status reviewing_check(const struct model_desc *desc, const char *adapter, 
 
 enum status reviewing_check_path(const char *path, const char *adapter, bool is_foreign, struct error *error)
 {
+    return reviewing_check_adapter(path, (struct bytes){0}, adapter, is_foreign, error);
+}
+
+enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter, bool is_foreign, struct error *error)
+{
     struct model_desc *desc = NULL;
     if ((!file_is_dir(adapter != NULL ? adapter : path) && !onnx_is_graph(path)) ||
         (model_open(path, &(struct model_options){.vocab_only = true}, &desc, NULL) != STATUS_OK && adapter == NULL))
         return STATUS_OK;
-    const enum status status = reviewing_check(desc, adapter, is_foreign, error);
+    enum status status = desc != NULL ? builtin_templates_apply(desc, chat_template, error) : STATUS_OK;
+    if (status == STATUS_OK)
+        status = reviewing_check(desc, adapter, is_foreign, error);
     model_close(desc);
     return status;
 }

@@ -12,5 +12,7 @@ MUST_CHECK enum status reviewing_check(const struct model_desc *desc, const char
 /* The same by the model's path, which need not be on this machine. */
 MUST_CHECK enum status reviewing_check_path(const char *path, const char *adapter, bool is_foreign,
                                             struct error *error);
+/* The same for an adapter of that model, which is served with that chat_template setting. */
+MUST_CHECK enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter, bool is_foreign, struct error *error);
 
 #endif

@@ -44,7 +44,7 @@ static enum status check_pair(const struct proto_view_model *adapter, const stru
                                  (int)base->engine.length, (const char *)base->engine.data);
         char *base_path = path_of(base);
         status =
-            status == STATUS_OK ? reviewing_check_path(base_path, path, settings_are_foreign(base), error) : status;
+            status == STATUS_OK ? reviewing_check_adapter(base_path, base->chat_template, path, settings_are_foreign(base), error) : status;
         mem_free(base_path);
     }
     if (status != STATUS_OK) {

@@ -302,7 +302,7 @@ static enum status take_size(const struct setting *setting, const char *text, ui
     return STATUS_OK;
 }
 
-static enum status take_word(const struct setting *setting, struct bytes text, void *field, struct error *error)
+static enum status take_word(const struct setting *setting, struct bytes text, void *record, struct error *error)
 {
     const int position = setting_word_position(setting->words, text);
     if (position < 0) {
@@ -314,10 +314,10 @@ static enum status take_word(const struct setting *setting, struct bytes text, v
         return STATUS_INVALID;
     }
     if (setting->type == SETTING_SWITCH) {
-        *(bool *)field = position > 0;
+        setting_set_switch(setting, record, (uint64_t)position);
     } else {
         const bool is_empty = (uint64_t)position == setting->otherwise && !setting->flag_is_verbatim;
-        *(struct bytes *)field = is_empty ? (struct bytes){0} : text;
+        *(struct bytes *)setting_field(setting, record) = is_empty ? (struct bytes){0} : text;
     }
     return STATUS_OK;
 }
@@ -408,7 +408,7 @@ static enum status take(const struct setting *setting, const struct served_value
         if (field == &record->engine) {
             record->engine_build = settings_cut_build(&word);
         }
-        return take_word(setting, word, field, error);
+        return take_word(setting, word, record, error);
     }
     *(struct bytes *)field = bytes_of_text(value->text);
     return value->text[0] != '\0' ? check_text(setting, value->text, setting->most, error) : STATUS_OK;

@@ -101,6 +101,7 @@ static const char *find_misuse(const struct distill_options *options)
 
 struct run {
     const struct distill_options *options;
+    struct distill_counts counts;
     char *output; /* the adapter or the export, without a slash at its end */
     struct model_desc *student /* NULL: it only exports */, *teacher;
     struct distill_data data;
@@ -157,8 +158,10 @@ static void print_json(const struct run *run, const struct train_result *result)
     json_begin_object(&json, NULL);
     json_add_text(&json, "output", run->output);
     json_add_count(&json, "prompts", run->data.prompts.count);
-    json_add_count(&json, "held_out_prompts", run->data.held_out);
-    if (result != NULL) {
+    json_add_count(&json, "held_out_prompts", run->counts.held_out);
+    if (result == NULL) {
+        json_add_count(&json, "cut_off_answers", run->counts.cut_off);
+    } else {
         json_add_count(&json, "held_out_tokens", result->after.tokens);
         json_add_count(&json, "resumed_step", result->resumed_step);
         json_add_significant(&json, "initial_kl", result->before.kl, 6);
@@ -173,11 +176,14 @@ static void print_json(const struct run *run, const struct train_result *result)
 
 static void print_text(const struct run *run, const struct train_result *result, uint64_t bytes)
 {
-    const size_t held_out = run->data.held_out, training = run->data.prompts.count - held_out;
+    const size_t held_out = run->counts.held_out, training = run->counts.training;
     char amount[32], tokens[AMOUNTS_COUNT_BYTES];
     if (result == NULL) {
         printf("Wrote %s/trl and %s/deepspeed: %zu examples to train on, and %zu held out\n", run->output, run->output,
                training, held_out);
+        if (run->counts.cut_off > 0) {
+            printf("Answers that were cut off and left out: %zu. To keep them, raise --max-tokens or --context\n", run->counts.cut_off);
+        }
         return;
     }
     printf("\nWrote %s (%s), trained on %zu prompts", run->output, amounts_bytes(bytes, amount), training);
@@ -269,9 +275,10 @@ static enum status use_answers(struct run *run, const struct train_config *train
     const bool trains = run->student != NULL;
     struct train_result result = {0};
     uint64_t bytes = 0;
+    run->counts = (struct distill_counts){.training = data->prompts.count - data->held_out, .held_out = data->held_out};
     enum status status =
         trains ? train_run(training, data->examples, data->ids.count, data->held_out, store, &result, error)
-               : distill_export(data, run->output, error);
+               : distill_export(data, run->output, &run->counts, error);
     if (status == STATUS_OK && trains) {
         status = write_adapter(run, &training->lora, result.parameters, &bytes, error);
     }

@@ -40,7 +40,11 @@ MUST_CHECK enum status distill_data_keep(const struct distill_options *options, 
 bool distill_data_reads_alike(const struct distill_data *data, const char *model_path);
 void distill_data_free(struct distill_data *data);
 
-/* distill_export.c: writes the prompts and answers into the folder, for TRL and for DeepSpeed-Chat. */
-MUST_CHECK enum status distill_export(const struct distill_data *data, const char *folder, struct error *error);
+/* distill_export.c: writes the prompts and answers into the folder, for TRL and for DeepSpeed-Chat. An answer that was
+ * cut off is left out, since a trainer would teach it as a whole one. */
+struct distill_counts {
+    size_t training, held_out, cut_off;
+};
+MUST_CHECK enum status distill_export(const struct distill_data *data, const char *folder, struct distill_counts *counts, struct error *error);
 
 #endif

@@ -71,6 +71,12 @@ static enum status write_line(const struct distill_data *data, size_t index, enu
     return status;
 }
 
+static bool is_whole(const struct distill_data *data, size_t index)
+{
+    const struct example *example = &data->examples[index];
+    return example->answer_count > 0 && teacher_is_end(data->words->desc, example->answer[example->answer_count - 1].id);
+}
+
 static enum status write_file(const struct distill_data *data, const char *path, enum form form, bool is_held_out,
                               struct error *error)
 {
@@ -78,7 +84,9 @@ static enum status write_file(const struct distill_data *data, const char *path,
     buf_init(&lines, FILE_BYTES_MAX);
     enum status status = STATUS_OK;
     for (size_t i = 0; status == STATUS_OK && i < data->prompts.count; i++) {
-        status = (i < data->held_out) == is_held_out ? write_line(data, i, form, &lines, error) : STATUS_OK;
+        if (is_whole(data, i) && (i < data->held_out) == is_held_out) {
+            status = write_line(data, i, form, &lines, error);
+        }
     }
     if (status == STATUS_OK) {
         status = lines.overflow ? error_set(error, STATUS_LIMIT, "%s would exceed 1 GiB: lower --max-prompts", path)
@@ -88,11 +96,18 @@ static enum status write_file(const struct distill_data *data, const char *path,
     return status;
 }
 
-enum status distill_export(const struct distill_data *data, const char *folder, struct error *error)
+enum status distill_export(const struct distill_data *data, const char *folder, struct distill_counts *counts, struct error *error)
 {
     enum form trl = FORM_TRL_CHATS;
+    *counts = (struct distill_counts){0};
     for (size_t i = 0; i < data->prompts.count; i++) {
         trl = is_chat(&data->prompts.items[i]) ? trl : FORM_TRL_TEXTS;
+        counts->cut_off += !is_whole(data, i);
+        counts->held_out += is_whole(data, i) && i < data->held_out;
+    }
+    counts->training = data->prompts.count - counts->cut_off - counts->held_out;
+    if (counts->training == 0) {
+        return error_set(error, STATUS_LIMIT, "all answers to train on were cut off: raise --max-tokens or --context");
     }
     const struct {
         const char *folder, *name;

@@ -64,6 +64,7 @@ struct proto_view_model up_record(const struct home_up *asked)
                                      .kv_type = bytes_of_text(asked->kv_type),
                                      .engine = bytes_of_text(asked->engine),
                                      .client_specials = asked->client_specials,
+                                     .text_prompts = asked->text_prompts,
                                      .tool_format = bytes_of_text(asked->tool_format),
                                      .reasoning_format = bytes_of_text(asked->reasoning_format)};
 }
@@ -87,6 +88,7 @@ void up_keep(struct home_up *asked, const struct proto_view_model *record)
     kept.pool_tokens = (int64_t)record->pool_tokens;
     kept.context_tokens = (int64_t)record->context_tokens;
     kept.client_specials = record->client_specials;
+    kept.text_prompts = record->text_prompts;
     *asked = kept;
 }
 

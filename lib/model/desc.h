@@ -255,6 +255,13 @@ struct model_sampling {
     double temperature, top_p, min_p, top_k, repetition_penalty;
 };
 
+enum { MODEL_NAMED_TOKENS_MAX = 24 };
+
+/* A special token that chat templates know by a name, such as sep_token. A list ends with an empty name. */
+struct model_named_token {
+    char name[32], text[64];
+};
+
 struct model_desc {
     char id[96];                 /* lower-case file stem without the quantisation: smollm2-135m-instruct */
     char architecture[32];       /* "llama" */
@@ -310,6 +317,7 @@ struct model_desc {
     uint32_t eos_ids[16]; /* the set that ends generation; the first is the templates' eos_token */
     size_t eos_count;
     bool lists_ends; /* its folder's eos_token_id has several ids */
+    struct model_named_token named_tokens[MODEL_NAMED_TOKENS_MAX + 1]; /* other than bos_token and eos_token */
     struct model_sampling sampling;
     struct vocab *vocab;              /* NULL when the folder has no tokenizer */
     struct vocab_tokenizer tokenizer; /* how to tokenise; kind NONE when there is none */

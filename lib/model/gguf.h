@@ -69,5 +69,10 @@ MUST_CHECK enum status gguf_load(struct bytes file, const struct model_options *
                                  struct error *error);
 /* The tokenizer that the metadata describes (model/formats/gguf_vocab.c). */
 MUST_CHECK enum status gguf_vocab_load(const struct gguf *gguf, struct model_desc *desc, struct error *error);
+/* Those of a description's named_tokens that GGUF has keys for. */
+enum { GGUF_NAMED_TOKENS = 5 };
+extern const struct gguf_named_token {
+    const char *name, *key;
+} gguf_named_tokens[GGUF_NAMED_TOKENS];
 
 #endif

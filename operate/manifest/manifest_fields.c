@@ -361,7 +361,7 @@ static enum status read_word(const struct setting *field, const struct yaml *val
                           (const char *)value->text.data);
     }
     if (field->type == SETTING_SWITCH) {
-        *(bool *)setting_field(field, record) = position > 0;
+        setting_set_switch(field, record, (uint64_t)position);
     } else if (field->type == SETTING_CHOICE) {
         *(uint64_t *)setting_field(field, record) = (uint64_t)position;
     } else {

@@ -150,6 +150,7 @@ void prepare_settle(const struct router *router, struct request *request, const 
         request->adapter.path != NULL ? view_model(&router->view, bytes_of_text(request->model)) : NULL;
     const bool has_own = adapter != NULL && adapter->request_defaults.length > 0;
     openai_request_settle(&request->asked, version->client_specials, version->tool_format, version->reasoning_format);
+    request->asked.text_prompts = version->text_prompts;
     defaults_apply(&request->asked, (has_own ? adapter : version)->request_defaults);
 }
 
@@ -341,6 +342,12 @@ enum gate_verdict prepare_gate_encode(struct router *router, struct request *req
     return GATE_WAIT;
 }
 
+/* The client's own choice, and not a default of the model's. */
+static bool has_chosen(const struct openai_request *asked, const char *field, bool has_effect)
+{
+    return has_effect && json_kind(json_get(asked->root, field)) != JSON_NULL;
+}
+
 const char *prepare_field_that_needs(const struct request *request, uint64_t features)
 {
     const struct openai_request *asked = &request->asked;
@@ -364,6 +371,10 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
         {PROTO_FEATURE_EMBEDDINGS, asked->kind == OPENAI_EMBEDDING, openai_request_param(asked)},
         {PROTO_FEATURE_POOLING, pooling != NULL, pooling},
         {PROTO_FEATURE_IGNORE_EOS, sampling->ignore_eos, "ignore_eos"},
+        {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "top_k", sampling->top_k > 0), "top_k"},
+        {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "min_p", sampling->min_p > 0), "min_p"},
+        {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "repetition_penalty", sampling->repetition_penalty != 1), "repetition_penalty"},
+        {PROTO_FEATURE_SALTS, has_chosen(asked, "cache_salt", true), "cache_salt"},
     };
     for (size_t i = 0; i < COUNT_OF(needs); i++) {
         if (needs[i].is_needed && (features & needs[i].feature) != 0) {

@@ -54,7 +54,7 @@ const struct openai_translation anthropic_translation = {.fields = fields,
                                                          .names = names,
                                                          .names_count = COUNT_OF(names)};
 
-/* The client's own chat_template_kwargs, if there are any, know better. */
+/* The client's own enable_thinking and chat_template_kwargs, if there are any, know better. */
 static void tell_template(const struct openai_request *request, struct json *chat)
 {
     static const char name[] = "chat_template_kwargs";
@@ -66,7 +66,8 @@ static void tell_template(const struct openai_request *request, struct json *cha
     void *at = NULL;
     struct bytes key;
     const struct json *value;
-    openai_put(made, "enable_thinking", json_new_bool(request->thoughts != OPENAI_THOUGHTS_HIDDEN));
+    const bool thinks = json_bool(json_get(chat, "enable_thinking"), request->thoughts != OPENAI_THOUGHTS_HIDDEN);
+    openai_put(made, "enable_thinking", json_new_bool(thinks));
     while (json_next(given, &at, &key, &value)) {
         json_put(made, key, json_share(value));
     }
@@ -207,7 +208,6 @@ static bool write_compaction(struct openai_request *request, const char *name, c
            openai_unsupported(error, name, "is not supported: ask for a summary in a user message");
 }
 
-/* How much the model thinks is its own affair: budget_tokens binds nobody. */
 static bool write_thinking(struct openai_request *request, const char *name, const struct json *value,
                            struct json *chat, struct openai_error *error)
 {
@@ -257,6 +257,7 @@ static bool write_output_format(struct openai_request *request, const char *name
     openai_put(made, "type", json_share(type));
     openai_put(made, "json_schema", schema);
     openai_put(schema, "name", json_new_text(BYTES_LITERAL("answer")));
+    openai_put(schema, "strict", json_new_bool(true)); /* this API promises a valid answer */
     openai_put(schema, "schema", json_share(json_get(value, "schema")));
     return true;
 }

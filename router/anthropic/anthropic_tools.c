@@ -99,8 +99,7 @@ static bool add_tool(struct openai_request *request, const struct json *tool, co
         return openai_wrong_type(error, param, "a string", openai_kind_name(type));
     }
     if (!is_own && known == NULL) {
-        openai_ignore(&request->ignored, at, json_string(type));
-        return true;
+        return openai_leave_out_tool(&request->ignored, at, type, error);
     }
     if (is_own && json_kind(json_get(tool, "input_schema")) == JSON_NULL) {
         (void)format_into(param, sizeof(param), "%s.input_schema", at);

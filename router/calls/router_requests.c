@@ -219,11 +219,6 @@ void requests_encoded(struct router *router, const struct router_event *event)
         actions_add_header(router->actions, request->number,
                            "x-shoal-warning: tool calls are not parsed; see the model's tool_calls setting");
     }
-    if (encoded->spells_specials) {
-        actions_add_header(router->actions, request->number,
-                           "x-shoal-warning: special tokens in the prompt were read as text; "
-                           "see the model's client_specials setting");
-    }
     request->state = REQUEST_OPEN;
     spans_take(request->spans, &request->asked);
     spans_enter(request->spans, 0, SPAN_ROUTE, NULL, router->now_us);

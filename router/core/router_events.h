@@ -99,7 +99,6 @@ struct router_encoded {
     size_t echo_bytes;          /* footprint_echo_bytes */
     struct bound bound;
     struct ids prediction;
-    bool spells_specials; /* text_model_spells_specials */
     struct openai_pins pins;
     struct buf tokens; /* instead, where the request wants ids or a text: openai_tokens_write's */
     struct openai_error error;

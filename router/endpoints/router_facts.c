@@ -49,7 +49,7 @@ static bool has_tokenizer(const struct router *router, const char *name)
 }
 
 /* The gravest first. */
-enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLE_CALLS, TROUBLES };
+enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLE_CALLS, TROUBLE_FOLDER, TROUBLES };
 
 static bool has_unreadable_calls(const struct router *router, const struct router_model *model)
 {
@@ -73,6 +73,9 @@ static const char *trouble_of(const struct router *router, const struct router_m
     if (trouble == TROUBLE_CALLS) {
         return has_unreadable_calls(router, model) ? TOOLCALL_UNREADABLE : NULL;
     }
+    if (trouble == TROUBLE_FOLDER) {
+        return model->texts.state == WORDS_READY ? model->texts.words->refusal : NULL;
+    }
     if (model->texts.state != WORDS_READY || model->texts.words->desc->sentence == NULL) {
         return NULL;
     }
@@ -93,6 +96,7 @@ static void warn_of_models(const struct router *router, enum trouble from, enum 
         [TROUBLE_TOKENIZER] = {"can't read the tokenizer of", ""},
         [TROUBLE_PIPELINE] = {"can't serve", ""},
         [TROUBLE_CALLS] = {"can't parse the tool calls of", ""},
+        [TROUBLE_FOLDER] = {"does not follow the folder of", ""},
         [TROUBLE_LEGACY] = {
             "keeps the output of 0.3.0 for",
             " until `shoal model set --embedding-pipeline` says full (then index again) or legacy; it ignores"}};

@@ -254,6 +254,12 @@ bool bound_make(const struct text_model *text, const struct openai_request *requ
                 struct bound *out, struct openai_error *error)
 {
     *out = (struct bound){.space = request->format.space};
+    const bool is_unknown = request->tool_format < 0 && text_model_calls(text, request) == TOOLCALL_NONE;
+    if (request->tools.choice != OPENAI_CHOOSE_NONE && is_unknown) {
+        return openai_unsupported(error, "tools",
+                                  "is not supported by this model: its format of tool calls is unknown. Ask an operator to set "
+                                  "--tool-calls or --pass chat, or send \"tool_call_format\": \"none\" to get calls as text");
+    }
     if (!bound_is_wanted(request)) {
         return true;
     }

@@ -32,6 +32,7 @@ static bool read_schema(struct openai_format *format, const char *param, const s
     if (json_kind(value) != JSON_OBJECT && json_kind(value) != JSON_STRING) {
         return openai_wrong_type(error, param, "an object", openai_kind_name(value));
     }
+    format->strict = true; /* those servers promise a valid answer */
     return bind_to(format, PROTO_GRAMMAR_JSON_SCHEMA, value, param, error);
 }
 

@@ -141,6 +141,25 @@ static bool choose_prompts(const struct sentence *sentence, struct openai_reques
     return true;
 }
 
+/* With these, other APIs choose among a model's prompts, each in words of its own. */
+static bool check_purpose(const struct sentence *sentence, const struct openai_request *request, struct openai_error *error)
+{
+    static const char *const fields[] = {"input_type", "task"};
+    bool has_choice = false;
+    for (size_t i = 0; i < sentence->prompts_count; i++) {
+        has_choice |= sentence->prompts[i].text[0] != '\0';
+    }
+    if (!has_choice || request->rerank.is_asked || json_kind(json_get(request->root, "prompt_name")) != JSON_NULL) {
+        return true;
+    }
+    for (size_t i = 0; i < COUNT_OF(fields); i++) {
+        if (json_kind(json_get(request->root, fields[i])) != JSON_NULL) {
+            return openai_unsupported(error, fields[i], "is not supported: choose the model's prompt with 'prompt_name'");
+        }
+    }
+    return true;
+}
+
 bool openai_pipeline_settle(const struct text_model *text, struct openai_request *request,
                             struct openai_ignored *ignored, struct openai_error *error)
 {
@@ -172,7 +191,7 @@ bool openai_pipeline_settle(const struct text_model *text, struct openai_request
     if (request->truncation.side == OPENAI_SIDE_USUAL && sentence->truncates_left) {
         request->truncation.side = OPENAI_SIDE_LEFT;
     }
-    return choose_prompts(sentence, request, error);
+    return check_purpose(sentence, request, error) && choose_prompts(sentence, request, error);
 }
 
 const struct sentence_prompt *openai_pipeline_prompt(const struct openai_request *request, size_t index)

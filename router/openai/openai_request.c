@@ -119,7 +119,6 @@ static const struct field {
     {"return_token_strs", FOR_IDS, openai_read_token_strings},
     {"tokens", FOR_TEXT, openai_read_tokens},
     /* Hints, and what changes nothing about the answer. */
-    {"verbosity", FOR_BOTH, ignored},
     {"prediction", FOR_BOTH, ignored}, /* by text_model_predict */
     {"store", FOR_BOTH, ignored},
     {"user", FOR_ALL, ignored},
@@ -184,6 +183,9 @@ static bool read_fields(struct openai_request *request, struct openai_error *err
     void *at = NULL;
     struct bytes name;
     const struct json *value;
+    if (!openai_synonyms_apply(request, place_of(request), error)) {
+        return false;
+    }
     while (json_next(request->root, &at, &name, &value)) {
         const struct field *field = find_field(name, place_of(request));
         if (json_kind(value) == JSON_NULL) {
@@ -193,6 +195,7 @@ static bool read_fields(struct openai_request *request, struct openai_error *err
             return false;
         }
         if (field != NULL && !field->read(request, field->name, value, error)) {
+            openai_synonyms_name(request, place_of(request), error);
             return false;
         }
     }
@@ -296,6 +299,7 @@ static bool check_whole(struct openai_request *request, struct openai_error *err
         return openai_fail(error, 400, "integer_below_min_value", "max_tokens",
                            "Invalid 'max_tokens': 0 is only allowed with 'echo', to score a prompt.");
     }
+    request->only_scores |= json_bool(json_get(json_get(request->root, "prompt_cache_options"), "prewarm"), false);
     if (request->only_scores) {
         request->max_tokens = 1; /* which nobody gets to see */
     }

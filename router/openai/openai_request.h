@@ -4,8 +4,8 @@
  *
  * One table names every field of the endpoints. A field that shoal doesn't do, and that would change the result, is a
  * 400 that names it; its neutral value (n: 1, presence_penalty: 0, logit_bias: {}, ...) is accepted, null means absent
- * everywhere, and hints (verbosity, store, user, ...) are ignored. So are those that nobody knows, by
- * name. docs/reference/api.md lists them. Pure: no I/O; bounded by the body's length. */
+ * everywhere, and hints (store, user, ...) are ignored. So are those that nobody knows, by name. Other servers'
+ * fields are in openai_servers.c. docs/reference/api.md lists them. Pure: no I/O; bounded by the body's length. */
 #ifndef SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
 #define SHOAL_ROUTER_OPENAI_OPENAI_REQUEST_H
 
@@ -125,7 +125,8 @@ struct openai_request {
     bool continue_final_message;   /* chat: the answer goes on with the last message */
     int tool_format;               /* chat: enum toolcall_format; -1: as the model's template has it */
     int reasoning_format;          /* chat: enum reasoning_format; -1: likewise */
-    bool client_specials;          /* the model's entry says so: special tokens in messages and prompts are tokens */
+    bool client_specials;          /* the model's entry says so: special tokens in messages are tokens */
+    bool text_prompts;             /* likewise: those in a raw prompt are text */
     bool has_old_engines;          /* from before 0.4.0, which may refuse a grammar with a thinking section */
     struct bytes model;
     const struct json *other_models; /* names: who may answer instead, the first one first; NULL: nobody */
@@ -212,7 +213,12 @@ bool openai_request_is_portable(const struct openai_request *asked);
 enum { FOR_CHAT = 1, FOR_COMPLETION = 2, FOR_BOTH = 3, FOR_EMBEDDING = 4, FOR_IDS = 8, FOR_TEXT = 16 };
 enum { FOR_RERANK = 32, FOR_PROMPTS = FOR_BOTH | FOR_EMBEDDING | FOR_RERANK, FOR_ALL = 63 };
 
-/* Reads a field of vLLM or SGLang (openai_servers.c) that is not null. Any other is listed among the ignored. */
+/* Writes the fields that other APIs have under other names into request->root, under their names here. */
+bool openai_synonyms_apply(struct openai_request *request, int where, struct openai_error *error);
+/* An error about a field that came under another name says that name. */
+void openai_synonyms_name(const struct openai_request *request, int where, struct openai_error *error);
+
+/* Reads a field of another server or API (openai_servers.c) that is not null. Any other is listed among the ignored. */
 bool openai_servers_read(struct openai_request *request, int where, struct bytes name, const struct json *value,
                          struct openai_error *error);
 /* False: it has one of those fields that only a passed request can have. */

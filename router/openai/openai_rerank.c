@@ -21,7 +21,6 @@ bool openai_rerank_begin_v2(struct openai_request *request, struct openai_error 
 {
     (void)error;
     request->rerank = (struct openai_rerank){.is_asked = true};
-    request->truncation.tokens = -1;
     return true;
 }
 

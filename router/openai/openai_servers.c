@@ -1,13 +1,17 @@
-/* router/openai/openai_servers.c: the request fields of vLLM and SGLang that openai_request's own table lacks.
+/* router/openai/openai_servers.c: the request fields of other servers and APIs that openai_request's own table lacks.
  *
- * Each has a row. It is honoured; or harmless, and then listed among the ignored; or refused unless its value is neutral, because the
- * answer would be another one. At an endpoint where those servers don't have it, it stays an unknown field.
- * tests/engines/test_interfaces.py compares the tables with the installed servers. Pure. */
+ * Clients send their neighbours' dialects, and every dialect's fields end up here. A field that would change the answer is honoured,
+ * by a reader or as a synonym; or it is refused unless its value is neutral. Only a harmless one is listed among the ignored, as one
+ * without a row is. tests/engines/test_interfaces.py compares the tables with the installed servers, and tests/e2e/test_fields.py
+ * with the vendors' SDKs. Pure. */
 #include <string.h>
 
 #include "base/check.h"
+#include "base/format.h"
 #include "router/openai/openai_request.h"
+#include "router/openai/openai_translate.h"
 #include "router/openai/openai_values.h"
+#include "text/chat/message.h"
 #include "text/chat/reasoning.h"
 
 struct reading {
@@ -32,6 +36,11 @@ static bool harmless(const struct reading *it)
 static bool refused(const struct reading *it)
 {
     return is_neutral(it->value) || openai_unsupported(it->error, it->name, it->why);
+}
+
+static bool refused_unless_1(const struct reading *it)
+{
+    return json_number(it->value, 0) == 1 || refused(it);
 }
 
 /* A chat keeps it for a model that is served with --pass, and the token path refuses it later. */
@@ -64,11 +73,40 @@ static bool read_separate_reasoning(const struct reading *it)
     return true;
 }
 
-/* openai_context_build takes its type. */
+/* openai_context_build takes its type. The rest has synonyms. */
 static bool read_thinking(const struct reading *it)
 {
-    openai_ignore_others(&it->request->ignored, it->name, it->value, &(const char *){"type"}, 1);
-    return json_kind(it->value) == JSON_OBJECT || harmless(it);
+    static const char *const known[] = {"type", "budget_tokens"};
+    openai_ignore_others(&it->request->ignored, it->name, it->value, known, COUNT_OF(known));
+    return json_kind(it->value) == JSON_OBJECT ||
+           openai_wrong_type(it->error, it->name, "an object", openai_kind_name(it->value));
+}
+
+/* Of Responses and OpenRouter; most of it has synonyms. Summaries are another model's work: the thoughts themselves come. */
+static bool read_reasoning(const struct reading *it)
+{
+    static const char *const known[] = {"effort", "max_tokens", "enabled", "exclude", "summary", "generate_summary"};
+    openai_ignore_others(&it->request->ignored, it->name, it->value, known, COUNT_OF(known));
+    if (json_bool(json_get(it->value, "exclude"), false)) {
+        it->request->thoughts = OPENAI_THOUGHTS_HIDDEN;
+    }
+    return json_kind(it->value) == JSON_OBJECT ||
+           openai_wrong_type(it->error, it->name, "an object", openai_kind_name(it->value));
+}
+
+/* Only the vendor's models know it, and Codex sends it unasked. */
+static bool read_verbosity(const struct reading *it)
+{
+    if (json_is_string(it->value, "medium")) {
+        return true;
+    }
+    it->request->ignored.tolerated++;
+    return harmless(it);
+}
+
+static bool read_do_sample(const struct reading *it)
+{
+    return json_bool(it->value, true) || json_number(json_get(it->request->root, "temperature"), 1) == 0 || openai_unsupported(it->error, it->name, it->why);
 }
 
 static bool read_names_by_id(const struct reading *it)
@@ -137,12 +175,14 @@ static const struct row {
     {"include_reasoning ", FOR_CHAT, read_include_reasoning, NULL},
     {"separate_reasoning ", FOR_CHAT, read_separate_reasoning, NULL},
     {"thinking ", FOR_CHAT, read_thinking, NULL},
+    {"reasoning ", FOR_CHAT, read_reasoning, NULL},
+    {"verbosity ", FOR_BOTH, read_verbosity, NULL},
     {"return_tokens_as_token_ids ", FOR_BOTH, read_names_by_id, NULL},
     {"no_stop_trim ", FOR_BOTH, read_no_stop_trim, NULL},
     {"regex ebnf ", FOR_BOTH, read_constraint, NULL},
     {"embed_dtype ", FOR_EMBEDDING, read_number_type, "is only supported with float32, float16 or bfloat16"},
     {"endianness ", FOR_EMBEDDING, read_endianness, NULL},
-    {"use_activation ", FOR_EMBEDDING, read_later, NULL}, /* by openai_pipeline_settle */
+    {"use_activation input_type task ", FOR_EMBEDDING, read_later, NULL}, /* by openai_pipeline_settle */
     {"max_tokens_per_query ", FOR_RERANK, read_query_tokens, NULL},
 
     {"lora_path ", FOR_BOTH | FOR_EMBEDDING, read_adapter, "is not supported: name the adapter in 'model'"},
@@ -154,14 +194,27 @@ static const struct row {
     {"instruction instruct ", FOR_RERANK, refused, "is not supported: use 'prompt_name', or put it into the query"},
     {"repetition_detection vllm_xargs watermark prompt_embeds custom_logit_processor session_params "
      "previous_input_messages ", FOR_BOTH, refused, "is not supported"},
-    {"embed_overrides ", FOR_EMBEDDING, refused, "is not supported"},
+    {"embed_overrides doc_split_options ", FOR_EMBEDDING | FOR_RERANK, refused, "is not supported"},
+    {"mm_processor_kwargs media_io_kwargs images_config video_config use_audio_in_video max_dynamic_patch min_dynamic_patch ",
+     FOR_CHAT, refused, "is not supported: an operator can set the server's own options for media"},
+    {"task ", FOR_CHAT, refused, "is not supported"},
+    {"system instructions ", FOR_COMPLETION, refused, "is not supported here: put it into the 'prompt', or use /v1/chat/completions"},
+    {"text output_config output_format format ", FOR_BOTH, refused, "is not supported here: use this endpoint's own fields for formats and efforts"},
+    {"previous_response_id conversation ", FOR_BOTH, refused, "is not supported here: send the whole conversation"},
+    {"mcp_servers container moderation ", FOR_BOTH, refused, "is not supported: it needs the vendor's machines"},
+    {"do_sample ", FOR_BOTH, read_do_sample, "is not supported: set 'temperature' to 0"},
+    {"mirostat mirostat_mode dry_multiplier xtc_probability top_a dynatemp_range no_repeat_ngram_size ", FOR_BOTH, refused, "is not supported"},
+    {"typical_p tfs_z num_beams num_return_sequences ", FOR_BOTH, refused_unless_1, "is only supported with the value 1"},
 
     /* Labels, and hints for routing and transport. */
     {"request_id rid session_id extra_key custom_labels betas kv_transfer_params ec_transfer_params bootstrap_host bootstrap_port "
      "bootstrap_room routed_dp_rank disagg_prefill_dp_rank stream_interval stream_reasoning mm_payload ", FOR_ALL, harmless, NULL},
-    /* They matter only beside a field that is refused, or to models and media that shoal prepares in its own way. */
-    {"length_penalty custom_params embed_override_token_id spaces_between_special_tokens padding task media_io_kwargs "
-     "mm_processor_kwargs images_config video_config use_audio_in_video max_dynamic_patch min_dynamic_patch doc_split_options ",
+    {"access_programs billing_policy diagnostics fallback_credit_token inference_geo server_timeout_minutes speed user_profile_id "
+     "workspace_id ", FOR_ALL, harmless, NULL},
+    /* They shorten what a model reads, which gets all of it here, or a 400. Claude Code sends the first unasked. */
+    {"context_management image ", FOR_ALL, harmless, NULL},
+    /* They matter only beside something that is refused, or that no model here does. */
+    {"length_penalty custom_params embed_override_token_id spaces_between_special_tokens padding background_options fallbacks ",
      FOR_ALL, harmless, NULL},
     /* They ask for more members in the response, and change none of the others. */
     {"prompt_logprobs enable_response_messages return_weight_versions return_token_offsets return_prompt_text return_mm_kwargs "
@@ -170,7 +223,157 @@ static const struct row {
      "return_sampling_mask sampling_logprobs_mode return_flat_raw_output_top_logprobs return_flat_raw_top_logprobs_b64 "
      "return_flat_raw_sampling_mask return_flat_raw_sampling_mask_b64 ", FOR_ALL, harmless, NULL},
 };
+
+/* Other names of our own fields. A dot leads into an object. The value must suit our field, and agree with it if both are given. */
+static const struct synonym {
+    const char *name, *own;
+    int where;
+    enum { SYNONYM_ANY, SYNONYM_SWITCH, SYNONYM_LIMIT /* -1: none */, SYNONYM_SYSTEM /* a message before the others */ } kind;
+} synonyms[] = {
+    {"max_output_tokens", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
+    {"max_new_tokens", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
+    {"n_predict", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
+    {"num_predict", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
+    {"min_new_tokens", "min_tokens", FOR_BOTH, SYNONYM_ANY},
+    {"stop_sequences", "stop", FOR_BOTH, SYNONYM_ANY},
+    {"stop_strings", "stop", FOR_BOTH, SYNONYM_ANY},
+    {"repeat_penalty", "repetition_penalty", FOR_BOTH, SYNONYM_ANY},
+    {"random_seed", "seed", FOR_BOTH, SYNONYM_ANY},
+    {"instructions", "messages", FOR_CHAT, SYNONYM_SYSTEM},
+    {"system", "messages", FOR_CHAT, SYNONYM_SYSTEM},
+    {"reasoning.effort", "reasoning_effort", FOR_CHAT, SYNONYM_ANY},
+    {"reasoning.max_tokens", "thinking_token_budget", FOR_CHAT, SYNONYM_ANY},
+    {"thinking.budget_tokens", "thinking_token_budget", FOR_CHAT, SYNONYM_ANY},
+    {"thinking_budget", "thinking_token_budget", FOR_CHAT, SYNONYM_ANY},
+    {"reasoning.enabled", "chat_template_kwargs.enable_thinking", FOR_CHAT, SYNONYM_SWITCH},
+    {"enable_thinking", "chat_template_kwargs.enable_thinking", FOR_CHAT, SYNONYM_SWITCH},
+    {"think", "chat_template_kwargs.enable_thinking", FOR_CHAT, SYNONYM_SWITCH},
+    {"output_dimension", "dimensions", FOR_EMBEDDING, SYNONYM_ANY},
+};
 /* clang-format on */
+
+/* ---- synonyms */
+
+/* Copies the part before the dot into `outer`, and returns the part after it; NULL: there is no dot. */
+static const char *split(const char *path, char outer[OPENAI_PARAM_MAX])
+{
+    const char *dot = strchr(path, '.');
+    (void)bytes_to_text(outer, OPENAI_PARAM_MAX, bytes_of(path, strcspn(path, ".")));
+    return dot != NULL ? dot + 1 : NULL;
+}
+
+/* NULL: it is absent, null or an empty list. */
+static const struct json *get_path(const struct json *root, const char *path)
+{
+    char outer[OPENAI_PARAM_MAX];
+    const char *inner = split(path, outer);
+    const struct json *value = inner != NULL ? json_get(json_get(root, outer), inner) : json_get(root, outer);
+    const bool is_empty = json_kind(value) == JSON_ARRAY && json_count(value) == 0;
+    return is_empty || json_kind(value) == JSON_NULL ? NULL : value;
+}
+
+/* What is not an object stays, for its own reader to refuse. */
+static void put_path(struct json *root, const char *path, const struct json *value)
+{
+    char outer[OPENAI_PARAM_MAX];
+    const char *inner = split(path, outer);
+    const struct json *before = json_get(root, outer);
+    if (inner == NULL) {
+        openai_put(root, outer, json_share(value));
+    } else if (json_kind(before) == JSON_NULL || json_kind(before) == JSON_OBJECT) {
+        struct json *object = message_copy(before, NULL);
+        openai_put(object, inner, json_share(value));
+        openai_put(root, outer, object);
+    }
+}
+
+static bool are_equal(const struct json *one, const struct json *other)
+{
+    struct buf texts[2];
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        buf_init(&texts[i], JSON_LENGTH_MAX);
+        json_write_value(&texts[i], i == 0 ? one : other);
+    }
+    const bool are = bytes_equal(buf_bytes(&texts[0]), buf_bytes(&texts[1]));
+    buf_free(&texts[0]);
+    buf_free(&texts[1]);
+    return are || (json_is_number(one) && json_is_number(other) && json_number(one, 0) == json_number(other, 0));
+}
+
+/* The field is removed, because a shadow reads the body again. */
+static bool put_system(struct json *root, const char *name, const struct json *content, struct openai_error *error)
+{
+    if (json_kind(content) != JSON_STRING && json_kind(content) != JSON_ARRAY) {
+        return openai_wrong_type(error, name, "a string or an array of text parts", openai_kind_name(content));
+    }
+    if (json_kind(json_get(root, "messages")) == JSON_ARRAY && !is_neutral(content)) {
+        struct json *others = json_share(json_get(root, "messages")), *messages = json_new_array();
+        struct json *message = message_new("system", BYTES_LITERAL(""));
+        openai_put(message, "content", json_share(content));
+        json_push(messages, message);
+        openai_put(root, "messages", messages);
+        (void)json_extend(root, "messages", others);
+        json_free(others);
+    }
+    openai_put(root, name, json_share(NULL));
+    return true;
+}
+
+static bool apply_synonym(struct json *root, const struct synonym *synonym, struct openai_error *error)
+{
+    const struct json *value = get_path(root, synonym->name);
+    if (value == NULL || (synonym->kind == SYNONYM_LIMIT && json_integer(value, 0) == -1)) {
+        return true;
+    }
+    if (synonym->kind == SYNONYM_SYSTEM) {
+        return put_system(root, synonym->name, value, error);
+    }
+    if (synonym->kind == SYNONYM_SWITCH && !openai_read_bool(&(bool){false}, synonym->name, value, error)) {
+        return false;
+    }
+    const struct json *own = get_path(root, synonym->own);
+    if (own != NULL && !are_equal(own, value)) {
+        return openai_fail(error, 400, "invalid_value", synonym->name,
+                           "Invalid '%s': it means '%s', which has another value; use only one of them.", synonym->name, synonym->own);
+    }
+    put_path(root, synonym->own, value);
+    return true;
+}
+
+bool openai_synonyms_apply(struct openai_request *request, int where, struct openai_error *error)
+{
+    for (size_t i = 0; i < COUNT_OF(synonyms); i++) {
+        if ((synonyms[i].where & where) != 0 && !apply_synonym(request->root, &synonyms[i], error)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_synonym(struct bytes name, int where)
+{
+    bool is = false;
+    for (size_t i = 0; i < COUNT_OF(synonyms); i++) {
+        is |= (synonyms[i].where & where) != 0 && bytes_is(name, synonyms[i].name) && !bytes_contains(name, ".");
+    }
+    return is;
+}
+
+/* Another dialect puts errors into its own words. */
+void openai_synonyms_name(const struct openai_request *request, int where, struct openai_error *error)
+{
+    for (size_t i = 0; request->original == NULL && i < COUNT_OF(synonyms); i++) {
+        const struct synonym *synonym = &synonyms[i];
+        const bool is_about = strcspn(error->param, "[") == strlen(synonym->own) && bytes_starts_with(bytes_of_text(error->param), bytes_of_text(synonym->own));
+        if (is_about && (synonym->where & where) != 0 && get_path(request->root, synonym->name) != NULL) {
+            const size_t used = strlen(error->message);
+            (void)format_into(error->message + used, sizeof(error->message) - used, " The request has it as '%s'.", synonym->name);
+            (void)format_into(error->param, sizeof(error->param), "%s", synonym->name);
+        }
+    }
+}
+
+/* ---- rows */
 
 static bool has_name(const struct row *row, struct bytes name)
 {
@@ -190,7 +393,9 @@ bool openai_servers_read(struct openai_request *request, int where, struct bytes
             return row->read(&(struct reading){request, (const char *)name.data, value, row->why, error});
         }
     }
-    openai_ignore(&request->ignored, "", name);
+    if (!is_synonym(name, where)) {
+        openai_ignore(&request->ignored, "", name);
+    }
     return true;
 }
 

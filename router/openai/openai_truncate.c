@@ -37,8 +37,9 @@ size_t openai_truncate_length(const struct text_model *text, const struct openai
         (void)openai_prompt_param(request, prompt, param);
         openai_fail(error, 400, "context_length_exceeded", param,
                     "This model's maximum context length is %zu tokens. However, '%s' has %zu tokens%s. Please reduce "
-                    "its length, or set 'truncate_prompt_tokens' to -1.",
-                    context, param, count, request->rerank.is_paired ? " together with the query" : "");
+                    "its length, or set %s'truncate_prompt_tokens' to -1.",
+                    context, param, count, request->rerank.is_paired ? " together with the query" : "",
+                    request->rerank.is_asked ? "a lower 'max_tokens_per_doc', or " : "");
         return 0;
     }
     if (request->truncation.tokens == 0) {

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "model/builtin_templates.h"
 #include "model/formats/config.h"
+#include "model/formats/review.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_truncate.h"
 #include "router/openai/text_pool.h"
@@ -74,6 +75,15 @@ static void open_images(struct text_model *text, const char *path)
     json_free(config);
 }
 
+/* A model that an earlier release took serves on, and `status` names it. */
+static void review(struct text_model *text)
+{
+    struct review *found = mem_new(struct review);
+    review_folder(text->desc, NULL, true, found);
+    text->refusal = found->refusal.status != STATUS_OK ? mem_strdup(found->refusal.text) : NULL;
+    mem_free(found);
+}
+
 static const struct conversation_fit *fit_for(const struct text_model *text, const struct openai_request *request)
 {
     enum json_kind tools = json_kind(json_get(request->context, "tools"));
@@ -96,6 +106,7 @@ static void free_text(struct text_model *text)
     }
     mem_free(text->prompt_tokens);
     mem_free(text->template_error);
+    mem_free(text->refusal);
     mem_free(text->bos_token);
     mem_free(text->eos_token);
     mem_free(text);
@@ -137,6 +148,7 @@ static enum status open_text(struct text_pool *pool, const char *path, struct by
     text->eos_token = text->desc->eos_count > 0 ? piece_text(text->desc, text->desc->eos_ids[0]) : NULL;
     open_templates(text);
     open_images(text, path);
+    review(text);
     openai_pipeline_open(text);
     *out = text;
     return STATUS_OK;
@@ -208,6 +220,7 @@ static enum status render(const struct text_model *text, const struct openai_req
         .images = marked != NULL ? images : NULL,
         .bos_token = text->bos_token,
         .eos_token = text->eos_token,
+        .named_tokens = text->desc->named_tokens,
         .add_generation_prompt = request->add_generation_prompt,
         .continue_final_message = request->continue_final_message,
         .fit_content = true,
@@ -363,10 +376,12 @@ static bool encode_ids(const struct text_model *text, const struct json *ids, co
     return true;
 }
 
+/* A raw prompt is its client's own template, who could send the IDs as well. Beside a suffix, it is a file's text that
+ * goes into ours, like a message. */
 static enum tokenizer_specials specials_of(const struct openai_request *request)
 {
-    return request->client_specials && request->kind == OPENAI_COMPLETION ? TOKENIZER_SPECIALS_ALL
-                                                                          : TOKENIZER_SPECIALS_NONE;
+    const bool are_tokens = request->suffix.length > 0 ? request->client_specials : !request->text_prompts;
+    return are_tokens && request->kind == OPENAI_COMPLETION ? TOKENIZER_SPECIALS_ALL : TOKENIZER_SPECIALS_NONE;
 }
 
 /* A text or ids, and nothing around them. */
@@ -401,39 +416,6 @@ static bool encode_infill(const struct text_model *text, const struct openai_req
     ids_free(&prefix);
     ids_free(&suffix);
     return ok;
-}
-
-static bool has_control(const struct text_model *text, struct bytes part)
-{
-    if (part.length == 0 ||
-        (memchr(part.data, '<', part.length) == NULL && memchr(part.data, '[', part.length) == NULL)) {
-        return false;
-    }
-    struct ids ids;
-    bool has = false;
-    ids_init(&ids, TEXT_MODEL_IDS_MAX);
-    if (tokenizer_encode(text->tokenizer, part, TOKENIZER_SPECIALS_ALL, NULL, 0, &ids, &(struct error){0}) ==
-        STATUS_OK) {
-        for (size_t i = 0; i < ids.count && !has; i++) {
-            has = vocab_token(text->desc->vocab, ids.data[i])->kind == VOCAB_CONTROL;
-        }
-    }
-    ids_free(&ids);
-    return has;
-}
-
-bool text_model_spells_specials(const struct text_model *text, const struct openai_request *request)
-{
-    const size_t end_bytes = 256;
-    const bool reads_as_text = request->kind == OPENAI_COMPLETION && !request->client_specials;
-    for (size_t i = 0; reads_as_text && i < request->prompts_count; i++) {
-        const struct bytes all = request->prompts[i].text;
-        if (has_control(text, bytes_of(all.data, MIN_OF(all.length, end_bytes))) ||
-            (all.length > end_bytes && has_control(text, bytes_of(all.data + all.length - end_bytes, end_bytes)))) {
-            return true;
-        }
-    }
-    return false;
 }
 
 void text_model_add_ends(const struct text_model *text, struct openai_request *request)

@@ -39,6 +39,7 @@ struct text_model {
     struct template *template;       /* NULL: the model has none, or none that shoal reads */
     struct template *tool_template;  /* for chats that bring tools, if the model has one of its own for them */
     char *template_error;            /* why not; NULL when there simply is none */
+    char *refusal; /* why its folder would be refused if it were added now; NULL: it would not */
     char *bos_token;                 /* texts; NULL: none */
     char *eos_token;
     enum toolcall_format toolcall; /* as the template has them */
@@ -64,8 +65,8 @@ struct text_model *text_model_hold(struct text_model *text); /* returns it */
 void text_model_drop(struct text_model *text);               /* frees it with its last user; NULL is fine */
 
 /* One of the request's prompts as ids, into the empty `out`: a chat through the template, with control tokens only where the
- * template itself wrote them; a text prompt without any; ids as they are. With client_specials, those in the client's texts
- * count as well. False: *error is the client's answer. */
+ * template itself wrote them; a text prompt with those that it spells; ids as they are. client_specials and text_prompts
+ * change that. False: *error is the client's answer. */
 bool text_model_encode(const struct text_model *text, const struct openai_request *request, size_t prompt,
                        int64_t wall_s, struct ids *out, struct openai_error *error);
 /* Likewise. For each of a chat's marks, `marked` gets the number of ids before it, or 0 if the rendering doesn't tell. */
@@ -79,9 +80,6 @@ void text_model_encode_before(const struct text_model *text, const struct openai
  * all are kept where few of them are new. Changes the request; fails silently, since nobody waits for it. */
 void text_model_prepare(const struct text_model *text, struct openai_request *request, struct bytes added,
                         int64_t wall_s);
-/* Whether a completion's prompt spells a control token that is read as text. Only its two ends are searched: that is cheap, and
- * finds a template that the client has applied. */
-bool text_model_spells_specials(const struct text_model *text, const struct openai_request *request);
 /* With a `suffix`, the ids that end a middle join the request's stop ids. */
 void text_model_add_ends(const struct text_model *text, struct openai_request *request);
 /* The ids of the request's `prediction`, as far as they fit a submit; *out is initialised. It is only a hint, so one that can't

@@ -6,7 +6,7 @@
 #include "router/responses/openai_responses_input.h"
 #include "router/responses/openai_responses_offer.h"
 
-static openai_field_write write_limit, write_text, write_reasoning, write_include;
+static openai_field_write write_limit, write_text, write_include;
 static openai_field_write nothing_kept, not_in_background, write_top;
 
 static const struct openai_translated fields[] =
@@ -15,7 +15,6 @@ static const struct openai_translated fields[] =
         {"instructions", openai_pass_over},
         {"max_output_tokens", write_limit},
         {"text", write_text},
-        {"reasoning", write_reasoning},
         {"tools", openai_pass_over}, /* with those in the input, and the choice: openai_responses_offer */
         {"tool_choice", openai_pass_over},
         {"include", write_include},
@@ -178,21 +177,6 @@ static bool write_text(struct openai_request *request, const char *name, const s
         openai_put(schema, inside[i], json_share(json_get(format, inside[i])));
     }
     openai_put(chat, "response_format", made);
-    return true;
-}
-
-/* Summaries are another model's work; the thoughts themselves come. */
-static bool write_reasoning(struct openai_request *request, const char *name, const struct json *value,
-                            struct json *chat, struct openai_error *error)
-{
-    static const char *const known[] = {"effort", "summary", "generate_summary"};
-    if (json_kind(value) != JSON_OBJECT) {
-        return openai_wrong_type(error, name, "an object", openai_kind_name(value));
-    }
-    openai_ignore_others(&request->ignored, name, value, known, COUNT_OF(known));
-    if (json_kind(json_get(value, "effort")) != JSON_NULL) {
-        openai_put(chat, "reasoning_effort", json_share(json_get(value, "effort")));
-    }
     return true;
 }
 

@@ -494,6 +494,9 @@ void responses_part(struct responses *responses, const struct openai_answer *ans
 void responses_finish(struct responses *responses, const struct openai_answer *answer, const char *finish,
                       struct buf *events)
 {
+    if (responses->asked->only_scores) { /* it has only warmed the cache */
+        return;
+    }
     if (responses->items == 0) { /* an answer without a word is an empty text */
         open_item(responses, answer, PART_CONTENT, 0, (struct bytes){0}, events);
     }

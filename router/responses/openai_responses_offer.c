@@ -171,8 +171,7 @@ static bool read_tool(struct reader *it, const struct json *entry, const struct 
         return openai_wrong_type(it->error, at, "an object", openai_kind_name(entry));
     }
     if (responses_is_hosted(entry)) {
-        openai_ignore(it->ignored, at, json_string(type));
-        return true;
+        return openai_leave_out_tool(it->ignored, at, type, it->error);
     }
     if (json_is_string(type, "namespace") && group == NULL) {
         const bool has_name = json_string(json_get(entry, "name")).length > 0;

@@ -201,7 +201,6 @@ static bool encode_prompts(const struct job *job, struct router_encoded *out)
     openai_pins_find(action->text, action->request, action->wall_s, &out->prompts[0], marked, &out->pins);
     out->echo_bytes = footprint_echo_bytes(action->text, action->request, out->prompts);
     text_model_predict(action->text, action->request, &out->prediction);
-    out->spells_specials = text_model_spells_specials(action->text, action->request);
     return bound_make(action->text, action->request, &out->prompts[0], &out->bound, &out->error);
 }
 

@@ -54,7 +54,6 @@ static bool settle(struct router *router, struct request *request, struct openai
     const bool is_settled = settle_media(router, request, ignored, error);
     asked->passed.task = request->words->task;
     asked->passed.has_token_limits = version == NULL || passed_has_token_limits(version);
-    passed_body_name_ignored(asked, ignored);
     asked->rerank.activates = asked->pipeline.keeps_norm = false;
     asked->clamps_max_tokens |= request->answer.dialect->clamps_max_tokens;
     request->answer.may_call = asked->tools.choice != OPENAI_CHOOSE_NONE;
@@ -62,7 +61,7 @@ static bool settle(struct router *router, struct request *request, struct openai
     request->sizes.vector_length = 0;
     request->sizes.bodies_bytes =
         request->body_bytes + asked->rerank.documents_count * asked->rerank.query.length * 2; /* each has the query */
-    return is_settled;
+    return is_settled && passed_body_check_limits(asked, ignored, error);
 }
 
 /* Forgets whatever has come so far. */

@@ -61,6 +61,16 @@ void target_close(struct target *target)
     pieces_free(&target->pieces);
 }
 
+/* Nobody can switch off the cache of a server that takes only text. */
+uint64_t target_lacks(const struct target *target)
+{
+    const uint64_t features = target->kind->features;
+    if (features & KIND_TEXT_PROMPTS) {
+        return PROTO_FEATURE_EXTENSIONS | PROTO_FEATURE_SALTS;
+    }
+    return target->caches && !(features & KIND_CACHE_SALT) ? PROTO_FEATURE_SALTS : 0;
+}
+
 bool target_sees(const struct target *target)
 {
     const unsigned features = target->kind->features;

@@ -50,6 +50,8 @@ void target_open_passed(struct target *target, const struct kind *kind, const st
                         bool shares_cache, enum passed_task task);
 void target_close(struct target *target);
 bool target_sees(const struct target *target); /* whether it takes images */
+/* Bits of enum proto_feature: fields that it would drop, and that routers therefore refuse. */
+uint64_t target_lacks(const struct target *target);
 /* Goes on with the kind's fallback, and forgets the answers. False: there is none for this model. */
 bool target_fall_back(struct target *target);
 

@@ -270,7 +270,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
                     (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | shell->features,
         .lacks =
             (shell->kind != NULL && !(shell->kind->features & KIND_PROMPT_SCORES) ? PROTO_FEATURE_PROMPT_SCORES : 0) |
-            (~shell->features & PROTO_FEATURE_IMAGES),
+            (~shell->features & PROTO_FEATURE_IMAGES) | shell->lacks,
         .engine = bytes_of_text(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),
         .stall_ms = (uint64_t)shell->options.stall_s * 1000};
     snprintf(router->name, sizeof(router->name), "%.*s", (int)attach->router.length, (const char *)attach->router.data);

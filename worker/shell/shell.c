@@ -468,6 +468,7 @@ static void become_ready(struct shell *shell, const struct report *report)
     if (report->advice != NULL)
         snprintf(shell->reason, sizeof(shell->reason), "%s", report->advice);
     shell->features = report->features;
+    shell->lacks = report->lacks;
     shell->info = report->info;
     shell->weights_id = report->desc != NULL ? load_u64le(report->desc->hash) : 0;
     shell->load = report->load;

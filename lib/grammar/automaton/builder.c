@@ -37,9 +37,7 @@ void builder_free(struct builder *builder)
 void builder_loosen(struct builder *builder, const char *pointer, const char *keyword)
 {
     char place[256];
-    int length = snprintf(place, sizeof place, "%s/%s", pointer, keyword);
-    if (length + 2 > (int)sizeof place)
-        return;
+    int length = snprintf(place, sizeof place, "%.180s/%.64s", pointer, keyword);
     for (int i = 0; i < length; i++)
         place[i] = place[i] == '\n' ? ' ' : place[i]; /* in a name */
     memcpy(place + length, "\n", 2);

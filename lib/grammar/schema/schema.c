@@ -236,7 +236,7 @@ static bool check_keywords(struct schema *schema, uint32_t node)
         if (is_absent(value, name) || strncmp(name, "x-", 2) == 0)
             continue;
         if (i == COUNT_OF(keywords)) {
-            if (!schema_pass_over(schema, node, name, "can't be enforced; remove it, or turn off 'strict'"))
+            if (!schema_pass_over(schema, node, name, "can't be enforced; remove it"))
                 return false;
             continue;
         }
@@ -491,6 +491,8 @@ static uint32_t build_all(struct builder *builder, struct bytes source, const st
     map_init(&schema.sets_by_nodes, SCHEMA_SETS_MAX);
     builder_set_nesting(builder, SCHEMA_NESTING_MAX);
     uint32_t root = schema_ok(&schema) ? build(&schema, objects) : 0;
+    if (!schema.strict)
+        schema_name_overlaps(&schema);
     map_free(&schema.nodes_by_json);
     map_free(&schema.sets_by_nodes);
     arena_free(&schema.arena);

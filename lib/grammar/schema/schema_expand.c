@@ -169,6 +169,19 @@ static bool check_one_of(struct schema *schema, uint32_t node, const struct json
     return schema_ok(schema);
 }
 
+/* Comparing branches may run into the schema's limits. Where nobody has asked for it, that comes last, and only names the keyword. */
+void schema_name_overlaps(struct schema *schema)
+{
+    const uint32_t count = schema->nodes_count;
+    for (uint32_t node = 0; node < count && schema_ok(schema); node++) {
+        const struct json *branches = schema_get(schema, node, "oneOf");
+        if (branches != NULL && tag_of(schema, node) == NULL && !check_one_of(schema, node, branches)) {
+            (void)builder_pardon(schema->builder, schema->builder->failure.status);
+            builder_loosen(schema->builder, schema->nodes[node].pointer, "oneOf");
+        }
+    }
+}
+
 /* Null, or what the node says otherwise. */
 static bool expand_nullable(struct expansion *expansion, const struct way *way, uint32_t node)
 {

@@ -151,6 +151,7 @@ bool schema_range_add(struct schema *schema, uint32_t node, struct schema_range 
         return schema_fail(schema, node, "multipleOf", STATUS_INVALID, "must be above 0");
     if (real != floor(real) || real > 1e15)
         return schema_pass_over(schema, node, "multipleOf", "can only be enforced for integers");
+    range->multiple_node = node;
     range->multiple = range->multiple == 0 ? (int64_t)real : common_multiple(range->multiple, (int64_t)real);
     return true;
 }
@@ -423,8 +424,10 @@ static uint32_t whole_numbers(struct schema *schema, const struct schema_range *
     uint32_t numbers = between(schema, min, max, 0);
     if (by == 1)
         return numbers;
-    if (by > MULTIPLE_MAX && !schema->strict)
+    if (by > MULTIPLE_MAX && !schema->strict) {
+        builder_loosen(schema->builder, schema->nodes[range->multiple_node].pointer, "multipleOf");
         return numbers;
+    }
     if (by > MULTIPLE_MAX)
         return builder_fail(schema->builder, STATUS_LIMIT,
                             "\"multipleOf\" above %d needs bounds with at most %d multiples between them", MULTIPLE_MAX,

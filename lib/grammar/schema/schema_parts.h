@@ -59,6 +59,7 @@ struct schema_range {
     decimal min, max; /* inclusive */
     int64_t integer_min, integer_max;
     int64_t multiple; /* 0: any */
+    uint32_t multiple_node; /* the last that has one */
     bool never;       /* no number that can be spelled is in it */
 };
 
@@ -120,6 +121,8 @@ uint32_t schema_follow(struct schema *schema, uint32_t node);
 struct schema_set *schema_set_of(struct schema *schema, const uint32_t *nodes, size_t count);
 
 /* schema_expand.c */
+/* For a schema that is built and not strict: notes each oneOf whose branches may overlap. */
+void schema_name_overlaps(struct schema *schema);
 /* The alternatives of a set; false after a failure. */
 bool schema_expand(struct schema *schema, const struct schema_set *set, const struct schema_set ***out, size_t *count);
 

@@ -46,10 +46,23 @@ void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out)
     }
 }
 
+static double value_of(const struct field *field, const struct model_sampling *sampling)
+{
+    return *(const double *)(const void *)((const char *)sampling + field->offset);
+}
+
+bool advice_is_same(const struct model_sampling *one, const struct model_sampling *other)
+{
+    bool is = true;
+    for (size_t i = 0; i < COUNT_OF(fields); i++)
+        is = is && (float)value_of(&fields[i], one) == (float)value_of(&fields[i], other);
+    return is;
+}
+
 void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values)
 {
     for (size_t i = 0; i < COUNT_OF(fields); i++) {
-        const double value = *(const double *)(const void *)((const char *)sampling + fields[i].offset);
+        const double value = value_of(&fields[i], sampling);
         const char *key = fields[i].of_gguf + strlen("general.");
         if (value >= 0 && fields[i].offset == offsetof(struct model_sampling, top_k))
             gguf_put_i32(values, "general", key, (int32_t)value);

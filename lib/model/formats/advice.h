@@ -9,6 +9,8 @@
 
 void advice_of_folder(const struct json *generation, struct model_sampling *out);
 void advice_of_gguf(const struct gguf *gguf, struct model_sampling *out);
+/* As far as a GGUF's floats can tell. */
+bool advice_is_same(const struct model_sampling *one, const struct model_sampling *other);
 void advice_to_gguf(const struct model_sampling *sampling, struct gguf_list *values);
 
 #define ADVICE_DEFAULTS_KEYS "max_new_tokens presence_penalty frequency_penalty"

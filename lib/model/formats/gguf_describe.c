@@ -176,6 +176,25 @@ static void describe_special_ids(const struct model_desc *desc, struct gguf_list
     gguf_put_bool(values, GGML, "add_bos_token", desc->add_bos);
 }
 
+/* Only those that a template uses. The unknown token's key also changes how texts are split, so it is not written for this. */
+static void describe_named_tokens(const struct model_desc *desc, struct gguf_list *values)
+{
+    for (const struct model_named_token *token = desc->named_tokens; token->name[0] != '\0'; token++) {
+        size_t row = 0, id = 0;
+        while (row < GGUF_NAMED_TOKENS && strcmp(gguf_named_tokens[row].name, token->name) != 0) {
+            row++;
+        }
+        while (id < desc->vocab->count && !bytes_is(desc->vocab->tokens[id].piece, token->text)) {
+            id++;
+        }
+        const bool is_used = bytes_contains(bytes_of(desc->chat_template, desc->chat_template_length), token->name) ||
+                             bytes_contains(bytes_of(desc->tool_template, desc->tool_template_length), token->name);
+        if (is_used && row < GGUF_NAMED_TOKENS && id < desc->vocab->count && strcmp(token->name, "unk_token") != 0) {
+            gguf_put_u32(values, GGML, gguf_named_tokens[row].key + strlen(GGML) + 1, id);
+        }
+    }
+}
+
 static void describe_tokenizer(const struct model_desc *desc, const char *pretokenizer, struct gguf_list *values)
 {
     const struct vocab_tokenizer *tokenizer = &desc->tokenizer;
@@ -188,6 +207,7 @@ static void describe_tokenizer(const struct model_desc *desc, const char *pretok
     describe_tokens(desc->vocab, values);
     (is_bytes ? describe_merges : describe_scores)(desc, values);
     describe_special_ids(desc, values);
+    describe_named_tokens(desc, values);
     if (desc->chat_template != NULL) {
         gguf_put_string(values, "tokenizer", "chat_template",
                         bytes_of(desc->chat_template, desc->chat_template_length));

@@ -13,6 +13,7 @@
 #include "model/owner.h"
 #include "model/vocabulary/pretokenizers.h"
 #include "model/vocabulary/vocab_make.h"
+#include "model/vocabulary/tokenizer_config.h"
 
 /* tokenizer.ggml.token_type: 1 to 6. */
 static const enum vocab_kind kinds[] = {VOCAB_UNUSED,       VOCAB_NORMAL, VOCAB_UNKNOWN, VOCAB_CONTROL,
@@ -213,6 +214,19 @@ static enum status load_template(const struct gguf *gguf, const char *key, struc
     return *out == NULL ? desc_no_memory(error) : STATUS_OK;
 }
 
+const struct gguf_named_token gguf_named_tokens[GGUF_NAMED_TOKENS] = {
+    {"unk_token", "tokenizer.ggml.unknown_token_id"}, {"sep_token", "tokenizer.ggml.seperator_token_id"}, /* sic */
+    {"pad_token", "tokenizer.ggml.padding_token_id"}, {"cls_token", "tokenizer.ggml.cls_token_id"}, {"mask_token", "tokenizer.ggml.mask_token_id"}};
+
+static void load_named_tokens(const struct gguf *gguf, struct model_desc *desc)
+{
+    for (size_t i = 0; i < GGUF_NAMED_TOKENS; i++) {
+        uint64_t id;
+        if (gguf_unsigned(gguf_get(gguf, gguf_named_tokens[i].key), &id) && id < desc->vocab->count)
+            tokenizer_config_name_token(desc, bytes_of_text(gguf_named_tokens[i].name), desc->vocab->tokens[id].piece);
+    }
+}
+
 enum status gguf_vocab_load(const struct gguf *gguf, struct model_desc *desc, struct error *error)
 {
     struct bytes model = gguf_string(gguf_get(gguf, "tokenizer.ggml.model"));
@@ -221,6 +235,8 @@ enum status gguf_vocab_load(const struct gguf *gguf, struct model_desc *desc, st
     struct vocab_make make = {0};
     enum status status = load(gguf, model, &make, desc, error);
     vocab_make_free(&make);
+    if (status == STATUS_OK && desc->vocab != NULL)
+        load_named_tokens(gguf, desc);
     if (status == STATUS_OK)
         status = load_template(gguf, "tokenizer.chat_template", desc, &desc->chat_template, &desc->chat_template_length,
                                error);

@@ -284,6 +284,7 @@ static enum status load_tokenizer(const char *folder, bool amends, struct model_
         status = ends_lead(desc, tokenizer_config_token(json_get(config, "eos_token")), error);
     if (status == STATUS_OK)
         status = hf_load_templates(folder, config, desc, error);
+    tokenizer_config_name_tokens(config, desc);
     json_free(config);
     return status == STATUS_OK ? builtin_templates_apply(desc, (struct bytes){0}, error) : status;
 }

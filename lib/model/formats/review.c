@@ -39,6 +39,7 @@ static struct error *next_warning(const struct reviewer *reviewer)
     return out->warnings_count < REVIEW_WARNINGS_MAX ? &out->warnings[out->warnings_count++] : NULL;
 }
 #define WARN(reviewer, ...) (void)error_set(next_warning(reviewer), STATUS_UNSUPPORTED, __VA_ARGS__)
+#define REFUSE(reviewer, ...) (void)error_set(&(reviewer)->out->refusal, STATUS_UNSUPPORTED, __VA_ARGS__)
 
 static bool is_listed(const char *list, const char *name)
 {
@@ -111,9 +112,8 @@ static void review_keys(const struct reviewer *reviewer, const struct review_row
         WARN(reviewer, "%s is ignored, since it can't be read as JSON", name);
     sort_keys(reviewer, row, root, &found);
     if (found.refused.length > 0)
-        (void)error_set(
-            &reviewer->out->refusal, STATUS_UNSUPPORTED, "%s: %s isn't supported: %s", name, buf_text(&found.refused),
-            reviewer->is_adapter ? "convert the adapter to plain LoRA with PEFT" : "choose another --engine");
+        REFUSE(reviewer, "%s: %s isn't supported: %s", name, buf_text(&found.refused),
+               row->cure != NULL ? row->cure : "choose another --engine");
     if (found.ignored.length > 0)
         WARN(reviewer, "%s: shoal does not apply %s, so its output may differ from transformers'%s", name,
              buf_text(&found.ignored), strcmp(name, "generation_config.json") == 0 ? "; see --request-defaults" : "");
@@ -147,7 +147,8 @@ static void review_weights(const struct reviewer *reviewer)
     for (void *at = NULL; json_next(json_get(index, "weight_map"), &at, NULL, &file);)
         has_shards |= !json_is_string(file, "model.safetensors");
     if (has_shards)
-        WARN(reviewer, REVIEW_TWO_SETS_OF_WEIGHTS);
+        REFUSE(reviewer, "there are two sets of weights, model.safetensors and the shards of model.safetensors.index.json: "
+                         "remove the set that is left over");
     json_free(index);
     mem_free(single);
 }
@@ -214,12 +215,6 @@ static void review_tokens(const struct reviewer *reviewer, const struct json *co
     if (json_bool(json_get(config, "add_eos_token"), false) && desc->tokenizer.around_count[1] == 0 &&
         !reviewer->is_adapter)
         WARN(reviewer, "tokenizer_config.json: add_eos_token is ignored; only tokenizer.json can append a token");
-    for (void *at = NULL; json_next(config, &at, &key, &value);) {
-        const char *name = (const char *)key.data;
-        if (is_listed("pad_token unk_token sep_token cls_token mask_token", name) &&
-            bytes_contains(template_of(desc), name))
-            WARN(reviewer, "the chat template uses %s, which shoal leaves undefined: write out the token there", name);
-    }
     for (void *at = NULL; json_next(json_get(config, "added_tokens_decoder"), &at, &key, &value);) {
         const size_t id = strtoul((const char *)key.data, NULL, 10);
         const bool counts =
@@ -233,20 +228,38 @@ static void review_tokens(const struct reviewer *reviewer, const struct json *co
     }
 }
 
+/* Whether it asks for an end token or a default that the base does not have. */
+static bool generates_otherwise(const struct json *generation, const struct model_desc *base)
+{
+    const struct json *ends = json_get(generation, "eos_token_id");
+    struct model_sampling own = base->sampling;
+    advice_of_folder(generation, &own);
+    bool does = !advice_is_same(&own, &base->sampling);
+    for (size_t i = 0; i < (json_is_integer(ends) ? 1 : json_count(ends)); i++) {
+        const int64_t id = json_integer(json_is_integer(ends) ? ends : json_at(ends, i), -1);
+        size_t known = 0;
+        while (known < base->eos_count && base->eos_ids[known] != id)
+            known++;
+        does |= known == base->eos_count;
+    }
+    return does;
+}
+
 /* An adapter's requests are prepared as its base's are. */
 static void compare_with_base(const struct reviewer *reviewer, const struct json *config)
 {
+    const struct model_desc *base = reviewer->desc;
     struct model_desc *own = desc_new();
     struct json *generation = hf_peek(reviewer->folder, "generation_config.json");
-    if (hf_load_templates(reviewer->folder, config, own, NULL) != STATUS_OK ||
-        (own->chat_template != NULL &&
-         (reviewer->desc == NULL || !bytes_equal(template_of(own), template_of(reviewer->desc)))))
-        WARN(reviewer,
-             "the adapter's chat template %s from its base's, which chats use: if it was trained with its own, "
-             "put that into the base's folder",
-             reviewer->desc != NULL ? "differs" : "may differ");
-    if (generation != NULL && (reviewer->desc == NULL || strcmp(reviewer->desc->path, reviewer->folder) != 0))
-        WARN(reviewer, "the adapter's generation_config.json is ignored: requests get the base's defaults");
+    const bool has_template = hf_load_templates(reviewer->folder, config, own, NULL) != STATUS_OK || own->chat_template != NULL;
+    if (base == NULL && (has_template || generation != NULL))
+        WARN(reviewer, "the base can't be read here to compare them, and chats use its chat template and generation_config.json, not the adapter's");
+    if (base != NULL && has_template && !bytes_equal(template_of(own), template_of(base)))
+        REFUSE(reviewer, "the adapter's chat template differs from its base's, which chats use: if it was trained with its own, give "
+                         "that to the base, in its folder or as --chat-template; otherwise remove it from the adapter's folder");
+    if (base != NULL && generates_otherwise(generation, base))
+        REFUSE(reviewer, "the adapter's generation_config.json differs from its base's, which requests use: remove it, and give its values "
+                         "to the adapter as --request-defaults, with its end tokens as `stop`");
     json_free(generation);
     model_close(own);
 }

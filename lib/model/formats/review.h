@@ -1,8 +1,8 @@
 /* model/formats/review: names what a model's or an adapter's folder has and shoal does not follow.
  *
  * The readers refuse unknown tensors, and the values of their own keys that they can't compute. This covers the other keys
- * and files, by the table in review_table.c. Commands call it when they are given a folder. Engines and routers don't, so
- * a new entry never stops a deployed model. */
+ * and files, by the table in review_table.c. Commands call it when they are given a folder. Engines don't, and routers only
+ * warn, so a new entry never stops a deployed model. */
 #ifndef SHOAL_MODEL_FORMATS_REVIEW_H
 #define SHOAL_MODEL_FORMATS_REVIEW_H
 
@@ -32,6 +32,7 @@ struct review_row {
     /* Known to change the output, unless `neutral` has the KEY=VALUE or MODEL_TYPE:KEY=VALUE. `refused` may have those
      * forms, too. What is only `ignored` gets a warning. */
     const char *refused, *ignored, *neutral;
+    const char *cure; /* of a refusal; NULL: another engine */
     bool is_for_routers;
 };
 extern const struct review_row review_rows[]; /* ends with one that has no files */

@@ -70,8 +70,10 @@ const struct review_row review_rows[] = {
      "num_return_sequences early_stopping length_penalty output_* return_dict* *cache* *compile* "
      "*assistant* *_lookbehind prompt_lookup_num_tokens use_mtp low_memory prefill_chunk_size "
      "attn_implementation trust_remote_code renormalize_logits remove_invalid_values",
+     .refused = "*suppress_tokens bad_words_ids sequence_bias",
+     .cure = "remove it from the file, and let clients send those tokens as logit_bias",
      .ignored = "max_new_tokens min_length min_new_tokens stop_strings num_beam* typical_p top_h *_cutoff *penalty* "
-                "*no_repeat_ngram_size *_words_ids forced_* *suppress_tokens sequence_bias token_healing "
+                "*no_repeat_ngram_size force_words_ids forced_* token_healing "
                 "guidance_scale watermarking_config",
      .neutral = "min_*=0 num_beam*=1 typical_p=1 *_cutoff=0 *_penalty=0 encoder_repetition_penalty=1 *_ngram_size=0 "
                 "token_healing=false",
@@ -97,7 +99,8 @@ const struct review_row review_rows[] = {
      "*version auto_mapping base_model_name_or_path revision task_type inference_mode lora_dropout "
      "qalora_group_size megatron_* runtime_config eva_config corda_config astra_config loftq_config "
      "lora_ga_config velora_config monteclora_config merge_weights unsloth_*",
-     .refused = "init_lora_weights=astra*"},
+     .refused = "init_lora_weights=astra*",
+     .cure = "convert the adapter to plain LoRA with PEFT"},
     {.files = "modules.json", .used = "type path", .harmless = "idx name", .is_for_routers = true},
     {.files = "*/config.json",
      .used = "pooling_mode pooling_mode_*token pooling_mode_*_tokens include_prompt out_features bias "

@@ -22,6 +22,31 @@ void tokenizer_config_merge(struct json *config, const struct json *map)
         json_put(config, key, json_share(value));
 }
 
+void tokenizer_config_name_token(struct model_desc *desc, struct bytes name, struct bytes text)
+{
+    struct model_named_token *token = desc->named_tokens;
+    while (token->name[0] != '\0' && !bytes_is(name, token->name))
+        token++;
+    if (token == desc->named_tokens + MODEL_NAMED_TOKENS_MAX || name.length >= sizeof token->name || text.length == 0 ||
+        text.length >= sizeof token->text)
+        return;
+    (void)bytes_to_text(token->name, sizeof token->name, name);
+    (void)bytes_to_text(token->text, sizeof token->text, text);
+}
+
+void tokenizer_config_name_tokens(const struct json *config, struct model_desc *desc)
+{
+    const struct json *places[] = {config, json_get(config, "extra_special_tokens"), json_get(config, "model_specific_special_tokens")};
+    const struct json *value;
+    struct bytes key;
+    for (size_t i = 0; i < COUNT_OF(places); i++) {
+        for (void *at = NULL; json_next(places[i], &at, &key, &value);) {
+            if (bytes_ends_with(key, BYTES_LITERAL("_token")) && !bytes_is(key, "bos_token") && !bytes_is(key, "eos_token"))
+                tokenizer_config_name_token(desc, key, tokenizer_config_token(value));
+        }
+    }
+}
+
 /* Of the texts that the configuration names as special. */
 static void list_specials(const struct json *config, struct map *out)
 {

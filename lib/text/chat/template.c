@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/json/memo.h"
 #include "base/mem.h"
+#include "model/desc.h"
 #include "text/chat/template_content.h"
 #include "text/jinja/eval.h"
 #include "text/jinja/replay.h"
@@ -166,6 +167,12 @@ static bool load_own(struct render *render, const struct template_context *conte
         symbol_id symbol = jinja_symbol(render->template, tokens[i].name);
         if (symbol != NO_SYMBOL && tokens[i].text != NULL &&
             !value_from_bytes(render, bytes_of_text(tokens[i].text), false, &render->globals[symbol]))
+            return false;
+    }
+    for (const struct model_named_token *token = context->named_tokens; token != NULL && token->name[0] != '\0'; token++) {
+        symbol_id symbol = jinja_symbol(render->template, token->name);
+        if (symbol != NO_SYMBOL && render->globals[symbol].kind == VALUE_UNDEFINED &&
+            !value_from_bytes(render, bytes_of_text(token->text), false, &render->globals[symbol]))
             return false;
     }
     symbol_id prompt = jinja_symbol(render->template, "add_generation_prompt");

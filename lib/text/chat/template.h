@@ -18,6 +18,7 @@
 #include "text/tokenizer/tokenizer.h"
 
 struct chat_images;
+struct model_named_token;
 struct template;
 
 struct template_result {
@@ -39,6 +40,7 @@ struct template_context {
     const struct json *root; /* object: messages, tools, documents, add_generation_prompt, …; all of it the client's */
     const char *bos_token;   /* the model's own texts; NULL: undefined */
     const char *eos_token;
+    const struct model_named_token *named_tokens; /* NULL: none. A member of `root` with such a name wins */
     bool add_generation_prompt;
     /* The last message's text is cut behind, so that the answer goes on with it (the reference's rule for blanks at its
      * ends). ValueError when the template doesn't show that text. */

@@ -124,24 +124,30 @@ static bool read_schema(const struct openai_request *asked, struct json **schema
            openai_fail(error, 400, "invalid_value", NULL, "A schema's '$ref' must begin with '#': nothing is fetched.");
 }
 
-void passed_body_name_ignored(const struct openai_request *asked, struct openai_ignored *ignored)
+bool passed_body_check_limits(const struct openai_request *asked, struct openai_ignored *ignored,
+                              struct openai_error *error)
 {
-    const size_t before = ignored->count;
+    static const char why[] = "is not supported by a model that is served with --pass, except on vLLM";
     if (asked->passed.has_token_limits) {
-        return;
+        return true;
     }
-    if (asked->thinking_budget > 0 && json_get(json_get(asked->original, "thinking"), "budget_tokens") != NULL) {
-        openai_ignore(ignored, "thinking", BYTES_LITERAL("budget_tokens"));
-    } else if (asked->thinking_budget > 0) {
-        openai_ignore(ignored, "", BYTES_LITERAL("thinking_token_budget"));
+    if (asked->rerank.query_tokens > 0 || asked->rerank.document_tokens > 0) {
+        return openai_unsupported(error, asked->rerank.query_tokens > 0 ? "max_tokens_per_query" : "max_tokens_per_doc", why);
     }
-    if (asked->rerank.query_tokens > 0) {
-        openai_ignore(ignored, "", BYTES_LITERAL("max_tokens_per_query"));
+    if (asked->thinking_budget == 0) {
+        return true;
     }
-    if (asked->rerank.document_tokens > 0) {
-        openai_ignore(ignored, "", BYTES_LITERAL("max_tokens_per_doc"));
+    if (json_get(json_get(asked->original, "thinking"), "budget_tokens") != NULL) {
+        openai_ignore(ignored, "thinking", BYTES_LITERAL("budget_tokens")); /* Anthropic's API demands one */
+    } else if (json_kind(json_get(asked->root, "thinking_token_budget")) == JSON_NULL) {
+        openai_ignore(ignored, "", BYTES_LITERAL("thinking_token_budget")); /* the model's default */
+    } else {
+        openai_unsupported(error, "thinking_token_budget", why);
+        openai_synonyms_name(asked, FOR_CHAT, error);
+        return false;
     }
-    ignored->tolerated += ignored->count - before; /* Anthropic's API demands a budget */
+    ignored->tolerated++;
+    return true;
 }
 
 /* ---- stand-ins */

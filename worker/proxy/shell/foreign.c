@@ -703,6 +703,7 @@ static struct report *report_ready(struct foreign *foreign)
     report->features = (target_sees(&foreign->target) ? PROTO_FEATURE_IMAGES : 0) |
                        (foreign->target.task != PASSED_NONE ? PROTO_FEATURE_PASSES | PROTO_FEATURE_BODY_BYTES : 0) |
                        (foreign->target.probes.resumes ? PROTO_FEATURE_RESUMES : 0);
+    report->lacks = target_lacks(&foreign->target);
     report->desc = foreign->desc;
     report->grammars = foreign->grammars;
     proxy_load(foreign->proxy, &report->load);

@@ -79,7 +79,7 @@ static void test_refusals_name_the_words(void **state)
         {"--roles prefill=2,decode=2", "there are 3 replicas"},
         {"--roles both", "--roles must be prefill=N,decode=N"},
         {"--kv-type int4", "--kv-type must be f32, f16, bf16 or int8"},
-        {"--client-specials yes", "--client-specials must be text or tokens"},
+        {"--client-specials yes", "--client-specials must be auto, tokens or text"},
         {"--reasoning aloud",
          "--reasoning must be auto, none, think, mistral, seed, minimax, gemma4, harmony, muse or inkling"},
         {"--context 0", "--context must be between 1 and"},
@@ -155,7 +155,7 @@ static void test_every_field_of_a_model_has_one_row_that_fits(void **state)
     for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
         size_t rows = setting_word_position(no_settings, bytes_of_text(field->name)) >= 0;
         for (size_t i = 0; i < settings_count; i++) {
-            if (settings[i].offset == field->offset) {
+            if (settings[i].offset == field->offset || (field->offset != 0 && settings[i].third_offset == field->offset)) {
                 assert_row_fits(&settings[i], field);
                 rows++;
             }

@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -37,6 +38,7 @@ struct onnx_encoder {
     size_t inputs_count;
     struct onnx_tensor output;
     uint64_t class_id;
+    bool mixes_texts; /* a vector would depend on the texts beside it, which may be another tenant's */
 };
 
 /* Texts that are computed together, the longest first. */
@@ -150,7 +152,7 @@ static struct rectangle next_rectangle(const struct onnx_encoder *encoder, const
     struct rectangle rectangle = {.texts = texts, .count = 1, .width = texts[0]->count};
     const size_t padding_max =
         encoder->provider == ONNX_CPU ? rectangle.width / PADDING_SHARE + PADDING_FREE : rectangle.width;
-    while (rectangle.count < count && (rectangle.count + 1) * rectangle.width <= encoder->tokens_max &&
+    while (!encoder->mixes_texts && rectangle.count < count && (rectangle.count + 1) * rectangle.width <= encoder->tokens_max &&
            rectangle.width - texts[rectangle.count]->count <= padding_max)
         rectangle.count++;
     return rectangle;
@@ -326,6 +328,18 @@ static enum status take_settings(struct onnx_encoder *encoder, const struct onnx
     return STATUS_OK;
 }
 
+/* DynamicQuantizeLinear and its fused forms take one scale for the whole batch. The names of operators stand in the file as text. */
+static enum status look_for_scales(struct onnx_encoder *encoder, const char *graph, struct error *error)
+{
+    struct file_map map;
+    const enum status status = file_map(graph, &map, error);
+    if (status == STATUS_OK) {
+        encoder->mixes_texts = bytes_contains(bytes_of(map.data, map.length), "DynamicQuantize");
+        file_unmap(&map);
+    }
+    return status;
+}
+
 static void note_ready(struct onnx_encoder *encoder)
 {
     static const char *const poolings[] = {[MODEL_POOLING_LAST] = "last",
@@ -358,6 +372,8 @@ enum status onnx_encoder_open(const struct onnx_encoder_config *config, struct o
                                                 .threads = config->threads};
     if (status == STATUS_OK)
         status = onnx_session_open(&session, &encoder->session, error);
+    if (status == STATUS_OK)
+        status = look_for_scales(encoder, config->desc->path, error);
     if (status == STATUS_OK)
         status = take_inputs(encoder, error);
     if (status == STATUS_OK)

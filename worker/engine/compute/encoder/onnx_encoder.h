@@ -3,7 +3,7 @@
  * A graph takes rectangles, so texts of similar lengths are padded to the longest and masked. No rectangle has more than
  * tokens_max cells, which bounds the library's memory. Opening checks the graph's inputs and output, and tries it, so
  * that a model that can't work fails there and not at a request. Unlike our own encoder's, the last bits of a vector may
- * depend on the texts beside it. One call at a time. */
+ * depend on the texts beside it. A dynamically quantized graph, where far more would, gets each text alone. One call at a time. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_ENCODER_ONNX_ENCODER_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_ENCODER_ONNX_ENCODER_H
 
