@@ -78,7 +78,6 @@ struct fair_seat {
     struct fair_claim claim;
     int64_t rank;        /* among the seats of its key, and of light keys; the lowest goes first */
     double cost_s;       /* of its prompt */
-    bool is_paused_last; /* a pause would change its answer */
 
     struct fair *account; /* NULL: it is in none */
     struct fair_holder *key;

@@ -246,22 +246,33 @@ static enum status put_grace(struct manage *manage, const char *owner, const str
     return status;
 }
 
-/* The leader recalls standing shares that exceed a lower limit, which holds once they are back. */
-static enum status await_shares(struct manage *manage, const char *owner, struct error *error)
+/* A limit holds once the leader has counted the period's earlier usage, and has recalled the standing shares that exceed it. */
+static enum status await_limits(struct manage *manage, const char *owner, struct proto_budget_report now[BUDGET_KINDS],
+                                struct error *error)
 {
     for (;; manage_pause(manage)) {
-        struct proto_budget_report now[BUDGET_KINDS];
-        bool do_exceed = false;
+        const char *why = NULL;
         const enum status status = find_budgets(manage, owner, now, error);
-        for (size_t kind = 0; kind < BUDGET_KINDS; kind++)
-            do_exceed = do_exceed || (now[kind].standing > 0 && now[kind].spent + now[kind].held > now[kind].limit);
-        if (status != STATUS_OK || !do_exceed)
+        for (size_t kind = 0; kind < BUDGET_KINDS; kind++) {
+            if (now[kind].is_uncounted)
+                why = "the earlier usage is still being counted";
+            else if (now[kind].standing > 0 && now[kind].spent + now[kind].held > now[kind].limit)
+                why = "routers still hold more than it allows";
+        }
+        if (status != STATUS_OK || why == NULL)
             return status;
         if (manage_is_late(manage))
-            return error_set(
-                error, STATUS_TIMEOUT,
-                "the limit is set, but routers still hold more than it allows; `shoal budget show` has the amount");
+            return error_set(error, STATUS_TIMEOUT, "the limit is set, but %s; `shoal budget show` has the amount", why);
     }
+}
+
+static void tell_of_earlier_usage(const char *owner, const struct proto_budget_report *budget)
+{
+    char spent[2 * MONEY_BYTES];
+    if (budget->spent > 0)
+        fprintf(stderr, "%s has already used %s%s of --%s%s\n", owner, budget_amount(budget->kind, budget->spent, spent),
+                budget->kind >= PROTO_BUDGET_DAY_TOKENS ? " tokens" : "", budget_name(budget->kind),
+                budget->spent >= budget->limit ? ", so its requests are refused from now on; a higher limit serves them again" : "");
 }
 
 /* Routers hear of a grace amount, of a budget when it is new, and of its limit never. New ones come last, since the wait is for the last. */
@@ -298,13 +309,15 @@ static enum status set(struct manage *manage, struct error *error)
     for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
         if (options->limits[kind] != NULL && !is_known[kind]) {
             status = put(manage, &whose, kind, error);
-            if (status == STATUS_OK)
-                fprintf(stderr, "  A first budget counts from zero: what was used without it does not count.\n");
-            is_new = true;
+            is_new = is_lower = true;
         }
     }
     if (status == STATUS_OK && is_lower)
-        status = await_shares(manage, owner, error);
+        status = await_limits(manage, owner, now, error);
+    for (size_t kind = 0; kind < BUDGET_KINDS && status == STATUS_OK; kind++) {
+        if (options->limits[kind] != NULL && !is_known[kind])
+            tell_of_earlier_usage(owner, &now[kind]);
+    }
     if (status == STATUS_OK && sets_money(options))
         tell_of_prices(manage);
     return status == STATUS_OK && is_new ? manage_tell_routers(manage, error) : status;
@@ -338,7 +351,8 @@ static int budget_set(int argc, char **argv)
         .usage = "shoal budget set --tenant TENANT|--key ID [options]",
         .summary = "Sets budgets for a tenant or a key. Budgets that you omit are unchanged.",
         .details =
-            "AMOUNT is in the currency of `shoal price`. Days and months are in UTC.\n"
+            "AMOUNT is in the currency of `shoal price`. Days and months are in UTC. A new budget counts what\n"
+            "was already used in its day or month, and a total one all recorded usage.\n"
             "If several budgets apply, all are enforced. Without a tenant or key, --alert-url sets the default\n"
             "for those that have none of their own.\n"
             "\n"
@@ -471,7 +485,7 @@ static int budget_remove(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal budget remove --tenant TENANT|--key ID [options]",
         .summary = "Removes the given budgets from a tenant or a key.",
-        .details = "Spending is kept until the end of the day or month, and counts if the budget is set again.\n"
+        .details = "If a budget is set again, all usage of its period counts.\n"
                    "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal budget remove --tenant search --month",
         .entries = entries,

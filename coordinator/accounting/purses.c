@@ -587,8 +587,9 @@ static void settle_asks(struct purses *purses)
 
 bool purses_step(struct purses *purses, const struct fsm *fsm, uint64_t now_us, struct buf *out)
 {
-    if (purses->leading && purses->wanted_index != fsm->wanted_index) { /* a limit may be lower */
-        purses->wanted_index = fsm->wanted_index;
+    const uint64_t changed_index = MAX_OF(fsm->wanted_index, fsm->recounted_index);
+    if (purses->leading && purses->wanted_index != changed_index) { /* a limit may be lower, or more be spent */
+        purses->wanted_index = changed_index;
         purses->may_exceed = true;
         purses->due_us = MIN_OF(purses->due_us, MAX_OF(now_us, purses->next_us));
     }

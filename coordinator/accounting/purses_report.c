@@ -36,6 +36,7 @@ static struct proto_budget_report report_of(const struct purses *purses, const s
                                          .kind = budget->kind,
                                          .window = number,
                                          .limit = budget->limit,
+                                         .is_uncounted = budget->is_uncounted,
                                          .purses = rows,
                                          .grace = fsm_grace(fsm, budget->owner, budget->kind)};
     for (size_t i = 0; window != NULL && i < window->purses_count; i++) {

@@ -35,10 +35,25 @@ static void tell_full(struct shell *shell)
     }
 }
 
+/* A pass that is lost on its way begins again, since its budgets stay uncounted. */
+static void count_new_budgets(struct shell *shell)
+{
+    struct buf command;
+    buf_init(&command, COMMAND_BYTES_MAX);
+    if (!shell->leading) {
+        recount_free(&shell->recount);
+    } else if (shell->control_awaits == 0 && recount_step(&shell->recount, &shell->fsm, &shell->segments, &command) &&
+               shell_propose_own(shell, buf_bytes(&command)) != STATUS_OK) {
+        LOG_D("shell", "budgets_count_not_proposed", "bytes=%zu", command.length);
+    }
+    buf_free(&command);
+}
+
 void shell_step_purses(struct shell *shell)
 {
     struct buf command;
     shell_look_for_sleep(shell); /* what others sent meanwhile may stand behind the frame that brought us here */
+    count_new_budgets(shell);
     buf_init(&command, COMMAND_BYTES_MAX);
     if (purses_step(&shell->purses, &shell->fsm, loop_now_us(&shell->loop), &command)) {
         const enum status status = shell_propose_purses(shell, buf_bytes(&command));

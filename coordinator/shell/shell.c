@@ -225,6 +225,7 @@ void shell_close(struct shell *shell)
     control_free(&shell->control);
     givers_free(&shell->givers);
     purses_free(&shell->purses);
+    recount_free(&shell->recount);
     limits_free(&shell->limits);
     fsm_free(&shell->fsm);
     segments_close(&shell->segments);

@@ -14,6 +14,7 @@
 #include "coordinator/accounting/alerts.h"
 #include "coordinator/accounting/limits.h"
 #include "coordinator/accounting/purses.h"
+#include "coordinator/accounting/recount.h"
 #include "coordinator/accounting/segments.h"
 #include "coordinator/consensus/disk.h"
 #include "coordinator/consensus/replog.h"
@@ -139,6 +140,7 @@ struct shell {
     struct control control;
     struct givers givers;
     struct purses purses;
+    struct recount recount;
     struct limits limits;
     uint64_t purses_complained_us;
     struct shell_issuers *issuers; /* NULL: it has never led a cluster that had one */

@@ -42,7 +42,7 @@ enum {
 /* Usage is not in the VIEW. A row that is one too many joins a coarser one, so that no sum is ever lost (fsm_usage.c). */
 enum {
     FSM_LEDGERS_MAX = 4096,
-    FSM_USAGE_MAX = 16384,   /* rows of a key's own; there may be half as many more, of tenants */
+    FSM_USAGE_MAX = 16384,   /* rows in the state; more move to the segments before their hour ends */
     FSM_SEGMENTS_MAX = 4096, /* the last of so many grows without end */
     FSM_SEGMENT_BYTES = 16 << 20
 };
@@ -261,6 +261,7 @@ struct fsm_budget {
     char owner[FSM_OWNER_MAX + 1];
     enum purse_kind kind;
     uint64_t limit;
+    bool is_uncounted; /* it is new, and what was used earlier in its window has not been added yet */
 };
 
 /* Who is told when so much of a budget is used up. */
@@ -385,6 +386,7 @@ struct fsm {
     uint64_t view_index;      /* last command that changed what the VIEW shows */
     uint64_t placement_index; /* last command that changed what any node shall run */
     uint64_t wanted_index;    /* last command that changed what operators want */
+    uint64_t recounted_index; /* of the last command that added earlier usage to a budget; not in snapshots */
     uint64_t file_index;      /* likewise, unless it only touched what the admin API owns */
     struct fsm_coordinator coordinators[FSM_COORDINATORS_MAX];
     size_t coordinators_count;

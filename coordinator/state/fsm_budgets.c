@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "coordinator/state/fsm_rules.h"
+#include "proto/levels.h"
 
 enum { LEDGER_BYTES = sizeof(((struct fsm_purse *)0)->ledger), ENDLESS_LEAVES_H = 62 * 24 };
 
@@ -135,11 +136,11 @@ void fsm_apply_budget_put(struct fsm *fsm, const struct proto_cmd_budget_put *co
     }
     const struct fsm_budget *before = fsm_budget(fsm, command->owner, (enum purse_kind)command->kind);
     const bool differs = before == NULL || before->limit != command->limit;
-    const struct fsm_budget *budget =
-        put_budget(fsm, command->owner, (enum purse_kind)command->kind, command->limit, outcome);
+    struct fsm_budget *budget = put_budget(fsm, command->owner, (enum purse_kind)command->kind, command->limit, outcome);
     if (budget == NULL) {
         return;
     }
+    budget->is_uncounted |= before == NULL && fsm->level >= PROTO_FIELD_LEVEL(kept_budget, is_uncounted);
     if (differs) {
         fsm->wanted_index = fsm->index;
     }
@@ -187,8 +188,13 @@ bool fsm_budget_take(struct fsm *fsm, const struct proto_kept_budget *from)
     struct fsm_outcome outcome;
     const enum purse_kind kind = (enum purse_kind)from->kind;
     FSM_SET(owner.text, from->owner);
-    return fsm_budget(fsm, from->owner, kind) == NULL && put_budget(fsm, from->owner, kind, from->limit, &outcome) &&
-           tell_owner(fsm, owner.text, fsm_budgets_of(fsm, owner));
+    struct fsm_budget *budget =
+        fsm_budget(fsm, from->owner, kind) == NULL ? put_budget(fsm, from->owner, kind, from->limit, &outcome) : NULL;
+    if (budget == NULL) {
+        return false;
+    }
+    budget->is_uncounted = from->is_uncounted;
+    return tell_owner(fsm, owner.text, fsm_budgets_of(fsm, owner));
 }
 
 /* ---- windows ----------------------------------------------------------------------------------------------------- */
@@ -525,6 +531,51 @@ bool fsm_purse_take(struct fsm *fsm, const struct proto_kept_purse *from)
     window->marks = (uint8_t)from->marks;
     fsm_set_untold(fsm, window, (unsigned)from->untold);
     return true;
+}
+
+/* ---- what was used before a budget -------------------------------------------------------------------------------- */
+
+/* Adds what the window's leases don't account for: they have some of it if the budget has served meanwhile, or was set before. False: there
+ * is no room for that. */
+static bool count_earlier(struct fsm *fsm, const struct fsm_budget *budget, const struct proto_budget_usage *usage)
+{
+    struct fsm_window *window = fsm_window_find(fsm, usage->owner, budget->kind, usage->window);
+    if (usage->used <= (window != NULL ? window->spent : 0)) {
+        return true;
+    }
+    struct fsm_ledger *sums = fsm_ledger_of_sums(fsm);
+    const struct bytes id = bytes_of(sums->id, LEDGER_BYTES);
+    if (find_purse(window, id) == NULL) {
+        if (fsm->purses_count >= fsm_purses_max(fsm)) {
+            return false;
+        }
+        const struct proto_purse of = {.owner = usage->owner, .kind = usage->kind, .window = usage->window};
+        window = add_purse(fsm, &of, sums, (struct purse){0});
+    }
+    const uint64_t more = MIN_OF(usage->used - window->spent, UINT64_MAX - window->held);
+    struct purse *sum = find_purse(window, id);
+    sum->spent += more;
+    sum->ceiling += more;
+    window->spent += more;
+    window->held += more;
+    fsm->recounted_index = fsm->index;
+    fsm_mark(fsm, window, budget->limit, false);
+    return true;
+}
+
+void fsm_apply_budgets_count(struct fsm *fsm, const struct proto_cmd_budgets_count *command,
+                             struct fsm_outcome *outcome)
+{
+    (void)outcome;
+    for (size_t i = 0; i < command->budgets_count; i++) {
+        const struct proto_budget_usage *usage = &command->budgets[i];
+        char name[FSM_NAME_MAX + 1];
+        (void)name_budget(name, usage->owner, (enum purse_kind)usage->kind);
+        struct fsm_budget *budget = fsm_table_find(&fsm->budgets, name);
+        if (budget != NULL && budget->is_uncounted && usage->window == purse_window(budget->kind, fsm->hour)) {
+            budget->is_uncounted = !count_earlier(fsm, budget, usage);
+        }
+    }
 }
 
 /* ---- lost ledgers ------------------------------------------------------------------------------------------------ */

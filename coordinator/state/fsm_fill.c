@@ -69,8 +69,6 @@ size_t fsm_fills(const struct fsm *fsm, struct proto_table_fill out[FSM_FILLS_MA
             "At the limit, requests that need a new lease get 429. " RELEASE),
         ROW("journals", "usage journals", fsm->ledgers.count, fsm_ledgers_max(fsm), "budget show",
             "At the limit, the usage of new routers and nodes is not counted. " RELEASE),
-        ROW("usage_rows", "usage rows in this hour", fsm->usage_count, FSM_USAGE_MAX, "cost",
-            "Until the hour ends, further ones count for their tenants but not by key: use fewer keys at once"),
         ROW("usage_files", "usage files", fsm->segments_count, FSM_SEGMENTS_MAX, "doctor",
             "They are kept for good, and the last one grows without limit: check the coordinators' disks"),
     };

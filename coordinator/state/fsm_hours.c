@@ -2,7 +2,7 @@
  *
  * The state keeps each segment's length and hash, so that every coordinator can verify its copy. The bytes to append
  * stay in fsm->closed until the next command, for segments.c. Late rows for a closed hour move when the next hour
- * ends. */
+ * ends. A full table moves at once. */
 #include <string.h>
 
 #include "base/check.h"
@@ -66,6 +66,11 @@ static void close_rows(struct fsm *fsm, size_t count)
     }
     fsm->usage_count -= count;
     memmove(fsm->usage, fsm->usage + count, fsm->usage_count * sizeof(struct fsm_usage *));
+}
+
+void fsm_hours_spill(struct fsm *fsm)
+{
+    close_rows(fsm, fsm->usage_count);
 }
 
 void fsm_apply_hour(struct fsm *fsm, const struct proto_cmd_hour *command, struct fsm_outcome *outcome)

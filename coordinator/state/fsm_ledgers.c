@@ -181,7 +181,7 @@ static void remove_holders(const struct fsm *fsm, struct map *ledgers)
 }
 
 /* It may be one more than the table's maximum, since it is needed to make room. */
-static struct fsm_ledger *put_sums(struct fsm *fsm)
+struct fsm_ledger *fsm_ledger_of_sums(struct fsm *fsm)
 {
     char name[2 * LEDGER_BYTES + 1];
     crypto_hex(name, SUMS_ID.data, LEDGER_BYTES);
@@ -203,7 +203,7 @@ static void fold(struct fsm *fsm, const struct candidate *list, size_t count)
     }
     remove_holders(fsm, &due);
     if (due.count > 0) {
-        fsm_purses_fold(fsm, &due, put_sums(fsm));
+        fsm_purses_fold(fsm, &due, fsm_ledger_of_sums(fsm));
     }
     map_free(&due);
 }

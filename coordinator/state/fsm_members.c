@@ -152,6 +152,9 @@ static void touch_members(struct fsm *fsm, enum proto_member_role role)
     if (role != PROTO_MEMBER_NODE) {
         fsm_reassign_all(fsm);
     }
+    if (role == PROTO_MEMBER_ROUTER && fsm->level >= 8) { /* the view has their number */
+        fsm_touch(fsm);
+    }
 }
 
 void fsm_put_member(struct fsm *fsm, const struct proto_member *from, bool replaces, struct fsm_outcome *outcome)

@@ -137,10 +137,14 @@ bool fsm_usage_take(struct fsm *fsm, const struct proto_kept_usage *from);
 struct proto_usage_row fsm_usage_row(const struct fsm_usage *usage); /* its texts are the row's own */
 void fsm_usage_free(struct fsm *fsm);
 
+/* fsm_hours.c. Moves all usage rows to the segments, before their hour has ended. At most once in a command. */
+void fsm_hours_spill(struct fsm *fsm);
+
 /* fsm_ledgers.c */
 /* Removes finished journals and their leases. Pointers to journals and leases are not valid afterwards. */
 void fsm_ledgers_tidy(struct fsm *fsm);
 bool fsm_ledgers_are_crowded(const struct fsm *fsm);
+struct fsm_ledger *fsm_ledger_of_sums(struct fsm *fsm); /* has the spending that no journal stands for */
 struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
 /* Finds or adds the journal with that 16-byte id, and marks it as just heard of. NULL: the command is refused. */
 struct fsm_ledger *fsm_ledger_put(struct fsm *fsm, struct bytes id, struct bytes router, struct fsm_outcome *outcome);

@@ -2,8 +2,8 @@
  * by hour, tenant, key and model.
  *
  * A journal numbers its batches and the state keeps the last number, so duplicate and out-of-order batches change
- * nothing. When the table is full, usage goes to a coarser row: without the key, then without the model, finally
- * without the tenant. Totals are never lost.
+ * nothing. When the table is full, its rows move to the segments, and whoever reads them adds up those that are alike. Up to format
+ * level 7, usage went to a coarser row instead: without the key, then without the model, finally without the tenant.
  *
  * Nodes report their work per model and their idle time in the same way, in rows with a node instead of a tenant. The
  * cost follows from the node's price. */
@@ -18,7 +18,7 @@
 #include "proto/levels.h"
 #include "proto/people.h"
 
-enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id) };
+enum { LEDGER_BYTES = sizeof(((struct fsm_ledger *)0)->id), SPILL_LEVEL = 8 };
 static const uint64_t HOUR_US = 3600000000;
 
 /* ---- rows -------------------------------------------------------------------------------------------------------- */
@@ -235,6 +235,13 @@ void fsm_usage_free(struct fsm *fsm)
 
 /* ---- batches ----------------------------------------------------------------------------------------------------- */
 
+static void make_room(struct fsm *fsm, size_t rows)
+{
+    if (fsm->level >= SPILL_LEVEL && fsm->usage_count + rows > FSM_USAGE_MAX) {
+        fsm_hours_spill(fsm);
+    }
+}
+
 void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, struct fsm_outcome *outcome)
 {
     const uint64_t last = fsm_usage_number(fsm, command->ledger);
@@ -261,6 +268,7 @@ void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, str
     }
     add(&ledger->missed, command->number - last - 1);
     ledger->number = command->number;
+    make_room(fsm, command->rows_count);
     for (size_t i = 0; i < command->rows_count; i++) {
         count(fsm, &command->rows[i]);
     }
@@ -269,13 +277,14 @@ void fsm_apply_usage(struct fsm *fsm, const struct proto_cmd_usage *command, str
     }
 }
 
-/* Sizes are not billed, so a full table drops them and has no coarser row for them. */
+/* Sizes are not billed, so there is no coarser row for them. */
 void fsm_apply_sizes(struct fsm *fsm, const struct proto_cmd_sizes *command, struct fsm_outcome *outcome)
 {
     if (fsm->hour == 0) {
         fsm_refuse(outcome, STATUS_BUSY, "the cluster does not know the hour yet");
         return;
     }
+    make_room(fsm, command->rows_count);
     for (size_t i = 0; i < command->rows_count && fsm->usage_count < FSM_USAGE_MAX; i++) {
         const struct proto_usage_row *from = &command->rows[i];
         struct fsm_usage sought = {.hour = fsm->hour, .tenant = FSM_SIZES};

@@ -179,7 +179,7 @@ static void fill_keys(const struct fsm *fsm, struct arena *arena, struct proto_v
 
 static struct proto_kept_budget view_budget(const struct fsm_budget *from)
 {
-    return (struct proto_kept_budget){.owner = bytes_of_text(from->owner), .kind = from->kind, .limit = from->limit};
+    return (struct proto_kept_budget){.owner = bytes_of_text(from->owner), .kind = from->kind, .limit = from->limit, .is_uncounted = from->is_uncounted};
 }
 
 void fsm_fill_budgets(const struct fsm *fsm, struct proto_kept_budget *budgets)
@@ -303,6 +303,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     for (size_t page = 0; page < KEY_PAGES; page++) {
         store_u64le(indexes + 8 * page, fsm->keys.pages[page].index);
     }
+    view.routers = fsm_count_role(fsm, PROTO_MEMBER_ROUTER);
     view.page_indexes = bytes_of(indexes, has_pages ? sizeof(indexes) : 0);
     enum status status = proto_encode(out, PROTO_VIEW, &view, error);
     arena_free(&arena);

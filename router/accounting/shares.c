@@ -80,13 +80,20 @@ static uint64_t less(uint64_t from, uint64_t amount)
     return from > amount ? from - amount : 0;
 }
 
+/* Without the leader, each router has an equal part of the limit. One request always fits into a part that is unused. */
+static uint64_t own_part(const struct shares *shares, const struct shares_part *part, uint64_t needs)
+{
+    const uint64_t equal = part->limit / MAX_OF(shares->routers, (uint64_t)1);
+    return part->share.used == 0 ? MAX_OF(equal, MIN_OF(needs, part->limit)) : equal;
+}
+
 static bool fits(const struct shares *shares, const struct shares_part *part, uint64_t needs, uint64_t now_us)
 {
     if (part->limit == 0 || needs == 0) {
         return true;
     }
     if (is_alone(shares, part)) {
-        return needs <= less(part->limit, part->share.used);
+        return needs <= less(own_part(shares, part, needs), part->share.used);
     }
     return now_us < shares->until_us && needs <= share_free(&part->share);
 }
@@ -100,23 +107,28 @@ static bool is_reached(const struct shares *shares, const struct shares_part *pa
     if (needs > part->limit) {
         return true;
     }
-    const uint64_t used = saturating_add(part->share.used, is_alone(shares, part) ? 0 : part->elsewhere);
-    return (is_alone(shares, part) || now_us < shares->until_us) && saturating_add(used, needs) > part->limit;
+    if (is_alone(shares, part)) {
+        return !fits(shares, part, needs, now_us);
+    }
+    const uint64_t used = saturating_add(part->share.used, part->elsewhere);
+    return now_us < shares->until_us && saturating_add(used, needs) > part->limit;
 }
 
 /* Assumes that other routers' use expires at the same pace as ours. */
-static uint64_t until_it_fits(const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
+static uint64_t until_it_fits(const struct shares *shares, const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
 {
-    const uint64_t own = part->share.used, used = saturating_add(own, part->elsewhere);
+    const bool is_divided = is_alone(shares, part);
+    const uint64_t own = part->share.used, used = saturating_add(own, is_divided ? 0 : part->elsewhere);
+    const uint64_t limit = is_divided ? own_part(shares, part, needs) : part->limit;
     if (needs > part->limit) {
         return UINT64_MAX;
     }
     if (kind == LIMIT_STREAMS || own == 0) {
         return 0;
     }
-    const double excess = (double)saturating_add(used, needs) - (double)part->limit;
+    const double excess = (double)saturating_add(used, needs) - (double)limit;
     const uint64_t own_excess = excess > 0 ? (uint64_t)(excess * ((double)own / (double)used)) : 0;
-    return MIN_OF(share_until_us(&part->share, MAX_OF(own_excess, (uint64_t)1), now_us), (uint64_t)SHARE_MINUTE_US);
+    return MIN_OF(share_until_us(&part->share, MIN_OF(MAX_OF(own_excess, (uint64_t)1), own), now_us), (uint64_t)SHARE_MINUTE_US);
 }
 
 /* The first of the hold's limits for which that is so. */
@@ -134,7 +146,8 @@ static bool find(const struct shares *shares, struct shares_hold *hold, uint64_t
                 *fault = (struct shares_fault){.owner = hold->owners[i],
                                                .kind = kind,
                                                .needs = needs,
-                                               .until_us = until_it_fits(part, kind, needs, now_us)};
+                                               .divided_by = is_alone(shares, part) ? shares->routers : 0,
+.until_us = until_it_fits(shares, part, kind, needs, now_us)};
                 return true;
             }
         }
@@ -360,9 +373,12 @@ bool shares_answered(struct shares *shares, const struct proto_limit_answer *ans
 
 /* ---- what clients are told */
 
-uint64_t shares_left(const struct shares_owner *owner, enum limit_kind kind)
+uint64_t shares_left(const struct shares *shares, const struct shares_owner *owner, enum limit_kind kind)
 {
     const struct shares_part *part = &owner->parts[kind];
+    if (is_alone(shares, part)) {
+        return less(own_part(shares, part, 1), part->share.used);
+    }
     return less(part->limit, saturating_add(part->share.used, part->elsewhere));
 }
 

@@ -11,9 +11,9 @@
  * - All quotas expire SHARE_HOLDS_US after the last ask that was answered. Each ask returns what the previous answer
  *   recalled.
  * - Only the answer to the latest ask counts: it lists all the router's quotas.
- * - A running router that hears no leader for SHARE_HOLDS_US enforces each whole limit by itself, so it keeps serving
- *   without coordinators. A router that was merely stalled for that long asks first.
- * - An ask has room for SHARES_OWNERS_MAX owners. Further owners' limits are enforced locally until there is room.
+ * - A running router that hears no leader for SHARE_HOLDS_US takes an equal part of each limit, so the limit holds and it keeps
+ *   serving without coordinators. A router that was merely stalled for that long asks first.
+ * - An ask has room for SHARES_OWNERS_MAX owners. Further owners' limits are divided likewise until there is room.
  *
  * An owner is known while a request of it is open, or something of the last minute counts. Pure. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_SHARES_H
@@ -63,6 +63,7 @@ struct shares {
     struct list owners, waiting;
     struct map owners_by_name;
     bool has_limits; /* the caller's: the view has one at least */
+    uint64_t routers; /* likewise: how many the view counts; 0: it does not */
     uint64_t session, sequence, term;
     uint64_t asked_us;
     bool awaits, urgent; /* an answer is outstanding; the next ask is due early */
@@ -89,6 +90,7 @@ struct shares_fault {
     const struct shares_owner *owner;
     enum limit_kind kind;
     uint64_t needs;
+    uint64_t divided_by; /* so many routers, of which each has a part of the limit; 0: they share it */
     uint64_t until_us; /* how long it will take, as far as is known; 0: unknown; UINT64_MAX: it never fits */
 };
 /* Takes what the request needs from all its owners' limits, or from none. WAITS: call again after each answer and tick.
@@ -115,7 +117,7 @@ bool shares_ask(struct shares *shares, uint64_t now_us, struct proto_limit_ask *
 bool shares_answered(struct shares *shares, const struct proto_limit_answer *answer, uint64_t now_us);
 
 /* What is left of the limit, as far as is known, and in how long all of it will be there again. */
-uint64_t shares_left(const struct shares_owner *owner, enum limit_kind kind);
+uint64_t shares_left(const struct shares *shares, const struct shares_owner *owner, enum limit_kind kind);
 uint64_t shares_reset_us(const struct shares_owner *owner, enum limit_kind kind, uint64_t now_us);
 
 #endif

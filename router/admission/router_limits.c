@@ -83,6 +83,7 @@ void limits_view_changed(struct router *router)
     const struct proto_view *view = &router->view.now;
     uint64_t limits[LIMIT_KINDS];
     router->shares.has_limits = false;
+    router->shares.routers = view->routers;
     LIST_FOR_EACH (node, &router->shares.owners) {
         for (size_t kind = 0; kind < LIMIT_KINDS; kind++) {
             LIST_ENTRY(node, struct shares_owner, node)->parts[kind].limit = 0;
@@ -109,12 +110,12 @@ void limits_view_changed(struct router *router)
 /* ---- what clients are told */
 
 /* Of its owners, the one that has the least left. */
-static const struct shares_owner *tighter(const struct shares_hold *hold, enum limit_kind kind)
+static const struct shares_owner *tighter(const struct shares *shares, const struct shares_hold *hold, enum limit_kind kind)
 {
     const struct shares_owner *found = NULL;
     for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
         const struct shares_owner *owner = hold->owners[i];
-        if (owner->parts[kind].limit != 0 && (found == NULL || shares_left(owner, kind) < shares_left(found, kind))) {
+        if (owner->parts[kind].limit != 0 && (found == NULL || shares_left(shares, owner, kind) < shares_left(shares, found, kind))) {
             found = owner;
         }
     }
@@ -125,7 +126,7 @@ static void add_headers(struct router *router, const struct request *request)
 {
     static const char *const names[] = {[LIMIT_REQUESTS] = "requests", [LIMIT_TOKENS] = "tokens"};
     for (enum limit_kind kind = LIMIT_REQUESTS; kind <= LIMIT_TOKENS; kind++) {
-        const struct shares_owner *owner = tighter(&request->limited->hold, kind);
+        const struct shares_owner *owner = tighter(&router->shares, &request->limited->hold, kind);
         if (owner == NULL) {
             continue;
         }
@@ -134,7 +135,7 @@ static void add_headers(struct router *router, const struct request *request)
         const struct dialect_rate_limit limit = {
             .unit = names[kind],
             .limit = owner->parts[kind].limit,
-            .remaining = shares_left(owner, kind),
+            .remaining = shares_left(&router->shares, owner, kind),
             .reset_us = reset_us,
             .reset_wall_s = (uint64_t)request->wall_s + (end_us + 999999) / 1000000,
         };
@@ -159,8 +160,8 @@ static bool tell_reached(const struct shares_fault *fault, struct openai_error *
                            name, fault->needs, limit, units[fault->kind]);
     }
     openai_fail(error, 429, "rate_limit_exceeded", NULL,
-                "Rate limit reached for %s: %" PRIu64 " %s. Try again after the time in Retry-After.", name, limit,
-                units[fault->kind]);
+                "Rate limit reached for %s: %" PRIu64 " %s%s. Try again after the time in Retry-After.", name, limit,
+                units[fault->kind], fault->divided_by > 1 ? ", of which each router has an equal part for now" : "");
     error->retry_after_s =
         fault->until_us > 0 ? (unsigned)((fault->until_us + 999999) / 1000000) : (unsigned)ROUTER_RETRY_AFTER_S;
     error->retry_after_s = MIN_OF(error->retry_after_s, 60U); /* clients give up on a longer wait */

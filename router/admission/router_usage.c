@@ -92,13 +92,6 @@ void usage_passed_input(struct router *router, struct stream *stream, uint64_t t
     }
 }
 
-void usage_miss_count(struct stream *stream)
-{
-    if (stream->usage.guess_attempt != 0 && !stream->usage.is_guess_from_events) {
-        stream->cached_tokens = stream_input_tokens(stream);
-    }
-}
-
 void usage_end(struct router *router, struct stream *stream)
 {
     count_prompt(router, stream);

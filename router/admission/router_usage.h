@@ -4,7 +4,8 @@
  * usage says: a prompt counts once, with the first id of any of its answers; ids as they come; the end adds what only the
  * engine knew of. What ends before its first id costs nothing. Budgets are charged first, then the bill is written.
  *
- * vLLM tells its cached tokens after the last id. Its prompts are counted by a guess, and settled when the request ends. */
+ * A prompt's cached tokens come with its first ids, and no later attempt changes them. vLLM tells its count only after the last id, so
+ * the first ids bring a guess. That stands unless the same attempt ends with the count, and is settled when the request ends. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_USAGE_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_USAGE_H
 
@@ -12,9 +13,6 @@
 
 void usage_output(struct router *router, struct stream *stream, uint64_t total); /* of its new ids, all covered */
 void usage_end(struct router *router, struct stream *stream); /* its completion_tokens are known; may come again */
-/* The answer is whole, but it has left the server that would now have told its cached tokens. A move must not raise the bill, so the
- * whole prompt counts as cached. */
-void usage_miss_count(struct stream *stream);
 void usage_settle(struct router *router, struct request *request); /* no more ids will come; may come again */
 void usage_tick(struct router *router);
 void usage_taken(struct router *router, const struct proto_usage_taken *taken);

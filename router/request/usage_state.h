@@ -8,7 +8,6 @@
 struct stream_usage {
     uint64_t output_counted; /* by the meter */
     uint32_t guess_attempt; /* its cached tokens are a guess, which the end of that attempt corrects; 0: they are not */
-    bool is_guess_from_events;
     /* Of a prompt's first answer: the meter has it, since an id of any of its answers came. */
     bool prompt_counted;
     bool prompt_known;      /* that answer's engine said what was cached, */

@@ -32,7 +32,6 @@ void answers_take_cached(struct stream *stream, const struct proto_stream_tokens
         if (!stream->cached_known) {
             stream->cached_tokens = MIN_OF(tokens->cached_told - 1, stream_input_tokens(stream));
             stream->usage.guess_attempt = tokens->is_cached_guess ? stream->attempt : 0;
-            stream->usage.is_guess_from_events = tokens->is_guess_from_events;
         }
         stream->cached_known = true;
         stream->usage.pinned_tokens = MIN_OF(tokens->pinned_tokens, stream->prompt_tokens);
@@ -150,8 +149,6 @@ void answers_finished(struct router *router, struct replica *replica, const stru
         !stream->cached_known && !stream->copies.prefilled; /* else it pulled what was computed for it */
     if (is_untold || (is_over && stream->usage.guess_attempt == stream->attempt)) {
         stream->cached_tokens = MIN_OF(message->cached_tokens, stream_input_tokens(stream));
-    } else if (is_over) {
-        usage_miss_count(stream);
     }
     if (stream->state == STREAM_ENDING) {
         ends_finish(router, stream, "stop", stream_new_tokens(stream));

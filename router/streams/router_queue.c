@@ -580,7 +580,6 @@ static void judge_wait(struct router *router, const struct proto_view_model *hos
                            stream_model(stream));
         ends_fail(router, stream, &error);
     } else if (stream->attempt > 0 && stream_new_tokens(stream) >= stream->max_tokens) { /* by a shorter context */
-        usage_miss_count(stream);
         stream->request->path->finish(router, stream, &(struct proto_finished){.reason = PROTO_FINISH_LENGTH});
     } else if (has_waited_enough(router, clock, stream)) {
         say_waited_in_vain(router, stream, &error);

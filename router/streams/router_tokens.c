@@ -53,7 +53,6 @@ static bool enter(struct router *router, struct stream *stream)
 {
     const char *ended = stream_ended_by_ids(stream);
     if (ended != NULL) {
-        usage_miss_count(stream);
         ends_finish(router, stream, ended, stream_new_tokens(stream));
     }
     return ended == NULL;
@@ -138,15 +137,8 @@ static void take_prompt_scores(struct stream *stream, const struct proto_stream_
     }
 }
 
-/* The stream leaves its server for a reason of its own, such as a client that does not read. That earns it no discount. */
-static void keep_cached_tokens(struct stream *stream)
-{
-    stream->usage.guess_attempt = 0;
-}
-
 static void await_money(struct router *router, struct stream *stream)
 {
-    keep_cached_tokens(stream);
     stream_cancel(stream, router->actions);
     stream_leave_replica(stream);
     fleet_release(&router->fleet, stream_model(stream), stream);
@@ -220,7 +212,6 @@ static void take(struct router *router, struct stream *stream, const struct prot
     } else if (!money_goes_on(router, stream)) {
         await_money(router, stream);
     } else if (took == STREAM_STEERED) {
-        keep_cached_tokens(stream);
         stream_cancel(stream, router->actions);
         moves_remember_holder(stream);
         queue_enter(router, stream);
@@ -242,7 +233,6 @@ static void finish(struct router *router, struct stream *stream, const struct pr
         }
     } else if (!has_stopped && stream->copies.prefills && made > 0 && made < stream->max_tokens) {
         stream->copies.prefilled = true;
-        keep_cached_tokens(stream);
         moves_remember_holder(stream);
         spans_move(stream->request->spans, stream->choice, "prefilled", stream->ids.count, router->now_us);
         queue_enter(router, stream);
@@ -265,7 +255,6 @@ static void park(struct router *router, struct stream *stream)
         return;
     }
     hedges_drop(router, stream);
-    keep_cached_tokens(stream);
     stream_cancel(stream, router->actions);
     stream_leave_replica(stream);
     fleet_release(&router->fleet, stream_model(stream), stream);

@@ -175,7 +175,7 @@ struct batch_event {
     enum batch_finish finish;
     uint32_t cached_tokens;      /* prompt tokens that the prefix index gave at admission */
     bool is_cached_guess;        /* another server's TOKEN: its FINISHED may know better */
-    bool is_guess_from_events;   /* but the guess is by its KV events */
+    bool is_cached_unseen;       /* its FINISHED: neither the server nor its KV events have told cached_tokens */
     uint32_t completion_tokens;  /* FINISHED: new tokens counted from the original prompt */
     uint32_t pinned_tokens;      /* the stream's first TOKEN: leading prompt tokens that are pinned, */
     uint64_t pinned_token_hours; /* and what its tenant owes for them */

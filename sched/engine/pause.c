@@ -98,9 +98,6 @@ static bool is_paused_first(const struct fair_seat *younger, const struct fair_s
     if (younger->claim.tier != older->claim.tier) {
         return younger->claim.tier > older->claim.tier;
     }
-    if (younger->is_paused_last != older->is_paused_last) {
-        return older->is_paused_last;
-    }
     return fair_share(younger, older, true) >= fair_share(older, younger, true);
 }
 

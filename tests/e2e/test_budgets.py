@@ -254,3 +254,26 @@ def test_a_new_model_that_gets_past_budgets_is_named(cluster):
     assert "Model after has no price" in cluster.shoal("model add", cluster.model, "--name", "after", "--detach").stderr
     assert cluster.shoal("budget show").stderr.startswith(f"Models after, before, {cluster.model_name} have no price")
     assert cluster.shoal("budget show").stderr.endswith("\n")
+
+
+def test_a_first_budget_counts_its_whole_period(cluster):
+    def ask():
+        client.completions.create(model=cluster.model_name, prompt=[5] * 30, max_tokens=3, extra_body={"ignore_eos": True})
+
+    def spent():
+        return {row["kind"]: row["spent"] for row in json.loads(cluster.shoal("budget show", "--tenant", "search", "-o", "json").stdout)}
+
+    cluster.shoal("price set", cluster.model_name, "--input", 1000000, "--output", 1000000)
+    cluster.shoal("tenant add", "search")
+    client = openai.OpenAI(base_url=cluster.url, api_key=cluster.shoal("key create", "--tenant", "search").stdout.strip(), max_retries=0)
+    ask()
+    ask()
+    wait_for("the usage", lambda: sum(row["requests"] for row in json.loads(cluster.shoal("cost", "--since", "1d", "-o", "json").stdout)["rows"]) == 2)
+    told = cluster.shoal("budget set", "--tenant", "search", "--tokens-total", 1000).stderr
+    assert "already used 66 tokens" in told and "refused" not in told
+    assert "already used 66.00 of --total, so its requests are refused" in cluster.shoal("budget set", "--tenant", "search", "--total", 50).stderr
+    with pytest.raises(openai.RateLimitError, match="insufficient_quota"):
+        ask()
+    cluster.shoal("budget remove", "--tenant", "search", "--total", "--yes")
+    ask()
+    wait_for("each token once", lambda: spent() == {"tokens-total": 99})

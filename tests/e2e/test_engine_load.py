@@ -124,6 +124,16 @@ def test_simultaneous_questions_about_a_new_text_are_billed_as_the_server_counts
         cluster.assert_billed_as_counted([answer.result() for answer in answers])
 
 
+@pytest.mark.parametrize("attached_with", ["--enable-prompt-tokens-details", "--disable-uvicorn-access-log"], ids=["counting", "silent"])
+def test_a_repeated_prompt_is_billed_as_cached_however_its_answer_ends(tmp_path, tiny_model, attached_with):
+    with serving(tmp_path, tiny_model, attached_with, step_s=0.01) as cluster:
+        text = ids(1378)
+        answers = [cluster.ask(text, 200), cluster.ask(text), cluster.ask(text, 200, stop=" ")]
+        assert [answer.usage.prompt_tokens_details.cached_tokens for answer in answers] == [0, 1376, 1376]
+        assert answers[-1].usage.completion_tokens < answers[0].usage.completion_tokens
+        cluster.assert_billed_as_counted(answers)
+
+
 def test_a_hybrid_model_is_billed_as_the_server_counts(tmp_path, tiny_model):
     """Its events announce the text's blocks, but it can reuse them only for the next turn, and not for another question."""
     with serving(tmp_path, tiny_model, hybrid=True) as cluster:

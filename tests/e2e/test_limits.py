@@ -1,6 +1,7 @@
 """A limit holds for all routers together: what one has let through, the other refuses."""
 
 import json
+import signal
 
 import openai
 import pytest
@@ -43,6 +44,26 @@ def test_a_limit_holds_at_all_routers(cluster):
         assert int(error.response.headers["retry-after"]) > 0
     cluster.shoal("limit remove", "--tenant", "search", "--yes", "--timeout", 60)
     wait_for("no refusals", lambda: not any([ask(client) for client in clients]))
+
+
+@pytest.mark.long
+def test_a_limit_holds_without_a_leader(cluster):
+    def passes(router):
+        client = openai.OpenAI(base_url=f"http://127.0.0.1:{port + router}/v1", api_key=key, max_retries=0)
+        try:
+            return bool(client.completions.create(model=cluster.model_name, prompt="They swim", max_tokens=1))
+        except openai.RateLimitError:
+            return False
+
+    cluster.shoal("tenant add", "search")
+    key = cluster.shoal("key create", "--tenant", "search").stdout.strip()
+    cluster.shoal("limit set", "--tenant", "search", "--requests", "10/min", "--timeout", 60)
+    port, coordinator = int(cluster.url.split(":")[2].split("/")[0]), cluster.child("c1")
+    cluster.kill(coordinator, signal.SIGSTOP)
+    try:
+        assert [sum(passes(router) for _ in range(12)) for router in range(2)] == [5, 5]
+    finally:
+        cluster.kill(coordinator, signal.SIGCONT)
 
 
 def test_limits_and_budgets_for_one_model(cluster, tmp_path):

@@ -351,7 +351,21 @@ def test_streamed_flex_is_paused_and_keeps_its_text_and_its_bill(cluster):
         cluster.script(resumes=True, slots=1)
         assert cluster.chat(model="lent", timeout=30).choices[0].message.content == TEXT
         assert text_of(stream) == TEXT[2:] and "kv_transfer_params" in cluster.bodies("eels")[-1]
-        cluster.await_bill("paused", requests=1, input_tokens=INPUT, cached_tokens=INPUT, output_tokens=OUTPUT)
+        cluster.await_bill("paused", requests=1, input_tokens=INPUT, cached_tokens=0, output_tokens=OUTPUT)
+
+
+def test_a_chat_whose_client_leaves_keeps_its_cached_tokens(cluster):
+    client, chat = cluster.client_of("leaving"), user("Many fish. " * 100)
+    length = cluster.chat(client, messages=chat, max_tokens=1).usage.prompt_tokens
+    cluster.script(quick=2, step_s=60)
+    with cluster.chat(client, messages=chat, stream=True) as stream:
+        next(chunk for chunk in stream if chunk.choices[0].delta.content)
+
+    def row():
+        rows = json.loads(cluster.shoal("cost", "--by", "tenant", "-o", "json", "--since", "1d").stdout)["rows"]
+        return next((row for row in rows if row["tenant"] == "leaving" and row["cached_tokens"]), None)
+
+    assert 0.9 * length < wait_for("the bill", row, timeout=10)["cached_tokens"] < length
 
 
 @pytest.mark.long

@@ -1,11 +1,16 @@
 """A stream that gives its slot to a higher tier goes on whole, and is billed as if it had run through. The servers are scripted."""
 
 import json
+import os
+import signal
+import subprocess
+from contextlib import ExitStack
 
 import openai
 import pytest
 
 from tests.e2e.cluster import Cluster, wait_for
+from tests.e2e.fleet import free_port
 from tests.e2e.scripted_cluster import HELLO
 from tests.support import scripted_server
 
@@ -50,3 +55,28 @@ def test_flex_is_paused_for_a_higher_tier(kind, flag, tmp_path, tiny_model):
         assert "paused" in [one["gap_cause"] for one in json.loads(cluster.shoal("requests", "-o", "json").stdout)]
     finally:
         cluster.down()
+
+
+@pytest.mark.parametrize("presence_penalty, pauses", [(0, 1), (0.5, 0)])
+def test_a_pause_changes_neither_the_bill_nor_the_penalty(presence_penalty, pauses, tmp_path, tiny_model):
+    """The server sends no KV events, so only its count at the end of an answer could tell what was cached."""
+    def start(word, **fields):
+        return client.chat.completions.create(model=cluster.model_name, messages=[{"role": "user", "content": word * 30}], stream=True,
+                                              stream_options={"include_usage": True}, **fields)
+
+    program = scripted_server.install(tmp_path, "vllm")
+    scripted_server.script(tmp_path, slots=1, quick=2, step_s=0.05)
+    with subprocess.Popen([program, "serve", tiny_model, "--host=127.0.0.1", f"--port={(port := free_port())}", "--enable-scale-out",
+                           "--enable-prompt-tokens-details"], stdout=subprocess.PIPE, start_new_session=True) as server, ExitStack() as stack:
+        stack.callback(os.killpg, server.pid, signal.SIGKILL)
+        assert b"listening" in server.stdout.readline()
+        cluster = Cluster(tmp_path / "state", tiny_model, "--nodes=1", "--coordinators=1", "--engine=vllm", f"--url=http://127.0.0.1:{port}").up()
+        stack.callback(cluster.down)
+        client = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key, max_retries=0)
+        flex = start("eels ", service_tier="flex", presence_penalty=presence_penalty)
+        chunks = [next(flex), next(flex)]
+        list(start("cods ", max_tokens=2))
+        chunks += flex
+        assert text_of(chunks) == scripted_server.TEXT
+        assert min(cluster.metric("shoal_streams_paused_total"), 1) == pauses
+        assert chunks[-1].usage.prompt_tokens_details.cached_tokens == 0

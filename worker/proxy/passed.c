@@ -7,6 +7,7 @@
 #include "base/format.h"
 #include "base/json/writer.h"
 #include "proto/settings.h"
+#include "sched/prefix.h"
 #include "worker/kinds/parts.h"
 #include "worker/proxy/spelling.h"
 
@@ -231,6 +232,13 @@ static struct counts counts_of(enum passed_task task, const struct json *answer)
                            reasoning != NULL ? reasoning : json_get(usage, "reasoning_tokens")};
 }
 
+/* The guess is in stand-ins, so the same share of the prompt's true length counts, in whole blocks. */
+static uint32_t guess_cached(const struct proxy_stream *stream, uint32_t input)
+{
+    const uint64_t share = (uint64_t)input * stream->guessed_tokens / stream->request.stream.prompt_tokens;
+    return (uint32_t)(share - share % PREFIX_BLOCK_TOKENS);
+}
+
 /* Hands on the stream's piece. vLLM's first event counts no token, although it comes with the first one. */
 static enum proxy_next add_piece(struct proxy_stream *stream, struct counts counts, struct error *error)
 {
@@ -249,9 +257,13 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
         return proxy_corrupt(error, "it sends too much for the tokens that it counts");
     }
     if (counts.input > 0 && stream->resume.kept == 0) {
-        stream->was_told_cached |= json_is_integer(counts.cached);
-        stream->cached_tokens = MIN_OF(
-            json_is_integer(counts.cached) ? parts_read_count(counts.cached) : stream->cached_tokens, counts.input);
+        if (json_is_integer(counts.cached)) {
+            stream->was_told_cached = true;
+            stream->cached_tokens = parts_read_count(counts.cached);
+        } else if (!stream->was_told_cached) {
+            stream->cached_tokens = guess_cached(stream, counts.input);
+        }
+        stream->cached_tokens = MIN_OF(stream->cached_tokens, counts.input);
         stream->image_tokens = counts.input - MIN_OF(known->prompt_tokens, counts.input);
     }
     for (; known->ids_count < known->prompt_tokens + made; known->ids_count++) {

@@ -50,7 +50,7 @@ void proxy_note_load(struct proxy *proxy, bool has_stepped)
     }
 }
 
-/* Until the server tells its own count, what the holder is known to have counts as cached. */
+/* Makes the guess that stands unless the server tells its count for the first call: what the mirror has, and what a holder lends. */
 void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
 {
     struct proxy_stream *stream = &entry->stream;
@@ -58,20 +58,20 @@ void proxy_find_prefix(struct proxy *proxy, struct entry *entry)
     if (entry->found_us != proxy->now_us) {
         proxy_guess_prefix(proxy, entry);
     }
-    if (entry->first_end > 0) { /* it goes on after a pause; KV events give a good guess of a lost count */
-        stream->has_lost_count = !stream->was_told_cached && !stream->is_guess_from_events;
+    if (entry->first_end > 0) { /* it goes on after a pause, and finds what it has computed itself */
         entry->intake.is_untimed = true;
         return;
     }
     if (proxy->ranks_count > 0 && (known->handle != CANARY || stream->data_rank == PROXY_ANY_RANK)) {
         proxy_ranks_choose(proxy, entry, proxy_known_slots(proxy));
     }
-    if (!proxy_has_kv_events(proxy)) {
+    stream->cached_tokens = entry->intake.cached_tokens;
+    stream->is_guess_from_events = proxy_has_kv_events(proxy);
+    if (!stream->is_guess_from_events) {
         pull_unseen(proxy, entry);
         return;
     }
     stream->cached_tokens = entry->found_tokens;
-    stream->is_guess_from_events = true;
     const uint32_t held =
         (uint32_t)mirror_whole_blocks(proxy->mirror, MIN_OF(stream->extras.held_tokens, known->ids_count - 1));
     const uint32_t more = held - MIN_OF(stream->cached_tokens, held);
@@ -134,28 +134,41 @@ static uint32_t group_tokens(const struct proxy *proxy, const struct proxy_strea
     return (uint32_t)fmin(PROXY_GROUP_S / proxy->intake.speed.rating.prices_s[RATING_STEPS], GROUP_TOKENS);
 }
 
-/* Whether one of the last open prompts goes on alike where the cached part ends. The server then computes less than was guessed. */
-static bool shares_open_prompt(const struct proxy *proxy, const struct entry *entry)
+/* Up to where the other prompt goes on alike from `from`, in whole blocks and without the last id. */
+static uint32_t alike_until(const struct batch_request *own, const struct batch_request *other, uint32_t from)
 {
-    const struct batch_request *own = &entry->stream.request.stream;
-    const uint32_t from = entry->intake.cached_tokens;
+    const uint32_t end = MIN_OF(own->ids_count - 1, other->ids_count);
+    uint32_t at = from;
+    if (memcmp(own->cache_key, other->cache_key, sizeof(own->cache_key)) != 0) {
+        return from;
+    }
+    while (at + KV_BLOCK_TOKENS <= end && memcmp(own->ids + at, other->ids + at, KV_BLOCK_TOKENS * sizeof(*own->ids)) == 0) {
+        at += KV_BLOCK_TOKENS;
+    }
+    return at == from || memcmp(own->ids, other->ids, from * sizeof(*own->ids)) == 0 ? at : from;
+}
+
+/* The longest prefix that it has in the cache or in one of the last open prompts, whose blocks the mirror does not have yet. */
+static uint32_t shared_tokens(const struct proxy *proxy, const struct entry *entry)
+{
+    uint32_t shared = entry->intake.cached_tokens;
     struct list *node = proxy->intake.prompts.prev;
     for (unsigned looks = 0; looks < EVICTION_LOOKS_MAX && node != &proxy->intake.prompts; looks++, node = node->prev) {
-        const struct batch_request *other = &LIST_ENTRY(node, struct entry, intake.node)->stream.request.stream;
-        if (from + ALIKE_TOKENS <= MIN_OF(own->ids_count, other->ids_count) &&
-            memcmp(own->cache_key, other->cache_key, sizeof(own->cache_key)) == 0 &&
-            memcmp(own->ids + from, other->ids + from, ALIKE_TOKENS * sizeof(*own->ids)) == 0) {
-            return true;
+        const struct proxy_stream *other = &LIST_ENTRY(node, struct entry, intake.node)->stream;
+        if (other->data_rank == entry->stream.data_rank) {
+            shared = alike_until(&entry->stream.request.stream, &other->request.stream, shared);
         }
     }
-    return false;
+    return shared;
 }
 
 void proxy_note_sent(struct proxy *proxy, struct entry *entry)
 {
-    entry->shares_prompt = proxy->target->caches && shares_open_prompt(proxy, entry);
-    if (entry->first_end == 0 && (entry->shares_prompt || entry->intake.sent_us != 0)) {
-        entry->stream.is_guess_from_events = false; /* it may find blocks whose events have not come yet */
+    const uint32_t shared = proxy->target->caches ? shared_tokens(proxy, entry) : 0;
+    entry->shares_prompt = shared >= entry->intake.cached_tokens + ALIKE_TOKENS;
+    if (entry->first_end == 0) {
+        const uint32_t whole = proxy->target->embeds ? 0 : (uint32_t)mirror_whole_blocks(proxy->mirror, shared);
+        entry->stream.guessed_tokens = entry->stream.cached_tokens = MAX_OF(entry->stream.cached_tokens, whole);
     }
     entry->intake.has_adapter = entry->stream.request.adapter_path != NULL;
     intake_sent(&proxy->intake, &entry->intake, proxy->now_us);

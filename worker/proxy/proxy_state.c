@@ -91,9 +91,6 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
     entry->seat = (struct fair_seat){
         .claim = request->stream.claim,
         .rank = fair_rank(&proxy->account, &request->stream.claim, entry->priority, request->stream.handle)};
-    /* The next call carries a presence penalty as biases, and the server adds its own when such a token returns. */
-    entry->seat.is_paused_last =
-        request->rules.presence != 0 && !(proxy->target->kind->features & KIND_PROMPT_PENALTIES);
     fair_enter(&proxy->account, &entry->seat);
     proxy_wait(proxy, entry);
     CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);

@@ -108,9 +108,7 @@ struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch
     result->cut_part = stream->resume.part;
     result->event.finish = finish;
     result->event.completion_tokens = proxy_stream_made(stream);
-    if (stream->has_lost_count) { /* any lower number might raise its bill */
-        result->event.cached_tokens = stream->request.stream.prompt_tokens + stream->image_tokens;
-    }
+    result->event.is_cached_unseen = !stream->was_told_cached && !stream->is_guess_from_events;
     return result;
 }
 

@@ -47,7 +47,7 @@ enum { PROXY_PART_TOKENS = 512, PROXY_PART_TAKEN = 464 };
 /* What may be done with a stream that has begun. Its submit sets these, and events clear them. A passed chat can resume only at some
  * points of its answer, so it regains them there. */
 enum proxy_ability {
-    PROXY_CAN_RESUME = 1,  /* it can go on in another call */
+    PROXY_CAN_RESUME = 1,  /* it can go on in another call, with the same answer */
     PROXY_CAN_RESTART = 2, /* its router can begin it again */
     PROXY_CAN_PAUSE = 4,   /* it may have to make room for another stream, in one of those two ways */
 };
@@ -71,11 +71,11 @@ struct proxy_stream {
     unsigned abilities;            /* enum proxy_ability */
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
-    uint32_t cached_tokens;
+    uint32_t cached_tokens;        /* of its first call: the server's count, and until then the guess */
+    uint32_t guessed_tokens;       /* in the ids of its submit */
     uint32_t told_pulled_tokens;   /* of those; 0: the server tells only its total */
     bool was_told_cached;          /* by the server */
-    bool is_guess_from_events;     /* until then, cached_tokens is by its KV events */
-    bool has_lost_count;           /* a pause has closed the call that would have told it */
+    bool is_guess_from_events;     /* otherwise it is from the recent prompts */
     uint32_t image_tokens;         /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source;     /* of its first call */
     int data_rank;                 /* of all its calls */

@@ -33,7 +33,6 @@ static struct proxy_result *add_token(struct proxy_stream *stream, uint32_t id)
     result->event.position = stream->request.stream.ids_count;
     result->event.id = id;
     result->event.is_cached_guess = awaits_cached(stream);
-    result->event.is_guess_from_events = stream->is_guess_from_events;
     stream->ids[stream->request.stream.ids_count++] = id;
     return result;
 }
@@ -44,6 +43,7 @@ static bool release_end(struct proxy_stream *stream)
         return false;
     }
     stream->held_end->event.cached_tokens = stream->cached_tokens;
+    stream->held_end->event.is_cached_unseen &= !stream->was_told_cached;
     list_push_back(stream->results, &stream->held_end->node);
     stream->held_end = NULL;
     return true;
@@ -330,10 +330,12 @@ static enum proxy_next hear(struct proxy_stream *stream, unsigned http_status, c
     return PROXY_READ;
 }
 
+/* Another call would carry a presence penalty as biases, and the server would add its own when such a token returns. */
 static unsigned abilities(const struct proxy_stream *stream)
 {
-    (void)stream;
-    return PROXY_CAN_RESUME;
+    const bool is_penalized_twice =
+        stream->request.rules.presence != 0 && !(stream->target->kind->features & KIND_PROMPT_PENALTIES);
+    return is_penalized_twice ? 0 : PROXY_CAN_RESUME;
 }
 
 const struct proxy_path tokens_path = {proxy_request_check, abilities, call, hear, release_end};

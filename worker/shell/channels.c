@@ -660,7 +660,7 @@ static void end_stream(struct shell *shell, struct shell_stream *stream, const s
                        const struct report *report)
 {
     if (stream->made > 0)
-        working_set_found(&shell->working_set, stream->conversation, event->cached_tokens);
+        working_set_found(&shell->working_set, stream->conversation, event->is_cached_unseen ? 0 : event->cached_tokens);
     if (event->finish == BATCH_FINISH_FAULT)
         tell_fault(shell, stream, ENGINE_NOT_FINITE);
     else if (stream->router != NULL)
@@ -723,7 +723,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
         if (is_first) { /* the router counts the input with it: a client that leaves waits for no end */
             tokens->cached_told = 1 + (uint64_t)event->cached_tokens;
             tokens->is_cached_guess = event->is_cached_guess;
-            tokens->is_guess_from_events = event->is_guess_from_events;
+            tokens->is_guess_from_events = event->is_cached_guess;
             tokens->image_tokens = report->image_tokens != NULL ? report->image_tokens[i] : 0;
             tokens->pinned_tokens = event->pinned_tokens;
             tokens->pinned_token_hours = event->pinned_token_hours;

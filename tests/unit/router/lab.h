@@ -112,7 +112,7 @@ struct lab {
     bool hold_parse; /* PARSE waits for lab_parse */
     struct router_action held_parse;
     uint64_t cached_told; /* with tokens, and */
-    bool is_cached_guess, is_guess_from_events;
+    bool is_cached_guess;
     uint64_t waited_told, image_tokens;
     uint64_t pinned_tokens, pinned_token_hours;
     size_t records;     /* prompts that were recorded, */

@@ -52,7 +52,6 @@ void lab_tokens_at(struct lab *lab, size_t engine, uint64_t request, uint64_t at
         .ids_count = count,
         .cached_told = lab->cached_told,
         .is_cached_guess = lab->is_cached_guess,
-        .is_guess_from_events = lab->is_guess_from_events,
         .image_tokens = lab->image_tokens,
         .waited_told = lab->waited_told,
         .pinned_tokens = lab->pinned_tokens,

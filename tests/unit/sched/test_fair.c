@@ -177,23 +177,9 @@ static void an_equal_is_paused_only_under_all_conditions(void **state)
     }
 }
 
-static void a_stream_whose_answer_a_pause_would_change_is_paused_last(void **state)
-{
-    (void)state;
-    begin_full(4, (struct fair_claim){.tier = FAIR_FLEX, .key = 1, .pauses = true});
-    struct fair_seat *waiter = add(1, (struct fair_claim){.tier = FAIR_DEFAULT, .key = 2, .pauses = true}, FAIR_WAITS);
-    seats[0].is_paused_last = seats[2].is_paused_last = seats[3].is_paused_last = true;
-    fair_pass(&account, 1);
-    assert_ptr_equal(pause_for(waiter, &cost), &seats[1]);
-    fair_set(&seats[1], FAIR_WAITS, 100);
-    assert_ptr_equal(pause_for(waiter, &cost), &seats[3]);
-    fair_free(&account);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_stream_whose_answer_a_pause_would_change_is_paused_last),
         cmocka_unit_test(tenants_share_by_weight_however_many_keys_they_have),
         cmocka_unit_test(a_lower_tier_has_a_ninth_and_a_batch_nothing),
         cmocka_unit_test(flex_does_not_repay_the_prefill_that_nobody_else_wanted),

@@ -12,8 +12,10 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "coordinator/accounting/recount.h"
 #include "coordinator/accounting/segments.h"
 #include "coordinator/accounting/usage.h"
+#include "proto/allowance.h"
 #include "tests/unit/coordinator/commands.h"
 
 enum { HOUR = 490000, KEYS = 700, ROOM = 64 << 20 };
@@ -76,7 +78,9 @@ static void use(struct keeper *keeper, size_t first, size_t count)
                                            .tenant = BYTES_LITERAL("t"),
                                            .key = bytes_of_text(names[i]),
                                            .model = BYTES_LITERAL("m"),
-                                           .requests = 1};
+                                           .requests = 1,
+                                           .input_tokens = 2,
+                                           .amount = 3};
     }
     keeper->batches++;
     const struct proto_cmd_usage command = {.ledger = bytes_of(ledger, 16),
@@ -85,6 +89,7 @@ static void use(struct keeper *keeper, size_t first, size_t count)
                                             .rows = rows,
                                             .rows_count = count};
     assert_int_equal(apply(&keeper->fsm, PROTO_CMD_USAGE, &command), STATUS_OK);
+    assert_int_equal(segments_take(&keeper->segments, &keeper->fsm, NULL), STATUS_OK);
 }
 
 static void live(struct keeper *keeper, uint64_t from_hour, uint64_t hours)
@@ -402,6 +407,73 @@ static void test_a_wrong_cursor_is_no_damage(void **state)
     remove_keeper(&keeper);
 }
 
+static void test_more_keys_than_the_state_has_rows_keep_their_names(void **state)
+{
+    (void)state;
+    enum { MANY = 3 * FSM_USAGE_MAX };
+    struct keeper keeper;
+    char missing[ERROR_TEXT_MAX] = "";
+    make_keeper(&keeper);
+    tell_hour(&keeper, HOUR);
+    for (size_t used = 0; used < 2 * MANY; used += 512) {
+        use(&keeper, used % MANY, 512);
+        assert_true(keeper.fsm.usage_count <= FSM_USAGE_MAX);
+    }
+    assert_int_equal(ask_all(&keeper, (struct proto_usage_ask){0}, missing, NULL), 2 * MANY);
+    assert_int_equal(ask_all(&keeper, (struct proto_usage_ask){.key = BYTES_LITERAL("49151")}, missing, NULL), 2);
+    assert_string_equal(missing, "");
+    remove_keeper(&keeper);
+}
+
+/* Sets a budget, lets a leader count it, and returns what it has spent then. A snapshot is restored on the way. */
+static uint64_t spent_by_new_budget(struct keeper *keeper, enum purse_kind kind, const char *model)
+{
+    const struct proto_cmd_budget_put put = {
+        .owner = BYTES_LITERAL("tenant/t"), .kind = kind, .limit = 1, .model = bytes_of_text(model)};
+    struct recount recount = {0};
+    struct buf frame;
+    char name[ALLOWANCE_NAME_BYTES];
+    assert_int_equal(apply(&keeper->fsm, PROTO_CMD_BUDGET_PUT, &put), STATUS_OK);
+    for (int commands = 0; commands < 2; commands++) {
+        buf_init(&frame, ROOM);
+        assert_int_equal(fsm_snapshot(&keeper->fsm, &frame, NULL), STATUS_OK);
+        restore(keeper, &frame);
+        buf_clear(&frame);
+        for (int steps = 0; steps < 1000 && !recount_step(&recount, &keeper->fsm, &keeper->segments, &frame); steps++) {
+        }
+        assert_int_equal(frame.length > 0, commands == 0);
+        for (int repeats = 0; frame.length > 0 && repeats < 2; repeats++) {
+            assert_int_equal(apply_frame(&keeper->fsm, buf_bytes(&frame)), STATUS_OK);
+        }
+        buf_free(&frame);
+    }
+    recount_free(&recount);
+    const struct bytes owner = model[0] != '\0' ? allowance_name(put.owner, put.model, name) : put.owner;
+    const struct fsm_window *window = fsm_window(&keeper->fsm, owner, kind, purse_window(kind, keeper->fsm.hour));
+    return window != NULL ? window->spent : 0;
+}
+
+static void test_a_new_budget_begins_with_the_usage_of_its_period(void **state)
+{
+    (void)state;
+    const uint64_t month = purse_window_end_s(PURSE_MONTH, purse_window(PURSE_MONTH, HOUR)) / 3600;
+    const struct proto_cmd_tenant_put tenant = {.tenant = {.name = BYTES_LITERAL("t"), .secret = BYTES_LITERAL("0123456789abcdef0123456789abcdef")}};
+    const struct proto_cmd_budget_remove removal = {.owner = BYTES_LITERAL("tenant/t"), .kind = PURSE_DAY};
+    struct keeper keeper;
+    make_keeper(&keeper);
+    assert_int_equal(apply(&keeper.fsm, PROTO_CMD_TENANT_PUT, &tenant), STATUS_OK);
+    live(&keeper, month - 2, 2 + 24 + 3);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_DAY, ""), 3 * KEYS * 3);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_MONTH, ""), 27 * KEYS * 3);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_TOTAL_TOKENS, ""), 29 * KEYS * 2);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_DAY_TOKENS, "m"), 3 * KEYS * 2);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_DAY_TOKENS, "other"), 0);
+    assert_int_equal(apply(&keeper.fsm, PROTO_CMD_BUDGET_REMOVE, &removal), STATUS_OK);
+    use(&keeper, 0, 10);
+    assert_int_equal(spent_by_new_budget(&keeper, PURSE_DAY, ""), (3 * KEYS + 10) * 3);
+    remove_keeper(&keeper);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +485,8 @@ int main(void)
         cmocka_unit_test(test_what_the_disk_refuses_waits),
         cmocka_unit_test(test_a_query_verifies_only_its_own_files),
         cmocka_unit_test(test_a_wrong_cursor_is_no_damage),
+        cmocka_unit_test(test_more_keys_than_the_state_has_rows_keep_their_names),
+        cmocka_unit_test(test_a_new_budget_begins_with_the_usage_of_its_period),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -25,6 +25,14 @@ static void start_with_hour(struct fsm *fsm)
     assert_int_equal(tell_hour(fsm, HOUR), STATUS_OK);
 }
 
+/* Its full table merges rows, as old logs must on a replay. */
+static void start_at_level_7(struct fsm *fsm)
+{
+    fsm_init(fsm);
+    assert_int_equal(apply(fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 7, .version = BYTES_LITERAL("0.8.0")}), STATUS_OK);
+    assert_int_equal(tell_hour(fsm, HOUR), STATUS_OK);
+}
+
 static struct proto_usage_row row(const char *tenant, const char *key, const char *model, uint64_t tokens)
 {
     return (struct proto_usage_row){.hour = HOUR,
@@ -144,7 +152,7 @@ static void test_no_sum_is_lost_where_rows_are(void **state)
     struct proto_usage_row rows[512];
     char names[512][24];
     uint64_t number = 0;
-    start_with_hour(&fsm);
+    start_at_level_7(&fsm);
     for (size_t made = 0; made < 2 * FSM_USAGE_MAX; made += COUNT_OF(rows)) {
         const bool many_tenants = made >= FSM_USAGE_MAX + COUNT_OF(rows);
         for (size_t i = 0; i < COUNT_OF(rows); i++) {
@@ -310,7 +318,7 @@ static void test_a_full_state_still_tells_work_from_idleness(void **state)
     struct buf snapshot;
     struct error error;
     uint64_t number = 0;
-    start_with_hour(&fsm);
+    start_at_level_7(&fsm);
     for (size_t made = 0; made < 3 * FSM_USAGE_MAX; made += COUNT_OF(rows)) {
         for (size_t i = 0; i < COUNT_OF(rows); i++) {
             snprintf(names[i], sizeof(names[i]), "%zu", made + i);

@@ -1,5 +1,6 @@
 /* Limits at the gate: whoever reaches one learns when to come again, and nobody is refused because no leader answers. */
 #include "base/arena.h"
+#include "router/core/router_internal.h"
 #include "sched/quota/share.h"
 #include "tests/unit/router/lab_images.h"
 #include "tests/unit/router/lab_pair.h"
@@ -186,6 +187,25 @@ static void without_a_leader_limits_hold_for_the_router_alone(void **state)
     lab_free(lab);
 }
 
+static void without_a_leader_each_router_has_its_part_and_at_least_one_request(void **state)
+{
+    (void)state;
+    static const struct {
+        uint64_t requests, tokens, streams, routers, passes;
+    } cases[] = {{10, 0, 0, 2, 5}, {10, 0, 0, 3, 3}, {2, 0, 0, 5, 1}, {0, 24, 0, 2, 3}, {0, 6, 0, 2, 1}, {0, 3, 0, 2, 0}, {0, 0, 4, 2, 2}};
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct lab *lab = new_lab(cases[i].requests, cases[i].tokens, cases[i].streams);
+        uint64_t passes = 0;
+        lab->router->shares.routers = cases[i].routers;
+        lab_pass(lab, SHARE_HOLDS_US + 200000);
+        while (lab_of(lab, lab_complete(lab, "abcd", "\"max_tokens\":3"))->status != 429) {
+            assert_true(++passes <= cases[i].passes);
+        }
+        assert_int_equal(passes, cases[i].passes);
+        lab_free(lab);
+    }
+}
+
 static void an_image_counts_as_the_guess_until_the_server_has_counted(void **state)
 {
     (void)state;
@@ -257,6 +277,7 @@ int main(void)
         cmocka_unit_test(answers_at_once_are_limited),
         cmocka_unit_test(what_others_use_counts),
         cmocka_unit_test(without_a_leader_limits_hold_for_the_router_alone),
+        cmocka_unit_test(without_a_leader_each_router_has_its_part_and_at_least_one_request),
         cmocka_unit_test(an_image_counts_as_the_guess_until_the_server_has_counted),
         cmocka_unit_test(a_request_that_moves_to_other_weights_counts_once),
     };

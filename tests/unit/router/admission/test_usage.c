@@ -468,21 +468,19 @@ static void the_servers_own_count_replaces_a_guess(void **state)
     }
 }
 
-static void a_failover_that_loses_the_count_keeps_only_a_guess_from_kv_events(void **state)
+static void a_failover_keeps_the_guess_of_the_first_call(void **state)
 {
     (void)state;
-    for (int has_events = 0; has_events < 2; has_events++) {
-        struct lab *lab = guessing_lab(2, 2);
-        lab->is_guess_from_events = has_events;
-        const uint64_t request = lab_complete(lab, "abcde", "\"max_tokens\":5");
-        lab_tokens(lab, lab_where(lab, request), request, 0, "h");
-        lab_down(lab, lab_where(lab, request));
-        lab_pass(lab, 100000);
-        lab_tokens(lab, lab_where(lab, request), request, 0, "$");
-        lab_finished(lab, lab_where(lab, request), request, PROTO_FINISH_STOP, 1);
-        assert_used(lab, 1, 5, has_events ? 2 : 5, 2); /* without them, the whole prompt counts as cached */
-        lab_free(lab);
-    }
+    struct lab *lab = guessing_lab(2, 2);
+    const uint64_t request = lab_complete(lab, "abcde", "\"max_tokens\":5");
+    lab_tokens(lab, lab_where(lab, request), request, 0, "h");
+    lab_down(lab, lab_where(lab, request));
+    lab_pass(lab, 100000);
+    lab->cached_told = 1 + 4;
+    lab_tokens(lab, lab_where(lab, request), request, 0, "$");
+    lab_finished(lab, lab_where(lab, request), request, PROTO_FINISH_STOP, 1);
+    assert_used(lab, 1, 5, 2, 2);
+    lab_free(lab);
 }
 
 static void a_client_earns_no_discount_by_not_reading(void **state)
@@ -530,7 +528,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_servers_own_count_replaces_a_guess),
         cmocka_unit_test(a_client_earns_no_discount_by_not_reading),
-        cmocka_unit_test(a_failover_that_loses_the_count_keeps_only_a_guess_from_kv_events),
+        cmocka_unit_test(a_failover_keeps_the_guess_of_the_first_call),
         cmocka_unit_test(answers_to_one_prompt_get_no_discount_from_each_other),
         cmocka_unit_test(each_salt_pays_for_its_own_pin),
         cmocka_unit_test(paid_time_is_not_charged_again),

@@ -117,7 +117,7 @@ static void serve(struct run *run, uint64_t choice, uint64_t count)
                                              submit->prompt_tokens + (is_counted ? to + answer->extra : answer->pieces),
                                          .piece = buf_bytes(&piece),
                                          .input_tokens = is_counted ? run->input_tokens : 0,
-                                         .cached_told = answer->pieces == 1,
+                                         .cached_told = answer->pieces == 1 ? 1 + 2 : 0,
                                          .is_cached_guess = true};
     lab_frame(run->lab, engine, PROTO_TOKENS,
               &(struct proto_tokens){.epoch = run->lab->engines[engine].epoch, .streams = &tokens, .streams_count = 1});
@@ -198,7 +198,7 @@ static uint64_t conclude(struct run *run)
         EXPECT(run, bill.input_tokens == heard.usage.input_tokens);
         EXPECT(run, bill.cached_tokens == heard.usage.cached_tokens);
         if (run->choices == 1 && run->lab->budgets[0] == 0 && !run->has_changed_budget && tokens > 0) {
-            EXPECT(run, bill.cached_tokens >= 2); /* which the server tells at an undisturbed end */
+            EXPECT(run, bill.cached_tokens >= 2); /* the guess, which the server confirms at an undisturbed end */
         }
         EXPECT(run, bill.output_tokens == heard.usage.output_tokens);
     }

@@ -107,23 +107,53 @@ static void questions_about_one_new_text_do_not_make_the_server_look_fast(void *
     lab_close(&lab);
 }
 
-/* The guess is the bill of a stream that its router ends early. */
-static void nothing_is_guessed_without_events(void **state)
+static void submit_forty(uint64_t handle, uint32_t first_id)
+{
+    const uint32_t prompt[40] = {first_id};
+    struct engine_request request = lab_request(handle, 1);
+    request.stream.ids = prompt;
+    request.stream.ids_count = request.stream.prompt_tokens = COUNT_OF(prompt);
+    submit(request);
+}
+
+/* The guess is the bill of a stream that its router ends early, and of a server that tells no count. */
+static void without_events_the_guess_is_from_recent_prompts(void **state)
 {
     (void)state;
-    static const uint32_t prompt[40] = {7};
+    static const struct {
+        uint32_t first_id, guess;
+        const char *usage, *end;
+    } cases[] = {
+        {7, 0, "{}", "5 length/1"},
+        {7, 32, "{}", "5 length/1 cached=32"},
+        {7, 32, "{\"prompt_tokens_details\":{\"cached_tokens\":0}}", "5 length/1"},
+        {8, 0, "{}", "5 length/1"},
+    };
     serve("completions");
-    for (uint64_t handle = 1; handle <= 2; handle++) {
-        struct engine_request request = lab_request(handle, 1);
-        request.stream.ids = prompt;
-        request.stream.ids_count = request.stream.prompt_tokens = COUNT_OF(prompt);
-        submit(request);
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        char event[128];
+        submit_forty(1 + i, cases[i].first_id);
         lab_send(&lab, lab.call, 200, BYTES_LITERAL(LAST_ID));
-        assert_int_equal(proxy_result(lab.proxy)->event.cached_tokens, 0);
-        lab_answer(&lab, handle == 1
-                             ? "data: {\"choices\":[],\"usage\":{\"prompt_tokens_details\":{\"cached_tokens\":0}}}\n\n"
-                             : "data: {\"choices\":[],\"usage\":{}}\n\n");
-        assert_string_equal(results(), "5 length/1");
+        assert_int_equal(proxy_result(lab.proxy)->event.cached_tokens, cases[i].guess);
+        (void)snprintf(event, sizeof(event), "data: {\"choices\":[],\"usage\":%s}\n\n", cases[i].usage);
+        lab_answer(&lab, event);
+        assert_string_equal(results(), cases[i].end);
+    }
+    lab_close(&lab);
+}
+
+static void the_guess_has_what_an_open_prompt_is_computing(void **state)
+{
+    (void)state;
+    static const char *const ends[] = {"5 length/1", "5 length/1", "5 length/1 cached=32"};
+    serve("vllm");
+    submit_forty(1, 7);
+    submit_forty(2, 8);
+    submit_forty(3, 7);
+    const uint64_t first = lab.call - 2;
+    for (size_t i = 0; i < COUNT_OF(ends); i++) {
+        lab_end(&lab, first + i, 200, BYTES_LITERAL(LAST_ID));
+        assert_string_equal(results(), ends[i]);
     }
     lab_close(&lab);
 }
@@ -131,7 +161,8 @@ static void nothing_is_guessed_without_events(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_is_guessed_without_events),
+        cmocka_unit_test(without_events_the_guess_is_from_recent_prompts),
+        cmocka_unit_test(the_guess_has_what_an_open_prompt_is_computing),
         cmocka_unit_test(questions_about_one_new_text_do_not_make_the_server_look_fast),
         cmocka_unit_test(the_cached_tokens_come_after_the_last_id),
         cmocka_unit_test(groups_are_asked_only_of_a_server_with_counters),
