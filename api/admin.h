@@ -87,8 +87,9 @@ unsigned admin_roles(const struct admin_call *call, const struct proto_view_tena
 
 /* admin_fields.c: the fields of a fleet file that the API has, as JSON. Pure. */
 /* Texts point into the body or the arena. */
-MUST_CHECK enum status admin_fields_read(enum manifest_kind kind, const struct json *body, struct arena *arena,
-                                         struct manifest_record *record, struct error *error);
+MUST_CHECK enum status admin_fields_read(enum manifest_kind kind, const struct json *body,
+                                         const struct manifest_record *present /* NULL: it is new */,
+                                         struct arena *arena, struct manifest_record *record, struct error *error);
 void admin_fields_write(enum manifest_kind kind, const struct manifest_record *record, struct json_writer *json);
 void admin_fields_describe(struct json_writer *json);
 

@@ -57,8 +57,16 @@ static struct yaml *yaml_of(const struct json *value, struct arena *arena)
     return strlen((const char *)node->text.data) == node->text.length ? node : NULL;
 }
 
+/* A GET has [] for "all". It may come back, but it opens nothing: only null does. */
+static bool is_echo(const struct setting *field, const struct json *value, const struct manifest_record *present)
+{
+    const bool is_empty_list = field->type == SETTING_LIST && json_kind(value) == JSON_ARRAY && json_count(value) == 0;
+    return is_empty_list && present != NULL && setting_is_clear(field, present);
+}
+
 static enum status read_group(enum manifest_kind kind, const char *group, const struct json *object,
-                              struct arena *arena, struct manifest_record *record, struct error *error)
+                              const struct manifest_record *present, struct arena *arena,
+                              struct manifest_record *record, struct error *error)
 {
     const struct manifest_fields *fields = manifest_fields(kind);
     const manifest_field_set known = manifest_api_fields(kind);
@@ -82,7 +90,9 @@ static enum status read_group(enum manifest_kind kind, const char *group, const 
             const bool is_ignored = setting_word_position(read_only(kind), bytes_of_text(path)) >= 0;
             status = is_ignored ? STATUS_OK : error_set(error, STATUS_INVALID, "%s is not a field of this API", path);
         } else if (step.opens > 0) {
-            status = read_group(kind, path, value, arena, record, error);
+            status = read_group(kind, path, value, present, arena, record, error);
+        } else if (is_echo(field, value, present)) {
+            setting_reset(field, record);
         } else {
             const struct yaml *node = has_type(field, value) ? yaml_of(value, arena) : NULL;
             status = node != NULL
@@ -93,10 +103,10 @@ static enum status read_group(enum manifest_kind kind, const char *group, const 
     return status;
 }
 
-enum status admin_fields_read(enum manifest_kind kind, const struct json *body, struct arena *arena,
-                              struct manifest_record *record, struct error *error)
+enum status admin_fields_read(enum manifest_kind kind, const struct json *body, const struct manifest_record *present,
+                              struct arena *arena, struct manifest_record *record, struct error *error)
 {
-    return read_group(kind, "", body, arena, record, error);
+    return read_group(kind, "", body, present, arena, record, error);
 }
 
 static void write_value(const struct setting *field, const struct manifest_record *record, struct json_writer *json)
@@ -123,7 +133,7 @@ static void write_schema(const struct setting *field, struct json_writer *json)
         buf_append_text(json_add_raw(json, field->type == SETTING_LIST ? "items" : "additionalProperties"),
                         "{\"type\":\"string\",\"minLength\":1}");
     } else if (field->type == SETTING_NUMBER) {
-        json_add_count(json, "minimum", field->least);
+        json_add_count(json, "minimum", manifest_field_needs_null(field) ? 1 : field->least);
         json_add_count(json, "maximum", field->most);
     } else if (field->type == SETTING_TEXT) {
         json_add_count(json, "maxLength", field->most);

@@ -360,8 +360,10 @@ static bool put(struct admin_call *call, struct target *target)
         .kind = kind_of(call), .name = bytes_of_text(target->name), .said = manifest_api_fields(kind_of(call))};
     struct proto_view_key *key = &item.record.key;
     struct error error;
-    if (!admin_fail_with(call, admin_fields_read(item.kind, call->body, &target->present.arena, &item.record, &error),
-                         &error)) {
+    const struct manifest_record *present = target->item != NULL ? &target->item->record : NULL;
+    if (!admin_fail_with(
+            call, admin_fields_read(item.kind, call->body, present, &target->present.arena, &item.record, &error),
+            &error)) {
         return false;
     }
     call->status = target->item == NULL ? 201 : 200;

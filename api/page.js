@@ -129,7 +129,7 @@ async function teamPage(name) {
       (mayRevoke || key.person) && button("Revoke", asking(`${called(key)} will stop working.`, () => call("DELETE", at))), me.admin && key.person && block(called(key), key.person));
   };
   const fields = [["month", "Monthly budget", (key) => key.budget.month, "none"], ["models", "Models", (key) => key.models.join(", "), "all"], ["expires", "Expires", (key) => key.expires, "YYYY-MM-DD"]];
-  const bodyOf = (values, key) => ({ budget: { ...key?.budget, month: values.month || null }, ...(!key?.person && { models: words(values.models), expires: values.expires || null }) });
+  const bodyOf = (values, key) => ({ budget: { ...key?.budget, month: values.month || null }, ...(!key?.person && { models: words(values.models).length > 0 ? words(values.models) : null, expires: values.expires || null }) });
   keys.sort((a, b) => compare(a.label, b.label));
   return () => [stats(["Spent this month", amount(costs.total.amount), used(costs.total.amount, tenant.budget.month)], ["Monthly cap", amount(tenant.budget.month) || "none"], ["Each person's cap", amount(tenant.each_person.budget.month) || "none"]),
     editor("service key", `${path}/keys`, editing?.item.person ? [fields[0].with(3, "each person's")] : fields, bodyOf),

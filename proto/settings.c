@@ -121,6 +121,44 @@ bool setting_equal(const struct setting *setting, const void *a, const void *b)
                                     : setting_number(setting, a) == setting_number(setting, b);
 }
 
+bool setting_is_clear(const struct setting *setting, const void *record)
+{
+    if (setting->type == SETTING_LIST) {
+        return items_at(record, setting->offset).count == 0;
+    }
+    return setting_is_text(setting) ? setting_text(setting, record).length == 0 : setting_number(setting, record) == 0;
+}
+
+static bool rises(const struct setting *setting, const void *before, const void *after)
+{
+    if (setting->type == SETTING_LIST) {
+        const struct items had = items_at(before, setting->offset), has = items_at(after, setting->offset);
+        size_t kept = 0;
+        while (kept < has.count && settings_names_have(had.list, had.count, has.list[kept].name)) {
+            kept++;
+        }
+        return kept < has.count;
+    }
+    if (setting->type == SETTING_WORD) {
+        return setting_word_position(setting->words, setting_text(setting, after)) >
+               setting_word_position(setting->words, setting_text(setting, before));
+    }
+    return setting_is_text(setting) ? !setting_equal(setting, before, after)
+                                    : setting_number(setting, after) > setting_number(setting, before);
+}
+
+bool setting_is_risked(const struct setting *setting, const void *before, const void *after)
+{
+    if ((setting->risk & SETTING_CLEARED) != 0 && setting_is_clear(setting, before)) {
+        return false;
+    }
+    if ((setting->risk & SETTING_CLEARED) != 0 && setting_is_clear(setting, after)) {
+        return true;
+    }
+    return ((setting->risk & SETTING_RISES) != 0 && rises(setting, before, after)) ||
+           ((setting->risk & SETTING_FALLS) != 0 && rises(setting, after, before));
+}
+
 void setting_copy(const struct setting *setting, void *to, const void *from)
 {
     if (setting->type == SETTING_SWITCH) {

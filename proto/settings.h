@@ -21,7 +21,8 @@
 #define SETTING_ATTENTION_HELP                                                                                         \
     "With sparse, tokens read only a quarter of a long context (or a half, or an eighth); faster, but the output "     \
     "changes"
-#define SETTING_OFF_ON "off|on"
+#define SETTING_OFF_ON     "off|on"
+#define SETTING_PER_MINUTE "/min" /* a unit */
 /* shoal's own engine, then the rows of worker/kinds. */
 #define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx"
 /* The one that is a library in shoal's engine, not a server. */
@@ -64,7 +65,7 @@ enum setting_type {
     SETTING_WORD,   /* struct bytes: one of the words; empty means the default */
     SETTING_TEXT,   /* struct bytes */
     SETTING_LIST,   /* a pointer to records of one text, like struct proto_name, then their count; a repeatable flag */
-    /* Only in the fleet file's tables of tenants, keys and nodes (operate/manifest/manifest_fields.c): */
+    /* Only in the tables of tenants, keys and nodes (proto/tenant_settings.c, operate/manifest/manifest_fields.c): */
     SETTING_URL,    /* struct bytes */
     SETTING_HASH,   /* struct bytes */
     SETTING_CHOICE, /* uint64_t: the position of one of the words */
@@ -103,12 +104,26 @@ enum setting_effect {
     SETTING_RESTARTS_ENGINES = SETTING_RESTART | SETTING_RELAYOUT
 };
 
+/* Which changes delete data, widen access or drop a price. A fleet file or a revert asks before it makes one, and a restore takes
+ * it back (coordinator/take_back.h). A switch or a word is its position, and any other text both falls and rises. */
+enum setting_risk {
+    SETTING_UNRATED = 0,      /* no row may be */
+    SETTING_SAFE = 1 << 0,    /* none does */
+    SETTING_FALLS = 1 << 1,   /* a number falls, or a list loses a name */
+    SETTING_RISES = 1 << 2,   /* a number rises, or a list gains a name */
+    SETTING_CLEARED = 1 << 3, /* it becomes zero or empty, which is the loosest: all, unlimited, or free */
+    SETTING_CHANGES = SETTING_FALLS | SETTING_RISES,
+    SETTING_WIDENS = SETTING_RISES | SETTING_CLEARED
+};
+
 struct setting {
     const char *group; /* the map that holds it in YAML and JSON; NULL: none. A group's rows are adjacent. */
     const char *name;
     size_t offset; /* in its record */
     enum setting_type type;
     enum setting_effect effect;
+    enum setting_risk risk;
+    const char *harm; /* of such a change: completes "Model M will ". After a final blank comes the former value. */
     const char *help;
 
     uint64_t least, most;    /* of a number, a text's bytes, or a list's items */
@@ -154,6 +169,10 @@ void setting_set_list(const struct setting *setting, void *record, struct proto_
 void setting_reset(const struct setting *setting, void *record);
 /* Whether both mean the same: an empty word equals the default one. */
 bool setting_equal(const struct setting *setting, const void *a, const void *b);
+/* Whether it is zero or empty. */
+bool setting_is_clear(const struct setting *setting, const void *record);
+/* Whether it changes in the direction of its `risk`. */
+bool setting_is_risked(const struct setting *setting, const void *before, const void *after);
 /* Texts and lists are shared, not duplicated. */
 void setting_copy(const struct setting *setting, void *to, const void *from);
 /* Appends the default, as people read it. False: it is "none", and nothing was appended. */

@@ -206,6 +206,13 @@ bool router_usage_is_told(const struct router *router)
     return batches_are_idle(router) && meter_is_settled(&router->meter) && wallet_is_settled(&router->wallet);
 }
 
+void router_tell_view(const struct router *router, uint8_t page_indexes[KEY_PAGES_INDEXES_BYTES],
+                      struct proto_view_ask *ask)
+{
+    view_pages_tell(&router->view.pages, page_indexes, ask);
+    give_back_tell(&router->give_back, ask);
+}
+
 const struct view *router_kept_view(const struct router *router)
 {
     return &router->view;
@@ -381,6 +388,34 @@ static void on_view(struct router *router, const struct router_event *event)
 
 /* ---- frames of engines */
 
+/* Requests that came while the router was still attaching were let in without this news. */
+static void hear_denials(struct router *router, const struct proto_denial_list *list, bool is_attaching)
+{
+    if (!denials_take(&router->view.heard, list)) {
+        return;
+    }
+    router->denied_us = router->now_us;
+    const struct proto_denial_list denials = view_denials(&router->view);
+    struct openai_error error;
+    api_wrong_key(&error);
+    LIST_FOR_EACH (node, &router->requests) {
+        struct request *request = LIST_ENTRY(node, struct request, node);
+        if (is_attaching && !request->head_sent &&
+            denials_have(&denials, denials_mark_key(bytes_of(request->key_hash, sizeof(request->key_hash))))) {
+            ends_refuse(router, request, &error);
+        }
+    }
+}
+
+/* Once a quorum has answered a later question, the view has all that was true of the denials. So no node can deny for long. */
+static void on_contact(struct router *router, uint64_t fresh_us)
+{
+    router->fresh_us = fresh_us;
+    if (fresh_us > router->denied_us) {
+        router->view.heard.incarnation = router->view.heard.count = 0;
+    }
+}
+
 static void on_frame(struct router *router, const struct router_event *event)
 {
     struct replica *replica = fleet_of_link(&router->fleet, event->target);
@@ -404,7 +439,12 @@ static void on_frame(struct router *router, const struct router_event *event)
     switch (message.opcode) {
     case PROTO_HELLO:
         fleet_hello(fleet, replica, &message.any.hello, event->now_us, &lost, router->actions);
+        fleet_tell_denials(replica, &router->view.now, &message.any.hello.denials, router->actions);
+        hear_denials(router, &message.any.hello.denials, true);
         queue_offer(router, replica);
+        break;
+    case PROTO_DENIALS:
+        hear_denials(router, &message.any.denials.list, false);
         break;
     case PROTO_LOAD:
         fleet_load(fleet, replica, &message.any.load, event->now_us, router->actions);
@@ -578,6 +618,12 @@ static void on_said(struct router *router, const struct proto_message *said)
         wake_answered(router, &said->any.wake_answer);
     } else if (said->opcode == PROTO_PINS_ANSWER) {
         paid_pins_answered(router, &said->any.pins_answer);
+    } else if (said->opcode == PROTO_VIEW_BACK_TAKEN) {
+        give_back_taken(&router->give_back, &said->any.view_back_taken);
+    } else if (said->opcode == PROTO_VIEW_SAME && said->any.view_same.wants_back) {
+        if (said->any.view_same.leading) {
+            give_back_send(&router->give_back, &router->view, said->any.view_same.incarnation, router->actions);
+        }
     } else if (said->opcode == PROTO_VIEW_SAME) {
         suspects_hear(router, &said->any.view_same);
         if (said->any.view_same.routers_up > 0) {
@@ -727,7 +773,7 @@ void router_step(struct router *router, const struct router_event *event, struct
         console_take(router, event->frame);
         break;
     case ROUTER_CONTACT:
-        router->fresh_us = event->fresh_us;
+        on_contact(router, event->fresh_us);
         break;
     case ROUTER_SERVES:
     case ROUTER_SUCCEEDED:

@@ -30,6 +30,9 @@ void router_print_metrics(struct router *router, uint64_t now_us, struct buf *ou
 
 bool router_wants_turn(const struct router *router); /* after a step: the shell owes it a ROUTER_TURN */
 /* For the question to the coordinators, and for status. */
+/* Sets the fields about its pages of keys, which point into `page_indexes`, and about a restore. */
+void router_tell_view(const struct router *router, uint8_t page_indexes[KEY_PAGES_INDEXES_BYTES],
+                      struct proto_view_ask *ask);
 uint64_t router_view_incarnation(const struct router *router);
 uint64_t router_view_index(const struct router *router); /* 0: no view yet */
 size_t router_open_requests(const struct router *router);

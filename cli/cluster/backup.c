@@ -338,11 +338,37 @@ static void tell_of_budgets(const char *dir)
     mem_free(command);
 }
 
+/* Whether a router of `shoal up` still has the view that it served on. */
+static bool has_router_view(const char *dir, const struct home_up *up)
+{
+    bool has_any = false;
+    for (int64_t i = 1; i <= up->routers && !has_any; i++) {
+        char name[32];
+        (void)snprintf(name, sizeof(name), "r%lld", (long long)i);
+        char *path = home_path(dir, name, "view");
+        has_any = file_exists(path);
+        mem_free(path);
+    }
+    return has_any;
+}
+
+static const char *what_is_loosened(const char *dir, const struct home_up *up)
+{
+    if (has_router_view(dir, up)) {
+        return "Budgets, rate limits, issuers and members go back too, also where they were looser then. The routers "
+               "bring "
+               "back later revocations, blocks and stricter settings.";
+    }
+    return "No router's state has survived, so nothing knows what was revoked, blocked or restricted since then: those "
+           "keys "
+           "and people are served again, and looser settings return. Repeat those changes.";
+}
+
 static enum status restore(struct manage *manage, const char *key, struct error *error)
 {
     struct seen seen = {0};
     struct home_up up;
-    char when[UTC_BYTES], what[256];
+    char when[UTC_BYTES], what[512];
     enum status status = home_check_exists(manage->dir, error);
     if (home_is_joined(manage->dir)) {
         status = error_set(error, STATUS_INVALID,
@@ -361,10 +387,8 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status != STATUS_OK) {
         return status;
     }
-    (void)snprintf(what, sizeof(what),
-                   "Changes made since %s will be lost: later blocks of people are lifted, and keys revoked since then "
-                   "work again.",
-                   utc_text(seen.wall_s, when));
+    const char *loosened = what_is_loosened(manage->dir, &up);
+    (void)snprintf(what, sizeof(what), "Changes made since %s will be lost. %s", utc_text(seen.wall_s, when), loosened);
     status = manage_confirm(manage, what, error);
     uint64_t time_s = clock_wall_us() / 1000000;
     while (is_time_taken(manage->dir, up.coordinators, time_s)) {
@@ -382,7 +406,7 @@ static enum status restore(struct manage *manage, const char *key, struct error 
     if (status == STATUS_OK) {
         char *command = home_command(manage->dir, "up");
         fprintf(stderr, "restored the state from %s; `%s` starts the cluster with it\n", when, command);
-        fputs("Warning: people who were blocked and keys that were revoked since then work again\n", stderr);
+        fprintf(stderr, "Warning: %s\n", loosened);
         fprintf(stderr, "Warning: `shoal cost` will lack the usage that was recorded after the backup%s\n",
                 seen.lacks_budgets ? "" : "; budgets still count it");
         mem_free(command);

@@ -136,6 +136,7 @@ static enum status compare(struct manage *manage, bool fetches, struct differenc
     status = status == STATUS_OK ? manifest_find_paths(manage, &out->present, options->wanted, fetches, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
     if (status == STATUS_OK) {
+        manifest_keep_advice(&out->present, options->wanted);
         status = manifest_compare(&out->present, options->wanted, options->prune, &out->changes, error);
     }
     if (status == STATUS_OK) {
@@ -211,6 +212,9 @@ static enum status list_files(struct manage *manage, struct difference *differen
         if (status == STATUS_OK) {
             status =
                 model_pipeline_check(change->present != NULL ? &change->present->record.model : NULL, model, error);
+        }
+        if (status == STATUS_OK && change->present == NULL) {
+            status = manifest_take_advice(change, difference->files[i].advice, &difference->present.arena, error);
         }
         if (status == STATUS_OK && said.length > 0 && !bytes_equal(said, change->record.model.source)) {
             status = error_set(error, STATUS_INVALID, "its files are in %s: set `from` to that",

@@ -1,8 +1,12 @@
 /* cli/manifest/manifest_flags.c: see manifest_flags.h. A model's fields are the rows of proto/settings, in their order. */
 #include "cli/manifest/manifest_flags.h"
 
+#include <limits.h>
+
 #include "base/check.h"
+#include "base/file.h"
 #include "cli/models/served.h"
+#include "model/formats/advice.h"
 
 static struct bytes keep(struct arena *arena, struct bytes text)
 {
@@ -61,6 +65,7 @@ static enum status translate(const struct manifest *present, struct manifest *wa
     }
     enum status status = server_flags_translate(&flags, before, &model, error);
     server_flags_print(&flags, &model);
+    item->is_plain = flags.is_plain;
     if (status == STATUS_OK && flags.is_set[served_row("alias")]) {
         status = settle_names(&flags, &model, wanted, NULL, error);
         status = status == STATUS_OK && !prune ? settle_names(&flags, &model, present, wanted, error) : status;
@@ -87,4 +92,86 @@ enum status manifest_translate_flags(const struct manifest *present, struct mani
         }
     }
     return STATUS_OK;
+}
+
+/* ---- the advice of a model's files ------------------------------------------------------------------------------- */
+
+enum status manifest_take_advice(struct manifest_change *change, const char *found, struct arena *arena,
+                                 struct error *error)
+{
+    const struct manifest_item *item = change->wanted;
+    const size_t row = served_row("request-defaults");
+    struct server_flags flags = {.is_plain = item->is_plain};
+    const enum status status = server_flags_take_advice(
+        &flags, &change->record.model, item->advice.length > 0 ? (const char *)item->advice.data : found, error);
+    if (flags.is_set[row]) {
+        keep_setting(arena, &settings[row], &change->record.model);
+        change->fields |= (manifest_field_set)1 << row;
+    }
+    return status;
+}
+
+static bool is_same(const struct json *a, const struct json *b)
+{
+    struct buf texts[2];
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        buf_init(&texts[i], SERVER_FLAGS_TEXTS_BYTES);
+        json_write_value(&texts[i], i == 0 ? a : b);
+    }
+    const bool same = bytes_equal(buf_bytes(&texts[0]), buf_bytes(&texts[1]));
+    buf_free(&texts[0]);
+    buf_free(&texts[1]);
+    return same;
+}
+
+static struct json *object_of(struct bytes text)
+{
+    struct json *object = NULL;
+    return json_parse(text, &object, &(struct error){0}) == STATUS_OK ? object : NULL;
+}
+
+/* Whether the model's request defaults are those of the file, with its folder's advice. Of a folder that only nodes have, any field
+ * that could be advice counts as such. */
+static bool differs_by_advice(const struct proto_view_model *stored, struct bytes said)
+{
+    char path[PATH_MAX], own[ADVICE_DEFAULTS_BYTES];
+    const bool is_here = file_exists(bytes_to_text(path, sizeof(path), stored->path));
+    struct json *has = object_of(stored->request_defaults), *wants = object_of(said),
+                *advice = object_of(bytes_of_text(advice_defaults(path, own)));
+    struct bytes key;
+    const struct json *value;
+    size_t kept = 0, advised = 0;
+    for (void *at = NULL; has != NULL && json_next(has, &at, &key, &value);) {
+        const struct json *given = json_get(wants, (const char *)key.data),
+                          *tip = json_get(advice, (const char *)key.data);
+        if (given != NULL) {
+            kept += is_same(given, value);
+        } else if (is_here) {
+            advised += tip != NULL && is_same(tip, value);
+        } else {
+            advised += setting_word_position(ADVICE_DEFAULTS_FIELDS, key) >= 0;
+        }
+    }
+    const bool does =
+        advised > 0 && kept + advised == json_count(has) && kept == (wants != NULL ? json_count(wants) : 0);
+    json_free(has);
+    json_free(wants);
+    json_free(advice);
+    return does;
+}
+
+void manifest_keep_advice(const struct manifest *present, struct manifest *wanted)
+{
+    const size_t row = served_row("request-defaults");
+    for (struct manifest_item *item = wanted->items; item < wanted->items + wanted->count; item++) {
+        const struct manifest_item *stored =
+            item->kind == MANIFEST_MODEL ? manifest_find(present, item->kind, item->name) : NULL;
+        const struct bytes said = item->record.model.request_defaults;
+        const bool is_reset = (item->said >> row & 1) != 0 && said.length == 0;
+        if (stored != NULL && bytes_is(stored->record.model.engine, "vllm") && !is_reset && !item->is_plain &&
+            differs_by_advice(&stored->record.model, said)) {
+            item->record.model.request_defaults = keep(&wanted->arena, stored->record.model.request_defaults);
+            item->said |= (manifest_field_set)1 << row;
+        }
+    }
 }

@@ -1,6 +1,7 @@
 /* cli/manifest/manifest_guard.c: see manifest_guard.h. */
 #include "cli/manifest/manifest_guard.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -112,7 +113,7 @@ static enum status check_spent(const struct manifest_guard *guard, const struct 
 /* What routers hold can't be taken from them by a lower limit. */
 static void add_lower(const struct manifest_guard *guard, const struct manifest_change *change, struct buf *what)
 {
-    const struct manifest_item *item = change->wanted != NULL ? change->wanted : change->present;
+    const struct manifest_item *item = change->present;
     struct guard_budget sought;
     const char *owner = sought.owner;
     snprintf(sought.owner, sizeof(sought.owner), "%s/%.64s", manifest_fields(item->kind)->name,
@@ -120,7 +121,7 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
     if (item->kind == MANIFEST_ALLOWANCE) {
         snprintf(sought.owner, sizeof(sought.owner), "%s", (const char *)item->name.data);
     }
-    for (sought.kind = 0; change->action == MANIFEST_CHANGE && sought.kind < BUDGET_KINDS; sought.kind++) {
+    for (sought.kind = 0; sought.kind < BUDGET_KINDS; sought.kind++) {
         const uint64_t limit = change->record.budgets[sought.kind];
         const struct guard_budget *budget =
             limit != 0 && limit != change->present->record.budgets[sought.kind]
@@ -136,45 +137,54 @@ static void add_lower(const struct manifest_guard *guard, const struct manifest_
     }
 }
 
-/* A line that went missing from a file must not let a tenant's prompts out. */
-static void add_unconfined(const struct manifest_change *change, struct buf *what)
+/* "Tenant search will ", on a line of its own. */
+static void begin_harm(const struct manifest_change *change, struct buf *what)
 {
-    const struct bytes before =
-        change->action == MANIFEST_CHANGE ? change->present->record.tenant.within : (struct bytes){0};
-    if (before.length > 0 && !bytes_equal(before, change->record.tenant.within)) {
-        buf_printf(what, "%sTenant %s will no longer stay within %.*s.", what->length > 0 ? "\n" : "",
-                   (const char *)change->present->name.data, (int)before.length, (const char *)before.data);
+    const size_t first = what->length + (what->length > 0);
+    buf_append_text(what, what->length > 0 ? "\n" : "");
+    manifest_view_name(change, what);
+    if (first < what->length) {
+        what->data[first] = (uint8_t)toupper(what->data[first]);
+    }
+    buf_append_text(what, " will ");
+}
+
+/* A line that went missing from a file, or an older file, must delete and open nothing unasked. */
+static void add_risks(const struct manifest_change *change, struct buf *what)
+{
+    const struct manifest_record *before = &change->present->record;
+    const struct manifest_fields *fields = manifest_fields(change->present->kind);
+    for (const struct setting *field = fields->list; field < fields->list + fields->count; field++) {
+        if (!setting_is_risked(field, before, &change->record)) {
+            continue;
+        }
+        begin_harm(change, what);
+        buf_append_text(what, field->harm);
+        if (bytes_ends_with(bytes_of_text(field->harm), BYTES_LITERAL(" "))) {
+            buf_append_bytes(what, setting_text(field, before));
+        } else {
+            buf_printf(what, " (%s)", manifest_field_name(field, (char[32]){0}));
+        }
+        buf_append_u8(what, '.');
+    }
+    if (change->is_moved) {
+        begin_harm(change, what);
+        buf_printf(what, "leave tenant %.*s, and reach its new tenant's data.", (int)change->present->owner.length,
+                   (const char *)change->present->owner.data);
     }
 }
 
-/* Likewise an adapter's owner: it may have been trained on that tenant's prompts. */
-static void add_disowned(const struct manifest_change *change, struct buf *what)
+/* No row can tell this, since a group may move between members and leads. */
+static void add_suspended(const struct manifest_change *change, struct buf *what)
 {
-    const struct bytes before =
-        change->action == MANIFEST_CHANGE ? change->present->record.model.tenant : (struct bytes){0};
-    if (before.length > 0 && !bytes_equal(before, change->record.model.tenant)) {
-        buf_printf(what, "%sAdapter %s will no longer be private to %.*s.", what->length > 0 ? "\n" : "",
-                   (const char *)change->present->name.data, (int)before.length, (const char *)before.data);
-    }
-}
-
-/* Likewise a model's tenants; and people's keys stop working. */
-static void add_access(const struct manifest_change *change, struct buf *what)
-{
-    if (change->action != MANIFEST_CHANGE) {
-        return;
-    }
-    const char *name = (const char *)change->present->name.data;
     const struct proto_view_tenant *before = &change->present->record.tenant;
-    if (change->present->record.model.tenants_count > 0 && change->record.model.tenants_count == 0) {
-        buf_printf(what, "%sModel %s will be open to all tenants.", what->length > 0 ? "\n" : "", name);
-    }
     for (size_t i = 0; i < before->members_count + before->leads_count; i++) {
         const struct bytes group =
             i < before->members_count ? before->members[i].name : before->leads[i - before->members_count].name;
         if (!people_have_group(&change->record.tenant, group)) {
             buf_printf(what, "%sThe people of %.*s will lose the use of their keys in tenant %s.",
-                       what->length > 0 ? "\n" : "", (int)group.length, (const char *)group.data, name);
+                       what->length > 0 ? "\n" : "", (int)group.length, (const char *)group.data,
+                       (const char *)change->present->name.data);
         }
     }
 }
@@ -194,10 +204,11 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
         buf_append_u8(&what, '.');
     }
     for (size_t i = 0; i < changes->count; i++) {
-        add_unconfined(&changes->list[i], &what);
-        add_disowned(&changes->list[i], &what);
-        add_access(&changes->list[i], &what);
-        add_lower(guard, &changes->list[i], &what);
+        if (changes->list[i].action == MANIFEST_CHANGE) {
+            add_risks(&changes->list[i], &what);
+            add_suspended(&changes->list[i], &what);
+            add_lower(guard, &changes->list[i], &what);
+        }
     }
     status = what.length > 0 ? manage_confirm(manage, buf_text(&what), error) : STATUS_OK;
     buf_free(&what);

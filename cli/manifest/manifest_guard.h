@@ -1,4 +1,5 @@
-/* cli/manifest/manifest_guard: what `shoal apply` refuses, or asks about first, because it would take something away. */
+/* cli/manifest/manifest_guard: what `shoal apply` refuses, or asks about first, because it would take something away or open it.
+ * Of settings, their rows say which changes do (enum setting_risk). */
 #ifndef SHOAL_CLI_MANIFEST_MANIFEST_GUARD_H
 #define SHOAL_CLI_MANIFEST_MANIFEST_GUARD_H
 

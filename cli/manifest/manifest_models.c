@@ -69,13 +69,15 @@ static struct bytes keep(struct manifest *wanted, struct bytes text)
 
 /* `like`: the record whose engine decides which files are needed. */
 static enum status fetch_named(const struct manage *manage, const char *said, const struct proto_view_model *like,
-                               struct manifest *wanted, struct proto_view_model *model, struct error *error)
+                               struct manifest *wanted, struct manifest_item *item, struct error *error)
 {
-    char *path = NULL;
+    struct proto_view_model *model = &item->record.model;
+    char *path = NULL, advice[ADVICE_DEFAULTS_BYTES] = "";
     struct buf list;
     buf_init(&list, HUB_LISTING_BYTES_MAX);
-    const enum status status = model_files_locate(manage, like, said, &path, &list, NULL, error);
+    const enum status status = model_files_locate(manage, like, said, &path, &list, advice, error);
     if (status == STATUS_OK) {
+        item->advice = keep(wanted, bytes_of_text(advice));
         model->path = keep(wanted, bytes_of_text(path));
         model->files = keep(wanted, bytes_of_text(buf_text(&list)));
     }
@@ -85,8 +87,9 @@ static enum status fetch_named(const struct manage *manage, const char *said, co
 }
 
 static enum status find_path(const struct manage *manage, const struct manifest_item *present, struct manifest *wanted,
-                             struct proto_view_model *model, bool fetches, struct error *error)
+                             struct manifest_item *item, bool fetches, struct error *error)
 {
+    struct proto_view_model *model = &item->record.model;
     char said[PATH_BYTES], had[PATH_BYTES], *found = NULL;
     struct hub_name name;
     const struct proto_view_model *before = present != NULL ? &present->record.model : model;
@@ -106,7 +109,7 @@ static enum status find_path(const struct manage *manage, const struct manifest_
         model->path = keep(wanted, before->path);
     } else if (fetches || has_graph) {
         status =
-            fetch_named(manage, said, settings_are_foreign(model) || was_onnx ? model : before, wanted, model, error);
+            fetch_named(manage, said, settings_are_foreign(model) || was_onnx ? model : before, wanted, item, error);
     } else if (is_here && !is_for_nodes) {
         model->path = keep(wanted, bytes_of_text(found));
     }
@@ -133,8 +136,8 @@ enum status manifest_find_paths(const struct manage *manage, const struct manife
         struct error why;
         if (item->kind == MANIFEST_MODEL &&
             (find_template(wanted, &item->record.model.chat_template, &why) != STATUS_OK ||
-             find_path(manage, manifest_find(present, MANIFEST_MODEL, item->name), wanted, &item->record.model, fetches,
-                       &why) != STATUS_OK)) {
+             find_path(manage, manifest_find(present, MANIFEST_MODEL, item->name), wanted, item, fetches, &why) !=
+                 STATUS_OK)) {
             return yaml_fault(&item->at, error, "model %s: %s", (const char *)item->name.data, why.text);
         }
     }

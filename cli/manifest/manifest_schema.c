@@ -56,7 +56,7 @@ static void write_type(const struct setting *field, struct buf *out)
         buf_printf(out,
                    "\"type\": [\"integer\", \"string\", \"null\"], \"minimum\": %" PRIu64 ", \"maximum\": %" PRIu64
                    ", \"pattern\": \"^[0-9][0-9_]*([.][0-9]+)?([kMB]|[eE][+]?[0-9]+)?%s$\"",
-                   field->least, field->most, unit_pattern(field));
+                   manifest_field_needs_null(field) ? 1 : field->least, field->most, unit_pattern(field));
         break;
     case SETTING_MONEY:
     case SETTING_PRICE:
@@ -69,6 +69,7 @@ static void write_type(const struct setting *field, struct buf *out)
             out,
             "\"type\": [\"array\", \"string\", \"null\"], \"items\": {\"type\": \"string\"}, \"maxItems\": %" PRIu64,
             field->most);
+        buf_append_text(out, manifest_field_needs_null(field) ? ", \"minItems\": 1" : "");
         break;
     case SETTING_HASH:
         buf_append_text(out, "\"type\": \"string\", \"pattern\": \"^[0-9a-fA-F]{64}$\"");

@@ -43,6 +43,11 @@ static const char *describe(const struct manifest_change *change, char out[NAME_
     return out;
 }
 
+void manifest_view_name(const struct manifest_change *change, struct buf *out)
+{
+    buf_append_text(out, describe(change, (char[NAME_BYTES]){0}));
+}
+
 /* ---- for people -------------------------------------------------------------------------------------------------- */
 
 /* Texts come from others, and go to a terminal. */

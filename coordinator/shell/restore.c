@@ -1,9 +1,18 @@
 /* coordinator/shell/restore.c: a coordinator's log and usage files out of a backup. Every coordinator of the new cluster makes
- * the same of it by itself; when they have elected a leader, that names the cluster again (control_loop.c). */
+ * the same of it by itself; when they have elected a leader, that names the cluster again (control_loop.c).
+ *
+ * The backup's state also stays in the file `restored`, until the next restore, since a router may return at any time with a view
+ * that must be compared with it. */
 #include "base/file.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "coordinator/shell/shell.h"
+#include "coordinator/take_back.h"
 #include "proto/backup.h"
+
+#define RESTORED_FILE "restored"
+
+enum { TAKEN_AT_ONCE = SHELL_PENDING_MAX / 4 };
 
 /* The new log goes on behind all that the old one may have had since the backup, at a number that people can read. */
 static uint64_t next_index(uint64_t index)
@@ -90,8 +99,9 @@ static void warn_of_rollouts(const struct fsm *fsm)
 enum status shell_restore(struct shell *shell, const struct shell_options *options, struct error *error)
 {
     struct replog_config config;
-    struct buf state;
+    struct buf state, original;
     fsm_init(&shell->fsm);
+    buf_init(&original, SHELL_STATE_BYTES_MAX);
     buf_init(&state, SHELL_STATE_BYTES_MAX);
     enum status status = shell_identify(shell, options, error);
     if (status == STATUS_OK) {
@@ -102,6 +112,9 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
     }
     if (status == STATUS_OK) {
         status = read_backup(shell, error);
+    }
+    if (status == STATUS_OK) {
+        status = fsm_snapshot(&shell->fsm, &original, error);
     }
     if (status == STATUS_OK) {
         const uint64_t from = shell->fsm.index, index = next_index(from);
@@ -115,12 +128,18 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
             status = segments_sync(&shell->segments, error);
         }
         if (status == STATUS_OK) {
+            char *path = file_join(options->state, RESTORED_FILE);
+            status = file_write_atomic(path, buf_bytes(&original), 0600, error);
+            mem_free(path);
+        }
+        if (status == STATUS_OK) {
             LOG_I("shell", "restored", "from=%s index=%llu begins=%llu", log_quoted(options->restore),
                   (unsigned long long)from, (unsigned long long)index);
             warn_of_rollouts(&shell->fsm);
-        }
-        if (status == STATUS_OK && shell->fsm.issuers.count > 0) {
-            LOG_W("shell", "later_blocks_lifted", "remedy=\"repeat each shoal person block since the backup\"");
+            LOG_W("shell", "later_changes_unknown", "detail=%s",
+                  log_quoted(
+                      "only routers know what was revoked, blocked or restricted since the backup; if none has kept "
+                      "its state folder, repeat those changes"));
         }
         if (status == STATUS_OK && shell->fsm.budgets.count > 0) {
             LOG_I("shell", "budgets_on_hold",
@@ -128,5 +147,99 @@ enum status shell_restore(struct shell *shell, const struct shell_options *optio
         }
     }
     buf_free(&state);
+    buf_free(&original);
     return status;
+}
+
+/* ---- routers' views ---------------------------------------------------------------------------------------------- */
+
+/* The answer makes nothing fresh, and names the coordinators, since the router may not know the one that leads. */
+bool shell_withholds_view(struct shell *shell, uint64_t channel, const struct proto_view_ask *ask)
+{
+    const struct fsm *fsm = &shell->fsm;
+    const bool is_taken = ask->back_incarnation == fsm->incarnation && ask->back_index <= fsm->index;
+    if (!ask->gives_back || ask->incarnation == 0 || ask->incarnation >= fsm->incarnation || is_taken) {
+        return false;
+    }
+    struct proto_view_coordinator coordinators[FSM_COORDINATORS_MAX];
+    const struct proto_directory directory = fsm_directory(fsm, coordinators);
+    const struct proto_view_same same = {.incarnation = fsm->incarnation,
+                                         .sequence = ask->sequence,
+                                         .contact_ms = UINT64_MAX,
+                                         .leading = shell->leading,
+                                         .wants_back = true,
+                                         .coordinators = directory.coordinators,
+                                         .coordinators_count = directory.coordinators_count};
+    shell_send(shell, channel, PROTO_VIEW_SAME, &same);
+    return true;
+}
+
+void shell_forget_restored(struct shell *shell)
+{
+    if (shell->restored != NULL) {
+        fsm_free(shell->restored);
+    }
+    mem_free(shell->restored);
+    shell->restored = NULL;
+}
+
+/* A coordinator that has joined since the restore has no such file. Nothing is taken back from an empty state but blocks. */
+static void read_restored(struct shell *shell)
+{
+    struct buf state;
+    struct error error;
+    char *path = file_join(shell->options.state, RESTORED_FILE);
+    buf_init(&state, SHELL_STATE_BYTES_MAX);
+    shell->restored = mem_new(struct fsm);
+    if (file_read(path, SHELL_STATE_BYTES_MAX, &state, &error) != STATUS_OK ||
+        fsm_restore(shell->restored, buf_bytes(&state), &error) != STATUS_OK) {
+        LOG_W("shell", "backup_unknown", "detail=%s remedy=%s", log_quoted(error.text),
+              log_quoted("repeat what was revoked or restricted between the backup and the restore"));
+    }
+    buf_free(&state);
+    mem_free(path);
+}
+
+struct proposals {
+    struct shell *shell;
+    uint64_t count;
+};
+
+/* One that is not proposed, or not applied, comes again with the router's next try. */
+static void propose_taken(void *context, enum proto_opcode opcode, const void *command)
+{
+    struct proposals *proposals = context;
+    struct buf frame;
+    if (proposals->count++ >= TAKEN_AT_ONCE) {
+        return;
+    }
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    enum status status = proto_encode(&frame, opcode, command, NULL);
+    if (status == STATUS_OK) {
+        status = shell_propose_because(proposals->shell, buf_bytes(&frame), NULL);
+    }
+    if (status != STATUS_OK) {
+        LOG_W("control", "command_not_proposed", "opcode=%s status=%s", proto_opcode_name(opcode), status_name(status));
+    }
+    buf_free(&frame);
+}
+
+void shell_take_back(struct shell *shell, const struct member *from, uint64_t channel,
+                     const struct proto_view_back *back)
+{
+    if (!shell->leading || shell->control_awaits > 0 || back->incarnation >= shell->fsm.incarnation) {
+        return;
+    }
+    if (shell->restored == NULL) {
+        read_restored(shell);
+    }
+    struct proposals proposals = {.shell = shell};
+    take_back(shell->restored, &shell->fsm, back, propose_taken, &proposals);
+    if (proposals.count > 0) {
+        LOG_I("shell", "taking_back", "router=%s changes=%llu", from->name, (unsigned long long)proposals.count);
+    } else if (back->part + 1 >= back->parts) {
+        shell_forget_restored(shell);
+    }
+    const struct proto_view_back_taken taken = {shell->fsm.incarnation, shell->fsm.index, back->part, proposals.count};
+    shell_send(shell, channel, PROTO_VIEW_BACK_TAKEN, &taken);
 }

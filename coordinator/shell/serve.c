@@ -114,6 +114,7 @@ static void on_heartbeat(struct shell *shell, const struct member *from, uint64_
                                        .wall_us = clock_wall_us(),
                                        .wants_checks = control_wants_checks(&shell->control, from->name),
                                        .stop = control_stop_state(&shell->control, &shell->fsm, from->name)};
+        same.denials = denials_after(fsm_denials(&shell->fsm), &heartbeat->denials);
         uint32_t unwanted[PLACE_NODE_REPLICAS_MAX];
         same.unwanted_warm = unwanted;
         same.unwanted_warm_count = control_warm_unwanted(&shell->control, &shell->fsm, from->name, unwanted);
@@ -267,6 +268,9 @@ static void on_view_ask(struct shell *shell, const struct member *from, uint64_t
         shell_hear_signing_key(shell, ask->router.lacks_signing_key);
         scaling_take(&shell->control.scaling, fsm, &ask->router, now_us);
         latency_take(&shell->control.latency, fsm, &ask->router, now_us);
+    }
+    if (shell_withholds_view(shell, channel, ask)) {
+        return;
     }
     bool newer =
         fsm->incarnation > ask->incarnation || (fsm->incarnation == ask->incarnation && fsm->view_index > ask->index);
@@ -609,6 +613,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
     } else if ((from->role == MEMBER_ROUTER && message->opcode == PROTO_PURSE_ASK) ||
                (from->role == MEMBER_OPERATOR && message->opcode == PROTO_BUDGETS_ASK)) {
         on_budgets(shell, from, channel, message);
+    } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_VIEW_BACK) {
+        shell_take_back(shell, from, channel, &message->any.view_back);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_WAKE_ASK) {
         on_wake_ask(shell, channel, &message->any.wake_ask);
     } else if (from->role == MEMBER_ROUTER && message->opcode == PROTO_PINS_ASK) {

@@ -227,6 +227,7 @@ void shell_close(struct shell *shell)
     purses_free(&shell->purses);
     recount_free(&shell->recount);
     limits_free(&shell->limits);
+    shell_forget_restored(shell);
     fsm_free(&shell->fsm);
     segments_close(&shell->segments);
     metrics_free(shell->metrics);

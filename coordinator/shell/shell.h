@@ -158,6 +158,7 @@ struct shell {
     uint64_t quorum_lost_s; /* for how long there was none before this leader, until that is proposed */
     struct upkeep_clock clock;
     uint64_t unexpired_s;      /* no key had expired by this time; 0: not known */
+    struct fsm *restored;      /* the state of its backup, while a router gives its view back; else NULL */
     uint64_t outranked_by;     /* the highest incarnation that a member obeys in the place of ours */
     struct shell_reads *reads; /* NULL: nobody has asked yet */
     struct shell_pending pending[SHELL_PENDING_MAX];
@@ -342,6 +343,11 @@ static inline bool shell_is_nameless(const struct shell *shell)
 
 /* control_loop.c: one step from the applied state; nothing on followers and while it awaits proposals. */
 void shell_control_step(struct shell *shell);
+/* restore.c: coordinator/take_back.h. True: the router must give its view back first, and has been told so. */
+bool shell_withholds_view(struct shell *shell, uint64_t channel, const struct proto_view_ask *ask);
+void shell_take_back(struct shell *shell, const struct member *from, uint64_t channel,
+                     const struct proto_view_back *back);
+void shell_forget_restored(struct shell *shell);
 /* Which incarnation a router or an agent obeys. */
 void shell_hear_incarnation(struct shell *shell, uint64_t incarnation);
 

@@ -60,6 +60,20 @@ const struct fsm_tenant *fsm_tenant(const struct fsm *fsm, const char *name)
     return fsm_table_find(&fsm->tenants, name);
 }
 
+void fsm_deny(struct fsm *fsm, uint64_t mark)
+{
+    if (fsm->level >= PROTO_FIELD_LEVEL(snapshot, denials)) {
+        denials_add(&fsm->denials, mark, fsm->index);
+    }
+}
+
+struct proto_denial_list fsm_denials(const struct fsm *fsm)
+{
+    struct proto_denial_list list = denials_list(&fsm->denials);
+    list.incarnation = fsm->incarnation;
+    return list;
+}
+
 void fsm_refuse(struct fsm_outcome *outcome, enum status status, const char *format, ...)
 {
     va_list args;

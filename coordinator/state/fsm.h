@@ -18,6 +18,7 @@
 #include "coordinator/state/fsm_keys.h"
 #include "coordinator/state/fsm_revoked.h"
 #include "proto/capacity.h"
+#include "proto/exchange/denials.h"
 #include "proto/files.h"
 #include "proto/proto.h"
 #include "sched/labels.h"
@@ -396,6 +397,7 @@ struct fsm {
     struct fsm_groups groups;
     struct fsm_keys keys;
     struct fsm_revoked revoked;
+    struct denials denials;                        /* its incarnation is not kept: see fsm_denials */
     struct fsm_table issuers, blocked, ended_keys; /* fsm_people.h */
     struct fsm_table people, former_issuers;       /* likewise */
     struct fsm_table formers;                      /* struct fsm_model */
@@ -437,6 +439,10 @@ struct fsm_outcome {
     char unblocked[13]; /* the id of a key, for the quarantine table, which is soft state */
     char detail[ERROR_TEXT_MAX];
 };
+
+/* Notes a key that stops working, or a block, for routers that miss this command. */
+void fsm_deny(struct fsm *fsm, uint64_t mark);
+struct proto_denial_list fsm_denials(const struct fsm *fsm);
 
 void fsm_init(struct fsm *fsm);
 void fsm_free(struct fsm *fsm);

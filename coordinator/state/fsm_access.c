@@ -29,6 +29,7 @@ void fsm_key_forget(struct fsm *fsm, const struct fsm_key *key)
     const bool has_budgets = key->budgets != 0 || fsm->level >= FSM_TIDY_LEVEL; /* or only their alerts' address */
     memcpy(id, key->id, sizeof(id));
     fsm_label_keep(fsm, key);
+    fsm_deny(fsm, denials_mark_key(bytes_of(key->hash, HASH_BYTES)));
     fsm_keys_remove(&fsm->keys, key, fsm->index);
     if (has_budgets && fsm_keys_of_id(&fsm->keys, id, 0) == NULL) {
         fsm_budgets_remove(fsm, fsm_owner_of_key(id));

@@ -86,8 +86,14 @@ static void bound_key(struct fsm *fsm, struct fsm_owner owner, const struct prot
 
 static void put_key(struct fsm *fsm, const struct fsm_key *key)
 {
-    if (fsm_keys_put(&fsm->keys, key, fsm->index)) {
-        fsm_touch(fsm);
+    const uint64_t mark = denials_mark_key(bytes_of(key->hash, sizeof(key->hash)));
+    const bool is_suspended = key->state == PROTO_KEY_SUSPENDED;
+    if (!fsm_keys_put(&fsm->keys, key, fsm->index)) {
+        return;
+    }
+    fsm_touch(fsm);
+    if (is_suspended) {
+        fsm_deny(fsm, mark);
     }
 }
 

@@ -257,6 +257,7 @@ static void block_name(struct fsm *fsm, struct bytes name, struct bytes person, 
 {
     struct fsm_blocked *blocked = fsm_table_find(&fsm->blocked, HASHED(name));
     if (blocked == NULL) {
+        fsm_deny(fsm, denials_mark_person(name));
         blocked = put_blocked(
             fsm, &(struct proto_blocked_person){.person = name, .label = label_of(fsm, name), .since_s = wall_s},
             outcome);

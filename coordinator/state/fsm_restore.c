@@ -412,6 +412,7 @@ static enum status take_head(struct fsm *fsm, const struct proto_snapshot *head,
     fsm->restored_hour = head->restored_hour;
     fsm->directory_index = head->directory_index;
     fsm->raft_ids = head->raft_ids;
+    (void)denials_take(&fsm->denials, &(struct proto_denial_list){.entries = head->denials});
     return fsm_take_coordinators(fsm, head->coordinators, head->coordinators_count)
                ? STATUS_OK
                : damaged(error, "has too many coordinators");

@@ -219,7 +219,8 @@ static enum status append_all(const struct fsm *fsm, const struct proto_view *vi
                                   .usage_serial = fsm->usage_serial,
                                   .restored_hour = fsm->restored_hour,
                                   .directory_index = fsm->directory_index,
-                                  .raft_ids = fsm->raft_ids};
+                                  .raft_ids = fsm->raft_ids,
+                                  .denials = fsm_denials(fsm).entries};
     for (enum kind kind = 0; kind < KINDS; kind++) {
         for (size_t at = 0; at < count_of(all, kind); at += part_items(all, kind, at)) {
             head.parts++;

@@ -294,6 +294,7 @@ enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, s
     const bool has_pages = fsm_has_pages(fsm, takes_pages);
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     fsm_fill_rollouts(fsm, &arena, &view);
+    view.denials = fsm_denials(fsm);
     leave_out(&view);
     hide_confined(&view);
     hide_inactive(view.keys, &view.keys_count, true);

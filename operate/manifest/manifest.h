@@ -37,6 +37,8 @@ struct manifest_item {
     struct yaml at;          /* where the file has it */
     manifest_field_set said; /* 1 << the position of each field that the file names */
     struct manifest_record record;
+    struct bytes advice; /* of a model that a node has fetched for the file: model/formats/advice.h */
+    bool is_plain;       /* its server's flags turn the advice of its files off */
 };
 
 enum { MANIFEST_WARNINGS_MAX = 10 };

@@ -16,115 +16,102 @@
 #include "proto/tenant_settings.h"
 #include "sched/labels.h"
 
-enum { NAME_MAX_BYTES = 96, LABEL_MAX_BYTES = 64, KEY_MODELS_MAX = 256, URL_MAX_BYTES = 1024 };
-
-#define PER_MINUTE     "/min"
-#define AT(field)      offsetof(struct manifest_record, field)
-#define NAMES_AT(list) AT(list), .item_bytes_max = NAME_MAX_BYTES
+enum { URL_MAX_BYTES = 1024 };
 
 /* clang-format off */
-#define BUDGET(kind_, name_, type_, help_) \
-    {.group = "budget", .name = name_, .type = type_, .offset = AT(budgets[kind_]), .most = VALUE_COUNT_MAX, .is_plus_one = true, .help = help_}
+#define AT(field) offsetof(struct manifest_record, field)
+#define ROW(name_, field, type_, risk_) .name = (name_), .offset = AT(field), .type = SETTING_##type_, .risk = SETTING_##risk_
+
+#define BUDGET(kind, name_, type_, help_) \
+    {ROW(name_, budgets[kind], type_, CLEARED), .harm = "lose a budget", .group = "budget", .most = VALUE_COUNT_MAX, .is_plus_one = true, \
+     .help = help_}
 #define ALERT_URL \
-    {.group = "budget", .name = "alert_url", .type = SETTING_URL, .offset = AT(alert_url), .most = URL_MAX_BYTES, \
+    {ROW("alert_url", alert_url, URL, SAFE), .group = "budget", .most = URL_MAX_BYTES, \
      .help = "webhook for alerts at 50, 80 and 100 % of a budget; none: use the one under defaults"}
 #define BUDGETS \
-    BUDGET(PROTO_BUDGET_MONTH, "month", SETTING_MONEY, "spending limit per month"), \
-    BUDGET(PROTO_BUDGET_DAY, "day", SETTING_MONEY, "spending limit per day"), \
-    BUDGET(PROTO_BUDGET_TOTAL, "total", SETTING_MONEY, "total spending limit"), \
-    BUDGET(PROTO_BUDGET_MONTH_TOKENS, "tokens_month", SETTING_NUMBER, "token limit per month, input plus output"), \
-    BUDGET(PROTO_BUDGET_DAY_TOKENS, "tokens_day", SETTING_NUMBER, "token limit per day"), \
-    BUDGET(PROTO_BUDGET_TOTAL_TOKENS, "tokens_total", SETTING_NUMBER, "total token limit"), \
-    {.group = "budget", .name = "grace", .type = SETTING_MONEY, .offset = AT(grace.money), \
+    BUDGET(PROTO_BUDGET_MONTH, "month", MONEY, "spending limit per month"), \
+    BUDGET(PROTO_BUDGET_DAY, "day", MONEY, "spending limit per day"), \
+    BUDGET(PROTO_BUDGET_TOTAL, "total", MONEY, "total spending limit"), \
+    BUDGET(PROTO_BUDGET_MONTH_TOKENS, "tokens_month", NUMBER, "token limit per month, input plus output"), \
+    BUDGET(PROTO_BUDGET_DAY_TOKENS, "tokens_day", NUMBER, "token limit per day"), \
+    BUDGET(PROTO_BUDGET_TOTAL_TOKENS, "tokens_total", NUMBER, "total token limit"), \
+    {ROW("grace", grace.money, MONEY, SAFE), .group = "budget", \
      .help = "amount by which each spending limit may be exceeded while no leader responds"}, \
-    {.group = "budget", .name = "tokens_grace", .type = SETTING_NUMBER, .offset = AT(grace.tokens), .most = VALUE_COUNT_MAX, \
+    {ROW("tokens_grace", grace.tokens, NUMBER, SAFE), .group = "budget", .most = VALUE_COUNT_MAX, \
      .help = "tokens by which each token limit may be exceeded while no leader responds"}
-#define LIMIT(kind_, name_, unit_, help_) \
-    {.group = "limits", .name = name_, .type = SETTING_NUMBER, .offset = AT(limits[kind_]), .most = VALUE_COUNT_MAX, .unit = unit_, .help = help_}
+#define LIMIT(kind, name_, unit_, help_) \
+    {ROW(name_, limits[kind], NUMBER, CLEARED), .harm = "lose a rate limit", .group = "limits", .most = VALUE_COUNT_MAX, .unit = unit_, \
+     .help = help_}
 #define LIMITS \
-    LIMIT(LIMIT_REQUESTS, "requests", PER_MINUTE, "requests per minute"), \
-    LIMIT(LIMIT_TOKENS, "tokens", PER_MINUTE, "tokens per minute, input plus output"), \
+    LIMIT(LIMIT_REQUESTS, "requests", SETTING_PER_MINUTE, "requests per minute"), \
+    LIMIT(LIMIT_TOKENS, "tokens", SETTING_PER_MINUTE, "tokens per minute, input plus output"), \
     LIMIT(LIMIT_STREAMS, "streams", NULL, "concurrent responses")
+#define ISSUER(name_, field, type_, risk_) ROW(name_, issuer.field, type_, risk_), .harm = "accept other tokens"
 
-#define GROUPS(list, help_) \
-    {.name = #list, .type = SETTING_LIST, .offset = AT(tenant.list), .item_bytes_max = 128, .most = 16, .help = help_}
-#define PERSON(group_, name_, field, type_, ...) \
-    {.group = "each_person." group_, .name = name_, .type = SETTING_##type_, .offset = AT(tenant.person_##field), .most = VALUE_COUNT_MAX, __VA_ARGS__}
-
-#define OWNER \
-    {.name = "owner", .type = SETTING_CHOICE, .offset = AT(is_apis), .words = "file|api", \
-     .help = "api: files leave alone what the admin API can set; file: take it over from the API"}
-#define ISSUER_LIST(list, bytes, most_, help_) \
-    {.name = #list, .type = SETTING_LIST, .offset = AT(issuer.list), .item_bytes_max = bytes, .most = most_, .help = help_}
-
-static const struct setting tenant_bounds[] = {OWNER, BUDGETS, ALERT_URL, LIMITS,
-    GROUPS(members, "ISSUER/GROUP or ISSUER/ADDRESS: the people who may use the tenant, and get their own key"),
-    GROUPS(leads, "ISSUER/GROUP: members who also manage its keys"),
-    PERSON("budget", "month", month, MONEY, .is_plus_one = true, .help = "spending limit of each personal key, per month"),
-    PERSON("budget", "day", day, MONEY, .is_plus_one = true, .help = "spending limit of each personal key, per day"),
-    PERSON("budget", "tokens_month", month_tokens, NUMBER, .is_plus_one = true, .help = "token limit of each personal key, per month"),
-    PERSON("budget", "tokens_day", day_tokens, NUMBER, .is_plus_one = true, .help = "token limit of each personal key, per day"),
-    PERSON("limits", "requests", requests, NUMBER, .unit = PER_MINUTE, .help = "requests of each personal key, per minute"),
-    PERSON("limits", "tokens", tokens, NUMBER, .unit = PER_MINUTE, .help = "tokens of each personal key, per minute"),
-    PERSON("limits", "streams", streams, NUMBER, .help = "concurrent responses of each personal key")};
+/* Of tenants and of keys, beside those of proto/tenant_settings.h. */
+static const struct setting bounds[] = {
+    {ROW("owner", is_apis, CHOICE, SAFE), .words = "file|api",
+     .help = "api: files leave alone what the admin API can set; file: take it over from the API"},
+    BUDGETS, ALERT_URL, LIMITS};
 static const struct setting issuer_fields[] = {
-    {.name = "url", .type = SETTING_URL, .offset = AT(issuer.url), .most = 256, .help = "the OpenID Connect provider, exactly as in its tokens' iss"},
-    ISSUER_LIST(other_urls, 128, 4, "further values of iss, with the same signing keys and people; or give url a list"),
-    {.name = "audience", .type = SETTING_TEXT, .offset = AT(issuer.audience), .most = 256, .help = "aud of the tokens that routers accept"},
-    ISSUER_LIST(other_audiences, 128, 8, "further audiences; or give audience a list"),
-    {.name = "audience_claim", .type = SETTING_CHOICE, .offset = AT(issuer.audience_claim), .words = "aud|client_id",
+    {ISSUER("url", url, URL, CHANGES), .most = 256, .help = "the OpenID Connect provider, exactly as in its tokens' iss"},
+    {ISSUER("other_urls", other_urls, LIST, RISES), .item_bytes_max = 128, .most = 4,
+     .help = "further values of iss, with the same signing keys and people; or give url a list"},
+    {ISSUER("audience", audience, TEXT, CHANGES), .most = 256, .help = "aud of the tokens that routers accept"},
+    {ISSUER("other_audiences", other_audiences, LIST, RISES), .item_bytes_max = 128, .most = 8, .help = "further audiences; or give audience a list"},
+    {ISSUER("audience_claim", audience_claim, CHOICE, RISES), .words = "aud|client_id",
      .help = "client_id: that claim is the audience of a token without aud"},
-    ISSUER_LIST(subject, 64, 4, "claims, of which the first that a token has names its person; none: sub"),
-    {.name = "groups", .type = SETTING_TEXT, .offset = AT(issuer.groups), .most = 128, .help = "claim with a person's groups"},
-    {.name = "sign_in", .type = SETTING_URL, .offset = AT(issuer.sign_in), .most = 256, .help = "URL of `shoal api`, which routers tell people who need a key"},
-    {.name = "ca", .type = SETTING_TEXT, .offset = AT(issuer.ca), .most = 8192, .help = "certificate of the provider's private CA, as PEM text"},
-    {.name = "keys", .type = SETTING_TEXT, .offset = AT(issuer.given_keys), .most = 16384, .help = "public signing keys as the text of a JWK Set, if they can't be fetched"},
+    {ISSUER("subject", subject, LIST, CHANGES), .item_bytes_max = 64, .most = 4,
+     .help = "claims, of which the first that a token has names its person; none: sub"},
+    {ISSUER("groups", groups, TEXT, CHANGES), .most = 128, .help = "claim with a person's groups"},
+    {ROW("sign_in", issuer.sign_in, URL, SAFE), .most = 256, .help = "URL of `shoal api`, which routers tell people who need a key"},
+    {ISSUER("ca", ca, TEXT, CHANGES), .most = 8192, .help = "certificate of the provider's private CA, as PEM text"},
+    {ISSUER("keys", given_keys, TEXT, CHANGES), .most = 16384, .help = "public signing keys as the text of a JWK Set, if they can't be fetched"},
 };
-static const struct setting key_fields[] = {
-    {.name = "label", .type = SETTING_TEXT, .offset = AT(key.label), .most = LABEL_MAX_BYTES, .help = "description of the key"},
-    {.name = "hash", .type = SETTING_HASH, .offset = AT(key.hash), .help = "hash of the key, from `shoal key hash`"},
-    {.name = "models", .type = SETTING_LIST, .offset = NAMES_AT(key.models), .most = KEY_MODELS_MAX, .syntax = SETTING_NAME,
-     .help = "models or aliases that the key may use and see; none: all"},
-    {.name = "expires", .type = SETTING_TIME, .offset = AT(key.expires_s), .help = "2027-03-01 or 2027-03-01T09:30:00Z"},
-    {.name = "tier", .type = SETTING_CHOICE, .offset = AT(key.tier), .words = "default|flex|priority",
-     .help = "service tier under load: priority goes first; flex goes last and is shed first"},
-    {.name = "scope", .type = SETTING_CHOICE, .offset = AT(key.scope), .words = "models|view",
-     .help = "models: call models and read its own usage; view: also see the whole fleet in the web console"},
-    {.name = "issuer", .type = SETTING_TEXT, .offset = AT(key.issuer), .most = 32, .help = "issuer whose tokens act as this key, if they have its claims"},
-    {.name = "claims", .type = SETTING_TEXT, .offset = AT(key.claims), .most = 512, .syntax = SETTING_CLAIMS,
-     .help = "claims that a token must have, such as {sub: indexer}; the key then needs no hash"},
-    OWNER, BUDGETS, ALERT_URL, LIMITS};
 static const struct setting node_fields[] = {
-    {.name = "price", .type = SETTING_HOURLY, .offset = AT(price_hour), .help = "hourly price, with at most four decimals"},
-    {.name = "labels", .type = SETTING_LIST, .offset = NAMES_AT(labels), .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
-    {.name = "copies", .type = SETTING_NUMBER, .offset = AT(copies), .most = 64,
+    {ROW("price", price_hour, HOURLY, CLEARED), .harm = "have no price", .help = "hourly price, with at most four decimals"},
+    {ROW("labels", labels, LIST, SAFE), .item_bytes_max = 96, .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
+    {ROW("copies", copies, NUMBER, SAFE), .most = 64,
      .help = "maximum replicas of one model on the node; 0: one, or as many as fit on its GPUs"},
-    {.name = "power", .type = SETTING_CHOICE, .offset = AT(power), .words = "manual|auto",
+    {ROW("power", power, CHOICE, SAFE), .words = "manual|auto",
      .help = "auto: the leader powers the node off while it is empty, and on when a replica needs it"},
 };
 static const struct setting defaults_fields[] = {ALERT_URL};
 static const struct setting allowance_fields[] = {BUDGETS, LIMITS};
 /* clang-format on */
 
+/* Appends rows whose record is at `offset` in a manifest_record. */
+static void add_rows(struct setting list[SETTINGS_MAX], size_t *count, const struct setting *rows, size_t rows_count,
+                     size_t offset)
+{
+    CHECK(*count + rows_count <= SETTINGS_MAX);
+    for (size_t i = 0; i < rows_count; i++) {
+        list[*count] = rows[i];
+        list[(*count)++].offset += offset;
+    }
+}
+
 const struct manifest_fields *manifest_fields(enum manifest_kind kind)
 {
-    static struct setting tenant_fields[TENANT_SETTINGS_MAX + COUNT_OF(tenant_bounds)];
+    static struct setting tenant_fields[SETTINGS_MAX], key_fields[SETTINGS_MAX];
     static struct manifest_fields all[MANIFEST_KINDS] = {
         [MANIFEST_MODEL] = {"model", "models", settings, 0},
         [MANIFEST_TENANT] = {"tenant", "tenants", tenant_fields, 0},
-        [MANIFEST_KEY] = {"key", "keys", key_fields, COUNT_OF(key_fields)},
+        [MANIFEST_KEY] = {"key", "keys", key_fields, 0},
         [MANIFEST_NODE] = {"node", "nodes", node_fields, COUNT_OF(node_fields)},
         [MANIFEST_DEFAULTS] = {"defaults", "defaults", defaults_fields, COUNT_OF(defaults_fields)},
         [MANIFEST_ALLOWANCE] = {"allowance", "per_model", allowance_fields, COUNT_OF(allowance_fields)},
         [MANIFEST_ISSUER] = {"issuer", "issuers", issuer_fields, COUNT_OF(issuer_fields)},
     };
     if (all[MANIFEST_MODEL].count == 0) {
+        size_t *of_tenants = &all[MANIFEST_TENANT].count, *of_keys = &all[MANIFEST_KEY].count;
         for (size_t i = 0; i < tenant_settings_count; i++) {
-            tenant_fields[i] = tenant_settings[i].field;
-            tenant_fields[i].offset += AT(tenant);
+            add_rows(tenant_fields, of_tenants, &tenant_settings[i].field, 1, AT(tenant));
         }
-        memcpy(tenant_fields + tenant_settings_count, tenant_bounds, sizeof(tenant_bounds));
-        all[MANIFEST_TENANT].count = tenant_settings_count + COUNT_OF(tenant_bounds);
+        add_rows(tenant_fields, of_tenants, bounds, COUNT_OF(bounds), 0);
+        add_rows(tenant_fields, of_tenants, tenant_people_settings, tenant_people_settings_count, AT(tenant));
+        add_rows(key_fields, of_keys, key_settings, key_settings_count, AT(key));
+        add_rows(key_fields, of_keys, bounds, COUNT_OF(bounds), 0);
         all[MANIFEST_MODEL].count = settings_count;
     }
     return &all[kind];
@@ -188,7 +175,7 @@ bool manifest_field_is_percent(const struct setting *field)
 
 bool manifest_field_is_per_minute(const struct setting *field)
 {
-    return field->unit != NULL && strcmp(field->unit, PER_MINUTE) == 0;
+    return field->unit != NULL && strcmp(field->unit, SETTING_PER_MINUTE) == 0;
 }
 
 /* A group's own name may have commas, as LDAP's cn=a,ou=b has. */
@@ -209,15 +196,13 @@ const char *manifest_field_warning(const struct setting *field, const struct man
     if (field->offset == AT(tenant.members) || field->offset == AT(tenant.leads)) {
         return has_joined_groups(field, record) ? "a text with commas is one group; write several as [a, b]" : NULL;
     }
-    if (field->offset == AT(model.tenants) && record->model.tenants_count == 0) {
-        return "an empty list means all tenants, not none; write null to say so";
-    }
-    if (field->group != NULL && strstr(field->group, "limits") != NULL) {
-        return setting_number(field, record) == 0 ? "0 means no limit, not a ban; write null to say so" : NULL;
-    }
-    return field->offset == AT(key.models) && record->key.models_count == 0
-               ? "an empty list means all models, not none; write null to say so"
-               : NULL;
+    return NULL;
+}
+
+bool manifest_field_needs_null(const struct setting *field)
+{
+    const bool is_count = field->type == SETTING_NUMBER && !field->is_plus_one;
+    return (field->risk & SETTING_CLEARED) != 0 && (is_count || field->type == SETTING_LIST);
 }
 
 /* ---- writing ----------------------------------------------------------------------------------------------------- */
@@ -513,13 +498,9 @@ static enum status read_number(const struct setting *field, const struct yaml *v
     return STATUS_OK;
 }
 
-enum status manifest_field_read(const struct setting *field, const struct yaml *value, struct arena *arena,
-                                struct manifest_record *record, struct error *error)
+static enum status read_value(const struct setting *field, const struct yaml *value, struct arena *arena,
+                              struct manifest_record *record, struct error *error)
 {
-    setting_reset(field, record);
-    if (value->kind == YAML_NULL) {
-        return STATUS_OK;
-    }
     if (field->type == SETTING_LIST) {
         return read_names(field, value, arena, record, error);
     }
@@ -536,4 +517,22 @@ enum status manifest_field_read(const struct setting *field, const struct yaml *
     return field->words != NULL     ? read_word(field, value, record, error)
            : setting_is_text(field) ? read_text(field, value, arena, record, error)
                                     : read_number(field, value, record, error);
+}
+
+enum status manifest_field_read(const struct setting *field, const struct yaml *value, struct arena *arena,
+                                struct manifest_record *record, struct error *error)
+{
+    setting_reset(field, record);
+    if (value->kind == YAML_NULL) {
+        return STATUS_OK;
+    }
+    const enum status status = read_value(field, value, arena, record, error);
+    if (status != STATUS_OK || !manifest_field_needs_null(field) || !setting_is_clear(field, record)) {
+        return status;
+    }
+    if (field->type == SETTING_LIST) {
+        return yaml_fault(value, error, "%s can't be an empty list: name at least one, or write null for all",
+                          field->name);
+    }
+    return yaml_fault(value, error, "%s can't be 0: give at least 1, or write null for no limit", field->name);
 }

@@ -83,6 +83,8 @@ bool manifest_field_is_per_minute(const struct setting *field);
 bool manifest_field_is_percent(const struct setting *field); /* likewise "%" */
 /* Of a value that a file has spelled out: how it may mean the opposite of what its author thinks. NULL: it does not. */
 const char *manifest_field_warning(const struct setting *field, const struct manifest_record *record);
+/* Whether [] or 0 is refused, since it reads as "none" and would mean "all" or "unlimited". */
+bool manifest_field_needs_null(const struct setting *field);
 /* As YAML that manifest_field_read takes back. */
 void manifest_field_write(const struct setting *field, const struct manifest_record *record, struct buf *out);
 /* As JSON: numbers, texts, and lists of them; null where there is none. */

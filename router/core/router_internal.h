@@ -12,6 +12,7 @@
 #include "router/accounting/wallet.h"
 #include "router/core/router_events.h"
 #include "router/fleet/fleet_prospect.h"
+#include "router/fleet/give_back.h"
 #include "router/fleet/view.h"
 #include "router/records/history.h"
 #include "router/records/shapes.h"
@@ -77,6 +78,8 @@ struct router_metrics {
 struct router {
     struct router_config config;
     struct view view;
+    struct give_back give_back;
+    uint64_t denied_us; /* when an engine last added to view.heard */
     struct tokens *tokens;
     uint64_t fresh_us; /* a majority of the coordinators knew nothing newer then; 0: not in this process' life */
     bool ending;       /* it was told to end: nothing new shall come */

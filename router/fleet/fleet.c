@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "proto/exchange/denials.h"
 #include "router/fleet/fleet_index.h"
 #include "sched/engine/credits.h"
 
@@ -168,6 +169,7 @@ static void attach(struct fleet *fleet, struct replica *replica, uint64_t now_us
 {
     const struct proto_attach message = {.router = bytes_of_text(fleet->config.router),
                                          .incarnation = fleet->config.incarnation,
+                                         .denials = fleet->view_place,
                                          .takes_idle = true,
                                          .takes_quiet = fleet->by_name.count >= fleet->config.quiet_from};
     replica->asked_us = now_us;
@@ -319,12 +321,24 @@ static void take_replica(struct fleet *fleet, const struct proto_view_replica *s
     }
 }
 
+void fleet_tell_denials(const struct replica *replica, const struct proto_view *view,
+                        const struct proto_denial_list *place, struct router_actions *actions)
+{
+    const struct proto_denials news = {denials_after(view->denials, place)};
+    if (replica->state > REPLICA_ATTACHING && replica->takes_denials && news.list.entries.length > 0) {
+        actions_send(actions, replica->link, PROTO_DENIALS, &news);
+    }
+}
+
 void fleet_take_view(struct fleet *fleet, const struct proto_view *view, uint64_t now_us, const struct fleet_lost *lost,
                      struct router_actions *actions)
 {
     LIST_FOR_EACH (node, &fleet->replicas) {
-        LIST_ENTRY(node, struct replica, node)->in_view = false;
+        struct replica *replica = LIST_ENTRY(node, struct replica, node);
+        replica->in_view = false;
+        fleet_tell_denials(replica, view, &fleet->view_place, actions);
     }
+    fleet->view_place = (struct proto_denial_list){.incarnation = view->incarnation, .index = view->index};
     for (size_t i = 0; i < view->replicas_count; i++) {
         take_replica(fleet, &view->replicas[i], now_us, lost, actions);
     }
@@ -393,6 +407,7 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->hold.working_set = (struct working_set_report){0};
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
+    replica->takes_denials = hello->takes_denials;
     replica->is_old = ((hello->features | hello->lacks) & PROTO_FEATURE_IMAGES) == 0;
     replica->lacks =
         hello->lacks | ((PROTO_FEATURE_ADAPTERS | PROTO_FEATURE_POOLING | PROTO_FEATURE_IMAGES) & ~hello->features);

@@ -66,10 +66,11 @@ struct replica {
     uint8_t cache_salt[32];
     uint64_t weights_id; /* of what it has really loaded; 0: not known */
     uint64_t features;   /* bits of enum proto_feature */
-    bool is_old;         /* its engine is from before 0.4.0 */
-    uint64_t lacks;      /* likewise: what its kind of engine can't do at all */
-    char engine[17];     /* that kind, for error messages only */
-    uint64_t stall_us;   /* without a step though streams run: it is stuck */
+    bool takes_denials;
+    bool is_old;       /* its engine is from before 0.4.0 */
+    uint64_t lacks;    /* likewise: what its kind of engine can't do at all */
+    char engine[17];   /* that kind, for error messages only */
+    uint64_t stall_us; /* without a step though streams run: it is stuck */
     bool draining;
     bool failed;       /* that is why it is draining */
     uint64_t isolated; /* as in load */
@@ -160,6 +161,7 @@ struct fleet {
     size_t sampled; /* replicas of whose cache index_bytes_max allows only a sample, as of the last tick */
     size_t dials;   /* since the last tick */
     bool has_view;
+    struct proto_denial_list view_place; /* its incarnation and index */
     uint64_t link_last;
     uint64_t tick_us;
 };
@@ -196,6 +198,9 @@ void fleet_link_up(struct fleet *fleet, struct replica *replica, uint64_t now_us
 void fleet_link_down(struct fleet *fleet, struct replica *replica, const struct fleet_lost *lost);
 void fleet_hello(struct fleet *fleet, struct replica *replica, const struct proto_hello *hello, uint64_t now_us,
                  const struct fleet_lost *lost, struct router_actions *actions);
+/* Tells its engine the view's denials that are news to one at `place`. */
+void fleet_tell_denials(const struct replica *replica, const struct proto_view *view,
+                        const struct proto_denial_list *place, struct router_actions *actions);
 void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto_load *load, uint64_t now_us,
                 struct router_actions *actions);
 void fleet_tick(struct fleet *fleet, uint64_t now_us, const struct fleet_lost *lost, struct router_actions *actions);

@@ -249,6 +249,16 @@ static bool has_block(const void *blocks, struct bytes person)
     return map_get(blocks, person) != NULL;
 }
 
+static bool has_denial(const void *denials, struct bytes person)
+{
+    return denials_have(denials, denials_mark_person(person));
+}
+
+static bool refuse_blocked(struct openai_error *error)
+{
+    return openai_fail(error, 403, "person_blocked", NULL, "An operator has blocked this account.");
+}
+
 static bool find_key(const struct tokens *tokens, const struct proto_view *view, struct bytes named, struct seen *seen,
                      struct openai_error *error)
 {
@@ -256,7 +266,7 @@ static bool find_key(const struct tokens *tokens, const struct proto_view *view,
     const struct bytes person = bytes_of_text(seen->token.person);
     size_t jobs = 0, found = 0;
     if (token_is_blocked(&seen->token, issuer, has_block, &tokens->blocked)) {
-        return openai_fail(error, 403, "person_blocked", NULL, "An operator has blocked this account.");
+        return refuse_blocked(error);
     }
     for (size_t i = 0; i < tokens->jobs.count; i++) {
         const struct job *job = &tokens->jobs.items[i];
@@ -308,6 +318,11 @@ bool tokens_caller(struct tokens *tokens, const struct view *view, const struct 
     const char *fault = token_time_fault(&seen->token, ask->wall_s);
     if (fault != NULL) {
         return refuse(fault, error);
+    }
+    const struct proto_denial_list denials = view_denials(view);
+    if (denials.entries.length > 0 &&
+        token_is_blocked(&seen->token, &view->now.issuers[seen->issuer], has_denial, &denials)) {
+        return refuse_blocked(error);
     }
     const bool names_tenant = ask->tenant.length > 0;
     if (seen->generation != tokens->generation ||

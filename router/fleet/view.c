@@ -181,6 +181,7 @@ static enum status offer_frame(struct view *view, struct bytes frame, struct err
         view_free(&fresh);
         return status;
     }
+    fresh.heard = view->heard;
     fresh.former = view->former;
     view->former = (struct former_keys){0};
     fresh.pages = view->pages;
@@ -254,12 +255,24 @@ const struct proto_view_key *view_any_key(const struct view *view, struct bytes 
     return key != NULL ? key : map_get(&view->former.by_hash, bytes_of(hash, sizeof(hash)));
 }
 
+/* A restored log goes on from its backup, so its indexes can be compared with those of an earlier incarnation. */
+struct proto_denial_list view_denials(const struct view *view)
+{
+    const struct proto_denial_list place = {.incarnation = MAX_OF(view->now.incarnation, view->heard.incarnation),
+                                            .index = view->now.index};
+    return denials_after(denials_list(&view->heard), &place);
+}
+
 bool view_caller_by_hash(const struct view *view, const uint8_t hash[CRYPTO_HASH_BYTES], uint64_t wall_s,
                          struct view_caller *out)
 {
     const struct proto_view_key *key = find_key(view, hash);
     if (key == NULL || !crypto_equal(key->hash.data, hash, CRYPTO_HASH_BYTES) ||
         (key->expires_s != 0 && wall_s >= key->expires_s)) {
+        return false;
+    }
+    const struct proto_denial_list denials = view_denials(view);
+    if (denials_have(&denials, denials_mark_key(key->hash))) {
         return false;
     }
     const struct proto_view_tenant *tenant = map_get(&view->tenants, key->tenant);

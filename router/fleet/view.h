@@ -13,6 +13,7 @@
 #include "base/arena.h"
 #include "base/crypto.h"
 #include "base/map.h"
+#include "proto/exchange/denials.h"
 #include "proto/proto.h"
 #include "router/fleet/former_keys.h"
 #include "router/fleet/view_pages.h"
@@ -40,6 +41,7 @@ struct view {
     struct view_pages pages; /* the keys, if `now` has none */
     bool is_behind;          /* a newer view was refused because pages were missing */
     struct former_keys former;
+    struct denials heard; /* from engines; those that are newer than `now` hold */
 };
 
 void view_init(struct view *view);
@@ -52,6 +54,9 @@ MUST_CHECK enum status view_offer(struct view *view, struct bytes frame, struct 
 void view_save(const struct view *view, struct buf *out);
 /* All keys, as KEY_PAGES + 1 arrays. */
 const struct proto_view_key *view_keys(const struct view *view, size_t array, size_t *count);
+
+/* What engines have told of keys and people since this view. */
+struct proto_denial_list view_denials(const struct view *view);
 
 /* Who asks, as the view has them. */
 struct view_caller {

@@ -134,6 +134,8 @@ static void answer_operator(const struct shell_coordinator *through, const struc
     buf_free(&frame);
 }
 
+static void follow(struct shell *shell, struct proto_view_coordinator *list, size_t count, bool only_adds);
+
 static void coordinator_received(void *context, struct bytes frame)
 {
     struct shell_coordinator *coordinator = context;
@@ -166,6 +168,9 @@ static void coordinator_received(void *context, struct bytes frame)
         struct router_event event = {.kind = ROUTER_CONTACT, .fresh_us = shell->asking.fresh_us};
         shell_step(shell, &event);
         shell_step(shell, &(struct router_event){.kind = ROUTER_SAID, .said = &message});
+        if (message.any.view_same.wants_back) {
+            follow(shell, message.any.view_same.coordinators, message.any.view_same.coordinators_count, true);
+        }
     } else if (message.opcode == PROTO_RELAY_ASK) {
         answer_operator(coordinator, &message.any.relay_ask);
     } else if (message.opcode == PROTO_GIVER) {
@@ -246,16 +251,16 @@ static bool is_dialled(const struct shell *shell, const struct directory_one *on
     return false;
 }
 
-void links_follow_coordinators(struct shell *shell, bool is_kept)
+/* only_adds: the list may be outdated. */
+static void follow(struct shell *shell, struct proto_view_coordinator *list, size_t count, bool only_adds)
 {
-    const struct proto_view *view = router_view(shell->router);
     struct directory directory = {0};
     struct error error;
-    const struct proto_directory told = {1, 1, view->coordinators, view->coordinators_count};
+    const struct proto_directory told = {1, 1, list, count};
     if (!directory_take(&directory, &told)) {
         return;
     }
-    for (size_t i = shell->asking.count; !is_kept && i-- > 0;) {
+    for (size_t i = shell->asking.count; !only_adds && i-- > 0;) {
         const struct directory_one *one = directory_find(&directory, shell->coordinators[i]->one.public_key);
         if (one == NULL || !directory_same(one, &shell->coordinators[i]->one)) {
             hang_up_coordinator(shell, i);
@@ -269,6 +274,12 @@ void links_follow_coordinators(struct shell *shell, bool is_kept)
                   log_quoted(error.text));
         }
     }
+}
+
+void links_follow_coordinators(struct shell *shell, bool is_kept)
+{
+    const struct proto_view *view = router_view(shell->router);
+    follow(shell, view->coordinators, view->coordinators_count, is_kept);
 }
 
 bool links_are_refused(const struct shell *shell)
@@ -373,7 +384,7 @@ void links_ask_coordinators(struct shell *shell)
     ask.router.suspects_count = router_report_suspects(shell->router, suspects);
     report_counts(shell->coordinators[index], now_us, &ask.router);
     router_report_unreached(shell->router, &ask.router);
-    view_pages_tell(&router_kept_view(shell->router)->pages, page_indexes, &ask);
+    router_tell_view(shell->router, page_indexes, &ask);
     struct buf frame;
     struct error error;
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);

@@ -65,7 +65,12 @@ static struct outcome change(const char *words)
         }
     }
     const uint64_t begin_us = os.now_us;
+    const struct protections *protections = protections_note();
+    protections_forget();
     const struct outcome outcome = cluster_shoal("%s", words);
+    if (is_judged && !is_confirmed && strstr(words, "apply ") == words) {
+        protections_check(protections, words);
+    }
     if (outcome.status == EXIT_OK && (strstr(words, "--within") != NULL || strstr(words, "--label") != NULL)) {
         oracles_confirm_regions(begin_us);
     }

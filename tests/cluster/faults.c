@@ -232,6 +232,17 @@ bool faults_strike(const char *verb, const char *subject, const char *detail)
     return true;
 }
 
+bool faults_router_knows(uint64_t changed_us)
+{
+    return changed_us < MAX_OF(CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us);
+}
+
+bool faults_restore_is_open(void)
+{
+    const uint64_t informed_us = MIN_OF(CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us);
+    return faults.restored_us != 0 && informed_us < faults.restored_us + 3 * OS_SECOND;
+}
+
 void faults_restore(void)
 {
     faults.restored_us = os.now_us;

@@ -7,8 +7,10 @@
 /* A step of docs/internals/simulator.md, with "" for absent words. False: it is not a fault. */
 bool faults_strike(const char *verb, const char *subject, const char *detail);
 void faults_heal(void);
-void faults_restore(void); /* all coordinators lose their disks, and get the backup */
-void faults_look(void);    /* brings the machines' times up to date */
+bool faults_router_knows(uint64_t changed_us); /* at least one has had the time to hear of a change then */
+bool faults_restore_is_open(void);             /* a router may yet give its view back */
+void faults_restore(void);                     /* all coordinators lose their disks, and get the backup */
+void faults_look(void);                        /* brings the machines' times up to date */
 
 bool faults_is_lost(const struct machine *machine);       /* its program is dead, paused or cut off */
 bool faults_is_in_contact(const struct machine *machine); /* with a leader, and for long enough to have found it */

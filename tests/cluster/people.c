@@ -24,6 +24,7 @@ struct person {
     const char *name;
     const char *secret, *id; /* NULL: they have no key */
     bool is_blocked, has_left, is_unknown;
+    bool is_returning; /* a restore has lifted their block, until a router brings it back */
 };
 
 static struct team {
@@ -33,6 +34,7 @@ static struct team {
 } team = {.people = {{.name = "ada"}, {.name = "bob"}, {.name = "eve"}}}, backed_up;
 
 static ARRAY(const char *) ended; /* secrets */
+static uint64_t asked_us;         /* the last change */
 static struct http_request request;
 static struct admin_call call;
 
@@ -82,6 +84,7 @@ static bool ask(const char *token, const char *method, const char *path, const c
               .status == 0);
     os_log("%s %s: %u %.300s", method, path, call.status, buf_text(&call.out));
     *is_unknown |= call.status >= 500;
+    asked_us = os.now_us;
     return call.status < 300;
 }
 
@@ -115,6 +118,7 @@ static void act(struct person *person, struct bytes verb)
     const char *admin = token_of("root", "api", "ops"),
                *block = cluster_replace("/v1/blocks/$@example.com", "$", person->name);
     bool *unknown = &person->is_unknown;
+    *unknown |= person->is_returning && faults_restore_is_open();
     if (bytes_is(verb, "key")) {
         get_key(person);
     } else if (bytes_is(verb, "leave")) {
@@ -202,7 +206,23 @@ void people_back_up(void)
     backed_up = team;
 }
 
+/* Ended secrets and blocks that a router knows of stay. Whatever else has changed since the backup may or may not. */
 void people_restore(void)
 {
+    const struct team before = team;
+    const bool is_known = faults_router_knows(asked_us);
     team = backed_up;
+    team.ended_count = is_known ? before.ended_count : MIN_OF(before.ended_count, backed_up.ended_count);
+    backed_up.ended_count = MIN_OF(team.ended_count, backed_up.ended_count);
+    team.is_unknown |= before.is_unknown || before.lists_group != team.lists_group;
+    for (size_t i = 0; i < COUNT_OF(team.people); i++) {
+        const struct person *last = &before.people[i];
+        struct person *person = &team.people[i];
+        if (is_known && last->is_blocked && !last->is_unknown) {
+            *person = (struct person){.name = last->name, .is_blocked = true, .is_returning = true};
+        } else {
+            person->is_unknown |= last->is_unknown || last->secret != person->secret ||
+                                  last->is_blocked != person->is_blocked || last->has_left != person->has_left;
+        }
+    }
 }

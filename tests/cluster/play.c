@@ -58,6 +58,27 @@ static void leak_key(const char *tenant, unsigned file, const char *command)
     }
 }
 
+static ARRAY(struct tenant) spares; /* keys that no client uses, until `end` ends them */
+
+static void create_spare(const char *tenant)
+{
+    const char *created = cluster_shoal("key create --tenant %s", tenant).out;
+    if (created[0] != '\0') {
+        *ARRAY_PUSH(&spares) =
+            (struct tenant){.name = mem_strdup(tenant), .key = mem_strndup(created, strcspn(created, "\n"))};
+    }
+}
+
+static uint64_t ended_us; /* when the last of the thieves came */
+
+static void end_spare(const char *command)
+{
+    if (spares.count > 0 && cluster_shoal("key %s %s", command, spares.items[--spares.count].key).status == 0) {
+        *ARRAY_PUSH(&thieves) = spares.items[spares.count];
+        ended_us = os.now_us;
+    }
+}
+
 static void leak_tenant(unsigned file)
 {
     (void)cluster_shoal("tenant add gone");
@@ -69,10 +90,10 @@ static void leak_tenant(unsigned file)
     }
 }
 
-static void check_leaked_keys(void)
+static void check_leaked_keys(const char *router)
 {
     for (size_t i = 0; i < thieves.count; i++) {
-        const unsigned status = clients_call(&thieves.items[i], "r1", "/v1/models", "", NULL)->status;
+        const unsigned status = clients_call(&thieves.items[i], router, "/v1/models", "", NULL)->status;
         PROMISE("revoked", status == 401, "an ended secret of %s gets %u", thieves.items[i].name, status);
     }
 }
@@ -122,7 +143,9 @@ static void restore(void)
         for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
             charges_forgive(CLUSTER_ROUTER(i), backup.informed_us[i]);
         }
-        thieves.count = backup.thieves;
+        thieves.count = faults_router_knows(ended_us) ? thieves.count : MIN_OF(thieves.count, backup.thieves);
+        backup.thieves = MIN_OF(thieves.count, backup.thieves);
+        protections_restore();
         people_restore();
         oracles_forget_writes();
         faults_restore();
@@ -190,7 +213,11 @@ static void perform(const struct step *step)
     } else if (bytes_is(verb, "person")) {
         people_step(words[2], words[3]);
     } else if (bytes_is(verb, "ended")) {
-        check_leaked_keys();
+        check_leaked_keys(words[2][0] != '\0' ? words[2] : "r1");
+    } else if (bytes_is(verb, "spare")) {
+        create_spare(words[2]);
+    } else if (bytes_is(verb, "end")) {
+        end_spare(step->rests[2]);
     } else if (bytes_is(verb, "dissolve")) {
         leak_tenant((unsigned)number(step, 2));
     } else if (bytes_is(verb, "leak")) {
@@ -262,7 +289,8 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     oracles_check_status();
     oracles_check_fills();
     oracles_check_changes_end();
-    check_leaked_keys();
+    check_leaked_keys("r1");
+    check_leaked_keys("r2");
     people_check();
     clients_stop();
     batches_check_progress();

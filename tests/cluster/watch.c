@@ -421,7 +421,7 @@ static void look(void *subject, uint64_t count)
     const struct fsm *state = cluster_state();
     (void)subject;
     commanded_us = commands != state->outcomes_first + state->outcomes_count ? os.now_us : commanded_us;
-    commanded_us = os.now_us < faults.restored_us + OS_SECOND ? os.now_us : commanded_us;
+    commanded_us = os.now_us < faults.restored_us + OS_SECOND || faults_restore_is_open() ? os.now_us : commanded_us;
     commands = state->outcomes_first + state->outcomes_count;
     faults_look();
     oracles_look_at_tenants();
@@ -430,6 +430,7 @@ static void look(void *subject, uint64_t count)
     charges_look();
     oracles_check_settles();
     features_look();
+    protections_look();
     for (size_t i = 0; i < clients.all.count; i++) {
         oracles_look_at_client(clients.all.items[i]);
     }

@@ -297,6 +297,25 @@ def test_a_new_model_takes_its_folders_limit_as_in_vllm(cluster, tmp_path):
         assert "max_tokens" not in said
 
 
+@pytest.mark.parametrize("own, defaults", [(None, {"presence_penalty": 1.5}), ({"top_p": 0.5}, {"presence_penalty": 1.5, "top_p": 0.5})])
+def test_a_fleet_files_new_model_takes_its_folders_defaults_too(cluster, tmp_path, own, defaults):
+    TinyModel().write_hf(tmp_path / "advised")
+    (tmp_path / "advised/generation_config.json").write_text('{"presence_penalty": 1.5}')
+    file, before = tmp_path / "fleet.yaml", cluster.shoal("export").stdout
+    model = {"path": str(tmp_path / "advised"), "engine": "vllm", "on": ["no=node"], **({"request_defaults": own} if own else {})}
+    file.write_text(before.replace("\nmodels:\n", f"\nmodels:\n  advised: {json.dumps(model)}\n"))
+    cluster.shoal("apply", file, "--detach", "--yes")
+    try:
+        assert json.loads(yaml.safe_load(cluster.shoal("export").stdout)["models"]["advised"]["request_defaults"]) == defaults
+        cluster.shoal("plan", file, "--prune")
+        file.write_text(json.dumps({"models": {"advised": {"request_defaults": None}}}))
+        cluster.shoal("apply", file, "--detach")
+        cluster.shoal("plan", file)
+        assert "presence_penalty" not in cluster.shoal("export").stdout
+    finally:
+        cluster.shoal("model remove", "advised", "--yes")
+
+
 def test_a_request_fails_over_until_its_client_has_a_byte(cluster):
     client = cluster.client_of("unlucky", "--tokens-total", "1M")
     cluster.whole()

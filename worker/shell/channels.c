@@ -272,6 +272,8 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
             (shell->kind != NULL && !(shell->kind->features & KIND_PROMPT_SCORES) ? PROTO_FEATURE_PROMPT_SCORES : 0) |
             (~shell->features & PROTO_FEATURE_IMAGES) | shell->lacks,
         .engine = bytes_of_text(strcmp(shell->options.engine, KIND_OWN) != 0 ? shell->options.engine : ""),
+        .denials = denials_after(denials_list(&shell->denials), &attach->denials),
+        .takes_denials = true,
         .stall_ms = (uint64_t)shell->options.stall_s * 1000};
     snprintf(router->name, sizeof(router->name), "%.*s", (int)attach->router.length, (const char *)attach->router.data);
     if (!router->attached)
@@ -279,6 +281,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
     router->attached = true;
     router->takes_idle = attach->takes_idle;
     router->takes_quiet = attach->takes_quiet;
+    router->takes_denials = attach->denials.incarnation != 0;
     quiet_note_use(&router->quiet, loop_now_us(&shell->loop));
     (void)shell_tell(shell, router, PROTO_HELLO, &hello);
     shell_send_loads(shell);
@@ -325,6 +328,9 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             break;
         case PROTO_STREAM_ASK:
             keeps_answer(shell, router, &message.any.stream_ask);
+            break;
+        case PROTO_DENIALS:
+            shell_take_denials(shell, &message.any.denials.list);
             break;
         case PROTO_CANCEL:
             take_cancel(shell, router, &message.any.cancel);

@@ -1,5 +1,6 @@
 /* worker/shell/guests.c: who may come: the cluster's routers and operators. Those of the members file at the start; from
- * then on the agent says who came and who went, and whoever went loses the channel. */
+ * then on the agent says who came and who went, and whoever went loses the channel. It also passes on which
+ * clients may no longer come to the routers (proto/exchange/denials.h). */
 #include <string.h>
 
 #include "base/log.h"
@@ -30,4 +31,16 @@ void shell_take_guests(struct shell *shell, const struct proto_engine_guests *to
         shell_let_in(shell);
     }
     members_free(&before);
+}
+
+void shell_take_denials(struct shell *shell, const struct proto_denial_list *list)
+{
+    const struct proto_denial_list before = denials_place(&shell->denials);
+    if (!denials_take(&shell->denials, list))
+        return;
+    const struct proto_denials news = {denials_after(denials_list(&shell->denials), &before)};
+    SHELL_FOR_EACH (router, shell) {
+        if (router->takes_denials)
+            (void)shell_tell(shell, router, PROTO_DENIALS, &news);
+    }
 }

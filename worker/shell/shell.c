@@ -460,6 +460,8 @@ static void agent_received(void *context, struct bytes frame)
         shell_take_peers(shell, &message.any.engine_peers);
     else if (message.opcode == PROTO_ENGINE_GUESTS)
         shell_take_guests(shell, &message.any.engine_guests);
+    else if (message.opcode == PROTO_DENIALS)
+        shell_take_denials(shell, &message.any.denials.list);
     arena_free(&arena);
 }
 

@@ -23,6 +23,7 @@
 #include "net/bus/identity.h"
 #include "net/loop.h"
 #include "net/service.h"
+#include "proto/exchange/denials.h"
 #include "proto/proto.h"
 #include "sched/engine/credits.h"
 #include "sched/engine/keep.h"
@@ -40,6 +41,7 @@ struct shell_router {
     char name[65];
     bool attached;                /* it gets loads and events */
     bool takes_idle, takes_quiet; /* as in attach */
+    bool takes_denials;
     struct quiet quiet;
     uint64_t kv_sequence;
     struct credits_router credits;
@@ -79,6 +81,7 @@ struct shell {
     struct onnx_settings onnx; /* library NULL: that engine has its own kernels */
     struct identity identity;
     struct members members;
+    struct denials denials; /* from its agent and its routers, for the routers that have missed them */
     struct loop loop;
     struct bus *bus;
     struct bus_server *server; /* NULL until ready */
@@ -182,6 +185,7 @@ const char *shell_link(const struct shell *shell, char *out, size_t out_size); /
 /* guests.c: who may come. */
 void shell_let_in(struct shell *shell); /* once there is a server */
 void shell_take_guests(struct shell *shell, const struct proto_engine_guests *told);
+void shell_take_denials(struct shell *shell, const struct proto_denial_list *list);
 
 /* binds.c: grammars of streams, off both threads. */
 void shell_prepare_binds(struct shell *shell);

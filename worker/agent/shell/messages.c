@@ -51,6 +51,27 @@ static void count_garbage(const struct proto_engine_state *state)
     }
 }
 
+static void tell_denials(struct shell *shell, const struct shell_engine *engine)
+{
+    struct buf frame;
+    const struct proto_denials message = {denials_list(&shell->denials)};
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    if (engine->channel != 0 && shell->denials.count > 0 &&
+        proto_encode(&frame, PROTO_DENIALS, &message, NULL) == STATUS_OK &&
+        bus_server_send(shell->server, engine->channel, buf_bytes(&frame)) != STATUS_OK) {
+        LOG_D("agent", "denials_unsent", "job=%s", engine->name); /* sent again when the engine reconnects */
+    }
+    buf_free(&frame);
+}
+
+static void take_denials(struct shell *shell, const struct proto_denial_list *list)
+{
+    const bool is_news = denials_take(&shell->denials, list);
+    for (size_t i = 0; is_news && i < AGENT_ENGINES_MAX; i++) {
+        tell_denials(shell, &shell->engines[i]);
+    }
+}
+
 void shell_engine_received(void *context, const struct bus_peer *peer, struct bytes frame)
 {
     struct shell *shell = context;
@@ -75,6 +96,7 @@ void shell_engine_received(void *context, const struct bus_peer *peer, struct by
             if (is_new) {
                 shell_tell_guests(shell, engine);
                 shell_send_peers(shell, engine);
+                tell_denials(shell, engine);
             }
         } else {
             (void)error_set(&error, status, "a report from an unknown engine");
@@ -149,6 +171,7 @@ void shell_coordinator_received(void *context, struct bytes frame)
         shell->heard = true;
         shell_ports_told(shell);
         end_unwanted(shell, &message.any.view_same, now_us);
+        take_denials(shell, &message.any.view_same.denials);
         shell->examination.tell |= message.any.view_same.wants_checks;
         if (message.any.view_same.stop != PROTO_STOP_UNKNOWN) {
             shell->drain_heard_us = now_us;
@@ -235,6 +258,7 @@ void shell_send_heartbeat(struct shell *shell)
         const uint64_t left_us = shell->drain_end_us - MIN_OF(loop_now_us(&shell->loop), shell->drain_end_us);
         heartbeat.stops_in_s = MAX_OF((left_us + 999999) / 1000000, (uint64_t)1);
     }
+    heartbeat.denials = denials_place(&shell->denials);
     heartbeat.wall_s = clock_wall_us() / 1000000;
     clock_probe_asked(&shell->clock, heartbeat.sequence, clock_wall_us());
     struct buf frame;

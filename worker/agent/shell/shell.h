@@ -23,6 +23,7 @@
 #include "net/proc.h"
 #include "net/service.h"
 #include "proto/directory.h"
+#include "proto/exchange/denials.h"
 #include "proto/settings.h"
 #include "worker/agent/agent.h"
 #include "worker/agent/exam.h"
@@ -212,12 +213,13 @@ struct shell {
     struct directory directory; /* as the coordinators told last */
     struct shell_coordinator *coordinators[SHELL_COORDINATORS_MAX];
     size_t coordinators_count;
-    size_t leader;        /* index of the one believed to lead */
-    uint64_t answered_us; /* when a coordinator last answered, or we last moved on */
-    bool heard;           /* the leader has answered since we began */
-    bool refused;         /* the coordinators do not know our key */
-    char *guests_path;    /* whom engines let in, as the coordinators told; NULL: they did not */
-    struct bytes guests;  /* engine_guests, encoded; owned; empty: this process was not told yet */
+    size_t leader;          /* index of the one believed to lead */
+    uint64_t answered_us;   /* when a coordinator last answered, or we last moved on */
+    bool heard;             /* the leader has answered since we began */
+    bool refused;           /* the coordinators do not know our key */
+    char *guests_path;      /* whom engines let in, as the coordinators told; NULL: they did not */
+    struct bytes guests;    /* engine_guests, encoded; owned; empty: this process was not told yet */
+    struct denials denials; /* for its engines */
     struct shell_engine engines[AGENT_ENGINES_MAX]; /* a new job takes the slot of one without processes */
     struct shell_pool pools[AGENT_ENGINES_MAX];     /* these two go with their jobs */
     struct shell_weights weights[AGENT_ENGINES_MAX];

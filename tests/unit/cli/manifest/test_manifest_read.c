@@ -171,20 +171,45 @@ static void test_spellings_of_flags_and_of_other_tools_mean_the_same(void **stat
     assert_int_equal(change.record.model.stages, 1);
 }
 
-static void test_what_looks_like_a_ban_but_allows_everything_gets_a_warning(void **state)
+static void test_what_looks_like_a_ban_but_allows_everything_is_refused(void **state)
 {
     (void)state;
-    struct manifest manifest;
-    struct error error = {0};
-    const char *const text = "tenants:\n t:\n  limits: {requests: 0, tokens: null, streams: 1}\n  budget: {day: 0}\n"
-                             "  keys: [{models: [], hash: " HASH "}]";
-    assert_int_equal(read_text(&manifest, text, &error), STATUS_OK);
-    assert_int_equal(manifest.warnings_count, 2);
-    assert_string_equal(manifest.warnings[0].text,
-                        "line 3, column 22: requests: 0 means no limit, not a ban; write null to say so");
-    assert_string_equal(manifest.warnings[1].text,
-                        "line 5, column 19: models: an empty list means all models, not none; write null to say so");
-    manifest_free(&manifest);
+    static const struct {
+        const char *text, *error;
+    } cases[] = {
+        {"tenants: {t: {limits: {requests: 0}}}", "requests can't be 0: give at least 1, or write null for no limit"},
+        {"tenants: {t: {each_person: {limits: {streams: 0}}}}", "streams can't be 0"},
+        {"tenants: {t: {per_model: {m: {limits: {tokens: 0/min}}}}}", "tokens can't be 0"},
+        {"tenants: {t: {keys: [{models: [], hash: " HASH "}]}}", "models can't be an empty list"},
+        {"models: {m: {path: /m, tenants: []}}",
+         "tenants can't be an empty list: name at least one, or write null for all"},
+        {"tenants: {t: {limits: {requests: null}, budget: {day: 0, tokens_day: 0}, members: [], record_s: 0}}", NULL},
+        {"models: {m: {path: /m, tenants: null, aliases: [], price: {input: 0}}}", NULL},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct manifest manifest;
+        struct error error = {0};
+        assert_int_equal(read_text(&manifest, cases[i].text, &error),
+                         cases[i].error != NULL ? STATUS_INVALID : STATUS_OK);
+        assert_true(cases[i].error == NULL || strstr(error.text, cases[i].error) != NULL);
+        manifest_free(&manifest);
+    }
+}
+
+static void test_every_setting_says_which_of_its_changes_are_risky(void **state)
+{
+    (void)state;
+    for (enum manifest_kind kind = 0; kind < MANIFEST_KINDS; kind++) {
+        const struct manifest_fields *fields = manifest_fields(kind);
+        for (const struct setting *field = fields->list; field < fields->list + fields->count; field++) {
+            if (field->risk == SETTING_UNRATED || (field->risk == SETTING_SAFE) != (field->harm == NULL)) {
+                fail_msg("%s of a %s needs a risk, and a harm unless it is safe", field->name, fields->name);
+            }
+            if (field->harm != NULL && bytes_ends_with(bytes_of_text(field->harm), BYTES_LITERAL(" "))) {
+                assert_true(setting_is_text(field));
+            }
+        }
+    }
 }
 
 static void test_cached_input_is_never_free_by_an_oversight(void **state)
@@ -247,7 +272,8 @@ int main(void)
         cmocka_unit_test(test_broken_files_are_refused),
         cmocka_unit_test(test_what_is_not_said_stays),
         cmocka_unit_test(test_spellings_of_flags_and_of_other_tools_mean_the_same),
-        cmocka_unit_test(test_what_looks_like_a_ban_but_allows_everything_gets_a_warning),
+        cmocka_unit_test(test_what_looks_like_a_ban_but_allows_everything_is_refused),
+        cmocka_unit_test(test_every_setting_says_which_of_its_changes_are_risky),
         cmocka_unit_test(test_cached_input_is_never_free_by_an_oversight),
         cmocka_unit_test(test_no_file_brings_a_key_back),
         cmocka_unit_test(test_what_cannot_be),
