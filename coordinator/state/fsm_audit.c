@@ -14,6 +14,7 @@
 #include "coordinator/state/fsm_rules.h"
 #include "coordinator/state/fsm_view.h"
 #include "proto/audit.h"
+#include "proto/levels.h"
 
 enum { PAGE_ENTRIES = 1024, FIELDS = 8 };
 
