@@ -13,11 +13,13 @@ struct wait {
     struct list node;
     struct store_job job;
     uint64_t request, until_us;
+    char tenant[65];
     bool is_late; /* its request has gone on without it */
 };
 
 struct retention {
     char tenant[65];
+    uint8_t secret[CRYPTO_KEY_BYTES];
     uint64_t keep_s;
 };
 
@@ -25,13 +27,14 @@ struct stored {
     stored_done *done;
     struct list waits;                  /* the oldest first */
     struct list expiries;               /* struct wait, without a request */
-    ARRAY(struct retention) retentions; /* of the last view's tenants that store any */
+    ARRAY(struct retention) retentions; /* of the last view's tenants */
+    uint64_t incarnation;               /* of that view */
     uint64_t wall_s;                    /* 0: the time is not known yet */
     struct store_job sweep;
     uint64_t sweep_s;
     char failure[200]; /* the last one */
     uint64_t warns_until_us;
-    struct metric *saved, *evicted, *failures;
+    struct metric *saved, *failures;
 };
 
 static void ask(struct router *router, struct store_job *job)
@@ -93,7 +96,9 @@ static struct store_job *begin(struct router *router, struct request *request, e
     list_push_back(&router->stored->waits, &wait->node);
     store_job_init(&wait->job);
     memcpy(wait->job.tenant, folder, sizeof(folder));
+    memcpy(wait->tenant, request->access.tenant, sizeof(wait->tenant));
     wait->job.op = op;
+    wait->job.maker = request->maker;
     wait->job.keep_s = tenant->store_responses_s;
     wait->job.wall_s = (uint64_t)request->wall_s;
     request->working = true;
@@ -158,55 +163,70 @@ void stored_answered(struct router *router, struct store_job *job)
 {
     struct stored *stored = router->stored;
     struct openai_error error;
-    if (job->status != STATUS_OK) {
+    if (job->status == STATUS_LIMIT) {
+        char failure[sizeof(stored->failure)];
+        (void)format_into(failure, sizeof(failure), "tenant %s: %s", CONTAINER_OF(job, struct wait, job)->tenant,
+                          job->error.text);
+        report(router, failure, &error);
+    } else if (job->status != STATUS_OK) {
         stored_explain(router, job, &error);
     } else if (job->op == STORE_SAVE_RESPONSE) {
         metric_add(stored->saved, 1);
-        metric_add(stored->evicted, (double)job->bytes);
     }
     if (job != &stored->sweep) {
         struct wait *wait = CONTAINER_OF(job, struct wait, job);
-        if (!wait->is_late && job->op != STORE_EXPIRE_RESPONSES) {
+        if (!wait->is_late && job->op != STORE_EXPIRE_RESPONSES && job->op != STORE_REMOVE) {
             stored->done(router, wait->request, buf_bytes(&job->data), job->status != STATUS_OK ? &error : NULL);
         }
         wait_free(wait);
     }
 }
 
-static void expire(struct router *router, const struct proto_view_tenant *tenant)
+static void ask_to_delete(struct router *router, enum store_op op, const struct retention *before, uint64_t keep_s)
 {
+    const struct proto_view_tenant tenant = {.name = bytes_of_text(before->tenant),
+                                             .secret = bytes_of(before->secret, sizeof(before->secret))};
     struct wait *wait = mem_new(struct wait);
     list_push_back(&router->stored->expiries, &wait->node);
     store_job_init(&wait->job);
-    batches_tenant_folder(tenant, wait->job.tenant);
-    wait->job.op = STORE_EXPIRE_RESPONSES;
-    wait->job.keep_s = tenant->store_responses_s;
+    batches_tenant_folder(&tenant, wait->job.tenant);
+    wait->job.op = op;
+    wait->job.keep_s = keep_s;
     wait->job.wall_s = router->stored->wall_s;
     ask(router, &wait->job);
+}
+
+static void follow_tenant(struct router *router, const struct retention *before)
+{
+    const struct proto_view_tenant *tenant = map_get(&router->view.tenants, bytes_of_text(before->tenant));
+    if (tenant == NULL || !bytes_equal(tenant->secret, bytes_of(before->secret, sizeof(before->secret)))) {
+        ask_to_delete(router, STORE_EXPIRE_RESPONSES, before, 0);
+        ask_to_delete(router, STORE_REMOVE, before, 0);
+    } else if (tenant->store_responses_s < before->keep_s) {
+        ask_to_delete(router, STORE_EXPIRE_RESPONSES, before, tenant->store_responses_s);
+    }
 }
 
 void stored_follow_view(struct router *router)
 {
     struct stored *stored = router->stored;
-    for (size_t i = 0; i < stored->retentions.count; i++) {
-        const struct retention *before = &stored->retentions.items[i];
-        const struct proto_view_tenant *tenant = map_get(&router->view.tenants, bytes_of_text(before->tenant));
-        if (tenant != NULL && tenant->store_responses_s < before->keep_s) {
-            expire(router, tenant);
-        }
+    const struct proto_view *view = &router->view.now;
+    for (size_t i = 0; view->incarnation == stored->incarnation && i < stored->retentions.count; i++) {
+        follow_tenant(router, &stored->retentions.items[i]);
     }
+    stored->incarnation = view->incarnation;
     stored->retentions.count = 0;
-    for (size_t i = 0; router->config.stores_responses && i < router->view.now.tenants_count; i++) {
-        const struct proto_view_tenant *tenant = &router->view.now.tenants[i];
-        if (tenant->store_responses_s > 0) {
+    for (size_t i = 0; router->config.stores_responses && i < view->tenants_count; i++) {
+        if (view->tenants[i].secret.length == CRYPTO_KEY_BYTES) {
             struct retention *now = ARRAY_PUSH(&stored->retentions);
-            (void)bytes_to_text(now->tenant, sizeof(now->tenant), tenant->name);
-            now->keep_s = tenant->store_responses_s;
+            (void)bytes_to_text(now->tenant, sizeof(now->tenant), view->tenants[i].name);
+            memcpy(now->secret, view->tenants[i].secret.data, sizeof(now->secret));
+            now->keep_s = view->tenants[i].store_responses_s;
         }
     }
 }
 
-/* One tenant's folder at a time. An old view might delete what a tenant has since begun to keep, so it starts no sweep. */
+/* One tenant's folder at a time. An old view lacks the changes since, so it starts no sweep. */
 static void sweep(struct router *router, uint64_t wall_s)
 {
     struct store_job *job = &router->stored->sweep;
@@ -274,9 +294,6 @@ void stored_open(struct router *router, stored_done *done)
     stored->sweep.op = STORE_SWEEP_RESPONSES;
     stored->saved = metrics_counter(metrics, "shoal_responses_stored_total",
                                     "responses that were stored for later requests", NULL, NULL);
-    stored->evicted =
-        metrics_counter(metrics, "shoal_responses_evicted_total",
-                        "stored responses that were deleted early, to stay within --responses-mib", NULL, NULL);
     stored->failures = metrics_counter(metrics, "shoal_response_store_failures_total",
                                        "failed or late operations on the folder of stored responses", NULL, NULL);
 }

@@ -5,7 +5,8 @@
  * which then says that it is not stored.
  *
  * Expired responses are deleted every hour. When a view shortens a tenant's time, they are deleted before its next job, so that
- * a longer time can't bring them back. */
+ * a longer time can't bring them back. When a view removes a tenant, its responses, files and batches are deleted. Neither holds for
+ * the first view of a new incarnation: what that lacks was undone by a restore, and no operator has asked for it. */
 #ifndef SHOAL_ROUTER_ADMISSION_ROUTER_STORED_H
 #define SHOAL_ROUTER_ADMISSION_ROUTER_STORED_H
 

@@ -7,6 +7,7 @@
 #define SHOAL_ROUTER_BATCHES_STORE_JOB_H
 
 #include "base/list.h"
+#include "router/batches/maker.h"
 #include "router/batches/objects.h"
 #include "sched/labels.h"
 
@@ -35,13 +36,15 @@ enum store_op {
     STORE_GET_RESPONSE, /* these two as STORE_GET and STORE_DELETE */
     STORE_DELETE_RESPONSE,
     /* `record` is the response `id`, and `other` the one before it. `data` is two JSON arrays with a comma between them: its output,
-     * which ends at `offset`, and its own input. Afterwards `bytes` is the number of responses that had to make room. */
+     * which ends at `offset`, and its own input. LIMIT: there is no room. */
     STORE_SAVE_RESPONSE,
     /* `record` is openai_stored's `wanted`. `data` comes back with at most `bytes`, as a JSON object. Its "chain" has the output and
      * the input of the previous response, then of the one before that, and so on. Its "outputs" has the output of the others. */
     STORE_LOAD_RESPONSES,
-    STORE_EXPIRE_RESPONSES, /* deletes those that are older than `keep_s`; 0: all. It keeps its place among the clients' jobs */
-    STORE_SWEEP_RESPONSES /* as STORE_SWEEP. `data` has store_rules of the tenants that keep any */
+    /* An operator has lowered the tenant's time to `keep_s`; 0: off. It keeps its place among the clients' jobs. */
+    STORE_EXPIRE_RESPONSES,
+    STORE_SWEEP_RESPONSES, /* as STORE_SWEEP. `data` has store_rules of the tenants that keep any */
+    STORE_REMOVE           /* deletes a removed tenant's files and batches; an open batch follows when it is over */
 };
 
 enum store_filter { STORE_ANY, STORE_INPUTS, STORE_OUTPUTS, STORE_NONE };
@@ -73,6 +76,7 @@ struct store_job {
     uint64_t tenant_hash; /* likewise */
     enum store_op op;
     char tenant[STORE_TENANT_BYTES], id[OBJECT_ID_BYTES], other[OBJECT_ID_BYTES];
+    struct maker maker; /* who asks; what it does not see is not found */
     uint64_t wall_s, offset, bytes, keep_s;
     enum store_filter filter; /* LIST */
     bool is_ascending;        /* LIST */

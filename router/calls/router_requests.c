@@ -80,6 +80,7 @@ void requests_receive(struct router *router, const struct router_event *event, c
         (void)bytes_to_text(request->head.form_type, sizeof(request->head.form_type), event->http->content_type);
     }
     request->head.reads_stored = router->config.stores_responses && call->caller.tenant->store_responses_s > 0;
+    request->maker = request->head.reads_stored ? maker_of(&call->caller) : (struct maker){0};
     request->head.may_store = request->head.reads_stored && !request->shared.wants_no_copy;
     parse(router, request);
 }

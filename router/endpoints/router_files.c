@@ -138,6 +138,7 @@ static void begin(struct router *router, const struct router_event *event, const
     store_job_init(&call->job);
     batches_tenant_folder(api->caller.tenant, call->job.tenant);
     memcpy(call->tenant, call->job.tenant, sizeof(call->tenant));
+    call->job.maker = maker_of(&api->caller);
     if (!has_room(router, call->job.tenant, &error) || !read(router, event, api, call, &error)) {
         call_free(call);
         replies_refuse(router, event, api, &error);
@@ -345,6 +346,7 @@ static bool read_batches(struct router *router, const struct router_event *event
         meter_key_id(api->caller.key, key);
         batch.id = bytes_of_text(call->job.id);
         batch.key = bytes_of_text(key);
+        batch.maker = bytes_of_text(call->job.maker.id);
         batch.within = api->caller.tenant->within;
         batch.metadata = buf_bytes(&metadata);
         batch.keep_s = MIN_OF((uint64_t)keep_s, router->config.batches_keep_s);
@@ -393,7 +395,8 @@ static void continue_upload(struct router *router, struct call *call)
                                              .name = bytes_of_text(call->upload->filename),
                                              .bytes = call->upload->bytes,
                                              .created_s = job->wall_s,
-                                             .removed_s = job->wall_s + call->keep_s};
+                                             .removed_s = job->wall_s + call->keep_s,
+                                             .maker = bytes_of_text(job->maker.id)};
         CHECK(proto_encode(&job->record, PROTO_KEPT_FILE, &file, NULL) == STATUS_OK);
     }
 }
@@ -425,6 +428,7 @@ static bool read_survey(struct router *router, const struct router_event *event,
     const bool is_name = api_parameter(api->query, "tenant", name, sizeof(name));
     const struct proto_view_tenant *tenant = is_name ? map_get(&router->view.tenants, bytes_of_text(name)) : NULL;
     call->job.tenant[0] = '\0';
+    call->job.maker = (struct maker){0};
     call->is_of_all = tenant == NULL;
     if (tenant != NULL) {
         batches_tenant_folder(tenant, call->job.tenant);

@@ -341,7 +341,10 @@ bool tokens_caller(struct tokens *tokens, const struct view *view, const struct 
                                                               : "stands for a key that has expired",
                       error);
     }
-    caller->person = seen->key->origin == PROTO_ORIGIN_MEMBERS ? seen->token.name : NULL;
+    if (seen->key->origin == PROTO_ORIGIN_MEMBERS) {
+        caller->person = seen->token.name;
+        caller->subject = seen->token.person;
+    }
     return true;
 }
 

@@ -62,7 +62,8 @@ struct proto_denial_list view_denials(const struct view *view);
 struct view_caller {
     const struct proto_view_key *key;
     const struct proto_view_tenant *tenant;
-    const char *person; /* the name in a token that acts as the tenant's key `members`; else NULL */
+    const char *person;  /* the name in a token that acts as the tenant's key `members`; else NULL */
+    const char *subject; /* and its ISSUER/SUBJECT */
 };
 
 /* Whose an API key is. False: nobody's, or it has expired. The key is hashed and found by its hash: how long that takes

@@ -21,6 +21,7 @@
 
 #include "base/list.h"
 #include "router/accounting/meter.h"
+#include "router/batches/maker.h"
 #include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
 #include "router/openai/answer/passed_state.h"
@@ -114,6 +115,7 @@ struct request {
     struct request_keys keys;
     struct residency residency;
     uint8_t key_hash[32]; /* whose models it may use */
+    struct maker maker;   /* of its stored response */
     enum fair_class class;
     struct text_model *words;
     const struct request_path *path; /* its model's: stream.h */

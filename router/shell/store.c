@@ -29,7 +29,7 @@ struct store {
 
 static size_t thread_of(const struct store_job *job)
 {
-    return job->op >= STORE_GET_RESPONSE ? FOR_RESPONSES : FOR_BATCHES;
+    return job->op >= STORE_GET_RESPONSE && job->op != STORE_REMOVE ? FOR_RESPONSES : FOR_BATCHES;
 }
 
 static bool is_of_client(const struct store_job *job)

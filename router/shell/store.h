@@ -5,6 +5,8 @@
  *   TENANT/ID.output, .errors    an open batch's results
  *   open/TENANT.ID               a batch that is not over; the router that runs it has this file locked
  *   open/TENANT.ID.cancel        a client has cancelled it
+ *   open/TENANT.ID.removed       its tenant was removed
+ *   .time                        store_time.h
  *   responses/                   store_responses.h; they have a thread of their own, so that no request waits for a batch
  *
  * Sweeps delete what has expired or lacks a record, and then a tenant's empty folder. When a tenant has TENANT_OBJECTS_MAX records,

@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "router/batches/batch_input.h"
 #include "router/fleet/view.h"
+#include "router/shell/store_time.h"
 
 enum {
     PROBE_BYTES_MIN = 64 << 10,
@@ -162,20 +163,25 @@ static enum status record_decode(struct store_job *job, struct bytes frame, stru
                : error_set(&job->error, STATUS_CORRUPT, "a record in the folder %s is damaged", job->tenant);
 }
 
-/* NOT_FOUND also for one that has expired. */
+static bool is_seen(const struct store_job *job, const struct record *record)
+{
+    const union proto_any *any = &record->message.any;
+    const bool is_file = record->message.opcode == PROTO_KEPT_FILE;
+    return (is_file ? any->kept_file.removed_s : any->kept_batch.removed_s) > job->wall_s &&
+           maker_sees(&job->maker, is_file ? any->kept_file.maker : any->kept_batch.maker);
+}
+
+/* NOT_FOUND also for one that has expired, or is not for the job's maker. */
 static enum status record_read(const struct store_folder *folder, struct store_job *job, const char *id,
                                struct record *record)
 {
     const struct path path = path_in(folder, job->tenant, id, ".record");
-    const union proto_any *any = &record->message.any;
     buf_clear(&record->frame);
     arena_free(&record->arena);
     arena_init(&record->arena, PROTO_FRAME_BYTES_MAX);
     enum status status = file_read(path.text, PROTO_FRAME_BYTES_MAX, &record->frame, &job->error);
     if (status == STATUS_OK && (status = record_decode(job, buf_bytes(&record->frame), record)) == STATUS_OK) {
-        const bool is_file = record->message.opcode == PROTO_KEPT_FILE;
-        status =
-            (is_file ? any->kept_file.removed_s : any->kept_batch.removed_s) > job->wall_s ? status : STATUS_NOT_FOUND;
+        status = is_seen(job, record) ? status : STATUS_NOT_FOUND;
     }
     if (status == STATUS_NOT_FOUND) {
         (void)error_set(&job->error, status, "No such %s: %s.", id[0] == 'f' ? "file" : "batch", id);
@@ -211,8 +217,17 @@ static enum status record_keep(const struct store_folder *folder, struct store_j
 
 /* ---- room */
 
+/* Deleting goes by the folder's time, and concerns the objects of all makers, whoever's job needs the room. */
+static struct store_job deleter_for(const struct store_folder *folder, const struct store_job *job)
+{
+    struct store_job deleter = {.wall_s = store_time(folder->path, job->wall_s)};
+    memcpy(deleter.tenant, job->tenant, sizeof(deleter.tenant));
+    return deleter;
+}
+
 static enum status sweep_tenant(const struct store_folder *folder, struct store_job *job, struct record *record)
 {
+    struct store_job deleter = deleter_for(folder, job);
     struct file_names names;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
     for (size_t i = 0; i < names.count; i++) {
@@ -224,8 +239,8 @@ static enum status sweep_tenant(const struct store_folder *folder, struct store_
         const struct path path = path_in(folder, job->tenant, id, suffix);
         const bool has_record = changed_s(path_in(folder, job->tenant, id, ".record")) != 0; /* which sorts last */
         const bool is_temporary = strncmp(suffix, ".record.", 8) == 0;
-        if (has_record && !is_temporary ? record_read(folder, job, id, record) == STATUS_NOT_FOUND
-                                        : is_abandoned(path, job->wall_s)) {
+        if (has_record && !is_temporary ? record_read(folder, &deleter, id, record) == STATUS_NOT_FOUND
+                                        : is_abandoned(path, deleter.wall_s)) {
             drop(path);
         }
     }
@@ -249,6 +264,7 @@ static enum status evict_finished(const struct store_folder *folder, struct stor
                                   uint64_t count)
 {
     const struct proto_kept_batch *batch = &record->message.any.kept_batch;
+    struct store_job deleter = deleter_for(folder, job);
     ARRAY(struct finished) all = {0};
     struct file_names names;
     const enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
@@ -256,7 +272,7 @@ static enum status evict_finished(const struct store_folder *folder, struct stor
         struct finished one;
         const char *suffix = split_name(names.items[i], one.id);
         const bool is_batch = suffix != NULL && one.id[0] == 'b' && strcmp(suffix, ".record") == 0;
-        if (is_batch && record_read(folder, job, one.id, record) == STATUS_OK && batch->state == PROTO_JOB_OVER) {
+        if (is_batch && record_read(folder, &deleter, one.id, record) == STATUS_OK && batch->state == PROTO_JOB_OVER) {
             one.ended_s = batch->ended_s;
             *ARRAY_PUSH(&all) = one;
         }
@@ -277,6 +293,7 @@ static enum status find_room(struct store_folder *folder, struct store_job *job,
                              uint64_t *room)
 {
     enum status status = file_make_dirs(path_in(folder, job->tenant, "", "").text, 0700, &job->error);
+    (void)store_time(folder->path, job->wall_s); /* a new folder learns it before it has a file to lose */
     if (status == STATUS_OK && (status = store_space_find(&folder->space, job, least, room)) == STATUS_FULL &&
         (status = sweep_tenant(folder, job, record)) == STATUS_OK) {
         status = store_space_find(&folder->space, job, least, room);
@@ -302,11 +319,43 @@ static enum status sweep(struct store_folder *folder, struct store_job *job, str
     file_names_free(&names);
     if (job->tenant[0] == '\0') {
         store_space_forget_counts(&folder->space);
+        (void)store_time(folder->path, job->wall_s); /* an empty folder keeps up, too */
         return status;
     }
     const enum status swept = sweep_tenant(folder, job, record);
     (void)rmdir(path_in(folder, job->tenant, "", "").text); /* if it is empty */
     return swept;
+}
+
+static void drop_object(const struct store_folder *folder, const char *tenant, struct bytes id)
+{
+    char name[OBJECT_ID_BYTES];
+    (void)bytes_to_text(name, sizeof(name), id);
+    drop(path_in(folder, tenant, name, ".record"));
+    drop(path_in(folder, tenant, name, ".data"));
+}
+
+/* An open batch's files are in use by some router. Its lines fail without a key, so it is soon released. */
+static enum status remove_tenant(struct store_folder *folder, struct store_job *job, struct record *record)
+{
+    struct file_names names;
+    enum status status = names_read(job, path_in(folder, job->tenant, "", ""), &names);
+    (void)record;
+    for (size_t i = names.count; i-- > 0;) { /* so that a record goes before what it refers to */
+        char id[OBJECT_ID_BYTES];
+        const char *suffix = split_name(names.items[i], id);
+        if (suffix == NULL) {
+            continue;
+        }
+        if (changed_s(marker_of(folder, job->tenant, id, "")) == 0) {
+            drop(path_in(folder, job->tenant, id, suffix));
+        } else if (touch(job, marker_of(folder, job->tenant, id, ".removed"), 0) != STATUS_OK) {
+            status = job->error.status;
+        }
+    }
+    file_names_free(&names);
+    (void)rmdir(path_in(folder, job->tenant, "", "").text); /* if it is empty */
+    return status;
 }
 
 /* ---- for clients */
@@ -640,7 +689,8 @@ static enum status publish(const struct store_folder *folder, struct store_job *
                                          .bytes = results->length,
                                          .created_s = batch->ended_s,
                                          .removed_s = batch->ended_s + batch->keep_s,
-                                         .is_output = true};
+                                         .is_output = true,
+                                         .maker = batch->maker};
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     CHECK(proto_encode(&frame, PROTO_KEPT_FILE, &file, NULL) == STATUS_OK);
     const enum status status =
@@ -687,10 +737,15 @@ static enum status commit(struct store_folder *folder, struct store_job *job, st
 
 static enum status release(struct store_folder *folder, struct store_job *job, struct record *record)
 {
+    const struct proto_kept_batch *batch = &record->message.any.kept_batch;
     int *fd = map_remove(&folder->claims, bytes_of_text(job->id));
     CHECK(fd != NULL);
-    if (record_read(folder, job, job->id, record) == STATUS_OK &&
-        record->message.any.kept_batch.state == PROTO_JOB_OVER) {
+    if (record_read(folder, job, job->id, record) == STATUS_OK && batch->state == PROTO_JOB_OVER) {
+        if (unlink(marker_of(folder, job->tenant, job->id, ".removed").text) == 0) {
+            drop_object(folder, job->tenant, batch->output_file);
+            drop_object(folder, job->tenant, batch->error_file);
+            drop_object(folder, job->tenant, batch->id);
+        }
         drop(path_of(folder, job, ".data"));
         drop(path_of(folder, job, ".output"));
         drop(path_of(folder, job, ".errors"));
@@ -723,10 +778,23 @@ void store_folder_open(struct store_folder *folder, const char *path, uint64_t t
 void store_folder_do(struct store_folder *folder, struct store_job *job)
 {
     static enum status (*const ops[])(struct store_folder *, struct store_job *, struct record *) = {
-        [STORE_RESERVE] = reserve, [STORE_WRITE] = write_upload, [STORE_DISCARD] = discard,    [STORE_GET] = get,
-        [STORE_LIST] = list,       [STORE_READ] = read_file,     [STORE_DELETE] = delete_file, [STORE_CREATE] = create,
-        [STORE_CANCEL] = cancel,   [STORE_POLL] = poll_open,     [STORE_INPUT] = read_input,   [STORE_COMMIT] = commit,
-        [STORE_RELEASE] = release, [STORE_RECORD] = read_record, [STORE_SWEEP] = sweep,        [STORE_SURVEY] = survey,
+        [STORE_RESERVE] = reserve,
+        [STORE_WRITE] = write_upload,
+        [STORE_DISCARD] = discard,
+        [STORE_GET] = get,
+        [STORE_LIST] = list,
+        [STORE_READ] = read_file,
+        [STORE_DELETE] = delete_file,
+        [STORE_CREATE] = create,
+        [STORE_CANCEL] = cancel,
+        [STORE_POLL] = poll_open,
+        [STORE_INPUT] = read_input,
+        [STORE_COMMIT] = commit,
+        [STORE_RELEASE] = release,
+        [STORE_RECORD] = read_record,
+        [STORE_SWEEP] = sweep,
+        [STORE_SURVEY] = survey,
+        [STORE_REMOVE] = remove_tenant,
     };
     struct record record = {0};
     buf_init(&record.frame, PROTO_FRAME_BYTES_MAX);

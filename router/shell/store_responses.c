@@ -9,25 +9,29 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/array.h"
 #include "base/check.h"
 #include "base/file.h"
 #include "base/format.h"
 #include "base/json/writer.h"
+#include "base/mem.h"
 #include "base/metrics/process_facts.h"
 #include "router/shell/store_space.h"
+#include "router/shell/store_time.h"
 
 #define MAGIC "shoal-r1"
 
+#define MAKER_BEGIN "{\"maker\":\""
+
 enum {
     QUOTA_PARTS = 16,
-    BLOCK_BYTES = 4096,
+    BLOCK_BYTES = 4096, /* files count in these, which bounds their number */
     CLOCK_OFF_S = 600,
-    SWEEP_GRACE_S = 60 /* another router may know a tenant's setting first */
+    RECOUNT_S = 10 /* a tenant without room is not counted again for every response */
 };
 enum section { SECTION_OUTPUT, SECTION_TURN, SECTION_RESPONSE, SECTIONS };
 
-/* After it come the turn, which begins with the output, and the response. */
+/* After it come the turn, which begins with the output, and the response. The maker is the response's first member, where routers of
+ * 0.8.0 that share the folder can read past it. */
 struct header {
     char magic[sizeof(MAGIC) - 1], previous[OBJECT_ID_BYTES];
     uint8_t lengths[SECTIONS][8];
@@ -53,8 +57,24 @@ static bool is_id(const char *id)
 
 /* ---- reading */
 
+/* Of the response that begins at that offset. Returns how many bytes follow its "{" for that member; 0: it has none. */
+static size_t read_maker(int fd, uint64_t offset, char maker[MAKER_ID_BYTES])
+{
+    char start[sizeof(MAKER_BEGIN) + MAKER_ID_BYTES] = "";
+    const char *id = start + strlen(MAKER_BEGIN);
+    if (pread(fd, start, sizeof(start) - 1, (off_t)offset) < 0) {
+        return SIZE_MAX;
+    }
+    if (strncmp(start, MAKER_BEGIN, strlen(MAKER_BEGIN)) != 0) {
+        return 0;
+    }
+    (void)bytes_to_text(maker, MAKER_ID_BYTES, bytes_of(id, strcspn(id, "\"")));
+    return strlen(MAKER_BEGIN) + strlen(maker) + 1;
+}
+
 static enum status read_open(struct store_job *job, int fd, enum section section)
 {
+    char maker[MAKER_ID_BYTES] = "";
     struct stat facts;
     struct header header = {0};
     if (fstat(fd, &facts) != 0 || file_read_all(fd, &header, sizeof(header)) < 0) {
@@ -67,15 +87,27 @@ static enum status read_open(struct store_job *job, int fd, enum section section
         (uint64_t)facts.st_mtime + job->keep_s < job->wall_s) {
         return STATUS_NOT_FOUND;
     }
+    const size_t maker_bytes = read_maker(fd, sizeof(header) + turn, maker);
+    if (maker_bytes == SIZE_MAX) {
+        return STATUS_IO;
+    }
+    if (!maker_sees(&job->maker, bytes_of_text(maker)) || maker_bytes >= size - sizeof(header) - turn) {
+        return STATUS_NOT_FOUND;
+    }
     if (section != SECTION_RESPONSE && job->data.length + length > job->bytes) {
         return error_set(&job->error, STATUS_FULL, "it exceeds the router's --body-mib-max, which is %" PRIu64,
                          job->bytes >> 20);
     }
-    if ((section == SECTION_RESPONSE && lseek(fd, (off_t)turn, SEEK_CUR) < 0) ||
-        file_read_all(fd, buf_reserve(&job->data, length), length) != (int64_t)length) {
+    const uint64_t skipped = section == SECTION_RESPONSE ? maker_bytes : 0;
+    uint8_t *out = buf_reserve(&job->data, length);
+    if ((section == SECTION_RESPONSE && lseek(fd, (off_t)(turn + skipped), SEEK_CUR) < 0) ||
+        file_read_all(fd, out, length - skipped) != (int64_t)(length - skipped)) {
         return STATUS_IO;
     }
-    job->data.length += length;
+    if (skipped > 0) {
+        out[0] = '{'; /* in place of the comma after the maker */
+    }
+    job->data.length += length - skipped;
     memcpy(job->other, header.previous, sizeof(job->other) - 1);
     return STATUS_OK;
 }
@@ -134,16 +166,87 @@ static enum status load(const struct store_responses *store, struct store_job *j
     return status;
 }
 
+/* ---- the time that a tenant's files were promised */
+
+/* The file `.kept` in a tenant's folder: the two numbers, in decimal. */
+struct promise {
+    uint64_t keep_s;
+    uint64_t until_s; /* it holds for what was written by then, when a lower setting was first seen; 0: for all */
+};
+
+static struct promise promise_read(const char *path)
+{
+    struct promise promise = {0};
+    struct buf text;
+    buf_init(&text, 64);
+    if (file_read(path, 63, &text, NULL) == STATUS_OK) {
+        char *rest;
+        promise.keep_s = strtoull(buf_text(&text), &rest, 10);
+        promise.until_s = strtoull(rest, NULL, 10);
+    }
+    buf_free(&text);
+    return promise;
+}
+
+/* A lower setting that no router saw an operator make, as after a restore, leaves the promise to the files that have it. */
+static struct promise promise_follow(struct promise promise, uint64_t keep_s, uint64_t wall_s, uint64_t safe_s)
+{
+    if (keep_s >= promise.keep_s || (promise.until_s != 0 && promise.until_s + promise.keep_s < safe_s)) {
+        return (struct promise){.keep_s = keep_s};
+    }
+    return (struct promise){promise.keep_s, promise.until_s != 0 ? promise.until_s : wall_s};
+}
+
+static struct promise promise_renew(const struct store_responses *store, const struct store_job *job, uint64_t keep_s,
+                                    uint64_t safe_s)
+{
+    char path[PATH_MAX], text[64];
+    const struct promise before = promise_read(path_of(store, job, ".kept", path));
+    const struct promise now = promise_follow(before, keep_s, job->wall_s, safe_s);
+    if (now.keep_s == 0) {
+        (void)unlink(path);
+    } else if (now.keep_s != before.keep_s || now.until_s != before.until_s) {
+        (void)format_into(text, sizeof(text), "%" PRIu64 " %" PRIu64 "\n", now.keep_s, now.until_s);
+        const enum status ignored =
+            file_write_atomic(path, bytes_of_text(text), 0600, NULL); /* the next count retries */
+        (void)ignored;
+    }
+    return now;
+}
+
 /* ---- deleting */
 
-static enum status delete_one(const struct store_responses *store, struct store_job *job)
+/* As of the last count of a tenant's files. */
+struct allowance {
+    uint64_t bytes; /* that may still be written */
+    uint64_t keep_s, counted_s;
+    bool is_last; /* it was all that was left, and nothing was deleted since */
+};
+
+static struct allowance *allowance_of(struct store_responses *store, const struct store_job *job)
+{
+    struct allowance *allowance = map_get(&store->allowances, bytes_of_text(job->tenant));
+    if (allowance == NULL) {
+        allowance = mem_new(struct allowance);
+        CHECK(map_put(&store->allowances, bytes_of_text(job->tenant), allowance) == STATUS_OK);
+    }
+    return allowance;
+}
+
+static enum status delete_one(struct store_responses *store, struct store_job *job)
 {
     char path[PATH_MAX];
-    struct json_writer json = json_writer_of(&job->data, JSON_COMPACT);
-    errno = ENOENT;
-    if (!is_id(job->id) || unlink(path_of(store, job, job->id, path)) != 0) {
-        return errno == ENOENT ? error_set(&job->error, STATUS_NOT_FOUND, "%s", job->id) : fail(job, "remove", path);
+    job->keep_s = job->wall_s; /* also one that has expired, but is still on the disk */
+    const enum status status = read_section(store, job, SECTION_RESPONSE);
+    if (status != STATUS_OK) {
+        return status;
     }
+    if (unlink(path_of(store, job, job->id, path)) != 0 && errno != ENOENT) {
+        return fail(job, "remove", path);
+    }
+    allowance_of(store, job)->is_last = false;
+    buf_clear(&job->data);
+    struct json_writer json = json_writer_of(&job->data, JSON_COMPACT);
     json_begin_object(&json, NULL);
     json_add_text(&json, "id", job->id);
     json_add_text(&json, "object", "response");
@@ -152,52 +255,47 @@ static enum status delete_one(const struct store_responses *store, struct store_
     return STATUS_OK;
 }
 
-/* What a file counts for. The minimum bounds their number. */
-static uint64_t charge_of(const struct store_responses *store, uint64_t bytes)
+static uint64_t charge_of(uint64_t bytes)
 {
-    return MAX_OF((bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES,
-                  store->tenant_bytes_max / TENANT_RESPONSES_MAX + 1);
+    return (bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES;
 }
 
-struct entry {
-    uint64_t written_ns; /* first, for array_compare_u64 */
-    uint64_t bytes;
-    const char *id;
-};
-
-/* Deletes the tenant's expired responses, and the oldest beyond `bytes_max`, which it counts in job->bytes. */
-static enum status trim(const struct store_responses *store, struct store_job *job, uint64_t keep_s, uint64_t bytes_max)
+/* Deletes the tenant's responses that have had their time, and counts the others in job->bytes. */
+static enum status trim(const struct store_responses *store, struct store_job *job, uint64_t keep_s)
 {
     char path[PATH_MAX];
+    const uint64_t safe_s = store_time(store->folder, job->wall_s);
+    const struct promise promise = promise_renew(store, job, keep_s, safe_s);
     struct file_names names = file_list(path_of(store, job, "", path));
     errno = names.failure;
     enum status status = errno == 0 || errno == ENOENT ? STATUS_OK : fail(job, "list", path);
-    struct entry *entries = mem_new_array(struct entry, names.count + 1);
-    uint64_t count = 0, bytes = 0;
+    job->bytes = 0;
     for (size_t i = 0; i < names.count; i++) {
         struct stat facts;
-        if (is_id(names.items[i]) && stat(path_of(store, job, names.items[i], path), &facts) == 0) {
-            entries[count] =
-                (struct entry){(uint64_t)facts.st_mtim.tv_sec * 1000000000 + (uint64_t)facts.st_mtim.tv_nsec,
-                               charge_of(store, (uint64_t)facts.st_size), names.items[i]};
-            bytes += entries[count++].bytes;
+        if (!is_id(names.items[i]) || stat(path_of(store, job, names.items[i], path), &facts) != 0) {
+            continue;
         }
-    }
-    qsort(entries, count, sizeof(*entries), array_compare_u64);
-    for (size_t i = 0; i < count; i++) {
-        const bool has_expired = keep_s != UINT64_MAX && entries[i].written_ns / 1000000000 + keep_s < job->wall_s;
-        if (!has_expired && bytes <= bytes_max) {
-            break;
-        }
-        if (unlink(path_of(store, job, entries[i].id, path)) != 0 && errno != ENOENT) {
+        const uint64_t written_s = (uint64_t)facts.st_mtime;
+        const uint64_t its_keep_s = written_s <= promise.until_s + CLOCK_OFF_S ? promise.keep_s : keep_s;
+        if (its_keep_s > 0 && written_s + its_keep_s >= safe_s) {
+            job->bytes += charge_of((uint64_t)facts.st_size);
+        } else if (unlink(path) != 0 && errno != ENOENT) {
             status = fail(job, "remove", path);
         }
-        bytes -= entries[i].bytes;
-        job->bytes += !has_expired;
     }
-    mem_free(entries);
     file_names_free(&names);
+    if (keep_s == 0) {
+        (void)rmdir(path_of(store, job, "", path)); /* if it is empty */
+    }
     return status;
+}
+
+static enum status expire(struct store_responses *store, struct store_job *job)
+{
+    char path[PATH_MAX];
+    (void)unlink(path_of(store, job, ".kept", path));
+    *allowance_of(store, job) = (struct allowance){0};
+    return trim(store, job, job->keep_s);
 }
 
 static void forget_allowances(struct store_responses *store)
@@ -226,37 +324,33 @@ static enum status sweep(struct store_responses *store, struct store_job *job)
         forget_allowances(store); /* so that removed tenants leave the map, whichever router removed their folders */
         return STATUS_OK;
     }
-    const enum status status = trim(store, job, SWEEP_GRACE_S + (rule != NULL ? rule->keep_s : 0), UINT64_MAX);
-    if (rule == NULL) {
-        char path[PATH_MAX];
-        (void)rmdir(path_of(store, job, "", path)); /* if it is empty */
-    }
-    return status;
+    return trim(store, job, rule != NULL ? rule->keep_s : 0);
 }
 
 /* ---- writing */
 
 static enum status make_room(struct store_responses *store, struct store_job *job, uint64_t bytes)
 {
-    uint64_t *allowance = map_get(&store->allowances, bytes_of_text(job->tenant)), disk_bytes, free_bytes;
-    if (bytes > store->tenant_bytes_max) {
-        return error_set(&job->error, STATUS_LIMIT, "a response with its input exceeds --responses-mib");
-    }
-    if (allowance == NULL) {
-        allowance = mem_new(uint64_t);
-        CHECK(map_put(&store->allowances, bytes_of_text(job->tenant), allowance) == STATUS_OK);
-    }
-    if (*allowance < bytes) {
-        const uint64_t wanted = MAX_OF(bytes, store->tenant_bytes_max / QUOTA_PARTS);
-        if (trim(store, job, UINT64_MAX, store->tenant_bytes_max - wanted) != STATUS_OK) {
+    struct allowance *allowance = allowance_of(store, job);
+    uint64_t disk_bytes, free_bytes;
+    const bool is_known_full = allowance->is_last && job->wall_s - allowance->counted_s < RECOUNT_S;
+    if (allowance->keep_s != job->keep_s || (allowance->bytes < bytes && !is_known_full)) {
+        if (trim(store, job, job->keep_s) != STATUS_OK) {
             return job->error.status;
         }
-        *allowance = wanted;
+        const uint64_t left = store->tenant_bytes_max - MIN_OF(job->bytes, store->tenant_bytes_max);
+        const uint64_t wanted = MAX_OF(bytes, store->tenant_bytes_max / QUOTA_PARTS);
+        *allowance = (struct allowance){MIN_OF(left, wanted), job->keep_s, job->wall_s, left <= wanted};
+    }
+    if (allowance->bytes < bytes) {
+        return error_set(&job->error, STATUS_LIMIT,
+                         "it has used up its %" PRIu64 " MiB; raise --responses-mib, or shorten its --store-responses",
+                         store->tenant_bytes_max >> 20);
     }
     if (process_facts_disk(store->path, &disk_bytes, &free_bytes) && free_bytes < bytes + DISK_BYTES_MIN) {
-        return error_set(&job->error, STATUS_LIMIT, "the disk of %s is nearly full", store->path);
+        return error_set(&job->error, STATUS_IO, "the disk of %s is nearly full", store->path);
     }
-    *allowance -= bytes;
+    allowance->bytes -= bytes;
     return STATUS_OK;
 }
 
@@ -271,24 +365,27 @@ static bool stamp(int fd, uint64_t wall_s)
 
 static enum status save(struct store_responses *store, struct store_job *job)
 {
-    char path[PATH_MAX];
+    char path[PATH_MAX], maker[sizeof(MAKER_BEGIN) + MAKER_ID_BYTES + 2];
     struct header header;
+    const struct bytes members = bytes_of(job->record.data + 1, job->record.length - 1);
+    (void)format_into(maker, sizeof(maker), MAKER_BEGIN "%s\",", job->maker.id);
+    const uint64_t response_bytes = strlen(maker) + members.length;
     memcpy(header.magic, MAGIC, sizeof(header.magic));
     memcpy(header.previous, job->other, sizeof(header.previous));
     store_u64le(header.lengths[SECTION_OUTPUT], job->offset);
     store_u64le(header.lengths[SECTION_TURN], job->data.length);
-    store_u64le(header.lengths[SECTION_RESPONSE], job->record.length);
+    store_u64le(header.lengths[SECTION_RESPONSE], response_bytes);
     if (file_make_dirs(path_of(store, job, "", path), 0700, &job->error) != STATUS_OK ||
-        make_room(store, job, charge_of(store, sizeof(header) + job->data.length + job->record.length)) != STATUS_OK) {
-        return STATUS_IO;
+        make_room(store, job, charge_of(sizeof(header) + job->data.length + response_bytes)) != STATUS_OK) {
+        return job->error.status;
     }
     const int fd = open(path_of(store, job, job->id, path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) {
         return fail(job, "create", path);
     }
     const bool is_written = file_write_all(fd, bytes_of(&header, sizeof(header))) &&
-                            file_write_all(fd, buf_bytes(&job->data)) && file_write_all(fd, buf_bytes(&job->record)) &&
-                            stamp(fd, job->wall_s);
+                            file_write_all(fd, buf_bytes(&job->data)) && file_write_all(fd, bytes_of_text(maker)) &&
+                            file_write_all(fd, members) && stamp(fd, job->wall_s);
     const enum status status = close(fd) == 0 && is_written ? STATUS_OK : fail(job, "write", path);
     if (status != STATUS_OK) {
         (void)unlink(path);
@@ -300,7 +397,8 @@ static enum status save(struct store_responses *store, struct store_job *job)
 
 void store_responses_open(struct store_responses *store, const char *folder, uint64_t tenant_bytes_max)
 {
-    *store = (struct store_responses){.path = file_join(folder, "responses"), .tenant_bytes_max = tenant_bytes_max};
+    *store = (struct store_responses){
+        .folder = mem_strdup(folder), .path = file_join(folder, "responses"), .tenant_bytes_max = tenant_bytes_max};
     map_init(&store->allowances, SIZE_MAX); /* the view's tenants bound it */
 }
 
@@ -316,7 +414,7 @@ static enum status do_job(struct store_responses *store, struct store_job *job)
     case STORE_LOAD_RESPONSES:
         return load(store, job);
     case STORE_EXPIRE_RESPONSES:
-        return trim(store, job, job->keep_s, job->keep_s > 0 ? UINT64_MAX : 0);
+        return expire(store, job);
     default:
         return sweep(store, job);
     }
@@ -331,4 +429,5 @@ void store_responses_close(struct store_responses *store)
 {
     forget_allowances(store);
     mem_free(store->path);
+    mem_free(store->folder);
 }

@@ -2,22 +2,24 @@
  *
  * A response is one file, responses/TENANT/ID, which is written once. It has only its own turn's items and the ID of the turn before,
  * so a conversation takes linear space. Files are not synced: one that a power failure cuts short counts as missing.
- * Sweeps delete expired files, and the folders of tenants that store none.
  *
- * To keep the quota, the oldest files are deleted until a sixteenth of it is free, and the folder is counted again when this process
- * has used that up. So each further router that shares the folder may exceed the quota by a sixteenth. Blocking; for one thread. */
+ * Only an operator's change shortens a file's life. A tenant's folder notes the time that its files were promised. A sweep that finds a
+ * lower setting, or no tenant, can't tell a restore from a change, so it keeps that promise. Then it deletes the empty folder.
+ *
+ * A tenant without room stores nothing more. Its folder is counted again when this process has written a sixteenth of the quota, so
+ * each further router that shares the folder may exceed it by as much. Blocking; for one thread. */
 #ifndef SHOAL_ROUTER_SHELL_STORE_RESPONSES_H
 #define SHOAL_ROUTER_SHELL_STORE_RESPONSES_H
 
 #include "base/map.h"
 #include "router/batches/store_job.h"
 
-enum { TENANT_RESPONSES_MAX = 100000, LOADED_RESPONSES_MAX = 10000 /* for one request */ };
+enum { LOADED_RESPONSES_MAX = 10000 /* for one request */ };
 
 struct store_responses {
-    char *path;
+    char *folder, *path; /* of files and batches, and of responses within it */
     uint64_t tenant_bytes_max;
-    struct map allowances; /* by tenant: the bytes that may be written before the next count */
+    struct map allowances; /* by tenant */
 };
 
 void store_responses_open(struct store_responses *store, const char *folder, uint64_t tenant_bytes_max);

@@ -69,7 +69,7 @@ static void do_jobs(void)
     while (lab->jobs_count > 0) {
         struct store_job *job = lab->jobs[0];
         memmove(lab->jobs, lab->jobs + 1, --lab->jobs_count * sizeof(struct store_job *));
-        if (job->op >= STORE_GET_RESPONSE) {
+        if (job->op >= STORE_GET_RESPONSE && job->op != STORE_REMOVE) {
             store_responses_do(&responses, job);
         } else {
             store_folder_do(&folder, job);

@@ -187,17 +187,6 @@ static void bad_references_are_named(void **state)
     }
 }
 
-static void the_oldest_make_room(void **state)
-{
-    (void)state;
-    for (unsigned i = 1; i <= QUOTA_FILES + 8; i++) {
-        turn("'input':'a'", NULL, "A");
-        set_age(i, 100 - i);
-    }
-    assert_true(!file_exists(file_of(8)) && file_exists(file_of(9)));
-    assert_true(pair_metric(&pair, "\nshoal_responses_evicted_total") == 8);
-}
-
 static void sweep_at(uint64_t wall_s)
 {
     for (int i = 0; i < 2; i++) {
@@ -226,11 +215,100 @@ static void responses_expire_and_go_when_switched_off(void **state)
     assert_false(file_exists(file_of(2)));
 }
 
+/* As a router sees it whose cluster comes back from a backup in which the tenant has that setting. */
+static void restore(uint64_t keep_s)
+{
+    struct proto_view view = *router_view(lab->router);
+    struct proto_view_tenant tenants[] = {view.tenants[0], view.tenants[1]};
+    tenants[0].store_responses_s = pair.tenants[0].store_responses_s = keep_s;
+    view.tenants = tenants;
+    view.incarnation++;
+    lab_offer_view(lab, view);
+    do_jobs();
+}
+
+static void sweep_fresh_at(uint64_t wall_s)
+{
+    lab_contact(lab, 0);
+    sweep_at(wall_s);
+}
+
+static void a_restore_shortens_no_life_and_lengthens_none(void **state)
+{
+    (void)state;
+    pair.tenants[0].store_responses_s = 9000;
+    pair_view(&pair);
+    turn("'input':'a'", NULL, "A");
+    set_age(1, 0);
+    restore(0);
+    sweep_fresh_at(NOW_S);
+    restore(10);
+    turn("'input':'a'", NULL, "A");
+    set_age(2, -3000);
+    sweep_fresh_at(NOW_S + 7200);
+    assert_true(file_exists(file_of(1)) && !file_exists(file_of(2)));
+    sweep_fresh_at(NOW_S + 10800);
+    assert_false(file_exists(file_of(1)));
+}
+
+static void a_leap_of_the_clocks_deletes_nothing_for_a_day(void **state)
+{
+    (void)state;
+    const uint64_t wrong_s = NOW_S + 365 * 86400;
+    pair.tenants[0].store_responses_s = 30 * 86400;
+    pair_view(&pair);
+    turn("'input':'a'", NULL, "A");
+    set_age(1, 0);
+    for (int mistake = 0; mistake < 2; mistake++) {
+        sweep_fresh_at(NOW_S);
+        sweep_fresh_at(NOW_S + 3600);
+        for (uint64_t hour = 0; hour < 24; hour++) {
+            sweep_fresh_at(wrong_s + hour * 3600);
+        }
+        assert_true(file_exists(file_of(1)));
+    }
+    sweep_fresh_at(wrong_s + 86400);
+    assert_false(file_exists(file_of(1)));
+}
+
+static void what_names_no_maker_is_read_as_it_was_stored(void **state)
+{
+    (void)state;
+    static const char turn_text[] = "[],[{\"role\":\"user\",\"content\":\"a\"}]", response[] = "{\"id\":\"old\"}";
+    uint8_t header[8 + OBJECT_ID_BYTES + 24] = "shoal-r1";
+    struct buf file;
+    turn("'input':'a'", NULL, "A");
+    store_u64le(header + 48, 2);
+    store_u64le(header + 56, strlen(turn_text));
+    store_u64le(header + 64, strlen(response));
+    buf_init(&file, 4096);
+    buf_append(&file, header, sizeof(header));
+    buf_append_text(&file, turn_text);
+    buf_append_text(&file, response);
+    assert_int_equal(file_write_atomic(file_of(1), buf_bytes(&file), 0600, NULL), STATUS_OK);
+    buf_free(&file);
+    expect(call("GET", URL(1), "sk-1"), 200, response);
+    turn(AFTER(1) "'input':'b'", "ab", "B");
+}
+
 static void expect_warning(const char *part)
 {
     char warning[320] = "";
     router_warn(lab->router, warning, sizeof(warning));
     assert_non_null(strstr(warning, part));
+}
+
+static void a_tenant_without_room_loses_nothing(void **state)
+{
+    (void)state;
+    for (unsigned i = 1; i <= QUOTA_FILES; i++) {
+        turn("'input':'a'", NULL, "A");
+    }
+    expect(generate("'input':'a'", NULL, "A"), 200, "\"store\":false");
+    expect_warning("tenant t1: it has used up");
+    expect(call("GET", URL(1), "sk-1"), 200, "");
+    expect(call("DELETE", URL(1), "sk-1"), 200, "");
+    turn("'input':'a'", NULL, "A");
 }
 
 static void a_failing_folder_costs_no_response(void **state)
@@ -290,7 +368,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(only_its_own_tenant_reaches_a_response, begin, end),
         cmocka_unit_test_setup_teardown(nothing_is_stored_unless_tenant_and_client_agree, begin, end),
         cmocka_unit_test_setup_teardown(bad_references_are_named, begin, end),
-        cmocka_unit_test_setup_teardown(the_oldest_make_room, begin, end),
+        cmocka_unit_test_setup_teardown(a_tenant_without_room_loses_nothing, begin, end),
+        cmocka_unit_test_setup_teardown(a_restore_shortens_no_life_and_lengthens_none, begin, end),
+        cmocka_unit_test_setup_teardown(a_leap_of_the_clocks_deletes_nothing_for_a_day, begin, end),
+        cmocka_unit_test_setup_teardown(what_names_no_maker_is_read_as_it_was_stored, begin, end),
         cmocka_unit_test_setup_teardown(responses_expire_and_go_when_switched_off, begin, end),
         cmocka_unit_test_setup_teardown(a_failing_folder_costs_no_response, begin, end),
         cmocka_unit_test_setup_teardown(a_hanging_folder_holds_nobody_for_long, begin, end),

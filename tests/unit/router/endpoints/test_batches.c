@@ -7,6 +7,7 @@
 #include "router/batches/lanes.h"
 #include "router/endpoints/router_batches.h"
 #include "router/shell/store.h"
+#include "router/shell/store_time.h"
 #include "tests/unit/router/lab_pair.h"
 
 #define FILE_ID "file-00000000000000000000000000000001"
@@ -260,8 +261,56 @@ static void a_batch_expires_and_is_deleted_later(void **state)
     assert_int_equal(requests_charged(), 1);
     wall_s += KEEP_S;
     pass();
+    wall_s += STORE_GRACE_S; /* to the folder, that was a leap */
+    pass();
     expect("No such batch");
     assert_non_null(strstr(ask("GET", "/v1/files", ""), "\"data\":[]"));
+}
+
+static size_t count_files(const char *tenant)
+{
+    char *its = file_join(path, tenant);
+    struct file_names names = file_list(its);
+    const size_t count = names.count;
+    file_names_free(&names);
+    mem_free(its);
+    return count;
+}
+
+static void a_leap_of_the_clocks_deletes_no_file_for_a_day(void **state)
+{
+    (void)state;
+    char tenant[STORE_TENANT_BYTES];
+    begin(LINE("a"));
+    batches_tenant_folder(&router_view(lab->router)->tenants[1], tenant);
+    pass();
+    answer_last();
+    pass();
+    const size_t count = count_files(tenant);
+    wall_s += UINT64_C(365) * 86400;
+    pass();
+    assert_true(count > 0 && count_files(tenant) == count);
+    wall_s += 86400;
+    pass();
+    assert_int_equal(count_files(tenant), 0);
+}
+
+static void the_open_batch_of_a_removed_tenant_goes_when_it_is_over(void **state)
+{
+    (void)state;
+    struct store_job job;
+    begin(LINE("a"));
+    pass();
+    store_job_init(&job);
+    job.op = STORE_REMOVE;
+    batches_tenant_folder(&router_view(lab->router)->tenants[1], job.tenant);
+    store_folder_do(&folder, &job);
+    assert_non_null(strstr(ask("GET", "/v1/files", ""), "\"data\":[]"));
+    answer_last();
+    pass();
+    assert_int_equal(requests_charged(), 1);
+    assert_int_equal(count_files(job.tenant) + count_files("open"), 0);
+    store_job_free(&job);
 }
 
 static void a_revoked_key_runs_no_more_lines(void **state)
@@ -506,6 +555,8 @@ int main(void)
         cmocka_unit_test_teardown(lines_wait_for_idle_capacity, end),
         cmocka_unit_test_teardown(a_batch_expires_and_is_deleted_later, end),
         cmocka_unit_test_teardown(a_revoked_key_runs_no_more_lines, end),
+        cmocka_unit_test_teardown(a_leap_of_the_clocks_deletes_no_file_for_a_day, end),
+        cmocka_unit_test_teardown(the_open_batch_of_a_removed_tenant_goes_when_it_is_over, end),
         cmocka_unit_test_teardown(a_router_outside_gives_up_a_batch_and_does_not_claim_it_again, end),
         cmocka_unit_test_teardown(a_batch_keeps_the_rule_that_it_was_created_under, end),
     };
