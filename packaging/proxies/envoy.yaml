@@ -27,6 +27,9 @@ static_resources:
                         - match:
                             safe_regex: {regex: "/v1/(files|batches).*"}
                           route: {cluster: batches, timeout: 0s}
+                        # So are stored responses. You can also delete this route if no tenant stores any.
+                        - match: {prefix: /v1/responses}
+                          route: {cluster: responses, timeout: 0s}
                         - match: {prefix: /}
                           route:
                             cluster: routers
@@ -54,11 +57,11 @@ static_resources:
       common_lb_config:
         healthy_panic_threshold: {value: 0}
       # Each stream holds a connection, and the default allows 1,024. The routers shed load themselves.
-      circuit_breakers:
+      circuit_breakers: &unlimited
         thresholds:
           - {max_connections: 16384, max_pending_requests: 16384, max_requests: 16384, max_retries: 1024}
       # A stopping router fails this check for its leave-s, which must be longer than two intervals.
-      health_checks:
+      health_checks: &ready
         - http_health_check: {path: /ready}
           interval: 1s
           no_traffic_interval: 1s
@@ -72,6 +75,23 @@ static_resources:
               - endpoint:
                   address:
                     socket_address: {address: router1.example.com, port_value: 8000}
+              - endpoint:
+                  address:
+                    socket_address: {address: router2.example.com, port_value: 8000}
+    - name: responses
+      type: STRICT_DNS
+      connect_timeout: 2s
+      circuit_breakers: *unlimited
+      health_checks: *ready
+      load_assignment:
+        cluster_name: responses
+        endpoints:
+          - lb_endpoints:
+              - endpoint:
+                  address:
+                    socket_address: {address: router1.example.com, port_value: 8000}
+          - priority: 1
+            lb_endpoints:
               - endpoint:
                   address:
                     socket_address: {address: router2.example.com, port_value: 8000}

@@ -42,7 +42,7 @@ def proxy(name, folder, router_ports):
     text = (FILES / {"nginx": "nginx.conf", "haproxy": "haproxy.cfg"}[name]).read_text()
     text, listeners = re.subn(r"(listen|bind) :?8080", rf"\1 127.0.0.1:{port}", text)
     text, routers = re.subn(r"router(\d)\.example\.com:8000", lambda it: f"127.0.0.1:{router_ports[int(it[1]) - 1]}", text)
-    assert (listeners, routers) == (1, 3)  # the first once more, for batches
+    assert (listeners, routers) == (1, 5)  # both once more for responses, and the first for batches
     (folder / "shoal.conf").write_text(re.sub(r"(?m)^ +(user|group) haproxy$", "", text))
     (folder / "main.conf").write_text(NGINX_MAIN)
     words = {"nginx": ["-e", "stderr", "-p", folder, "-c", "main.conf"], "haproxy": ["-dW", "-f", folder / "shoal.conf"]}[name]
@@ -147,6 +147,32 @@ def test_events_are_not_buffered_and_posts_are_not_repeated(name, tmp_path):
         sizes = [10, 2 << 20]  # the second is above NGINX's default limit
         assert [status_of(f"{url}/v1/completions", b"x" * size) for size in sizes] == [502, 502]
         assert HeldRouter.posts == sizes
+
+
+class NamedRouter(HeldRouter):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(str(self.server.server_port).encode())
+
+
+@pytest.mark.parametrize("name", ["nginx", "haproxy"])
+def test_responses_go_to_one_router_while_it_serves(name, tmp_path):
+    def answering(path):
+        return {int(urllib.request.urlopen(url + path, b"{}", timeout=60).read()) for _ in range(8)}
+
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), NamedRouter)) for _ in range(2)]
+        for server in servers:
+            threading.Thread(target=server.serve_forever).start()
+            stack.callback(server.shutdown)
+        first, second = (server.server_port for server in servers)
+        url = stack.enter_context(proxy(name, tmp_path, [first, second]))
+        assert (answering("/v1/completions"), answering("/v1/responses")) == ({first, second}, {first})
+        servers[0].shutdown()
+        servers[0].server_close()
+        assert answering("/v1/responses") == {second}
 
 
 ENVOY_CHECK = """
