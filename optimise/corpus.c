@@ -118,7 +118,7 @@ static enum status encode_chat(const struct reader *reader, const struct dataset
     const struct template_context context = {.root = root,
                                              .bos_token = reader->bos_text,
                                              .eos_token = reader->eos_text,
-.named_tokens = reader->desc->named_tokens,
+                                             .named_tokens = reader->desc->named_tokens,
                                              .add_generation_prompt = count < json_count(all),
                                              .fit_content = true,
                                              .now_s = TEMPLATE_NOW_S};

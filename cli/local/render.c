@@ -111,7 +111,8 @@ static enum status render(struct render_command *command, struct bytes source, c
     const struct template_context context = {.root = root,
                                              .bos_token = json_get(root, "bos_token") == NULL ? command->bos : NULL,
                                              .eos_token = json_get(root, "eos_token") == NULL ? command->eos : NULL,
-.named_tokens = command->texts.desc != NULL ? command->texts.desc->named_tokens : NULL,
+                                             .named_tokens =
+                                                 command->texts.desc != NULL ? command->texts.desc->named_tokens : NULL,
                                              .now_s = command->now_s};
     return template_render(command->parsed, &context, result, error);
 }

@@ -34,7 +34,8 @@ enum status reviewing_check_path(const char *path, const char *adapter, bool is_
     return reviewing_check_adapter(path, (struct bytes){0}, adapter, is_foreign, error);
 }
 
-enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter, bool is_foreign, struct error *error)
+enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter, bool is_foreign,
+                                    struct error *error)
 {
     struct model_desc *desc = NULL;
     if ((!file_is_dir(adapter != NULL ? adapter : path) && !onnx_is_graph(path)) ||

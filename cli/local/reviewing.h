@@ -13,6 +13,7 @@ MUST_CHECK enum status reviewing_check(const struct model_desc *desc, const char
 MUST_CHECK enum status reviewing_check_path(const char *path, const char *adapter, bool is_foreign,
                                             struct error *error);
 /* The same for an adapter of that model, which is served with that chat_template setting. */
-MUST_CHECK enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter, bool is_foreign, struct error *error);
+MUST_CHECK enum status reviewing_check_adapter(const char *path, struct bytes chat_template, const char *adapter,
+                                               bool is_foreign, struct error *error);
 
 #endif

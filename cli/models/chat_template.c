@@ -72,6 +72,13 @@ bool chat_template_abridge(const struct setting *setting, const void *record, st
     return true;
 }
 
+bool chat_template_loses_calls(const struct model_desc *desc, const struct proto_view_model *model)
+{
+    const bool detects = model->tool_format.length == 0 || bytes_is(model->tool_format, "auto");
+    return detects && desc->pooling == MODEL_POOLING_NONE &&
+           toolcall_is_unreadable(desc->tool_template != NULL ? desc->tool_template : desc->chat_template);
+}
+
 /* NULL: nothing is wrong. */
 static const char *warning_of(const struct model_desc *desc, const struct proto_view_model *model)
 {
@@ -85,10 +92,7 @@ static const char *warning_of(const struct model_desc *desc, const struct proto_
                "publisher's wording and levels of reasoning effort, set --chat-template to a Jinja file, or use --pass "
                "chat";
     }
-    const bool detects = model->tool_format.length == 0 || bytes_is(model->tool_format, "auto");
-    return detects && toolcall_is_unreadable(desc->tool_template != NULL ? desc->tool_template : desc->chat_template)
-               ? ": " TOOLCALL_UNREADABLE
-               : NULL;
+    return chat_template_loses_calls(desc, model) ? " refuses requests with tools: " TOOLCALL_UNREADABLE : NULL;
 }
 
 void chat_template_warn(const struct proto_view_model *before, const struct proto_view_model *after)

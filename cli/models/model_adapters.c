@@ -43,8 +43,9 @@ static enum status check_pair(const struct proto_view_model *adapter, const stru
                      : error_set(error, STATUS_UNSUPPORTED, "the engine %.*s takes PEFT folders, not GGUF",
                                  (int)base->engine.length, (const char *)base->engine.data);
         char *base_path = path_of(base);
-        status =
-            status == STATUS_OK ? reviewing_check_adapter(base_path, base->chat_template, path, settings_are_foreign(base), error) : status;
+        status = status == STATUS_OK
+                     ? reviewing_check_adapter(base_path, base->chat_template, path, settings_are_foreign(base), error)
+                     : status;
         mem_free(base_path);
     }
     if (status != STATUS_OK) {
@@ -76,7 +77,10 @@ enum status model_adapters_check(const struct proto_view_model *models, size_t c
             status = check_pair(&models[i], model, reads, error);
         }
     }
-    return status == STATUS_OK && settings_are_of_adapter(model) ? check_pair(model, base, reads, error) : status;
+    if (status != STATUS_OK || !settings_are_of_adapter(model)) {
+        return status;
+    }
+    return check_pair(model, base, reads || !before->is_strict, error); /* an earlier release asked less of it */
 }
 
 enum status model_adapters_check_removal(const struct proto_view_model *models, size_t count, struct bytes name,

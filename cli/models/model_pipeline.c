@@ -4,12 +4,40 @@
 #include <stdio.h>
 
 #include "base/file.h"
+#include "base/mem.h"
 #include "cli/models/chat_template.h"
+#include "model/builtin_templates.h"
+#include "model/formats/review.h"
 #include "model/onnx.h"
 #include "model/passed.h"
 #include "model/sentence.h"
 #include "proto/passed.h"
 #include "proto/settings.h"
+#include "text/chat/toolcall_detect.h"
+
+/* An earlier release took models that this one refuses, wholly or with tools. They serve on until their next change. */
+static enum status check_settled(const char *path, const struct proto_view_model *model, struct error *error)
+{
+    struct model_desc *desc = NULL;
+    if (model_open(path, &(struct model_options){.vocab_only = true}, &desc, NULL) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    struct review *review = mem_new(struct review);
+    review_folder(desc, NULL, true, review);
+    enum status status = review->refusal.status;
+    if (status != STATUS_OK) {
+        *error = review->refusal;
+    } else if (builtin_templates_apply(desc, model->chat_template, &(struct error){0}) == STATUS_OK &&
+               chat_template_loses_calls(desc, model)) {
+        status = error_set(error, STATUS_UNSUPPORTED, TOOLCALL_UNREADABLE);
+    }
+    if (status != STATUS_OK) {
+        error_prefix(error, "%.200s serves as before, but a change must settle this", path);
+    }
+    mem_free(review);
+    model_close(desc);
+    return status;
+}
 
 enum status model_pipeline_check(const struct proto_view_model *before, const struct proto_view_model *after,
                                  struct error *error)
@@ -23,6 +51,10 @@ enum status model_pipeline_check(const struct proto_view_model *before, const st
             fprintf(stderr, "Note: " MODEL_PASSED_NOTE "%s\n", task);
         }
         return STATUS_OK;
+    }
+    const bool changes_old = before != NULL && !before->is_strict && settings_effects(before, after) != 0;
+    if (changes_old && !settings_are_of_adapter(after) && check_settled(path, after, error) != STATUS_OK) {
+        return error->status;
     }
     chat_template_warn(before, after);
     if (settings_are_legacy(before != NULL ? before : &added, after) || !(file_is_dir(path) || onnx_is_graph(path)) ||

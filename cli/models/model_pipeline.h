@@ -5,7 +5,8 @@
 
 #include "proto/proto.h"
 
-/* `before` is NULL for a new model. One that keeps its path, engine and pipeline always passes. It also warns of a missing chat template. */
+/* `before` is NULL for a new model. One that keeps its path, engine and pipeline passes, unless an earlier release added it
+ * with a fault that the change leaves in place. It also warns of a missing chat template. */
 MUST_CHECK enum status model_pipeline_check(const struct proto_view_model *before, const struct proto_view_model *after,
                                             struct error *error);
 

@@ -182,7 +182,8 @@ static void print_text(const struct run *run, const struct train_result *result,
         printf("Wrote %s/trl and %s/deepspeed: %zu examples to train on, and %zu held out\n", run->output, run->output,
                training, held_out);
         if (run->counts.cut_off > 0) {
-            printf("Answers that were cut off and left out: %zu. To keep them, raise --max-tokens or --context\n", run->counts.cut_off);
+            printf("Answers that were cut off and left out: %zu. To keep them, raise --max-tokens or --context\n",
+                   run->counts.cut_off);
         }
         return;
     }

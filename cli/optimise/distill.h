@@ -45,6 +45,7 @@ void distill_data_free(struct distill_data *data);
 struct distill_counts {
     size_t training, held_out, cut_off;
 };
-MUST_CHECK enum status distill_export(const struct distill_data *data, const char *folder, struct distill_counts *counts, struct error *error);
+MUST_CHECK enum status distill_export(const struct distill_data *data, const char *folder,
+                                      struct distill_counts *counts, struct error *error);
 
 #endif

@@ -74,7 +74,8 @@ static enum status write_line(const struct distill_data *data, size_t index, enu
 static bool is_whole(const struct distill_data *data, size_t index)
 {
     const struct example *example = &data->examples[index];
-    return example->answer_count > 0 && teacher_is_end(data->words->desc, example->answer[example->answer_count - 1].id);
+    return example->answer_count > 0 &&
+           teacher_is_end(data->words->desc, example->answer[example->answer_count - 1].id);
 }
 
 static enum status write_file(const struct distill_data *data, const char *path, enum form form, bool is_held_out,
@@ -96,7 +97,8 @@ static enum status write_file(const struct distill_data *data, const char *path,
     return status;
 }
 
-enum status distill_export(const struct distill_data *data, const char *folder, struct distill_counts *counts, struct error *error)
+enum status distill_export(const struct distill_data *data, const char *folder, struct distill_counts *counts,
+                           struct error *error)
 {
     enum form trl = FORM_TRL_CHATS;
     *counts = (struct distill_counts){0};

@@ -169,7 +169,7 @@ enum status run_model_encode_chat(const struct run_model *model, const struct js
     const struct template_context context = {.root = root,
                                              .bos_token = model->bos_text,
                                              .eos_token = model->eos_text,
-.named_tokens = model->desc->named_tokens,
+                                             .named_tokens = model->desc->named_tokens,
                                              .add_generation_prompt = true,
                                              .fit_content = true,
                                              .now_s = (int64_t)(clock_wall_us() / 1000000)};

@@ -327,6 +327,7 @@ void fsm_apply_model_put(struct fsm *fsm, const struct proto_cmd_model_put *comm
     struct proto_view_model after = normalised(from);
     settings_copy_state(&after, known != NULL ? known->spec : NULL);
     after.defaults_to_full |= known == NULL && fsm->level >= PROTO_FIELD_LEVEL(view_model, defaults_to_full);
+    after.is_strict |= known == NULL && fsm->level >= PROTO_FIELD_LEVEL(view_model, is_strict);
     const bool goes_back = fsm_version_goes_back(fsm, known, &after, command);
     const bool begins = !goes_back && begins_version(fsm, known, &after, command),
                rolls = begins && fsm_version_rolls(fsm, known);

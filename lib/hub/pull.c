@@ -225,13 +225,25 @@ static enum status take_files(struct pull *pull, size_t first, struct error *err
     return status == STATUS_OK ? take_group(pull, first, true, error) : status;
 }
 
+/* What an earlier release has downloaded may be in service, and `shoal up` pulls it again. */
+static enum status check_two_sets(const struct pull *pull, struct error *error)
+{
+    const struct hub_name *name = pull->repo.name;
+    char *earlier = NULL;
+    if (hub_pull_find(pull->settings, name, &earlier, NULL) != STATUS_OK)
+        return error_set(error, STATUS_UNSUPPORTED, "%s: " REVIEW_TWO_SETS_OF_WEIGHTS, name->repo);
+    hub_watch_say(pull->watch, "%s: " REVIEW_TWO_SETS_OF_WEIGHTS, name->repo);
+    mem_free(earlier);
+    return STATUS_OK;
+}
+
 static enum status pull_repo(struct pull *pull, char **path, struct error *error)
 {
     const struct hub_name *name = pull->repo.name;
     char *blobs = file_join(pull->folder, "blobs");
     enum status status = hub_choose(&pull->repo.files, name, &pull->choice, error);
     if (status == STATUS_OK && pull->choice.ignores_shards)
-        hub_watch_say(pull->watch, "%s: " REVIEW_TWO_SETS_OF_WEIGHTS, name->repo);
+        status = check_two_sets(pull, error);
     if (status == STATUS_OK)
         status = file_make_dirs(blobs, 0755, error);
     if (status == STATUS_OK)

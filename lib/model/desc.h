@@ -316,7 +316,7 @@ struct model_desc {
     bool add_bos;         /* a raw prompt gets it in front */
     uint32_t eos_ids[16]; /* the set that ends generation; the first is the templates' eos_token */
     size_t eos_count;
-    bool lists_ends; /* its folder's eos_token_id has several ids */
+    bool lists_ends;                                                   /* its folder's eos_token_id has several ids */
     struct model_named_token named_tokens[MODEL_NAMED_TOKENS_MAX + 1]; /* other than bos_token and eos_token */
     struct model_sampling sampling;
     struct vocab *vocab;              /* NULL when the folder has no tokenizer */

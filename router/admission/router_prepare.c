@@ -168,6 +168,7 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->admission.tool_format = asked->tool_format;
     request->admission.reasoning_format = asked->reasoning_format;
     prepare_settle(router, request, version);
+    asked->has_old_model = !host->is_strict;
     asked->has_old_engines = bound_is_wanted(asked) && fleet_has_old_engines(&router->fleet);
     asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
                                                .is_foreign = settings_are_foreign(version)};
@@ -373,7 +374,8 @@ const char *prepare_field_that_needs(const struct request *request, uint64_t fea
         {PROTO_FEATURE_IGNORE_EOS, sampling->ignore_eos, "ignore_eos"},
         {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "top_k", sampling->top_k > 0), "top_k"},
         {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "min_p", sampling->min_p > 0), "min_p"},
-        {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "repetition_penalty", sampling->repetition_penalty != 1), "repetition_penalty"},
+        {PROTO_FEATURE_EXTENSIONS, has_chosen(asked, "repetition_penalty", sampling->repetition_penalty != 1),
+         "repetition_penalty"},
         {PROTO_FEATURE_SALTS, has_chosen(asked, "cache_salt", true), "cache_salt"},
     };
     for (size_t i = 0; i < COUNT_OF(needs); i++) {

@@ -84,7 +84,7 @@ static void write_tool(struct buf *out, const struct openai_tool *tool, bool wit
 }
 
 /* Which tools' arguments are bound to their schemas; the others are any object. */
-enum schemas { SCHEMAS_NONE, SCHEMAS_STRICT, SCHEMAS_ALL };
+enum schemas { SCHEMAS_STRICT, SCHEMAS_ALL };
 
 /* The source of GRAMMAR_TOOLS (grammar/schema_tools.h). behind: the grammar begins behind the form's opening. */
 static void write_tools(struct bound *bound, const struct text_model *text, const struct openai_request *request,
@@ -172,7 +172,7 @@ static bool choose(const struct text_model *text, const struct openai_request *r
         has_format && (tools->choice == OPENAI_CHOOSE_NONE || (model_decides && form == TOOLCALL_NONE));
     if (only_format &&
         (out->section != BOUND_NO_SECTION || reasoning_syntax(text_model_reasoning(text, request))->answer != NULL)) {
-        write_either(out, text, request, TOOLCALL_NONE, SCHEMAS_NONE); /* something may precede the answer */
+        write_either(out, text, request, TOOLCALL_NONE, SCHEMAS_STRICT); /* something may precede the answer */
     } else if (only_format) {
         out->kind = request->format.kind;
         openai_format_write(&request->format, &out->source);
@@ -206,26 +206,22 @@ static bool has_too_many(const struct text_model *text, const struct openai_requ
             !compiles(text, request, bound->kind, &bound->source, NULL, &why) && why.status == STATUS_LIMIT);
 }
 
-/* The schemas of hundreds of tools are more than a grammar holds. Then fewer are bound, and the client is told. */
+/* The schemas of hundreds of tools are more than a grammar holds. Then only the strict ones are bound, and the client is
+ * told. If those are too many as well, compiling refuses the request. */
 static bool choose_what_fits(const struct text_model *text, const struct openai_request *request, struct bound *out,
                              struct openai_error *error)
 {
     const struct openai_tools *tools = &request->tools;
     const bool has_several =
         tools->count > 1 && tools->choice != OPENAI_CHOOSE_NAMED && tools->choice != OPENAI_CHOOSE_NONE;
-    enum schemas most = SCHEMAS_ALL;
-    bool is_chosen = choose(text, request, most, out, error);
-    while (is_chosen && has_several && most != SCHEMAS_NONE && has_too_many(text, request, out)) {
-        most = most == SCHEMAS_ALL ? SCHEMAS_STRICT : SCHEMAS_NONE;
-        is_chosen = choose(text, request, most, out, error);
+    if (!choose(text, request, SCHEMAS_ALL, out, error)) {
+        return false;
     }
-    if (most != SCHEMAS_ALL) {
-        openai_ignore(&out->loose, "tools", bytes_of_text(most == SCHEMAS_NONE ? "strict" : "parameters"));
+    if (!has_several || !has_too_many(text, request, out)) {
+        return true;
     }
-    if (most == SCHEMAS_NONE && tools->choice == OPENAI_CHOOSE_AUTO && request->format.kind == PROTO_GRAMMAR_NONE) {
-        out->kind = PROTO_GRAMMAR_NONE; /* only `strict` wanted a grammar */
-    }
-    return is_chosen;
+    openai_ignore(&out->loose, "tools", BYTES_LITERAL("parameters"));
+    return choose(text, request, SCHEMAS_STRICT, out, error);
 }
 
 static bool compile(const struct text_model *text, const struct openai_request *request, struct bound *bound,
@@ -250,15 +246,24 @@ static bool compile(const struct text_model *text, const struct openai_request *
     return openai_fail(error, 400, "invalid_value", param, "Invalid '%s': %.400s", param, why.text);
 }
 
+/* The model may call a tool in a format that nobody here reads, and nobody has asked for calls as text. */
+static bool would_lose_calls(const struct text_model *text, const struct openai_request *request)
+{
+    if (request->tools.choice == OPENAI_CHOOSE_NONE || request->tool_format >= 0 || request->has_old_model) {
+        return false;
+    }
+    return text_model_calls(text, request) == TOOLCALL_NONE;
+}
+
 bool bound_make(const struct text_model *text, const struct openai_request *request, const struct ids *prompt,
                 struct bound *out, struct openai_error *error)
 {
     *out = (struct bound){.space = request->format.space};
-    const bool is_unknown = request->tool_format < 0 && text_model_calls(text, request) == TOOLCALL_NONE;
-    if (request->tools.choice != OPENAI_CHOOSE_NONE && is_unknown) {
-        return openai_unsupported(error, "tools",
-                                  "is not supported by this model: its format of tool calls is unknown. Ask an operator to set "
-                                  "--tool-calls or --pass chat, or send \"tool_call_format\": \"none\" to get calls as text");
+    if (would_lose_calls(text, request)) {
+        return openai_unsupported(
+            error, "tools",
+            "is not supported by this model: its format of tool calls is unknown. Ask an operator to set "
+            "--tool-calls or --pass chat, or send \"tool_call_format\": \"none\" to get calls as text");
     }
     if (!bound_is_wanted(request)) {
         return true;

@@ -40,9 +40,20 @@ void openai_ignore(struct openai_ignored *ignored, const char *at, struct bytes 
         return;
     }
     buf_append_text(&ignored->names, ignored->named++ > 0 ? ", " : "");
+    if (ignored->count == ignored->tolerated + 1) {
+        ignored->error_at = ignored->names.length;
+    }
     write_plainly(&ignored->names, bytes_of_text(at));
     buf_append_text(&ignored->names, at[0] != 0 ? "." : "");
     write_plainly(&ignored->names, name);
+}
+
+void openai_tolerate(struct openai_ignored *ignored, const char *at, struct bytes name)
+{
+    const size_t error_at = ignored->error_at;
+    openai_ignore(ignored, at, name);
+    ignored->error_at = error_at;
+    ignored->tolerated++;
 }
 
 void openai_ignore_others(struct openai_ignored *ignored, const char *at, const struct json *object,
@@ -64,7 +75,7 @@ void openai_ignore_others(struct openai_ignored *ignored, const char *at, const 
 
 bool openai_ignored_refuse(const struct openai_ignored *ignored, struct openai_error *error)
 {
-    const char *names = buf_text(&ignored->names);
+    const char *names = buf_text(&ignored->names) + ignored->error_at;
     char first[OPENAI_PARAM_MAX];
     (void)snprintf(first, sizeof(first), "%.*s", (int)strcspn(names, ","), names);
     return openai_fail(error, 400, "unknown_parameter", first, "Unknown parameter: '%s'.", first);

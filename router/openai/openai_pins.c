@@ -69,8 +69,7 @@ static struct json *with_item(const struct json *array, size_t index, struct jso
 /* Another dialect's messages are numbered differently, so there the name stands alone. */
 static uint32_t unreadable(struct openai_request *request, const char *at, const char *name)
 {
-    openai_ignore(&request->ignored, request->original == NULL ? at : "", bytes_of_text(name));
-    request->ignored.tolerated++;
+    openai_tolerate(&request->ignored, request->original == NULL ? at : "", bytes_of_text(name));
     return 0;
 }
 

@@ -142,7 +142,8 @@ static bool choose_prompts(const struct sentence *sentence, struct openai_reques
 }
 
 /* With these, other APIs choose among a model's prompts, each in words of its own. */
-static bool check_purpose(const struct sentence *sentence, const struct openai_request *request, struct openai_error *error)
+static bool check_purpose(const struct sentence *sentence, const struct openai_request *request,
+                          struct openai_error *error)
 {
     static const char *const fields[] = {"input_type", "task"};
     bool has_choice = false;
@@ -154,7 +155,8 @@ static bool check_purpose(const struct sentence *sentence, const struct openai_r
     }
     for (size_t i = 0; i < COUNT_OF(fields); i++) {
         if (json_kind(json_get(request->root, fields[i])) != JSON_NULL) {
-            return openai_unsupported(error, fields[i], "is not supported: choose the model's prompt with 'prompt_name'");
+            return openai_unsupported(error, fields[i],
+                                      "is not supported: choose the model's prompt with 'prompt_name'");
         }
     }
     return true;

@@ -97,16 +97,10 @@ static bool read_reasoning(const struct reading *it)
 /* Only the vendor's models know it, and Codex sends it unasked. */
 static bool read_verbosity(const struct reading *it)
 {
-    if (json_is_string(it->value, "medium")) {
-        return true;
+    if (!json_is_string(it->value, "medium")) {
+        openai_tolerate(&it->request->ignored, "", bytes_of_text(it->name));
     }
-    it->request->ignored.tolerated++;
-    return harmless(it);
-}
-
-static bool read_do_sample(const struct reading *it)
-{
-    return json_bool(it->value, true) || json_number(json_get(it->request->root, "temperature"), 1) == 0 || openai_unsupported(it->error, it->name, it->why);
+    return true;
 }
 
 static bool read_names_by_id(const struct reading *it)
@@ -202,7 +196,6 @@ static const struct row {
     {"text output_config output_format format ", FOR_BOTH, refused, "is not supported here: use this endpoint's own fields for formats and efforts"},
     {"previous_response_id conversation ", FOR_BOTH, refused, "is not supported here: send the whole conversation"},
     {"mcp_servers container moderation ", FOR_BOTH, refused, "is not supported: it needs the vendor's machines"},
-    {"do_sample ", FOR_BOTH, read_do_sample, "is not supported: set 'temperature' to 0"},
     {"mirostat mirostat_mode dry_multiplier xtc_probability top_a dynatemp_range no_repeat_ngram_size ", FOR_BOTH, refused, "is not supported"},
     {"typical_p tfs_z num_beams num_return_sequences ", FOR_BOTH, refused_unless_1, "is only supported with the value 1"},
 
@@ -228,7 +221,13 @@ static const struct row {
 static const struct synonym {
     const char *name, *own;
     int where;
-    enum { SYNONYM_ANY, SYNONYM_SWITCH, SYNONYM_LIMIT /* -1: none */, SYNONYM_SYSTEM /* a message before the others */ } kind;
+    enum {
+        SYNONYM_ANY,
+        SYNONYM_SWITCH,
+        SYNONYM_LIMIT,   /* -1: none */
+        SYNONYM_SAMPLES, /* false overrules any temperature, as in transformers */
+        SYNONYM_SYSTEM   /* a message before the others */
+    } kind;
 } synonyms[] = {
     {"max_output_tokens", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
     {"max_new_tokens", "max_tokens", FOR_BOTH, SYNONYM_LIMIT},
@@ -238,6 +237,7 @@ static const struct synonym {
     {"stop_sequences", "stop", FOR_BOTH, SYNONYM_ANY},
     {"stop_strings", "stop", FOR_BOTH, SYNONYM_ANY},
     {"repeat_penalty", "repetition_penalty", FOR_BOTH, SYNONYM_ANY},
+    {"do_sample", "temperature", FOR_BOTH, SYNONYM_SAMPLES},
     {"random_seed", "seed", FOR_BOTH, SYNONYM_ANY},
     {"instructions", "messages", FOR_CHAT, SYNONYM_SYSTEM},
     {"system", "messages", FOR_CHAT, SYNONYM_SYSTEM},
@@ -328,13 +328,23 @@ static bool apply_synonym(struct json *root, const struct synonym *synonym, stru
     if (synonym->kind == SYNONYM_SYSTEM) {
         return put_system(root, synonym->name, value, error);
     }
-    if (synonym->kind == SYNONYM_SWITCH && !openai_read_bool(&(bool){false}, synonym->name, value, error)) {
+    const bool is_switch = synonym->kind == SYNONYM_SWITCH || synonym->kind == SYNONYM_SAMPLES;
+    bool is_on = false;
+    if (is_switch && !openai_read_bool(&is_on, synonym->name, value, error)) {
         return false;
+    }
+    if (synonym->kind == SYNONYM_SAMPLES) {
+        struct json *zero = NULL;
+        if (!is_on && json_parse(BYTES_LITERAL("0"), &zero, &(struct error){0}) == STATUS_OK) {
+            openai_put(root, synonym->own, zero);
+        }
+        return true;
     }
     const struct json *own = get_path(root, synonym->own);
     if (own != NULL && !are_equal(own, value)) {
         return openai_fail(error, 400, "invalid_value", synonym->name,
-                           "Invalid '%s': it means '%s', which has another value; use only one of them.", synonym->name, synonym->own);
+                           "Invalid '%s': it means '%s', which has another value; use only one of them.", synonym->name,
+                           synonym->own);
     }
     put_path(root, synonym->own, value);
     return true;
@@ -364,10 +374,13 @@ void openai_synonyms_name(const struct openai_request *request, int where, struc
 {
     for (size_t i = 0; request->original == NULL && i < COUNT_OF(synonyms); i++) {
         const struct synonym *synonym = &synonyms[i];
-        const bool is_about = strcspn(error->param, "[") == strlen(synonym->own) && bytes_starts_with(bytes_of_text(error->param), bytes_of_text(synonym->own));
-        if (is_about && (synonym->where & where) != 0 && get_path(request->root, synonym->name) != NULL) {
+        const bool is_about = bytes_is(bytes_of(error->param, strcspn(error->param, "[")), synonym->own);
+        const struct json *value = get_path(request->root, synonym->name);
+        if (is_about && value != NULL && (synonym->where & where) != 0 &&
+            value == get_path(request->root, synonym->own)) {
             const size_t used = strlen(error->message);
-            (void)format_into(error->message + used, sizeof(error->message) - used, " The request has it as '%s'.", synonym->name);
+            (void)format_into(error->message + used, sizeof(error->message) - used, " The request has it as '%s'.",
+                              synonym->name);
             (void)format_into(error->param, sizeof(error->param), "%s", synonym->name);
         }
     }

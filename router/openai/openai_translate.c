@@ -101,15 +101,19 @@ struct json *openai_leave_out(struct openai_ignored *ignored, const char *at, co
 
 /* Whoever offers one of these wants an answer from its files, pages or programs. Coding agents offer others unasked, such as
  * web_search and image_generation, and work without them. */
-bool openai_leave_out_tool(struct openai_ignored *ignored, const char *at, const struct json *type, struct openai_error *error)
+bool openai_leave_out_tool(struct openai_ignored *ignored, const char *at, const struct json *type,
+                           struct openai_error *error)
 {
-    static const char *const needed[] = {"file_search", "web_fetch", "mcp",     "code_interpreter", "code_execution",
-                                         "shell",       "computer",  "browser", "video_"};
+    static const char *const needed[] = {"file_search",      "web_fetch",      "mcp",
+                                         "code_interpreter", "code_execution", "shell",
+                                         "computer",         "browser",        "video_"};
     for (size_t i = 0; i < COUNT_OF(needed); i++) {
         if (bytes_starts_with(json_string(type), bytes_of_text(needed[i]))) {
             return openai_fail(error, 400, "unsupported_parameter", at,
-                               "Unsupported parameter: '%s' is of the type '%.64s', which only its vendor can serve. Remove it, or offer a "
-                               "function that you run yourself.", at, json_text(type));
+                               "Unsupported parameter: '%s' is of the type '%.64s', which only its vendor can serve. "
+                               "Remove it, or offer a "
+                               "function that you run yourself.",
+                               at, json_text(type));
         }
     }
     openai_ignore(ignored, at, json_string(type));

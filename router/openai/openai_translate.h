@@ -45,7 +45,8 @@ void openai_put(struct json *object, const char *name, struct json *value);
 struct json *openai_leave_out(struct openai_ignored *ignored, const char *at, const struct json *type);
 struct json *openai_note(const struct json *type); /* the note alone */
 /* For a tool that only its vendor runs: names it among the ignored, or refuses it if the answer would be wrong without it. */
-bool openai_leave_out_tool(struct openai_ignored *ignored, const char *at, const struct json *type, struct openai_error *error);
+bool openai_leave_out_tool(struct openai_ignored *ignored, const char *at, const struct json *type,
+                           struct openai_error *error);
 
 /* A sealed thought: its own text, in hex. It is no secret to its client, who has it beside in clear;
  * clients that keep nothing else bring it back. */

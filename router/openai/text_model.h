@@ -39,7 +39,7 @@ struct text_model {
     struct template *template;       /* NULL: the model has none, or none that shoal reads */
     struct template *tool_template;  /* for chats that bring tools, if the model has one of its own for them */
     char *template_error;            /* why not; NULL when there simply is none */
-    char *refusal; /* why its folder would be refused if it were added now; NULL: it would not */
+    char *refusal;                   /* why its folder would be refused if it were added now; NULL: it would not */
     char *bos_token;                 /* texts; NULL: none */
     char *eos_token;
     enum toolcall_format toolcall; /* as the template has them */

@@ -9,23 +9,15 @@
 static openai_field_write write_limit, write_text, write_include;
 static openai_field_write nothing_kept, not_in_background, write_top;
 
-static const struct openai_translated fields[] =
-    {
-        {"input", openai_pass_over}, /* with the instructions: openai_responses_messages */
-        {"instructions", openai_pass_over},
-        {"max_output_tokens", write_limit},
-        {"text", write_text},
-        {"tools", openai_pass_over}, /* with those in the input, and the choice: openai_responses_offer */
-        {"tool_choice", openai_pass_over},
-        {"include", write_include},
-        {"previous_response_id", nothing_kept},
-        {"conversation", nothing_kept},
-        {"prompt", nothing_kept},
-        {"background", not_in_background},
-        {"top_logprobs", write_top},
-        {"store", openai_pass_over},      /* by responses_stored */
-        {"truncation", openai_pass_over}, /* the answer says "disabled": what is too long is refused */
-        {"max_tool_calls", openai_pass_over},
+static const struct openai_translated fields[] = {
+    {"input", openai_pass_over}, /* with the instructions: openai_responses_messages */
+    {"instructions", openai_pass_over},   {"max_output_tokens", write_limit}, {"text", write_text},
+    {"tools", openai_pass_over}, /* with those in the input, and the choice: openai_responses_offer */
+    {"tool_choice", openai_pass_over},    {"include", write_include},         {"previous_response_id", nothing_kept},
+    {"conversation", nothing_kept},       {"prompt", nothing_kept},           {"background", not_in_background},
+    {"top_logprobs", write_top},          {"store", openai_pass_over}, /* by responses_stored */
+    {"truncation", openai_pass_over}, /* the answer says "disabled": what is too long is refused */
+    {"max_tool_calls", openai_pass_over},
 };
 
 /* A chat's own names for the above, and what only a chat has. */

@@ -181,6 +181,9 @@ static bool read_tool(struct reader *it, const struct json *entry, const struct 
     if (json_is_string(type, "function")) {
         openai_ignore_others(it->ignored, at, entry, known, COUNT_OF(known));
     }
+    if (json_is_string(json_get(json_get(entry, "format"), "type"), "grammar")) {
+        openai_tolerate(it->ignored, at, BYTES_LITERAL("format")); /* only shown to the model; Codex sends it unasked */
+    }
     if (json_is_string(type, "function") || tool != NULL) {
         return add_function(it, entry, group, tool);
     }

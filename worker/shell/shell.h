@@ -119,11 +119,11 @@ struct shell {
     struct engine_info info;
     struct engine_load load;
     struct tier_use tier;
-    uint64_t load_handle; /* the newest stream that it has in it */
-    double pull_token_s;  /* of a token from a sibling; 0: not known */
-    struct peers *peers;  /* of a foreign server with KV transfer; NULL otherwise */
+    uint64_t load_handle;     /* the newest stream that it has in it */
+    double pull_token_s;      /* of a token from a sibling; 0: not known */
+    struct peers *peers;      /* of a foreign server with KV transfer; NULL otherwise */
     uint64_t features, lacks; /* as in the report */
-    struct rate tokens;   /* that streams got */
+    struct rate tokens;       /* that streams got */
     struct shell_done done;
     uint64_t garbage_told[GARBAGE_KINDS]; /* to the agent, which has a page for it */
     uint64_t timeline_until_us;           /* while threads are recorded: until then */

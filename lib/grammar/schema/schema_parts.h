@@ -58,9 +58,9 @@ struct schema_range {
     bool has_min, has_max, has_integer_min, has_integer_max;
     decimal min, max; /* inclusive */
     int64_t integer_min, integer_max;
-    int64_t multiple; /* 0: any */
+    int64_t multiple;       /* 0: any */
     uint32_t multiple_node; /* the last that has one */
-    bool never;       /* no number that can be spelled is in it */
+    bool never;             /* no number that can be spelled is in it */
 };
 
 /* What an alternative's nodes demand together. */

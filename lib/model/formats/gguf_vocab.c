@@ -12,8 +12,8 @@
 #include "model/gguf.h"
 #include "model/owner.h"
 #include "model/vocabulary/pretokenizers.h"
-#include "model/vocabulary/vocab_make.h"
 #include "model/vocabulary/tokenizer_config.h"
+#include "model/vocabulary/vocab_make.h"
 
 /* tokenizer.ggml.token_type: 1 to 6. */
 static const enum vocab_kind kinds[] = {VOCAB_UNUSED,       VOCAB_NORMAL, VOCAB_UNKNOWN, VOCAB_CONTROL,
@@ -215,8 +215,11 @@ static enum status load_template(const struct gguf *gguf, const char *key, struc
 }
 
 const struct gguf_named_token gguf_named_tokens[GGUF_NAMED_TOKENS] = {
-    {"unk_token", "tokenizer.ggml.unknown_token_id"}, {"sep_token", "tokenizer.ggml.seperator_token_id"}, /* sic */
-    {"pad_token", "tokenizer.ggml.padding_token_id"}, {"cls_token", "tokenizer.ggml.cls_token_id"}, {"mask_token", "tokenizer.ggml.mask_token_id"}};
+    {"unk_token", "tokenizer.ggml.unknown_token_id"},
+    {"sep_token", "tokenizer.ggml.seperator_token_id"}, /* sic */
+    {"pad_token", "tokenizer.ggml.padding_token_id"},
+    {"cls_token", "tokenizer.ggml.cls_token_id"},
+    {"mask_token", "tokenizer.ggml.mask_token_id"}};
 
 static void load_named_tokens(const struct gguf *gguf, struct model_desc *desc)
 {

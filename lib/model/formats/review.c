@@ -38,7 +38,7 @@ static struct error *next_warning(const struct reviewer *reviewer)
     struct review *out = reviewer->out;
     return out->warnings_count < REVIEW_WARNINGS_MAX ? &out->warnings[out->warnings_count++] : NULL;
 }
-#define WARN(reviewer, ...) (void)error_set(next_warning(reviewer), STATUS_UNSUPPORTED, __VA_ARGS__)
+#define WARN(reviewer, ...)   (void)error_set(next_warning(reviewer), STATUS_UNSUPPORTED, __VA_ARGS__)
 #define REFUSE(reviewer, ...) (void)error_set(&(reviewer)->out->refusal, STATUS_UNSUPPORTED, __VA_ARGS__)
 
 static bool is_listed(const char *list, const char *name)
@@ -147,8 +147,7 @@ static void review_weights(const struct reviewer *reviewer)
     for (void *at = NULL; json_next(json_get(index, "weight_map"), &at, NULL, &file);)
         has_shards |= !json_is_string(file, "model.safetensors");
     if (has_shards)
-        REFUSE(reviewer, "there are two sets of weights, model.safetensors and the shards of model.safetensors.index.json: "
-                         "remove the set that is left over");
+        REFUSE(reviewer, REVIEW_TWO_SETS_OF_WEIGHTS);
     json_free(index);
     mem_free(single);
 }
@@ -251,14 +250,19 @@ static void compare_with_base(const struct reviewer *reviewer, const struct json
     const struct model_desc *base = reviewer->desc;
     struct model_desc *own = desc_new();
     struct json *generation = hf_peek(reviewer->folder, "generation_config.json");
-    const bool has_template = hf_load_templates(reviewer->folder, config, own, NULL) != STATUS_OK || own->chat_template != NULL;
+    const bool has_template =
+        hf_load_templates(reviewer->folder, config, own, NULL) != STATUS_OK || own->chat_template != NULL;
     if (base == NULL && (has_template || generation != NULL))
-        WARN(reviewer, "the base can't be read here to compare them, and chats use its chat template and generation_config.json, not the adapter's");
+        WARN(reviewer, "the base can't be read here to compare them, and chats use its chat template and "
+                       "generation_config.json, not the adapter's");
     if (base != NULL && has_template && !bytes_equal(template_of(own), template_of(base)))
-        REFUSE(reviewer, "the adapter's chat template differs from its base's, which chats use: if it was trained with its own, give "
-                         "that to the base, in its folder or as --chat-template; otherwise remove it from the adapter's folder");
+        REFUSE(reviewer,
+               "the adapter's chat template differs from its base's, which chats use: if it was trained with its own, "
+               "give "
+               "that to the base, in its folder or as --chat-template; otherwise remove it from the adapter's folder");
     if (base != NULL && generates_otherwise(generation, base))
-        REFUSE(reviewer, "the adapter's generation_config.json differs from its base's, which requests use: remove it, and give its values "
+        REFUSE(reviewer, "the adapter's generation_config.json differs from its base's, which requests use: remove it, "
+                         "and give its values "
                          "to the adapter as --request-defaults, with its end tokens as `stop`");
     json_free(generation);
     model_close(own);

@@ -11,8 +11,8 @@
 enum { REVIEW_WARNINGS_MAX = 24 };
 
 #define REVIEW_TWO_SETS_OF_WEIGHTS                                                                                     \
-    "there are two sets of weights, and shoal takes model.safetensors, not the shards of "                             \
-    "model.safetensors.index.json: remove the set that is left over"
+    "there are two sets of weights, model.safetensors and the shards of model.safetensors.index.json: remove the set " \
+    "that is left over, if need be from a copy of the folder"
 
 struct review {
     struct error refusal; /* of what is known to change the output; its status is OK if there is none */

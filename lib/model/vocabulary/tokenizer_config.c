@@ -36,12 +36,14 @@ void tokenizer_config_name_token(struct model_desc *desc, struct bytes name, str
 
 void tokenizer_config_name_tokens(const struct json *config, struct model_desc *desc)
 {
-    const struct json *places[] = {config, json_get(config, "extra_special_tokens"), json_get(config, "model_specific_special_tokens")};
+    const struct json *places[] = {config, json_get(config, "extra_special_tokens"),
+                                   json_get(config, "model_specific_special_tokens")};
     const struct json *value;
     struct bytes key;
     for (size_t i = 0; i < COUNT_OF(places); i++) {
         for (void *at = NULL; json_next(places[i], &at, &key, &value);) {
-            if (bytes_ends_with(key, BYTES_LITERAL("_token")) && !bytes_is(key, "bos_token") && !bytes_is(key, "eos_token"))
+            if (bytes_ends_with(key, BYTES_LITERAL("_token")) && !bytes_is(key, "bos_token") &&
+                !bytes_is(key, "eos_token"))
                 tokenizer_config_name_token(desc, key, tokenizer_config_token(value));
         }
     }

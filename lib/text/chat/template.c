@@ -169,7 +169,8 @@ static bool load_own(struct render *render, const struct template_context *conte
             !value_from_bytes(render, bytes_of_text(tokens[i].text), false, &render->globals[symbol]))
             return false;
     }
-    for (const struct model_named_token *token = context->named_tokens; token != NULL && token->name[0] != '\0'; token++) {
+    for (const struct model_named_token *token = context->named_tokens; token != NULL && token->name[0] != '\0';
+         token++) {
         symbol_id symbol = jinja_symbol(render->template, token->name);
         if (symbol != NO_SYMBOL && render->globals[symbol].kind == VALUE_UNDEFINED &&
             !value_from_bytes(render, bytes_of_text(token->text), false, &render->globals[symbol]))

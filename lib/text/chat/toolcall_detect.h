@@ -15,8 +15,8 @@ enum toolcall_format toolcall_format_of(struct bytes source);
 
 /* For the warnings about a template that takes tools and has no known format. */
 #define TOOLCALL_UNREADABLE                                                                                            \
-    "its chat template has no known format of tool calls, so requests with tools get 400. Try --tool-calls FORMAT or "    \
-    "--chat-template, or --pass chat with another engine; --tool-calls none returns calls as text"
+    "its chat template has no known format of tool calls. Set --tool-calls FORMAT or --chat-template, or --pass chat " \
+    "with another engine; --tool-calls none returns calls as text"
 bool toolcall_is_unreadable(const char *source); /* NULL: false */
 
 #endif

@@ -132,22 +132,23 @@ bool passed_body_check_limits(const struct openai_request *asked, struct openai_
         return true;
     }
     if (asked->rerank.query_tokens > 0 || asked->rerank.document_tokens > 0) {
-        return openai_unsupported(error, asked->rerank.query_tokens > 0 ? "max_tokens_per_query" : "max_tokens_per_doc", why);
+        return openai_unsupported(error, asked->rerank.query_tokens > 0 ? "max_tokens_per_query" : "max_tokens_per_doc",
+                                  why);
     }
     if (asked->thinking_budget == 0) {
         return true;
     }
     if (json_get(json_get(asked->original, "thinking"), "budget_tokens") != NULL) {
-        openai_ignore(ignored, "thinking", BYTES_LITERAL("budget_tokens")); /* Anthropic's API demands one */
-    } else if (json_kind(json_get(asked->root, "thinking_token_budget")) == JSON_NULL) {
-        openai_ignore(ignored, "", BYTES_LITERAL("thinking_token_budget")); /* the model's default */
-    } else {
-        openai_unsupported(error, "thinking_token_budget", why);
-        openai_synonyms_name(asked, FOR_CHAT, error);
-        return false;
+        openai_tolerate(ignored, "thinking", BYTES_LITERAL("budget_tokens")); /* Anthropic's API demands one */
+        return true;
     }
-    ignored->tolerated++;
-    return true;
+    if (json_kind(json_get(asked->root, "thinking_token_budget")) == JSON_NULL) {
+        openai_tolerate(ignored, "", BYTES_LITERAL("thinking_token_budget")); /* the model's default */
+        return true;
+    }
+    openai_unsupported(error, "thinking_token_budget", why);
+    openai_synonyms_name(asked, FOR_CHAT, error);
+    return false;
 }
 
 /* ---- stand-ins */

@@ -21,7 +21,8 @@ struct text_model *passed_body_model(const char *task_name); /* a blank one; NUL
 bool passed_body_check(const struct openai_request *asked, enum passed_task task, const char *model,
                        struct openai_error *error);
 /* Refuses the request's limits that its server does not have, or lists those that its client did not choose. */
-bool passed_body_check_limits(const struct openai_request *asked, struct openai_ignored *ignored, struct openai_error *error);
+bool passed_body_check_limits(const struct openai_request *asked, struct openai_ignored *ignored,
+                              struct openai_error *error);
 /* Initialises both, also on a failure. `ids` are the prompt's stand-ins. */
 bool passed_body_write(const struct openai_request *asked, size_t prompt, struct passed_body *body, struct ids *ids,
                        struct openai_error *error);

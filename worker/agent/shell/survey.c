@@ -188,12 +188,12 @@ static enum status list_remote(struct survey *survey, struct hub_sums *sums, str
     } else {
         struct hub_import import;
         status = hub_import_open(survey->model, survey->use, &settings, &survey->watch, &import, error);
+        if (status == STATUS_OK && import.choice.ignores_shards) {
+            status = error_set(error, STATUS_UNSUPPORTED, REVIEW_TWO_SETS_OF_WEIGHTS);
+        }
         status = status == STATUS_OK ? download(survey, &import, sums, error) : status;
         status =
             status == STATUS_OK ? hub_import_path(&import, buf_bytes(&survey->files), &survey->path, error) : status;
-        if (import.choice.ignores_shards) {
-            buf_append_text(&survey->warnings, REVIEW_TWO_SETS_OF_WEIGHTS "\n");
-        }
         hub_import_close(&import);
     }
     hub_settings_free(&settings);

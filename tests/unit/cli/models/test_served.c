@@ -146,16 +146,18 @@ static void assert_row_fits(const struct setting *setting, const struct proto_fi
 static void test_every_field_of_a_model_has_one_row_that_fits(void **state)
 {
     (void)state;
-    static const char no_settings[] = "name|memory_bytes|created_s|changed_index|files|version|weights|on_trial|"
-                                      "private_base|defaults_to_full|cached_follows|cache_generation|capacity_tokens|"
-                                      "fallback|withdrawn|withdrawn_index|withdrawn_reason|"
-                                      "rest|rest_index|gave_way_to|demoted|demoted_until_s|demoted_reason|"
-                                      "scaled_prefill|scaled_decode|headroom_permille|start_ms|scaled_s|scaled_reason";
+    static const char no_settings[] =
+        "name|memory_bytes|created_s|changed_index|files|version|weights|on_trial|"
+        "private_base|defaults_to_full|cached_follows|cache_generation|capacity_tokens|is_strict|"
+        "fallback|withdrawn|withdrawn_index|withdrawn_reason|"
+        "rest|rest_index|gave_way_to|demoted|demoted_until_s|demoted_reason|"
+        "scaled_prefill|scaled_decode|headroom_permille|start_ms|scaled_s|scaled_reason";
     const struct proto_table *table = proto_table_of_opcode(PROTO_CMD_MODEL_PUT)->fields[0].record();
     for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
         size_t rows = setting_word_position(no_settings, bytes_of_text(field->name)) >= 0;
         for (size_t i = 0; i < settings_count; i++) {
-            if (settings[i].offset == field->offset || (field->offset != 0 && settings[i].third_offset == field->offset)) {
+            if (settings[i].offset == field->offset ||
+                (field->offset != 0 && settings[i].third_offset == field->offset)) {
                 assert_row_fits(&settings[i], field);
                 rows++;
             }

@@ -152,7 +152,8 @@ static struct rectangle next_rectangle(const struct onnx_encoder *encoder, const
     struct rectangle rectangle = {.texts = texts, .count = 1, .width = texts[0]->count};
     const size_t padding_max =
         encoder->provider == ONNX_CPU ? rectangle.width / PADDING_SHARE + PADDING_FREE : rectangle.width;
-    while (!encoder->mixes_texts && rectangle.count < count && (rectangle.count + 1) * rectangle.width <= encoder->tokens_max &&
+    while (!encoder->mixes_texts && rectangle.count < count &&
+           (rectangle.count + 1) * rectangle.width <= encoder->tokens_max &&
            rectangle.width - texts[rectangle.count]->count <= padding_max)
         rectangle.count++;
     return rectangle;
