@@ -139,6 +139,9 @@ static bool rises(const struct setting *setting, const void *before, const void 
         }
         return kept < has.count;
     }
+    if (setting->third_offset != 0) {
+        return (setting_number(setting, after) + 1) % 3 > (setting_number(setting, before) + 1) % 3;
+    }
     if (setting->type == SETTING_WORD) {
         return setting_word_position(setting->words, setting_text(setting, after)) >
                setting_word_position(setting->words, setting_text(setting, before));

@@ -105,7 +105,8 @@ enum setting_effect {
 };
 
 /* Which changes delete data, widen access or drop a price. A fleet file or a revert asks before it makes one, and a restore takes
- * it back (coordinator/take_back.h). A switch or a word is its position, and any other text both falls and rises. */
+ * it back (coordinator/take_back.h). A switch or a word is its position, but a switch's third word is its lowest. Any other
+ * text both falls and rises. */
 enum setting_risk {
     SETTING_UNRATED = 0,      /* no row may be */
     SETTING_SAFE = 1 << 0,    /* none does */

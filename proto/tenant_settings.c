@@ -83,11 +83,32 @@ const struct setting key_settings[] = {
     {KEY("claims", claims, TEXT, CHANGES), .harm = "stand for other tokens", .most = 512, .syntax = SETTING_CLAIMS,
      .help = "claims that a token must have, such as {sub: indexer}; the key then needs no hash"},
 };
+
+#define ISSUER_ROW(name_, field, type_, risk_) \
+    .name = (name_), .offset = offsetof(struct proto_view_issuer, field), .type = SETTING_##type_, .risk = SETTING_##risk_
+#define ISSUER(...) ISSUER_ROW(__VA_ARGS__), .harm = "accept other tokens"
+
+const struct setting issuer_settings[] = {
+    {ISSUER("url", url, URL, CHANGES), .most = 256, .help = "the OpenID Connect provider, exactly as in its tokens' iss"},
+    {ISSUER("other_urls", other_urls, LIST, RISES), .item_bytes_max = 128, .most = 4,
+     .help = "further values of iss, with the same signing keys and people; or give url a list"},
+    {ISSUER("audience", audience, TEXT, CHANGES), .most = 256, .help = "aud of the tokens that routers accept"},
+    {ISSUER("other_audiences", other_audiences, LIST, RISES), .item_bytes_max = 128, .most = 8, .help = "further audiences; or give audience a list"},
+    {ISSUER("audience_claim", audience_claim, CHOICE, RISES), .words = "aud|client_id",
+     .help = "client_id: that claim is the audience of a token without aud"},
+    {ISSUER("subject", subject, LIST, CHANGES), .item_bytes_max = 64, .most = 4,
+     .help = "claims, of which the first that a token has names its person; none: sub"},
+    {ISSUER("groups", groups, TEXT, CHANGES), .most = 128, .help = "claim with a person's groups"},
+    {ISSUER_ROW("sign_in", sign_in, URL, SAFE), .most = 256, .help = "URL of `shoal api`, which routers tell people who need a key"},
+    {ISSUER("ca", ca, TEXT, CHANGES), .most = 8192, .help = "certificate of the provider's private CA, as PEM text"},
+    {ISSUER("keys", given_keys, TEXT, CHANGES), .most = 16384, .help = "public signing keys as the text of a JWK Set, if they can't be fetched"},
+};
 /* clang-format on */
 
 const size_t tenant_settings_count = COUNT_OF(tenant_settings);
 const size_t tenant_people_settings_count = COUNT_OF(tenant_people_settings);
 const size_t key_settings_count = COUNT_OF(key_settings);
+const size_t issuer_settings_count = COUNT_OF(issuer_settings);
 _Static_assert(COUNT_OF(tenant_settings) <= TENANT_SETTINGS_MAX, "the CLI's tables have room for so many");
 
 void tenant_setting_put(const struct tenant_setting *row, const struct proto_view_tenant *from,

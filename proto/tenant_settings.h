@@ -20,9 +20,9 @@ struct tenant_setting {
 
 extern const struct tenant_setting tenant_settings[];
 extern const size_t tenant_settings_count;
-/* What cmd_tenant_people sets in struct proto_view_tenant, and cmd_key_put in struct proto_view_key. */
-extern const struct setting tenant_people_settings[], key_settings[];
-extern const size_t tenant_people_settings_count, key_settings_count;
+/* What cmd_tenant_people sets in struct proto_view_tenant, cmd_key_put in struct proto_view_key, and cmd_issuer_put. */
+extern const struct setting tenant_people_settings[], key_settings[], issuer_settings[];
+extern const size_t tenant_people_settings_count, key_settings_count, issuer_settings_count;
 
 /* Makes the command set this setting to the value that `from` has. Texts are shared, here and below. */
 void tenant_setting_put(const struct tenant_setting *row, const struct proto_view_tenant *from,

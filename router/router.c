@@ -295,6 +295,7 @@ bool router_wants_routers(const struct router *router)
 void router_warn(const struct router *router, char *out, size_t out_size)
 {
     facts_warn(router, out, out_size);
+    give_back_warn(&router->give_back, router->now_us, out, out_size);
     if (out[0] == '\0') {
         fleet_warn_unreached(&router->fleet, router->now_us, out, out_size);
     }
@@ -619,7 +620,7 @@ static void on_said(struct router *router, const struct proto_message *said)
     } else if (said->opcode == PROTO_PINS_ANSWER) {
         paid_pins_answered(router, &said->any.pins_answer);
     } else if (said->opcode == PROTO_VIEW_BACK_TAKEN) {
-        give_back_taken(&router->give_back, &said->any.view_back_taken);
+        give_back_taken(&router->give_back, &said->any.view_back_taken, router->now_us);
     } else if (said->opcode == PROTO_VIEW_SAME && said->any.view_same.wants_back) {
         if (said->any.view_same.leading) {
             give_back_send(&router->give_back, &router->view, said->any.view_same.incarnation, router->actions);

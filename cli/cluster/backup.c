@@ -355,13 +355,11 @@ static bool has_router_view(const char *dir, const struct home_up *up)
 static const char *what_is_loosened(const char *dir, const struct home_up *up)
 {
     if (has_router_view(dir, up)) {
-        return "Budgets, rate limits, issuers and members go back too, also where they were looser then. The routers "
-               "bring "
-               "back later revocations, blocks and stricter settings.";
+        return "The routers bring back later revocations, blocks and stricter settings. Budgets and the cluster's "
+               "members go back, also where they were looser then.";
     }
-    return "No router's state has survived, so nothing knows what was revoked, blocked or restricted since then: those "
-           "keys "
-           "and people are served again, and looser settings return. Repeat those changes.";
+    return "No router's state has survived, so nothing knows what was revoked, blocked or restricted since then. "
+           "Those keys and people are served again, and looser settings return: repeat those changes.";
 }
 
 static enum status restore(struct manage *manage, const char *key, struct error *error)

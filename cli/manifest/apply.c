@@ -319,10 +319,14 @@ static enum status show_plan(struct manage *manage, const struct manifest_guard 
         manifest_warn_of_paths(&difference.changes, &guard->disks, &forecast);
         warn_of_unfinished(&difference, options->wanted, &forecast);
         manifest_warn_of_absent(&difference.present, options->wanted, options->prune, &forecast);
+        struct buf risks;
+        buf_init(&risks, MANAGE_QUESTION_BYTES_MAX);
+        manifest_guard_risks(&difference.changes, &risks);
         if (manage->options->output == MANAGE_JSON) {
-            manifest_view_json(&difference.changes, &forecast, index, stdout);
+            manifest_view_json(&difference.changes, &forecast, index, buf_bytes(&risks), stdout);
         } else {
             manifest_view_changes(&difference.changes, stdout);
+            printf("%s%s", buf_text(&risks), risks.length > 0 ? "\n" : "");
             if (*options->found) {
                 manifest_view_forecast(&forecast, terminal_columns(stdout, 0), stdout);
             } else {
@@ -331,6 +335,7 @@ static enum status show_plan(struct manage *manage, const struct manifest_guard 
             printf("%zu change%s; index %" PRIu64 "\n", difference.changes.changing,
                    difference.changes.changing == 1 ? "" : "s", index);
         }
+        buf_free(&risks);
         (void)fflush(stdout);
         status = *options->found
                      ? manifest_rehearse(manage, guard, difference.state, &difference.changes, &forecast, error)

@@ -189,6 +189,15 @@ static void add_suspended(const struct manifest_change *change, struct buf *what
     }
 }
 
+void manifest_guard_risks(const struct manifest_changes *changes, struct buf *what)
+{
+    for (size_t i = 0; i < changes->count; i++) {
+        if (changes->list[i].action == MANIFEST_CHANGE) {
+            add_risks(&changes->list[i], what);
+        }
+    }
+}
+
 enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                const struct manifest_changes *changes, struct error *error)
 {
@@ -203,9 +212,9 @@ enum status manifest_guard_ask(struct manage *manage, const struct manifest_guar
         manifest_view_removed(changes, &what);
         buf_append_u8(&what, '.');
     }
+    manifest_guard_risks(changes, &what);
     for (size_t i = 0; i < changes->count; i++) {
         if (changes->list[i].action == MANIFEST_CHANGE) {
-            add_risks(&changes->list[i], &what);
             add_suspended(&changes->list[i], &what);
             add_lower(guard, &changes->list[i], &what);
         }

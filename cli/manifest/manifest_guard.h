@@ -21,6 +21,8 @@ struct manifest_guard {
 MUST_CHECK enum status manifest_guard_open(struct manage *manage, bool prune, struct manifest_guard *out,
                                            struct error *error);
 void manifest_guard_free(struct manifest_guard *guard);
+/* Appends a line for each setting that moves in its dangerous direction. */
+void manifest_guard_risks(const struct manifest_changes *changes, struct buf *what);
 /* DENIED: a tenant that spent money this month would go. CANCELLED: the operator did not say yes. */
 MUST_CHECK enum status manifest_guard_ask(struct manage *manage, const struct manifest_guard *guard,
                                           const struct manifest_changes *changes, struct error *error);

@@ -342,7 +342,7 @@ void manifest_view_changes_json(const struct manifest_changes *changes, struct j
 }
 
 void manifest_view_json(const struct manifest_changes *changes, const struct forecast *forecast, uint64_t index,
-                        FILE *to)
+                        struct bytes risks, FILE *to)
 {
     struct json_writer *json = json_output_object();
     json_add_count(json, "index", index);
@@ -355,6 +355,8 @@ void manifest_view_json(const struct manifest_changes *changes, const struct for
         }
     }
     json_end(json);
+    json_break(json, "\n ");
+    json_add_optional(json, "risks", risks);
     write_forecast(forecast, json);
     json_output_print(json, to);
 }

@@ -17,7 +17,7 @@ void manifest_view_forecast(const struct forecast *forecast, size_t columns, FIL
 void manifest_view_warnings(const struct forecast *forecast, FILE *to); /* only that part of it */
 /* All of it as one object. */
 void manifest_view_json(const struct manifest_changes *changes, const struct forecast *forecast, uint64_t index,
-                        FILE *to);
+                        struct bytes risks /* manifest_guard_risks */, FILE *to);
 /* Appends "tenant b", or "key 1f2e3d4c5b6a (ci) of tenant b". */
 void manifest_view_name(const struct manifest_change *change, struct buf *out);
 /* Appends all that goes: "model a, tenant b". */

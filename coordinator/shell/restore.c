@@ -183,7 +183,7 @@ void shell_forget_restored(struct shell *shell)
     shell->restored = NULL;
 }
 
-/* A coordinator that has joined since the restore has no such file. Nothing is taken back from an empty state but blocks. */
+/* Leaves an empty state on a coordinator that has joined since the restore, and so has no such file. */
 static void read_restored(struct shell *shell)
 {
     struct buf state;
@@ -191,10 +191,12 @@ static void read_restored(struct shell *shell)
     char *path = file_join(shell->options.state, RESTORED_FILE);
     buf_init(&state, SHELL_STATE_BYTES_MAX);
     shell->restored = mem_new(struct fsm);
+    fsm_init(shell->restored);
     if (file_read(path, SHELL_STATE_BYTES_MAX, &state, &error) != STATUS_OK ||
         fsm_restore(shell->restored, buf_bytes(&state), &error) != STATUS_OK) {
-        LOG_W("shell", "backup_unknown", "detail=%s remedy=%s", log_quoted(error.text),
-              log_quoted("repeat what was revoked or restricted between the backup and the restore"));
+        LOG_W("shell", "backup_unknown", "detail=%s", log_quoted(error.text));
+        fsm_free(shell->restored);
+        fsm_init(shell->restored);
     }
     buf_free(&state);
     mem_free(path);
@@ -233,13 +235,28 @@ void shell_take_back(struct shell *shell, const struct member *from, uint64_t ch
     if (shell->restored == NULL) {
         read_restored(shell);
     }
+    const bool has_backup = shell->restored->incarnation != 0;
     struct proposals proposals = {.shell = shell};
-    take_back(shell->restored, &shell->fsm, back, propose_taken, &proposals);
+    struct take_back taking = {.backup = has_backup ? shell->restored : &shell->fsm,
+                               .fsm = &shell->fsm,
+                               .back = back,
+                               .propose = propose_taken,
+                               .context = &proposals};
+    /* An older view would bring back what was lifted later. */
+    if (back->incarnation != taking.backup->incarnation || back->index >= shell->taken_index) {
+        take_back(&taking);
+    }
+    const struct proto_view_back_taken taken = {
+        .incarnation = shell->fsm.incarnation,
+        .index = shell->fsm.index,
+        .part = back->part,
+        .left = proposals.count,
+        .lost = bytes_of_text(has_backup ? taking.lost : "its settings, since this leader did not see the backup")};
+    shell_send(shell, channel, PROTO_VIEW_BACK_TAKEN, &taken);
     if (proposals.count > 0) {
         LOG_I("shell", "taking_back", "router=%s changes=%llu", from->name, (unsigned long long)proposals.count);
     } else if (back->part + 1 >= back->parts) {
+        shell->taken_index = taking.descends ? back->index : shell->taken_index;
         shell_forget_restored(shell);
     }
-    const struct proto_view_back_taken taken = {shell->fsm.incarnation, shell->fsm.index, back->part, proposals.count};
-    shell_send(shell, channel, PROTO_VIEW_BACK_TAKEN, &taken);
 }

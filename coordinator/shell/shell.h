@@ -159,6 +159,7 @@ struct shell {
     struct upkeep_clock clock;
     uint64_t unexpired_s;      /* no key had expired by this time; 0: not known */
     struct fsm *restored;      /* the state of its backup, while a router gives its view back; else NULL */
+    uint64_t taken_index;      /* of the newest view of the backup's incarnation that was taken back */
     uint64_t outranked_by;     /* the highest incarnation that a member obeys in the place of ours */
     struct shell_reads *reads; /* NULL: nobody has asked yet */
     struct shell_pending pending[SHELL_PENDING_MAX];
@@ -292,7 +293,8 @@ void shell_take_purses(struct shell *shell, const struct member *from, uint64_t 
                        const struct proto_purse_ask *ask);
 void shell_step_purses(struct shell *shell); /* every few milliseconds */
 void shell_purses_done(struct shell *shell, enum status status, const char *detail);
-void shell_answer_budgets(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_budgets_ask *ask);
+void shell_answer_budgets(struct shell *shell, const struct member *from, uint64_t channel,
+                          const struct proto_budgets_ask *ask);
 /* Whether an operator may release what the command names: not while its router is heard. */
 MUST_CHECK enum status shell_check_release(struct shell *shell, struct bytes command, struct error *error);
 

@@ -440,6 +440,7 @@ struct fsm_outcome {
     char detail[ERROR_TEXT_MAX];
 };
 
+bool fsm_is_blocked(const struct fsm *fsm, struct bytes person);
 /* Notes a key that stops working, or a block, for routers that miss this command. */
 void fsm_deny(struct fsm *fsm, uint64_t mark);
 struct proto_denial_list fsm_denials(const struct fsm *fsm);

@@ -32,7 +32,6 @@ void fsm_labels_tidy(struct fsm *fsm);
 void fsm_issuers_settle(struct fsm *fsm);
 
 /* In fsm_persons.c. */
-bool fsm_is_blocked(const struct fsm *fsm, struct bytes person);
 /* False: there is no room for their record. */
 bool fsm_person_seen(struct fsm *fsm, struct bytes person, struct bytes label, struct fsm_outcome *outcome);
 void fsm_persons_adopt(

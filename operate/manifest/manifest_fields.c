@@ -46,28 +46,12 @@ enum { URL_MAX_BYTES = 1024 };
     LIMIT(LIMIT_REQUESTS, "requests", SETTING_PER_MINUTE, "requests per minute"), \
     LIMIT(LIMIT_TOKENS, "tokens", SETTING_PER_MINUTE, "tokens per minute, input plus output"), \
     LIMIT(LIMIT_STREAMS, "streams", NULL, "concurrent responses")
-#define ISSUER(name_, field, type_, risk_) ROW(name_, issuer.field, type_, risk_), .harm = "accept other tokens"
 
 /* Of tenants and of keys, beside those of proto/tenant_settings.h. */
 static const struct setting bounds[] = {
     {ROW("owner", is_apis, CHOICE, SAFE), .words = "file|api",
      .help = "api: files leave alone what the admin API can set; file: take it over from the API"},
     BUDGETS, ALERT_URL, LIMITS};
-static const struct setting issuer_fields[] = {
-    {ISSUER("url", url, URL, CHANGES), .most = 256, .help = "the OpenID Connect provider, exactly as in its tokens' iss"},
-    {ISSUER("other_urls", other_urls, LIST, RISES), .item_bytes_max = 128, .most = 4,
-     .help = "further values of iss, with the same signing keys and people; or give url a list"},
-    {ISSUER("audience", audience, TEXT, CHANGES), .most = 256, .help = "aud of the tokens that routers accept"},
-    {ISSUER("other_audiences", other_audiences, LIST, RISES), .item_bytes_max = 128, .most = 8, .help = "further audiences; or give audience a list"},
-    {ISSUER("audience_claim", audience_claim, CHOICE, RISES), .words = "aud|client_id",
-     .help = "client_id: that claim is the audience of a token without aud"},
-    {ISSUER("subject", subject, LIST, CHANGES), .item_bytes_max = 64, .most = 4,
-     .help = "claims, of which the first that a token has names its person; none: sub"},
-    {ISSUER("groups", groups, TEXT, CHANGES), .most = 128, .help = "claim with a person's groups"},
-    {ROW("sign_in", issuer.sign_in, URL, SAFE), .most = 256, .help = "URL of `shoal api`, which routers tell people who need a key"},
-    {ISSUER("ca", ca, TEXT, CHANGES), .most = 8192, .help = "certificate of the provider's private CA, as PEM text"},
-    {ISSUER("keys", given_keys, TEXT, CHANGES), .most = 16384, .help = "public signing keys as the text of a JWK Set, if they can't be fetched"},
-};
 static const struct setting node_fields[] = {
     {ROW("price", price_hour, HOURLY, CLEARED), .harm = "have no price", .help = "hourly price, with at most four decimals"},
     {ROW("labels", labels, LIST, SAFE), .item_bytes_max = 96, .most = LABELS_MAX, .syntax = SETTING_LABEL, .help = "node labels, such as gpu=h100"},
@@ -93,7 +77,7 @@ static void add_rows(struct setting list[SETTINGS_MAX], size_t *count, const str
 
 const struct manifest_fields *manifest_fields(enum manifest_kind kind)
 {
-    static struct setting tenant_fields[SETTINGS_MAX], key_fields[SETTINGS_MAX];
+    static struct setting tenant_fields[SETTINGS_MAX], key_fields[SETTINGS_MAX], issuer_fields[SETTINGS_MAX];
     static struct manifest_fields all[MANIFEST_KINDS] = {
         [MANIFEST_MODEL] = {"model", "models", settings, 0},
         [MANIFEST_TENANT] = {"tenant", "tenants", tenant_fields, 0},
@@ -101,7 +85,7 @@ const struct manifest_fields *manifest_fields(enum manifest_kind kind)
         [MANIFEST_NODE] = {"node", "nodes", node_fields, COUNT_OF(node_fields)},
         [MANIFEST_DEFAULTS] = {"defaults", "defaults", defaults_fields, COUNT_OF(defaults_fields)},
         [MANIFEST_ALLOWANCE] = {"allowance", "per_model", allowance_fields, COUNT_OF(allowance_fields)},
-        [MANIFEST_ISSUER] = {"issuer", "issuers", issuer_fields, COUNT_OF(issuer_fields)},
+        [MANIFEST_ISSUER] = {"issuer", "issuers", issuer_fields, 0},
     };
     if (all[MANIFEST_MODEL].count == 0) {
         size_t *of_tenants = &all[MANIFEST_TENANT].count, *of_keys = &all[MANIFEST_KEY].count;
@@ -112,6 +96,7 @@ const struct manifest_fields *manifest_fields(enum manifest_kind kind)
         add_rows(tenant_fields, of_tenants, tenant_people_settings, tenant_people_settings_count, AT(tenant));
         add_rows(key_fields, of_keys, key_settings, key_settings_count, AT(key));
         add_rows(key_fields, of_keys, bounds, COUNT_OF(bounds), 0);
+        add_rows(issuer_fields, &all[MANIFEST_ISSUER].count, issuer_settings, issuer_settings_count, AT(issuer));
         all[MANIFEST_MODEL].count = settings_count;
     }
     return &all[kind];

@@ -62,7 +62,7 @@ def test_all_coordinators_are_lost(cluster, tmp_path):
     refused = cluster.shoal("restore", file, "--key", tmp_path / "backup.key", check=False)
     assert (refused.returncode, "Nothing was done: pass --yes to confirm" in refused.stderr) == (1, True)
     assert "routers bring back later revocations" in refused.stderr
-    assert "rate limits, issuers and members go back" in cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes").stderr
+    assert "members go back" in cluster.shoal("restore", file, "--key", tmp_path / "backup.key", "--yes").stderr
     cluster.up()
     tenants = json.loads(cluster.shoal("tenant ls", "-o", "json", "--timeout", 60).stdout)
     assert [tenant["name"] for tenant in tenants] == ["default", "search"]

@@ -26,6 +26,10 @@ options:
     description: Also remove models, tenants and keys that the file does not list.
     type: bool
     default: false
+  confirmed:
+    description: Make changes that shorten a retention, widen access or drop a price. Otherwise the task names them, and fails.
+    type: bool
+    default: false
   wait:
     description: >-
       Seconds without progress to wait until the file's models are serving with its settings; 0 does not wait. The task
@@ -93,6 +97,7 @@ def main() -> None:
     module = AnsibleModule({
         "content": {"type": "raw", "required": True},
         "prune": {"type": "bool", "default": False},
+        "confirmed": {"type": "bool", "default": False},
         "wait": {"type": "int", "default": 0},
         "seed": {"type": "str"},
     }, supports_check_mode=True)
@@ -111,6 +116,11 @@ def main() -> None:
     changes = plan["changes"]
     for warning in plan.get("warnings", []):
         module.warn(warning)
+    if plan.get("risks") and not module.params["confirmed"]:
+        said = f"{plan['risks']}\nTo confirm that, pass -e model_confirmed=true, or give this module confirmed: true."
+        if not module.check_mode:
+            module.fail_json(msg=f"Nothing was applied. {said}")
+        module.warn(said)
     if not module.check_mode and (changes or module.params["wait"]):
         apply(module, content, options, plan["index"])
     module.exit_json(changed=bool(changes), changes=changes,

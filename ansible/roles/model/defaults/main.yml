@@ -29,6 +29,9 @@ model_adapters: {}
 # Models, tenants, budgets and prices, as `shoal export` prints them: by default fleet.yaml beside the inventory, if it is there.
 model_fleet: "{{ query('ansible.builtin.fileglob', (inventory_dir | default('.', true)) ~ '/fleet.yaml') | first | default('') }}"
 
+# Whether they may shorten a retention, widen access or drop a price. Pass it for one run, with -e.
+model_confirmed: false
+
 # A golden set beside the inventory. It is copied to golden/ in model_folder, where a rollout policy can name it.
 model_golden: ""
 

@@ -42,6 +42,10 @@ argument_specs:
         description: >-
           Models, tenants, budgets and prices in the format of C(shoal export). Its fields take precedence over these variables.
           Defaults to C(fleet.yaml) next to the inventory.
+      model_confirmed:
+        type: bool
+        default: false
+        description: Let the fleet file and these variables shorten a retention, widen access or drop a price. Otherwise C(site) names such changes, and fails.
       model_golden:
         type: str
         default: ""
