@@ -441,7 +441,8 @@ unsigned settings_effects(const struct proto_view_model *before, const struct pr
     unsigned effects = 0;
     for (const struct proto_field *field = table->fields; field < table->fields + table->fields_count; field++) {
         for (size_t i = 0; i < settings_count; i++) {
-            if (settings[i].offset == field->offset && !field_is_equal(field, before, after)) {
+            const bool is_third = settings[i].third_offset != 0 && settings[i].third_offset == field->offset;
+            if ((settings[i].offset == field->offset || is_third) && !field_is_equal(field, before, after)) {
                 effects |= settings[i].effect;
             }
         }
@@ -517,6 +518,7 @@ void settings_copy_scale(struct proto_view_model *to, const struct proto_view_mo
 {
     static const struct proto_view_model none;
     to->defaults_to_full = from->defaults_to_full;
+    to->is_strict = from->is_strict;
     to->rest = from->rest; /* one of fixed size rests, too, when it gives way */
     to->rest_index = from->rest_index;
     to->gave_way_to = from->gave_way_to;
