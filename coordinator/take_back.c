@@ -80,22 +80,24 @@ static void take_allowance(struct take_back *taking, const struct proto_view_all
     }
 }
 
-static void take_issuer(struct take_back *taking, const struct fsm_issuer *backup)
+static void take_issuer(struct take_back *taking, const struct proto_view_issuer *backup)
 {
-    const struct fsm_issuer *present = fsm_table_find(&taking->fsm->issuers, backup->name);
-    const struct proto_view_issuer *view = NULL;
+    const struct proto_view_issuer *view = NULL, *present = NULL;
     for (size_t i = 0; i < taking->back->issuers_count; i++) {
-        view = bytes_is(taking->back->issuers[i].name, backup->name) ? &taking->back->issuers[i] : view;
+        view = bytes_equal(taking->back->issuers[i].name, backup->name) ? &taking->back->issuers[i] : view;
+    }
+    for (size_t i = 0; i < taking->fsm->issuers.count; i++) {
+        const struct proto_view_issuer *one = FSM_AT(taking->fsm->issuers, fsm_issuer, i)->spec;
+        present = bytes_equal(one->name, backup->name) ? one : present;
     }
     if (present == NULL) {
         return;
     }
-    struct proto_cmd_issuer_put put = {.issuer = *present->spec};
+    struct proto_cmd_issuer_put put = {.issuer = *present}, removal = {.issuer.name = present->name};
     put.issuer.keys = (struct bytes){0};
     if (view == NULL && taking->descends) {
-        taking->propose(taking->context, PROTO_CMD_ISSUER_PUT,
-                        &(struct proto_cmd_issuer_put){.issuer.name = put.issuer.name});
-    } else if (view != NULL && tighten(issuer_settings, issuer_settings_count, backup->spec, view, &put.issuer)) {
+        taking->propose(taking->context, PROTO_CMD_ISSUER_PUT, &removal);
+    } else if (view != NULL && tighten(issuer_settings, issuer_settings_count, backup, view, &put.issuer)) {
         taking->propose(taking->context, PROTO_CMD_ISSUER_PUT, &put);
     }
 }
@@ -278,6 +280,6 @@ void take_back(struct take_back *taking)
         take_model(taking, &back->models[i]);
     }
     for (size_t i = 0; i < backup->issuers.count; i++) {
-        take_issuer(taking, FSM_AT(backup->issuers, fsm_issuer, i));
+        take_issuer(taking, FSM_AT(backup->issuers, fsm_issuer, i)->spec);
     }
 }

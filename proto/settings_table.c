@@ -137,7 +137,7 @@ const struct setting settings[] = {
     {ROW("chat_template", chat_template, TEXT, RESTART, SAFE), .most = 65536, .flag = "chat-template", .value = "TEMPLATE",
      .is_in_up = true, .label = "chat template", .unset = "the model's own",
      .help = "Chat template to use instead of the model's own: a Jinja file, its text, or the built-in deepseek-v3.2 or deepseek-v4"},
-    {ROW("client_specials", client_specials, SWITCH, ROUTING, RISES), .harm = "let clients forge turns",
+    {ROW("client_specials", client_specials, SWITCH, ROUTING, RISES), .harm = "read special tokens in more of clients' text",
      .words = "auto|tokens|text", .third_offset = offsetof(struct proto_view_model, text_prompts),
      .flag = "client-specials", .value = "KIND", .is_in_up = true, .label = "special tokens",
      .help = "How clients' special tokens are read; with auto, as tokens in raw prompts, and as text in messages, where they could forge turns"},

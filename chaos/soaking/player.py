@@ -26,7 +26,8 @@ STEPS = {"shoal": r".+", "key": r".+", "client": r"\S+ \S+ r[12] \d+( plain| sam
          "slow": r"\d+", "mute": r"n[1-4]", "deadly": r"\S+ \S+ r[12] (exit|error|hang)",
          "job": r"\S+ r[12] \d+ \S+ (exit|error|hang)",
          "wall": r"n[1-4]( r[12])?", "pause": HOST, "stall": r"n[1-4]", "plague": r"n[1-4]", "reboot": HOST, "abandon": HOST}
-SIMULATED = ("lag", "after", "write", "backup", "restore", "leak", "person", "ail", "weak", "foreign", "lose-rank")  # steps of seeds that only the simulator can play
+# Steps of seeds that only the simulator can play.
+SIMULATED = ("lag", "after", "write", "backup", "restore", "leak", "spare", "end", "person", "ail", "weak", "foreign", "lose-rank")
 STEPS |= dict.fromkeys(SIMULATED, ".*")
 LEAP_S_MIN = 86400  # so that the times in a log tell which clock wrote them
 ENDING_MAX_S = 180

@@ -86,7 +86,7 @@ void oracles_forget_writes(void); /* before a step that may undo them */
 void oracles_check_changes_end(void);
 void oracles_check_exports(void);
 
-/* protections.c: regions, retentions, prices and models' tenants, which no file and no restore takes away unasked. */
+/* protections.c: regions, retentions, rate limits, prices and models' tenants, which no file and no restore takes away unasked. */
 struct protections *protections_note(void);
 void protections_check(const struct protections *before, const char *cause);
 void protections_restore(void); /* before it: they are checked once both routers are back */

@@ -11,7 +11,7 @@ struct protection {
     const char *tenant, *model; /* one of them */
     const char *within;
     uint64_t store_responses_s;
-    bool has_price, has_tenants;
+    bool has_limit, has_price, has_tenants;
 };
 
 struct protections {
@@ -26,7 +26,8 @@ struct protections *protections_note(void)
     CLUSTER_EACH (fsm_tenant, tenant, cluster_state()->tenants) {
         *ARRAY_PUSH(&noted->all) = (struct protection){.tenant = mem_strdup(tenant->name),
                                                        .within = mem_strdup(fsm_tenant_within(tenant)),
-                                                       .store_responses_s = tenant->spec->store_responses_s};
+                                                       .store_responses_s = tenant->spec->store_responses_s,
+                                                       .has_limit = tenant->spec->limit_requests != 0};
     }
     CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
         *ARRAY_PUSH(&noted->all) = (struct protection){.model = mem_strdup(model->name),
@@ -46,6 +47,8 @@ void protections_check(const struct protections *before, const char *cause)
                     "after %s, %s no longer stays within %s", cause, had->tenant, had->within);
             PROMISE("protected", tenant->spec->store_responses_s >= had->store_responses_s,
                     "after %s, %s keeps its responses for a shorter time", cause, had->tenant);
+            PROMISE("protected", !had->has_limit || tenant->spec->limit_requests != 0, "after %s, %s has no rate limit",
+                    cause, had->tenant);
         }
         if (model != NULL) {
             PROMISE("protected", !had->has_price || settings_have_price(model->spec), "after %s, %s is free", cause,

@@ -250,6 +250,14 @@ def test_a_load_may_take_longer_than_the_wait(host, state, applies):
     assert sum(line.startswith("apply") for line in host.logged()) == applies
 
 
+@pytest.mark.parametrize("confirmed", [False, True])
+def test_a_risky_change_needs_confirmation(host, confirmed):
+    host.cluster(fleet(), """case $* in plan*) echo '{"changes": [{"kind": "tenant", "name": "shop", "action": "change", "fields": {}}],
+                 "risks": "Tenant shop will lose stored responses.", "index": 7}';; esac""")
+    said = host.run("manifest", content="{}", confirmed=confirmed).get("msg", "")
+    assert ("lose stored responses" in said, any("--yes" in line for line in host.logged())) == (not confirmed, confirmed)
+
+
 @pytest.mark.parametrize(("name", "build", "said"), [
     ("vllm@new", {"image": "registry.example.com/vllm:latest"}, "named by its digest"),
     ("vllm@New", {"version": "1.0.0"}, "lowercase"),

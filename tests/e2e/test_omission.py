@@ -1,5 +1,6 @@
 """Nothing is deleted or opened by omission: not by a fleet file, a revert or a restore, and not by a router that missed a change."""
 
+import json
 import shutil
 import signal
 
@@ -70,6 +71,7 @@ def test_a_missing_line_is_asked_about(cluster, line, said):
     without = "".join(one for one in before.splitlines(keepends=True) if not one.strip().startswith(line))
     done = unconfirmed(cluster, without, "--prune")
     assert (done.returncode, said in done.stderr, "pass --yes" in done.stderr) == (1, True, True), done.stderr
+    assert said in json.loads(cluster.shoal("plan", cluster.folder / "fleet.yaml", "--prune", "-o", "json", check=False).stdout)["risks"]
     assert cluster.shoal("export").stdout == before
 
 
@@ -86,6 +88,14 @@ def test_only_the_looser_direction_is_asked_about(cluster):
     assert (refused.returncode, "lose stored responses" in refused.stderr) == (1, True)
     cluster.shoal("revert", earlier, "--yes")
     assert export(cluster)["tenants"]["shop"]["store_responses_s"] == 86400
+
+
+def test_only_a_looser_reading_of_special_tokens_is_asked_about(cluster):
+    def exit_of(word, *options):
+        return unconfirmed(cluster, {"models": {"tiny": {"client_specials": word}}}, *options).returncode
+
+    assert [exit_of("tokens"), exit_of("text"), exit_of("auto"), exit_of("tokens")] == [1, 0, 1, 1]
+    assert [exit_of("tokens", "--yes"), exit_of("auto")] == [0, 0]
 
 
 def test_an_empty_list_or_a_limit_of_0_is_refused(cluster):
@@ -116,15 +126,20 @@ def restore(cluster, tmp_path):
 
 def test_a_restore_keeps_what_was_revoked_blocked_or_restricted_since(own, tmp_path):
     with Signer() as signer:
-        apply(own, {"issuers": {"company": signer.issuer}, "tenants": {"shop": {"members": ["company/staff"]}, "bank": {"record_s": 3600}}})
+        apply(own, {"issuers": {"company": {**signer.issuer, "other_audiences": ["old"]}},
+                    "tenants": {"shop": {"members": ["company/staff"], "limits": {"requests": 9000}}, "bank": {"record_s": 3600}}})
         revoked, rotated, narrowed, confined = (create_key(own, tenant, label) for tenant, label in [
             ("shop", "revoked"), ("shop", "rotated"), ("shop", "narrowed"), ("bank", "confined")])
         wait_for("the signing keys", lambda: answer(own.routers[0], signer.token("lee", "staff")) == 200)
         own.shoal("backup", tmp_path / "state.backup", "--for", make_key(tmp_path / "backup.key"))
+        older = own.shoal("export").stdout
         own.shoal("key revoke", id_of(own, "revoked"), "--yes")
         renewed = own.shoal("key rotate", id_of(own, "rotated"), "--overlap", 0, "--yes").stdout.strip()
         apply(own, {"models": {"tiny": {"price": {"input": 1, "output": 2}}},
-                    "tenants": {"bank": {"within": "region=eu", "record_s": None, "store_responses_s": 86400}}})
+                    "tenants": {"bank": {"within": "region=eu", "record_s": None, "store_responses_s": 86400},
+                                "shop": {"limits": {"requests": 6000}, "per_model": {"tiny": {"limits": {"streams": 50}}}}},
+                    "issuers": {"company": {"other_audiences": None}}})
+        own.shoal("limit set", "--key", id_of(own, "narrowed"), "--streams", 9)
         own.shoal("key set", id_of(own, "narrowed"), "--expires", "2099-01-01")
         own.shoal("person block", "company/lee", "--yes")
         wanted = own.shoal("export").stdout
@@ -142,6 +157,23 @@ def test_a_restore_keeps_what_was_revoked_blocked_or_restricted_since(own, tmp_p
         for router in own.routers:
             wait_for("the restored view", lambda router=router: [answer(router, key) for key in (later, renewed, narrowed)] == [200] * 3)
             assert statuses(router)[:3] == [401, 401, 403]
+        assert "could not bring back" not in own.shoal("status", check=False).stdout
+        assert apply(own, older).stderr.count("is skipped") == 2
+
+
+def test_a_restore_shuts_out_a_removed_tenant_and_names_a_lost_budget(own, tmp_path):
+    with Signer() as signer:
+        apply(own, {"issuers": {"company": signer.issuer}, "tenants": {"shop": {"members": ["company/staff"]}, "bank": {}}})
+        callers = [create_key(own, "shop", "gone"), signer.token("lee", "staff")]
+        wait_for("the signing keys", lambda: [answer(own.routers[0], one) for one in callers] == [200, 200])
+        own.shoal("backup", tmp_path / "state.backup", "--for", make_key(tmp_path / "backup.key"))
+        own.shoal("tenant remove", "shop", "--yes")
+        apply(own, {"tenants": {"bank": {"budget": {"tokens_day": 1000}}}})
+        restore(own, tmp_path)
+        wait_for("the warning", lambda: "a budget of tenant/bank" in " ".join(own.shoal("status", check=False).stdout.split()))
+        later = create_key(own, "shop", "later")
+        wait_for("the restored view", lambda: answer(own.routers[0], later) == 200)
+        assert [answer(own.routers[0], one) for one in callers] == [401, 403]
 
 
 def test_a_restore_says_what_it_cannot_know_without_a_router(own, tmp_path):
