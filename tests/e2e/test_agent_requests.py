@@ -129,6 +129,7 @@ def test_a_thousand_tools(fleet):
     answer, ignored = post(fleet, MESSAGES, messages=[{"role": "user", "content": "G"}], tools=theirs, max_tokens=40,
                            tool_choice={"type": "any", "disable_parallel_tool_use": True}, seed=1)
     assert (answer["content"][0]["type"], ignored) == ("tool_use", "tools.parameters")  # too many schemas for a grammar
+    assert post(fleet, RESPONSES, 400, input="G", tools=tools)[0]["error"]["param"] == "tools"  # strict ones must all be bound
 
 
 def test_a_stream_with_many_tools_and_stops_is_resumed(fleet):
@@ -162,7 +163,7 @@ def test_every_text_reaches_the_model(fleet):
 
 
 def test_hints_are_passed_over(fleet):
-    assert post(fleet, RESPONSES, input="G", truncation="auto", text={"verbosity": "low"}, service_tier="fast")[1] is None
+    assert post(fleet, RESPONSES, input="G", truncation="auto", text={"verbosity": "low"}, service_tier="fast")[1] == "verbosity"
 
 
 def test_what_needs_the_vendor_is_refused_by_name(fleet):

@@ -159,18 +159,25 @@ def test_a_forced_call_follows_the_header_of_its_message(random_weights, form):
 
 
 def test_an_unknown_format_is_never_silent(tmp_path, tiny_model):
+    def ask(**fields):
+        return openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key).chat.completions.with_raw_response.create(
+            model="odd", messages=[{"role": "user", "content": "A"}], tools=TOOLS, temperature=0, **fields)
+
     path = tmp_path / "odd.gguf"
     ScriptModel({"A": "[tide()]"}, "{{ tools }}{{ messages }}{{ messages[-1].content }}").write(path)
     assert "--tool-calls" in subprocess.run([BIN / "shoal", "show", path], capture_output=True, text=True, check=True).stdout
     cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1, "--replicas", 1).up()
     try:
         assert "--tool-calls" in cluster.shoal("model add", path, "--name", "odd").stderr
-        answer = openai.OpenAI(base_url=cluster.url, api_key=cluster.api_key).chat.completions.with_raw_response.create(
-            model="odd", messages=[{"role": "user", "content": "A"}], tools=TOOLS, temperature=0)
-        assert "not parsed" in answer.headers["x-shoal-warning"] and answer.parse().choices[0].message.content == "[tide()]"
+        cluster.shoal("model set", "odd", "--hedge", "on")  # a change keeps it refusing
+        with pytest.raises(openai.BadRequestError, match="--tool-calls"):
+            ask()
+        assert ask(tool_choice="none").status_code == ask(extra_body={"tool_call_format": "none"}).status_code == 200
         wait_for("the warning", lambda: "tool calls of odd" in cluster.shoal("status", check=False).stdout)
         cluster.shoal("model set", "odd", "--tool-calls", "none")
         wait_for("no warning", lambda: "tool calls of odd" not in cluster.shoal("status", check=False).stdout)
+        answer = ask()
+        assert "not parsed" in answer.headers["x-shoal-warning"] and answer.parse().choices[0].message.content == "[tide()]"
     finally:
         cluster.down()
 

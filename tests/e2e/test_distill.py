@@ -18,7 +18,8 @@ from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.evaluation import shoal, write_lines
 
 sys.path.insert(0, str(ROOT / "tests/support"))
-from tiny_model import CORPUS, Shape, TinyModel  # noqa: E402
+from script_model import ScriptModel  # noqa: E402
+from tiny_model import CORPUS, TEMPLATE, Shape, TinyModel  # noqa: E402
 
 WORDS = CORPUS.split()
 PROMPTS = [{"prompt": f"{i} {WORDS[i]}"} for i in range(50)]
@@ -35,6 +36,7 @@ def files(tmp_path_factory):
     student.write(folder / "small.gguf", "Q8_0")
     student.write(folder / "student")
     student.write(folder / "student.gguf")
+    ScriptModel({"Ċ": "Done."}, TEMPLATE).write(folder / "brief.gguf")  # a teacher whose answers end
     write_lines(folder / "prompts.jsonl", PROMPTS)
     return folder
 
@@ -42,6 +44,10 @@ def files(tmp_path_factory):
 def command(files: Path, *words: object, student: str = "student") -> list[str]:
     return [*map(str, ["distill", files / student, "--teacher", files / "teacher.gguf", "--prompts", files / "prompts.jsonl",
                        "--max-tokens", 8, "--learning-rate", 0.003, "--rank", 8, *words])]
+
+
+def export(teacher: Path, prompts: Path, output: Path, *words: object) -> subprocess.CompletedProcess:
+    return shoal("distill", "--teacher", teacher, "--prompts", prompts, "--max-tokens", 8, "--export", output, *words)
 
 
 def distill(files: Path, output: Path, *words: object, student: str = "student") -> list[dict]:
@@ -82,7 +88,7 @@ def test_the_engine_gains_what_the_trainer_reported_and_so_does_a_merged_draft(f
         assert done.returncode == 0, done.stderr
         return [json.loads(line)["ids"] for line in done.stdout.split("\n")[:-1]]
 
-    assert shoal(*command(files, "--export", tmp_path / "data")).returncode == 0
+    assert export(files / "brief.gguf", files / "prompts.jsonl", tmp_path / "data").returncode == 0
     held_out = [json.loads(line)["prompt"] for line in (tmp_path / "data/trl/test.jsonl").read_text().split("\n")[:-1]]
     requests = "".join(json.dumps({"messages": chat, "max_tokens": 8, "temperature": 0}) + "\n" for chat in held_out)
     merged = tmp_path / "merged.gguf"
@@ -141,20 +147,30 @@ def test_an_export_has_the_teachers_answers_for_both_trainers(files, tmp_path):
     def read(name: str) -> list[dict]:
         return [json.loads(line) for line in (tmp_path / "data" / name).read_text().split("\n")[:-1]]
 
-    assert shoal(*command(files, "--export", tmp_path / "data")).returncode == 0
+    assert export(files / "brief.gguf", files / "prompts.jsonl", tmp_path / "data").returncode == 0
     chats, texts = read("trl/test.jsonl") + read("trl/train.jsonl"), read("deepspeed/eval.json") + read("deepspeed/train.json")
     assert sorted(chat["prompt"][0]["content"] for chat in chats) == sorted(line["prompt"] for line in PROMPTS)
     assert len(read("trl/test.jsonl")) == 5
     requests = "".join(json.dumps({"messages": chat["prompt"], "max_tokens": 8, "temperature": 0}) + "\n" for chat in chats)
-    answers = [json.loads(line) for line in shoal("run", files / "teacher.gguf", "--jsonl", stdin=requests).stdout.split("\n")[:-1]]
+    answers = [json.loads(line) for line in shoal("run", files / "brief.gguf", "--jsonl", stdin=requests).stdout.split("\n")[:-1]]
     for chat, text, answer in zip(chats, texts, answers, strict=True):
         assert text["prompt"] == f"<|im_start|>user\n{chat['prompt'][0]['content']}<|im_end|>\n<|im_start|>assistant\n"
         assert chat["completion"] == [{"role": "assistant", "content": text["chosen"]}]
-        assert text["chosen"] == answer["text"] or "<|" in text["chosen"]
+        assert text["chosen"] == answer["text"] == "Done."
 
-    assert shoal(*command(files, "--prompts", write_lines(tmp_path / "more.jsonl", [{"text": "Once"}]),
-                          "--export", tmp_path / "data")).returncode == 0
+    more = write_lines(tmp_path / "more.jsonl", [{"text": "Once\n"}])
+    assert export(files / "brief.gguf", files / "prompts.jsonl", tmp_path / "data", "--prompts", more).returncode == 0
     assert {type(line["prompt"]) for line in read("trl/train.jsonl")} == {str}
+
+
+def test_an_export_leaves_out_answers_that_were_cut_off_and_counts_them(files, tmp_path):
+    ScriptModel({"A": "Done.", "B": CORPUS[:120]}, "{{ messages[-1].content }}").write(tmp_path / "teacher.gguf")
+    prompts = write_lines(tmp_path / "prompts.jsonl", [{"prompt": f"{i} {'AAB'[i % 3]}"} for i in range(30)])
+    done = export(tmp_path / "teacher.gguf", prompts, tmp_path / "data")
+    lines = [line for path in (tmp_path / "data/deepspeed").iterdir() for line in path.read_text().split("\n")[:-1]]
+    assert [json.loads(line)["chosen"] for line in lines] == ["Done."] * 20 and "cut off and left out: 10" in done.stdout
+    done = export(tmp_path / "teacher.gguf", prompts, tmp_path / "none", "--max-tokens", 1)
+    assert done.returncode != 0 and "raise --max-tokens" in done.stderr
 
 
 def test_what_cannot_work_is_refused_by_name_before_any_work(files, tmp_path):

@@ -7,7 +7,8 @@ import pytest
 
 from tests.e2e.cluster import BIN
 from tests.e2e.family_models import NAMES, logprobs, with_tokenizer
-from tests.support.tiny_model import Shape, TinyModel
+from tests.support.tiny_adapter import TinyAdapter
+from tests.support.tiny_model import CORPUS, Shape, TinyModel
 
 MODEL = TinyModel(3, Shape(padding=4))
 FREE_ID = MODEL.vocab - 4
@@ -27,8 +28,8 @@ def tiny(folder, **files):
     return amend(folder, **files)
 
 
-def shoal(*words, given=""):
-    return subprocess.run([BIN / "shoal", *words], input=given, capture_output=True, text=True, check=True)
+def shoal(*words, given="", check=True):
+    return subprocess.run([BIN / "shoal", *words], input=given, capture_output=True, text=True, check=check)
 
 
 def shown(folder):
@@ -49,10 +50,9 @@ def test_no_family_has_findings(tmp_path):
 @pytest.mark.parametrize("files, words", [
     ({"config": {"clip_qkv": 8, "unset": None, "rope_scaling": {"ramp": 2}}}, "ramp"),
     ({"config": {"auto_map": {"AutoModel": "own.Model"}}}, "does not apply auto_map"),
-    ({"generation_config": {"num_beams": 1, "suppress_tokens": [5]}}, "does not apply suppress_tokens,"),
+    ({"generation_config": {"num_beams": 1, "min_length": 5, "suppress_tokens": []}}, "does not apply min_length,"),
     ({"tokenizer_config": {"eos_token": "<none>"}}, "eos_token <none>"),
     ({"tokenizer_config": {"added_tokens_decoder": {"9": {"content": "<taken>"}}}}, "first at id 9"),
-    ({"tokenizer_config": {"pad_token": "<|im_end|>", "chat_template": "{{ pad_token }}"}}, "uses pad_token"),
     ({"sentence_bert_config": {"stem": True}}, "sentence_bert_config.json: unknown settings are ignored: stem"),
     ({"steering_config": {}}, "unknown file steering_config.json"),
     ({"adapter_config": {}}, "also has a LoRA adapter"),
@@ -61,6 +61,34 @@ def test_what_is_not_followed_is_a_warning(tmp_path, files, words):
     facts = shown(tiny(tmp_path, **files))
     assert facts["refused"] is None and len(facts["warnings"]) == 1 and words in facts["warnings"][0]
     assert words in shoal("show", tmp_path).stderr
+
+
+@pytest.mark.parametrize("key", ["suppress_tokens", "begin_suppress_tokens"])
+def test_suppressed_tokens_are_refused(tmp_path, key):
+    done = shoal("run", tiny(tmp_path, generation_config={key: [5]}), "--max-tokens", "1", "a", check=False)
+    assert done.returncode != 0 and key in done.stderr and "logit_bias" in done.stderr
+
+
+def test_one_file_beside_shards_is_refused(tmp_path):
+    MODEL.write(tmp_path, shards=2)
+    assert shown(tmp_path)["refused"] is None
+    assert "two sets of weights" in shown(tiny(tmp_path))["refused"]
+
+
+@pytest.mark.parametrize("files, words", [({"tokenizer_config": {"chat_template": "{{ messages }}"}}, "chat template differs"),
+                                          ({"generation_config": {"temperature": 0.3}}, "generation_config.json differs"),
+                                          ({"generation_config": {"eos_token_id": 7}}, "generation_config.json differs")])
+def test_an_adapter_is_refused_unless_its_requests_are_prepared_as_its_bases(tmp_path, files, words):
+    def run():
+        return shoal("run", base, "--adapter", adapter, "--max-tokens", "1", "a", check=False)
+
+    base, adapter = tiny(tmp_path / "base"), TinyAdapter(MODEL).write(tmp_path / "adapter")
+    for name in ("tokenizer_config.json", "generation_config.json"):
+        (adapter / name).write_bytes((base / name).read_bytes())
+    assert run().returncode == 0
+    amend(adapter, **files)
+    done = run()
+    assert done.returncode != 0 and words in done.stderr
 
 
 @pytest.mark.parametrize("family, key, value", [("qwen3", "is_causal", False), ("qwen35", "hidden_act", "gelu_pytorch_tanh"),
@@ -94,6 +122,15 @@ def test_a_template_and_its_tokens_come_from_older_files(tmp_path):
     tiny(tmp_path, tokenizer_config={"chat_template": None}, chat_template={"chat_template": "{{ bos_token }}{{ eos_token }}"},
          special_tokens_map={"bos_token": "<|im_end|>", "eos_token": {"content": "<|im_start|>"}})
     assert shoal("render", tmp_path, given='{"messages": []}').stdout == "<|im_end|><|im_start|>"
+
+
+def test_a_template_gets_all_named_tokens_also_after_quantizing(tmp_path):
+    folder = tiny(tmp_path / "tiny", tokenizer_config={"sep_token": "<|im_end|>", "pad_token": {"content": "<|endoftext|>"},
+                                                       "chat_template": "a{{ sep_token }}b{{ pad_token }}{{ mask_token is defined }}"})
+    (tmp_path / "text.txt").write_text(CORPUS[:400])
+    shoal("quantize", folder, "--type", "F32", "-o", tmp_path / "tiny.gguf", "--eval-text", tmp_path / "text.txt")
+    for model in (folder, tmp_path / "tiny.gguf"):
+        assert shoal("render", model, given='{"messages": []}').stdout == "a<|im_end|>b<|endoftext|>False"
 
 
 @pytest.mark.parametrize("kind, wanted", [("BertTokenizer", 1), ("PreTrainedTokenizerFast", 2)])

@@ -77,14 +77,9 @@ def test_details_have_each_token_and_why_they_end(writer):
     assert "details" not in generate(details=False)
 
 
-@pytest.mark.parametrize("text, warns", [("<|im_start|>user\nHi<|im_end|>", True), ("a " * 130 + "<|im_end|>", True), ("<b>[1]", False)],
-                         ids=["template", "end", "markup"])
-def test_special_tokens_that_are_read_as_text_get_a_warning(writer, text, warns):
-    connection = http.client.HTTPConnection("127.0.0.1", writer.router_port, timeout=90)
-    connection.request("POST", "/v2/models/tiny/generate", json.dumps({"text_input": text, "max_tokens": 1}), AUTHORIZATION)
-    with connection.getresponse() as answer:
-        assert (answer.status, "client_specials" in answer.getheader("x-shoal-warning", "")) == (200, warns)
-    connection.close()
+def test_a_client_may_apply_the_template_itself(writer):
+    answer = ask(writer, "/v2/models/tiny/generate", {"text_input": "<|im_start|><|im_end|>", "max_tokens": 1})[1]
+    assert answer["usage"]["prompt_tokens"] == 2
 
 
 def test_infer_gives_the_embeddings(embedder):

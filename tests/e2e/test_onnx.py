@@ -66,6 +66,15 @@ def test_texts_of_all_lengths_get_their_own_vectors(started):
         started.client.completions.create(model="minnow", prompt="a")
 
 
+def test_a_dynamically_quantized_graph_keeps_texts_apart(cluster, tmp_path):
+    def vectors(texts):
+        return [each.embedding for each in cluster.client.embeddings.create(model="m", input=texts).data]
+
+    add(cluster, TINY.write(tmp_path, quantizes=True), "--pooling", "mean")
+    texts = [f"{letter} {letter}" for letter in "shoalfi"]
+    assert vectors(texts) == [vectors([text])[0] for text in texts]
+
+
 def test_nodes_and_show_name_it(started):
     assert "onnx 1.32.0" in started.shoal("node ls").stdout
     assert "serve it with --engine onnx" in shoal("show", started.model / "onnx/model.onnx")

@@ -5,7 +5,9 @@ import subprocess
 import sys
 from contextlib import closing
 
-from tests.e2e.cluster import BIN, PATIENCE, ROOT
+import yaml
+
+from tests.e2e.cluster import BIN, PATIENCE, ROOT, Cluster
 from tests.e2e.homes import User
 from tests.e2e.hub import Hub
 
@@ -37,7 +39,13 @@ def test_without_the_listed_file_it_takes_the_publishers_model_and_says_so(tmp_p
         quickstart("--model", "qwen3-0.6b")
         assert "Qwen/Qwen3-0.6B-GGUF" in hub.asked[-1][2], "a short name is not a missing file"
         hub.add(ORIGINAL, tmp_path / "model")
-        done = quickstart()
+        done = quickstart("--dir", tmp_path / "state")
     assert done.returncode == 0 and f"uses the publisher's original instead: {ORIGINAL}" in done.stderr, done.stderr
     assert "98 MB\nThat file is not available" in done.stderr, "in one line, without the first download's error"
     assert "smollm2-135m-instruct" in done.stdout, "the guides call it so"
+    cluster = Cluster(tmp_path / "state", tmp_path / "model")
+    try:
+        cluster.shoal("up")
+        assert yaml.safe_load(cluster.shoal("export").stdout)["models"][0]["request_defaults"] == {"temperature": 0}
+    finally:
+        cluster.down()

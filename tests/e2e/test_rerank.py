@@ -79,7 +79,9 @@ def test_a_long_document_is_named_or_cut(reranker):
     error = post(reranker, "/v1/rerank", 400, **asked)
     assert (error["code"], error["param"]) == ("context_length_exceeded", "documents[1]")
     cut = scores(post(reranker, "/v1/rerank", **asked, truncate_prompt_tokens=-1))
-    assert scores(post(reranker, "/v2/rerank", **asked)) == cut and cut[0] != cut[1]
+    assert scores(post(reranker, "/v2/rerank", **asked, truncate_prompt_tokens=-1)) == cut and cut[0] != cut[1]
+    error = post(reranker, "/v2/rerank", 400, **asked)
+    assert error["param"] == "documents[1]" and "max_tokens_per_doc" in error["message"]
     short = post(reranker, "/v1/rerank", **asked, max_tokens_per_doc=1)
     assert len(set(scores(short))) == 1 and [result["index"] for result in short["results"]] == [0, 1]
     assert scores(post(reranker, "/v1/rerank", query="b a c", documents=["c"], max_tokens_per_query=1)) == scores(

@@ -7,6 +7,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import openai
+import pytest
 
 from tests.e2e.cluster import Cluster
 
@@ -51,6 +52,11 @@ def test_it_computes_little_that_nobody_reads_and_long_answers_are_whole(tmp_pat
             [choice] = client.completions.create(model="tiny", prompt="Count:", max_tokens=tokens).choices
             assert (choice.text, choice.finish_reason) == (ANSWER[:tokens], finish)
         assert max(server.asked) == 512
+        for field, value in (("top_k", 5), ("min_p", 0.1), ("repetition_penalty", 1.1), ("cache_salt", "mine")):
+            with pytest.raises(openai.BadRequestError) as refused:
+                client.completions.create(model="tiny", prompt="Count:", extra_body={field: value})
+            assert refused.value.param == field
+        assert client.completions.create(model="tiny", prompt="Count:", extra_body={"top_k": -1, "min_p": 0}).choices[0].text == ANSWER[:16]
         assert "takes only text" not in cluster.shoal("status").stdout.partition("PROBLEMS")[2]
         assert "note: the server takes only text" in cluster.ready(1)[0]["reason"]
         said = cluster.shoal("model add", tiny_model, "--name", "other", *attached, check=False).stderr

@@ -51,6 +51,12 @@ def endless_loop():
     return [node("ReduceMax", "input_ids", "largest", keepdims=0), node("Greater", "largest y", "hangs"), loop]
 
 
+def dynamic_quantizing():
+    """Nodes that round `exact` to `x`, with one scale for the whole batch."""
+    return [message((1, "exact"), (2, "bytes"), (2, "scale"), (2, "offset"), (4, "DynamicQuantizeLinear")),
+            node("DequantizeLinear", "bytes scale offset", "x")]
+
+
 class TinyGraph:
     def __init__(self, seed=1, ranks=False):
         random = np.random.default_rng(seed)
@@ -73,12 +79,14 @@ class TinyGraph:
     def score(self, query, document):
         return (self.rows(query, document)[0] @ self.weights["head"]).item()
 
-    def graph(self, integers=I64, floats=F32, sizes=("batch", "tokens"), more_inputs=(), output=None, data=None, hangs=False):
+    def graph(self, integers=I64, floats=F32, sizes=("batch", "tokens"), more_inputs=(), output=None, data=None, hangs=False,
+              quantizes=False):
         """`data`: the name of a file that has the bytes of the first weights."""
         nodes = endless_loop() if hangs else [node("Identity", "zero", "counted")]
         nodes += [node("Cast", "input_ids", "wide", to=I64), node("Add", "wide counted", "ids"), node("Gather", "words ids", "a")]
         nodes += [node("Gather", "types token_type_ids", "b"),
-                  node("Gather", "places position_ids", "c"), node("Sum", "a b c", "x"),
+                  node("Gather", "places position_ids", "c"), node("Sum", "a b c", "exact"),
+                  *(dynamic_quantizing() if quantizes else [node("Identity", "exact", "x")]),
                   node("Cast", "attention_mask", "flat", to=F32), node("Unsqueeze", "flat two", "mask"),
                   node("Mul", "x mask", "kept"), node("ReduceSum", "kept one", "sum"), node("ReduceSum", "mask one", "count"),
                   node("Div", "sum count", "mean"), node("Add", "x mean", "mixed"), node("Tanh", "mixed", "rows"),

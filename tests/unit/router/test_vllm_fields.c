@@ -37,8 +37,8 @@ static void other_fields_are_accepted(void **state)
     lab_down(lab, 0);
     lab_up(lab, 0);
     const uint64_t request =
-        lab_complete(lab, "a", "\"logprobs\":20,\"prompt_logprobs\":1,\"mm_processor_kwargs\":{\"a\":1}");
-    assert_string_equal(lab_of(lab, request)->header, "x-shoal-ignored: prompt_logprobs, mm_processor_kwargs\r\n");
+        lab_complete(lab, "a", "\"logprobs\":20,\"prompt_logprobs\":1,\"kv_transfer_params\":{\"a\":1}");
+    assert_string_equal(lab_of(lab, request)->header, "x-shoal-ignored: prompt_logprobs, kv_transfer_params\r\n");
     assert_int_equal(lab_where(lab, request), 0);
     lab_free(lab);
 }
