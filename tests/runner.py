@@ -437,7 +437,7 @@ EXCERPTS = {
                                                  "tests/fleet/test_engine_role.py")),
     "fleet-releases": Part([RELEASE, "root of hosts", "older releases"],
                            lambda results, _: fleet(results, "tests/fleet/test_older_programs.py", "tests/fleet/test_older_embeddings.py",
-                                                    "tests/fleet/test_package.py")),
+                                                    "tests/fleet/test_older_refusals.py", "tests/fleet/test_package.py")),
     "fleet-kubernetes": Part([RELEASE, "root of Debian 13"], lambda results, _: fleet(results, "tests/fleet/test_kubernetes.py")),
     "fleet-upgrade": Part([RELEASE, "root of hosts", "last release"], lambda results, _: fleet(results, "tests/fleet/test_upgrade.py")),
     "debian13-quickstart": Part(["root of Debian 13"], lambda results, _: fresh_system(results, "debian", "13", "--quickstart")),

@@ -70,7 +70,7 @@ def test_a_dynamically_quantized_graph_keeps_texts_apart(cluster, tmp_path):
     def vectors(texts):
         return [each.embedding for each in cluster.client.embeddings.create(model="m", input=texts).data]
 
-    add(cluster, TINY.write(tmp_path, quantizes=True), "--pooling", "mean")
+    add(cluster, TINY.write(tmp_path, quantizes=True), "--engine-arg=--pooling=mean")
     texts = [f"{letter} {letter}" for letter in "shoalfi"]
     assert vectors(texts) == [vectors([text])[0] for text in texts]
 

@@ -498,13 +498,13 @@ def test_paths_that_lead_out_are_not_taken(hub, user, folder):
     user.refused("pull", "some/index", says="outside its folder")
 
 
-def test_a_repository_with_two_sets_of_weights_is_refused_unless_it_is_in_use(hub, user, folder):
-    shards = {"model.safetensors.index.json": b'{"weight_map": {"a": "model-1-of-1.safetensors"}}', "model-1-of-1.safetensors": b""}
+def test_a_repository_with_two_sets_of_weights_is_refused_unless_it_is_in_use(hub, user, folder, tmp_path):
+    TinyModel(3).write(tmp_path / "single")
     for name in ("some/old", "some/new"):
-        hub.add(name, folder)
+        hub.add(name, tmp_path / "single")
     user.pull("some/old")
     for name in ("some/old", "some/new"):
-        hub.repos[name] |= shards
+        hub.repos[name] |= {path.name: path.read_bytes() for path in folder.glob("model*")}
     user.refused("pull", "some/new", says="two sets of weights")
     user.pull("some/old")
 

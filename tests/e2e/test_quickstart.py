@@ -46,6 +46,6 @@ def test_without_the_listed_file_it_takes_the_publishers_model_and_says_so(tmp_p
     cluster = Cluster(tmp_path / "state", tmp_path / "model")
     try:
         cluster.shoal("up")
-        assert yaml.safe_load(cluster.shoal("export").stdout)["models"][0]["request_defaults"] == {"temperature": 0}
+        assert yaml.safe_load(cluster.shoal("export").stdout)["models"]["smollm2-135m-instruct"]["request_defaults"] == '{"temperature": 0}'
     finally:
         cluster.down()
