@@ -39,7 +39,7 @@ enum status up_take_model(struct up *up, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    up->deadline_us += clock_mono_us() - begin_us; /* a download takes the time that it takes */
+    up->deadline_us += clock_mono_us() - begin_us;            /* a download takes the time that it takes */
     asked->is_logged &= strcmp(path, asked->model_path) == 0; /* the same command starts it again after an upgrade */
     bool fits = strlen(path) < sizeof(asked->model_path);
     snprintf(up->former_model, sizeof(up->former_model), "%s", asked->model_name);

@@ -21,7 +21,8 @@ PASSED, TOKENS = "passed", "tokens"  # the two paths
 BOTH = (PASSED, TOKENS)
 PROMPT = "model's prompt"
 # The fields that shoal refuses by name, unless their values are neutral.
-REFUSED = ("stop_regex", "echo", "chat_template", "custom_logit_processor", "input_ids")
+REFUSED = ("stop_regex", "echo", "chat_template", "custom_logit_processor", "input_ids", "task", "use_audio_in_video", "max_dynamic_patch",
+           "min_dynamic_patch")
 IGNORED = ("disable_any_whitespace", "stream_reasoning")  # and listed in x-shoal-ignored
 REFUSED_ON = {PASSED: ("return_token_ids",), TOKENS: ("bad_words", "allowed_token_ids", "watermarking")}
 

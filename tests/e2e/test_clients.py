@@ -65,10 +65,10 @@ def test_who_measures_gets_as_many_tokens_as_it_asks_for(fleet, name):
 
 def test_what_nobody_knows_is_named_in_the_head(fleet):
     message = {**ASK, "id": "u1", "opts": {"visible": False}, "timestamp": 1}
-    status, headers, _ = chat(fleet, messages=[message], repeat_penalty=1.1, num_ctx=4096, keep_alive="5m")
+    status, headers, _ = chat(fleet, messages=[message], num_gpu=1, num_ctx=4096, keep_alive="5m")
     assert status == 200
     assert set(headers["x-shoal-ignored"].split(", ")) == {
-        "messages[0].id", "messages[0].opts", "messages[0].timestamp", "repeat_penalty", "num_ctx", "keep_alive"}
+        "messages[0].id", "messages[0].opts", "messages[0].timestamp", "num_gpu", "num_ctx", "keep_alive"}
     assert "x-shoal-ignored" not in chat(fleet)[1]
 
 
@@ -77,6 +77,8 @@ def test_it_is_an_error_where_fields_are_strict(tmp_path, tiny_model):
     try:
         status, _, body = chat(fleet, num_ctx=4096)
         assert status == 400 and json.loads(body)["error"]["param"] == "num_ctx"
+        assert chat(fleet, verbosity="low")[0] == 200  # a hint is only named
+        assert json.loads(chat(fleet, verbosity="low", num_ctx=4096)[2])["error"]["param"] == "num_ctx"
         assert chat(fleet)[0] == 200
     finally:
         fleet.stop()

@@ -7,6 +7,8 @@ import subprocess
 
 from tests.e2e.cluster import BIN
 from tests.e2e.evaluation import PARIS, files, report, shoal, write_lines  # noqa: F401
+from tests.support.script_model import ScriptModel
+from tests.support.tiny_model import TEMPLATE
 
 PAIRS = [(f"Where is fish {i}?", "It swims in the sea.") for i in range(3)]
 SHAREGPT = [{"conversations": [{"from": "human", "value": asked}, {"from": "gpt", "value": said}]} for asked, said in PAIRS]
@@ -19,7 +21,8 @@ def packed(path, text):
 
 def test_every_command_reads_a_packed_data_set_and_what_distill_exports(files, tmp_path):  # noqa: F811
     model, data = files / "full.gguf", packed(tmp_path / "data", json.dumps([*SHAREGPT, {"conversations": []}]))
-    distill = ("distill", "--teacher", model, "--max-tokens", 4, "--export")
+    ScriptModel({"Ċ": "Done."}, TEMPLATE).write(tmp_path / "teacher.gguf")  # only answers that end are exported
+    distill = ("distill", "--teacher", tmp_path / "teacher.gguf", "--max-tokens", 4, "--export")
     for words in (("eval", model, "--text"), ("quantize", model, "-o", tmp_path / "q.gguf", "--type", "Q8_0", "--quick", "--eval-text"),
                   (*distill, tmp_path / "out", "--prompts"), ("workload", "--lengths")):
         done = shoal(*words, data)

@@ -9,8 +9,11 @@ import openai
 import pytest
 
 from tests.e2e.chat_samples import send
-from tests.e2e.cluster import ROOT
+from tests.e2e.cluster import ROOT, Cluster
+from tests.e2e.embedders import PROMPTS, make
 from tests.e2e.fleet import Fleet
+from tests.e2e.passing_cluster import Passing
+from tests.e2e.people import call
 from tests.support.tiny_model import TinyModel
 
 CHAT, TEXT, RESPONSES, MESSAGES = "/v1/chat/completions", "/v1/completions", "/v1/responses", "/v1/messages"
@@ -140,6 +143,29 @@ def test_every_field_of_the_vendors_clients_has_a_row():
     gpt, claude = openai.OpenAI(api_key="unused"), anthropic.Anthropic(api_key="unused")
     for api in (gpt.chat.completions, gpt.completions, gpt.responses, gpt.embeddings, claude.messages, claude.beta.messages):
         assert set(inspect.signature(api.create).parameters) - set(rows.split()) == {"extra_headers", "extra_query", "extra_body", "timeout"}
+
+
+def test_a_thinking_budget_that_a_passed_server_lacks_is_refused(tmp_path, tiny_model):
+    cluster = Passing(tmp_path).up()
+    try:
+        cluster.shoal("model add", tiny_model, "--engine=llama.cpp", "--pass=chat", "--name=llama")
+        for field in ("thinking_token_budget", "thinking_budget"):
+            answer = call("POST", cluster.url + "/chat/completions", cluster.api_key, {"model": "llama", "messages": HI, field: 9})
+            assert answer.status == 400 and answer.body["error"]["param"] == field
+    finally:
+        cluster.down()
+
+
+def test_a_purpose_that_would_choose_a_prompt_is_refused(tmp_path):
+    def embed(**fields):
+        return call("POST", cluster.url + "/embeddings", cluster.api_key, {"model": "prompted", "input": "cod", "input_type": "query", **fields}).body
+
+    cluster = Cluster(tmp_path / "state", make(tmp_path / "prompted", PROMPTS), "--nodes", 1, "--replicas", 1, "--coordinators", 1).up()
+    try:
+        assert embed()["error"]["param"] == "input_type"
+        assert len(embed(prompt_name="query", output_dimension=4)["data"][0]["embedding"]) == 4
+    finally:
+        cluster.down()
 
 
 # Special tokens -------------------------------------------------------------------------------------------------------

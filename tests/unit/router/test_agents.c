@@ -122,6 +122,7 @@ static void what_only_the_vendor_reads_leaves_a_note(void **state)
            "user:q|system:[web_search_call omitted: that tool is not available here]|system:[mcp_call omitted: that "
            "tool is not available here. Its output was:]\n7|assistant:a|user:q",
            "tools[0].clock, tools[1].tool_search, input[1].web_search_call, input[3].mcp_call");
+    assert_false(try_read(RESPONSES, "'input':'q','tools':[{'type':'shell','environment':{'type':'container_auto'}}]"));
     expect(RESPONSES, "'input':[{'type':'function_call_output','call_id':'c','output':[{'type':'input_image'}]}]", "",
            "tool:[input_image omitted: you can only read text]", "input[0].output[0].input_image");
     expect(MESSAGES, "'messages':[" USE "," RESULT("{'type':'text','text':'t'},{'type':'image'}") "]", "",
@@ -171,49 +172,54 @@ static void every_api_has_the_same_limit_of_tools(void **state)
     }
 }
 
-static void too_many_strict_schemas_are_named_and_not_refused(void **state)
+static void too_many_strict_schemas_are_refused(void **state)
 {
     (void)state;
     struct text_model *words = lab_words_new();
     struct buf members;
     struct bound bound;
     words->toolcall = TOOLCALL_HERMES;
+    words->grammars = grammar_maker_new(words->desc, 1);
     buf_init(&members, 1 << 20);
     buf_append_text(&members, "'input':'q','tools':[");
     for (size_t i = 0; i < 1000; i++)
         buf_printf(&members, "%s{'type':'function','name':'t%zu','strict':true}", i > 0 ? "," : "", i);
     buf_append_u8(&members, ']');
     must_read(RESPONSES, buf_text(&members));
-    assert_true(bound_make(words, &request, &(struct ids){0}, &bound, &error));
-    assert_int_equal(bound.kind, PROTO_GRAMMAR_NONE);
-    assert_string_equal(buf_text(&bound.loose.names), "tools.strict");
-    bound_free(&bound);
+    assert_false(bound_make(words, &request, &(struct ids){0}, &bound, &error));
+    assert_string_equal(error.param, "tools");
+    grammar_maker_free(words->grammars);
+    words->grammars = NULL;
     buf_free(&members);
     lab_words_free(words);
 }
 
-static void assert_prompt(const struct text_model *words, bool client_specials, const char *members, size_t count,
+enum specials { SPECIALS_TEXT, SPECIALS_AUTO, SPECIALS_TOKENS };
+
+static void assert_prompt(const struct text_model *words, enum specials specials, const char *members, size_t count,
                           uint32_t first)
 {
     struct ids ids;
     ids_init(&ids, 100);
     must_read("/v1/completions", members);
-    openai_request_settle(&request, client_specials, (struct bytes){0}, (struct bytes){0});
+    openai_request_settle(&request, specials == SPECIALS_TOKENS, (struct bytes){0}, (struct bytes){0});
+    request.text_prompts = specials == SPECIALS_TEXT;
     assert_true(text_model_encode(words, &request, 0, 0, &ids, &error));
     assert_int_equal(ids.count, count);
     assert_int_equal(ids.data[0], first);
     ids_free(&ids);
 }
 
-static void marks_in_a_raw_prompt_are_tokens_where_the_model_says_so(void **state)
+static void marks_in_a_raw_prompt_are_tokens_unless_the_model_says_text(void **state)
 {
     (void)state;
     struct text_model *words = lab_words_new();
-    assert_prompt(words, false, "'prompt':'<|end|>a'", 8, '<');
-    assert_prompt(words, true, "'prompt':'<|end|>a'", 2, LAB_EOS);
+    assert_prompt(words, SPECIALS_TEXT, "'prompt':'<|end|>a'", 8, '<');
+    assert_prompt(words, SPECIALS_AUTO, "'prompt':'<|end|>a'", 2, LAB_EOS);
+    assert_prompt(words, SPECIALS_TOKENS, "'prompt':'<|end|>a'", 2, LAB_EOS);
     words->infill = (struct infill){.is_known = true, .suffix_first = true, .prefix = 'P', .suffix = 'S', .middle = -1};
-    assert_prompt(words, false, "'prompt':[1,2],'suffix':'<|end|>'", 11, 'S');
-    assert_prompt(words, true, "'prompt':[1,2],'suffix':'<|end|>'", 5, 'S');
+    assert_prompt(words, SPECIALS_AUTO, "'prompt':[1,2],'suffix':'<|end|>'", 11, 'S');
+    assert_prompt(words, SPECIALS_TOKENS, "'prompt':[1,2],'suffix':'<|end|>'", 5, 'S');
     lab_words_free(words);
 }
 
@@ -264,8 +270,8 @@ int main(void)
         cmocka_unit_test(what_only_the_vendor_reads_leaves_a_note),
         cmocka_unit_test(tools_change_within_a_conversation),
         cmocka_unit_test(every_api_has_the_same_limit_of_tools),
-        cmocka_unit_test(too_many_strict_schemas_are_named_and_not_refused),
-        cmocka_unit_test(marks_in_a_raw_prompt_are_tokens_where_the_model_says_so),
+        cmocka_unit_test(too_many_strict_schemas_are_refused),
+        cmocka_unit_test(marks_in_a_raw_prompt_are_tokens_unless_the_model_says_text),
     };
     return cmocka_run_group_tests(tests, NULL, free_request);
 }

@@ -229,8 +229,8 @@ static void other_tools_become_functions_and_back(void **state)
     struct openai_answer answer = {.id = "resp_0123456789abcdef0123456789abcdef", .model = BYTES_LITERAL("m")};
     assert_true(
         read("{\"model\":\"m\",\"tools\":[{\"type\":\"custom\",\"name\":\"p\",\"description\":\"d\",\"format\":{"
-             "\"type\":\"grammar\",\"syntax\":\"lark\",\"definition\":\"g\"}},{\"type\":\"local_shell\"},"
-             "{\"type\":\"shell\",\"environment\":{\"type\":\"container_auto\"}}],\"input\":["
+             "\"type\":\"grammar\",\"syntax\":\"lark\",\"definition\":\"g\"}},{\"type\":\"local_shell\"}"
+             "],\"input\":["
              "{\"type\":\"custom_tool_call\",\"call_id\":\"c1\",\"name\":\"p\",\"input\":\"x\"},"
              "{\"type\":\"local_shell_call\",\"id\":\"i\",\"call_id\":\"c2\",\"action\":{\"type\":\"exec\",\"env\":"
              "{},\"command\":[\"ls\"]}},"
@@ -244,7 +244,7 @@ static void other_tools_become_functions_and_back(void **state)
         "\"ls\"]}}}]},{\"role\":\"tool\",\"content\":\"r\",\"tool_call_id\":\"c1\"},"
         "{\"role\":\"tool\",\"content\":\"s\",\"tool_call_id\":\"c2\"}]");
     assert_int_equal(request.tools.count, 2);
-    assert_int_equal(request.ignored.count, 1); /* the shell in a container of its vendor's */
+    assert_string_equal(buf_text(&request.ignored.names), "tools[0].format");
 
     struct responses *it = responses_new(&request);
     responses_part(it, &answer, PART_CALL, 0, BYTES_LITERAL("p"), NULL, NULL);
