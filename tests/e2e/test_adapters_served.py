@@ -247,8 +247,10 @@ def test_other_servers_load_adapters_through_their_own_interfaces(files, tmp_pat
 def test_model_add_names_what_it_does_not_follow(cluster, tmp_path):
     folder = TinyAdapter(MODEL, use_magic=True).write(tmp_path / "own")
     (folder / "chat_template.jinja").write_text("{{ messages }}")
-    said = cluster.shoal("model add", folder, "--base", "base").stderr
-    assert "chat template differs" in said and "use_magic" in said and text(cluster, "own")
+    done = cluster.shoal("model add", folder, "--base", "base", check=False)
+    assert done.returncode != 0 and "chat template differs" in done.stderr
+    (folder / "chat_template.jinja").unlink()
+    assert "use_magic" in cluster.shoal("model add", folder, "--base", "base").stderr and text(cluster, "own")
     cluster.shoal("model remove", "own", "--yes")
     MODEL.write(folder)
     (folder / "config.json").write_text(json.dumps(MODEL.config("F32") | {"is_causal": False}))

@@ -127,12 +127,13 @@ def test_a_draft_head_is_passed_over_and_the_choice_is_printed(site):
         assert f"chose Reef-Q8_0.gguf of {source}" in add(site, source, "--name", f"reef{name}")
 
 
-def test_weights_beside_shards_are_named(site, tmp_path):
+def test_weights_beside_shards_are_refused(site, tmp_path):
     TinyModel(7).write(site.bucket / "both", "F32", shards=3)
     TinyModel(8).write(tmp_path, "F32")
     shutil.copy(tmp_path / "model.safetensors", site.bucket / "both")
     for name, source in enumerate(("s3://models/both", site.bucket / "both")):
-        assert add(site, source, "--name", f"both{name}").count("takes model.safetensors, not the shards") == 1
+        assert add(site, source, "--name", f"both{name}", check=False).count("two sets of weights") == 1
+    assert "both" not in site.shoal("model ls").stdout
 
 
 @pytest.mark.parametrize("why", ["truncated", "git lfs pull"])

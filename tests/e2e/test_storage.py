@@ -143,13 +143,6 @@ def test_mistakes_name_the_node_and_no_secret(site, monkeypatch):
     assert not [path for path in written if path.is_file() and b"hidden" in path.read_bytes()]
 
 
-def test_a_source_with_two_sets_of_weights_is_refused(site, tmp_path):
-    TinyModel(1).write(tmp_path, shards=2)
-    TinyModel(2).write(tmp_path)
-    site.hub.add("team/twice", tmp_path)
-    assert "two sets of weights" in refusal(site, "model add", "hf://models/team/twice")
-
-
 @pytest.mark.parametrize(("name", "kept", "flags", "chosen"), [
     ("mistral", ["params.json", "consolidated-1.safetensors", "consolidated.safetensors.index.json"], [], "consolidated-1.safetensors"),
     ("both", ["config.json", "model.safetensors", "params.json", "consolidated.safetensors"], ["--engine-arg=--load-format=mistral"],
