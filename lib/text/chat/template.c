@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "base/json/memo.h"
 #include "base/mem.h"
-#include "model/desc.h"
 #include "text/chat/template_content.h"
 #include "text/jinja/eval.h"
 #include "text/jinja/replay.h"
