@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/url.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/options/nearest.h"
@@ -69,6 +70,15 @@ static bool is_owner(const struct setting *field)
     return field->offset == offsetof(struct manifest_record, is_apis);
 }
 
+/* An operator with `read` access gets webhooks with their paths hidden: it still compares files, and its export still applies. */
+static bool is_same_value(const struct setting *field, const struct manifest_record *a, const struct manifest_record *b)
+{
+    if (field->offset == offsetof(struct manifest_record, alert_url)) {
+        return url_is_same(a->alert_url, b->alert_url);
+    }
+    return setting_equal(field, a, b);
+}
+
 /* Fills what becomes of something that is there or in the file, or both. */
 static void settle(const struct manifest_item *present, const struct manifest_item *wanted, bool prune,
                    struct manifest_change *change)
@@ -85,7 +95,7 @@ static void settle(const struct manifest_item *present, const struct manifest_it
             continue;
         }
         if ((said >> i & 1) != 0) {
-            if (!setting_equal(field, &change->record, &wanted->record)) { /* or f16 would start f16 again */
+            if (!is_same_value(field, &change->record, &wanted->record)) { /* or f16 would start f16 again */
                 setting_copy(field, &change->record, &wanted->record);
             }
         } else if (prune && !is_owner(field)) {
@@ -308,6 +318,12 @@ static enum status check(const struct manifest *present, const struct manifest *
         manage_check_name(manifest_fields(item->kind)->name, (const char *)item->name.data, item->name.length, &why) !=
             STATUS_OK) {
         return yaml_fault(&item->at, error, "%s", why.text);
+    }
+    const struct bytes webhook = change->record.alert_url;
+    if (url_is_hidden(webhook) &&
+        (change->present == NULL || !bytes_equal(webhook, change->present->record.alert_url))) {
+        return yaml_fault(&item->at, error,
+                          "alert_url comes from an export with read access, which hides its path: write the whole URL");
     }
     if (check_people(present, wanted, change, error) != STATUS_OK) {
         return STATUS_INVALID;

@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/crypto.h"
-#include <strings.h>
 
 size_t url_host_length(const char *url)
 {
@@ -61,4 +61,13 @@ struct bytes url_hide(struct bytes url, char out[URL_HIDDEN_BYTES])
 bool url_is_hidden(struct bytes url)
 {
     return bytes_contains(url, hidden_path);
+}
+
+bool url_is_same(struct bytes a, struct bytes b)
+{
+    char text[URL_HIDDEN_BYTES];
+    if (url_is_hidden(a) == url_is_hidden(b)) {
+        return bytes_equal(a, b);
+    }
+    return url_is_hidden(a) ? bytes_equal(a, url_hide(b, text)) : bytes_equal(url_hide(a, text), b);
 }

@@ -14,5 +14,7 @@ enum { URL_HIDDEN_BYTES = 320 };
 /* The URL with a short hash in place of what follows its host, which for a webhook is a secret. It points into `out`. */
 struct bytes url_hide(struct bytes url, char out[URL_HIDDEN_BYTES]);
 bool url_is_hidden(struct bytes url);
+/* Either may be hidden. */
+bool url_is_same(struct bytes a, struct bytes b);
 
 #endif
