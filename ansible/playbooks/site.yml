@@ -7,7 +7,6 @@
   roles:
     - role: shoal.fleet.host
     - role: shoal.fleet.firewall
-      when: firewall_enabled | bool or host_watched or firewall_has_servers | bool
 
 - name: Run the coordinators
   hosts: coordinators

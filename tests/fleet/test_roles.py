@@ -71,17 +71,28 @@ def test_gpus_are_made_ready_once_and_with_what_is_named(machines, tmp_path):
     assert "ib_umad" in (root / "etc/modules-load.d/nvswitch.conf").read_text() and machines.on("h1", "apt-mark", "showhold") == ""
 
 
+def knock(enter, address, port):
+    """Where nothing listens, the kernel refuses what the filter lets through."""
+    code = f"import socket; socket.create_connection(('{address}', {port}), timeout=3)"
+    said = subprocess.run([*enter, "python3", "-c", code], capture_output=True, text=True, check=False).stderr
+    return "refused" if "ConnectionRefusedError" in said else "dropped" if "TimeoutError" in said else said or "open"
+
+
 @pytest.mark.parametrize(("interface", "members"), [("eth0", "refused"), ("fabric0", "dropped")])
 def test_engines_and_mpirun_are_reached_by_members_on_the_fabric_alone(machines, interface, members):
-    def knock(enter, host, port):
-        """Nothing listens: the kernel refuses what the filter lets through."""
-        code = f"import socket; socket.create_connection(('{machines.hosts[host]}', {port}), timeout=3)"
-        said = subprocess.run([*enter, "python3", "-c", code], capture_output=True, text=True, check=False).stderr
-        return "refused" if "ConnectionRefusedError" in said else "dropped" if "TimeoutError" in said else said
-
     machines.file_of("h1", "/etc/shoal").mkdir(exist_ok=True)
-    machines.write_inventory(GROUPS, firewall_interface=interface, worker_options={"mpirun": "/usr/bin/mpirun"}, host_watched=False)
-    play_role(machines, "firewall")
+    machines.write_inventory({**GROUPS, "workers": ["h1", "h2"]}, firewall_interface=interface, worker_options={"mpirun": "/usr/bin/mpirun"},
+                             host_watched=False)
+    play_role(machines, "firewall", hosts="h1")
     for port in (7500, 45000):
-        assert (knock(machines.enter("h2"), "h1", port), knock([], "h1", port)) == (members, "dropped")
-    assert knock(machines.enter("h1"), "h2", 9) == "refused"  # answers to its own connections come through
+        assert (knock(machines.enter("h2"), machines.hosts["h1"], port), knock([], machines.hosts["h1"], port)) == (members, "dropped")
+    assert knock(machines.enter("h1"), machines.hosts["h2"], 9) == "refused"  # answers to its own connections come through
+
+
+def test_the_servers_ports_are_closed_by_default_and_no_way_in_is(machines):
+    lay(machines.file_of("h1", "/"), {"usr/local/bin/vllm": "#!/bin/sh\n", "etc/shoal/.keep": ""})
+    machines.on("h1", "systemd-run", "--service-type=forking", "/usr/sbin/sshd", "-p", "22022", "-o", "PidFile=none")
+    machines.write_inventory({**GROUPS, "workers": ["h1"]}, firewall_enabled=False, firewall_interface="", host_watched=False)
+    play_role(machines, "firewall")
+    expected = {22: "open", 22022: "open", 7401: "refused", 7500: "refused", 8000: "refused", 7600: "dropped", 22023: "dropped", 45000: "dropped"}
+    assert {port: knock([], machines.hosts["h1"], port) for port in expected} == expected

@@ -21,7 +21,7 @@ SKIPPED = 77
 EXPRESSIONS = {"when", "that", "failed_when", "changed_when", "until"}  # Jinja without braces
 KNOWN = {"groups", "hostvars", "group_names", "inventory_dir", "inventory_hostname", "playbook_dir", "omit", "item", "query",
          "lookup", "loop", "namespace", "ansible_facts", "ansible_host", "ansible_check_mode", "ansible_play_hosts",
-         "ansible_play_hosts_all", "ansible_playbook_python", "now", "dict", "range"}
+         "ansible_play_hosts_all", "ansible_port", "ansible_playbook_python", "now", "dict", "range"}
 
 try:
     import yaml

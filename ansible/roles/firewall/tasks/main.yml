@@ -1,54 +1,7 @@
 ---
-- name: Gather the addresses of all hosts
-  ansible.builtin.include_role:
-    name: shoal.fleet.host
-    tasks_from: addresses
-    public: true  # the rules need its ports and address, also in a play without that role
-  vars:
-    host_others: "{{ firewall_hosts }}"
+- name: Find out whether this host runs inference servers
+  ansible.builtin.import_tasks: look.yml
 
-- name: Report why the filter is unchanged
-  ansible.builtin.debug:
-    msg: "The filter lists every host, so it is left unchanged: {{ firewall_unseen | join(', ') }} can't be reached"
-  when: firewall_unseen | length > 0
-
-- name: Filter traffic to shoal's ports
-  when: firewall_unseen | length == 0
-  block:
-    - name: Install nftables
-      ansible.builtin.package:
-        name: nftables
-
-    - name: Read the port range that ranks may use
-      ansible.builtin.command: cat /proc/sys/net/ipv4/ip_local_port_range
-      register: firewall_random
-      changed_when: false
-      check_mode: false
-      when: firewall_has_servers | bool
-
-    - name: Find the ports of SSH # noqa: risky-shell-pipe
-      ansible.builtin.shell: >-
-        { /usr/sbin/sshd -T; systemctl show --property=Listen ssh.socket sshd.socket; } 2>/dev/null
-        | sed -nE 's/^(port |listenaddress [^ ]*:|Listen=[^ ]*:)([0-9]+)( .*)?$/\2/p' | sort -u
-      register: firewall_ssh
-      changed_when: false
-      check_mode: false
-      when: firewall_has_servers | bool
-
-    - name: Write the rules
-      ansible.builtin.template:
-        src: firewall.nft.j2
-        dest: /etc/shoal/firewall.nft
-        mode: "0644"
-        validate: nft --check --file %s
-      register: firewall_rules
-
-    - name: Write the unit
-      ansible.builtin.import_tasks: unit.yml
-
-    - name: Enable the filter
-      ansible.builtin.systemd:
-        name: shoal-firewall
-        state: "{{ 'reloaded' if firewall_rules is changed else 'started' }}"
-        enabled: true
-      when: not (ansible_check_mode and firewall_unit is changed)
+- name: Filter a host that has ports to close
+  ansible.builtin.include_tasks: rules.yml
+  when: firewall_enabled | bool or firewall_watchers | length > 0 or firewall_has_servers | bool

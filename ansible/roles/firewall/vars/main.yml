@@ -5,17 +5,20 @@ firewall_inner: "{{ [coordinator_port | default(7401), worker_ports | default('7
 # The ports of other inference servers and of Open MPI have no authentication, so they are closed with or without firewall_enabled.
 firewall_has_servers: >-
   {{ 'workers' in group_names and (worker_options | default({}) | list | intersect(['mpirun', 'engine-path']) | length
-  + engine_versions | default({}) | length + engine_builds | default({}) | length + engine_nixl | default('') | length > 0) }}
+  + engine_versions | default({}) | length + engine_builds | default({}) | length + engine_nixl | default('') | length
+  + firewall_installed.stdout | default('') | length > 0) }}
 firewall_workers: "{{ groups.workers if firewall_has_servers | bool else [] }}"
 
-# Ranks meet at a port of the first range. NCCL, Gloo and Open MPI then listen on ports that the kernel picks.
-firewall_rank_ports: "{{ ['22000-29999', firewall_random.stdout.split() | join('-')] }}"
-firewall_kv_ports: "{{ (worker_options | default({}))['kv-ports'] | default('7600-7799') }}"
+# KV transfer uses the first range, and ranks meet in the second. NCCL, Gloo and Open MPI then listen on ports that the kernel picks.
+firewall_closed: >-
+  {{ [(worker_options | default({}))['kv-ports'] | default('7600-7799'), '22000-29999', firewall_random.stdout.split() | join('-')] }}
 
-# Ports that may lie in those ranges, and are not the servers': the operators' ways in, and those with rules of their own.
+# Ports that may lie in those ranges, and are not the servers': other programs', such as SSH, and the rest of shoal's.
 firewall_spared: >-
   {{ ([ansible_port | default(22, true), router_port | default(8000), (api_options | default({})).listen | default(8100)]
-  + firewall_ssh.stdout_lines | default([]) + firewall_inner + firewall_metrics)
+  + [coordinator_options | default({}), router_options | default({})] | selectattr('listen', 'defined') | map(attribute='listen') | list
+  + [worker_options | default({})] | selectattr('ports', 'defined') | map(attribute='ports') | list
+  + firewall_others.stdout_lines | default([]) + firewall_inner + firewall_metrics)
   | map('string') | map('regex_replace', '^.*:', '') | unique | list }}
 
 firewall_metrics: >-
