@@ -6,6 +6,7 @@
 #include "coordinator/state/fsm.h"
 
 /* Rewrites a FLEET or BUDGETS that goes to this operator, and leaves any other frame. After a failure it must not be sent. */
-MUST_CHECK enum status webhook_paths_hide(const struct fsm *fsm, const char *who, struct buf *frame, struct error *error);
+MUST_CHECK enum status webhook_paths_hide(const struct fsm *fsm, const char *who, struct buf *frame,
+                                          struct error *error);
 
 #endif

@@ -54,7 +54,9 @@ static enum status check(const void *given, struct error *error)
         warn_of_groups("finance", &options->finance, options->issuer);
     }
     const enum status status = address_read("--listen", options->listen, &address, error);
-    return status == STATUS_OK ? address_check_protected(address.host, options->tls_cert != NULL, options->plain_http, error) : status;
+    return status == STATUS_OK
+               ? address_check_protected(address.host, options->tls_cert != NULL, options->plain_http, error)
+               : status;
 }
 
 static enum status serve(struct admin_options options, const struct address *address,

@@ -78,7 +78,7 @@ static const struct opts opts = {
                "Exit codes: 0 measured; 1 no request succeeded, no rate meets the target, or a regression; 2 usage;\n"
                "4 the server does not respond; 130 interrupted.",
     .examples = "  shoal bench --rate 20 --prompt 1000 --answer 200 --for 2m\n"
-                "  shoal bench --trace day.jsonl --speed 3 --url http://gpu1:8000/v1 --key \"$KEY\"\n"
+                "  shoal bench --trace day.jsonl --speed 3 --url \"$OPENAI_BASE_URL\"\n"
                 "  shoal bench --find --ttft 2s --tpot 50ms -o html > report.html\n"
                 "  shoal bench --rate 5 --url http://new:8000/v1 --against http://old:8000/v1\n"
                 "  shoal bench compare before.json after.json",

@@ -42,7 +42,8 @@ enum status endpoint_options_open(struct endpoint_options *options, struct endpo
     char *dir = home_folder(options->dir);
     const enum status status = options->url == NULL ? take_local_cluster(options, dir, &config, error) : STATUS_OK;
     if (status == STATUS_OK && config.keys_count == 0) {
-        options->keys.items[0] = options->url != NULL ? home_key_for(dir, options->url, &options->client) : options->client.api_key;
+        options->keys.items[0] =
+            options->url != NULL ? home_key_for(dir, options->url, &options->client) : options->client.api_key;
         config.keys_count = options->keys.items[0][0] != '\0';
     }
     mem_free(dir);

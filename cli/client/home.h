@@ -42,7 +42,7 @@ struct home_up {
     char device[16];                            /* cuda or cuda-fast; "": the CPU */
     char fabric_devices[256];                   /* of --fabric ucx; "": TCP */
     char tool_format[17], reasoning_format[17]; /* "": as the model's template has it */
-    bool plain_http; /* `listen` may be served without a certificate */
+    bool plain_http;                            /* `listen` may be served without a certificate */
     bool client_specials, text_prompts;
     bool is_logged; /* the coordinators had this model once: where they have it no more, it was removed */
     int64_t coordinators, nodes, routers, replicas;

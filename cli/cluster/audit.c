@@ -35,7 +35,7 @@ static enum status fetch(struct manage *manage, take_entry *take, void *context,
     const struct audit_options *options = (const void *)manage->options;
     struct proto_audit_ask ask = {.after = (uint64_t)options->after,
                                   .since_s = options->since_s,
-.of_overflow = options->overflow,
+                                  .of_overflow = options->overflow,
                                   .who = bytes_of_text(options->who != NULL ? options->who : "")};
     do {
         const struct proto_audit *page;

@@ -88,7 +88,7 @@ static void print_token(const struct token_options *options, const struct proto_
     if (options->uses_max != 0) {
         snprintf(count, sizeof(count), "%s", options->uses_max == USES_UNLIMITED ? "any number of" : options->uses);
     }
-    fprintf(stderr, "token %s for %s %s%s%s%s, valid until %s%s; on %s host: shoal join TOKEN\n", id, count,
+    fprintf(stderr, "token %s for %s %s%s%s%s, valid until %s%s; on %s host, give it to `shoal join -`\n", id, count,
             role_name(ticket->role), options->uses_max != 0 ? "s" : "", options->name != NULL ? " " : "",
             options->name != NULL ? options->name : "", utc_text(clock_wall_us() / 1000000 + options->ttl_s, until),
             is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "",
@@ -214,9 +214,8 @@ static int token_create(int argc, char **argv)
     static const struct opts opts = {
         .usage = "shoal token create --role ROLE [options]",
         .summary = "Creates a join token for new hosts, and prints it.",
-        .details = "On each host, run shoal join TOKEN. Anyone with the token can join, under a name that is free: "
-                   "treat it as "
-                   "a password.\n"
+        .details = "On each host, give it to `shoal join -`. Anyone with the token can join, under a name that is "
+                   "free: treat it as a password.\n"
                    "\n" ACCESS_HELP "\n" COMMAND_EXIT_CODES,
         .examples = "  shoal token create --role node --ttl 30m\n"
                     "  shoal token create --role router --uses unlimited --ttl 90d --ephemeral 15m\n"

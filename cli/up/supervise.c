@@ -49,7 +49,7 @@ enum {
     BACKOFF_MAX_US = 800000, /* an agent that dies twice running is back before its node counts as down */
     LISTENS_US = 2000000,    /* who lives for so long got its port */
     SETTLED_US = 10000000,   /* a life of that length forgives earlier failures */
-    STOP_MAX_US = 10000000,
+    STOP_MAX_US = 12000000,  /* more than a router's --drain-s */
     LEFTOVERS_MAX_US = 10000000,
     CHILDREN_FILE_MAX = 64 << 10
 };

@@ -28,6 +28,8 @@ enum { POLL_MS = 50, ANSWER_MIN_MS = 500, TRIES = 4 };
 
 static const double END_TIMEOUT_S = 20;
 
+#define UNENCRYPTED "keys and prompts travel unencrypted; see --tls-cert"
+
 void up_say(const struct up *up, const char *text)
 {
     if (!up->options->quiet) {
@@ -114,7 +116,7 @@ static enum status show_result(struct up *up, struct error *error)
         char url[ADDRESS_TEXT_MAX + 16];
         write_url(up, url, sizeof(url));
         if (up->asked.listen[0] != '\0' && up->asked.tls_cert[0] == '\0') {
-            up_say(up, "serving with --plain-http: keys and prompts travel unencrypted; see --tls-cert");
+            up_say(up, up->asked.plain_http ? "serving with --plain-http: " UNENCRYPTED : UNENCRYPTED);
         }
         show_status_table(answer, up->dir, stdout);
         /* A line each: the key fits 80 columns so, and can be copied whole. */
@@ -263,7 +265,8 @@ static const struct opts_entry entries[] = {
     {"router-label", 0, OPTS_LIST, offsetof(struct up_options, router_labels), NULL, 0, 0, NULL, "KEY=VALUE",
      "Label for the routers, such as region=eu, or r2:region=us for one of them; '' removes all"},
     {"listen", 0, OPTS_TEXT, offsetof(struct up_options, listen), NULL, 0, 0, NULL, "HOST[:PORT]",
-     "Serve other machines at this address, such as 0.0.0.0, with --tls-cert or --plain-http; the API's port then has no /metrics (default 127.0.0.1)"},
+     "Serve other machines at this address, such as 0.0.0.0, with --tls-cert or --plain-http; the API's port then has "
+     "no /metrics (default 127.0.0.1)"},
     {"metrics", 0, OPTS_TEXT, offsetof(struct up_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
      "Serve metrics without a key on consecutive ports: nodes, routers, then coordinators (default '': free ports of "
      "127.0.0.1)"},

@@ -82,7 +82,8 @@ bool up_is_other_address(const struct up *up)
 void up_take_addresses(struct up *up)
 {
     if (up->options->listen != NULL) {
-        up->asked.plain_http &= strcmp(up->asked.listen, up->options->api_address.host) == 0; /* it was for that address */
+        up->asked.plain_http &=
+            strcmp(up->asked.listen, up->options->api_address.host) == 0; /* it was for that address */
         (void)snprintf(up->asked.listen, sizeof(up->asked.listen), "%s", up->options->api_address.host);
     }
     if (up->options->metrics != NULL) {

@@ -13,8 +13,8 @@
 #include "coordinator/control/members/contact.h"
 #include "coordinator/control/upkeep.h"
 #include "coordinator/shell/shell.h"
-#include "coordinator/webhook_paths.h"
 #include "coordinator/state/fsm_table.h"
+#include "coordinator/webhook_paths.h"
 
 enum { PAGES_AT_ONCE_BYTES = 1 << 20 /* for one view_ask: a few milliseconds of encoding */ };
 enum { PAGES_AGAIN_US = 500000 };
@@ -410,7 +410,8 @@ static void on_members_ask(struct shell *shell, uint64_t channel, const struct p
 }
 
 /* WANTED, FLEET, the KEYS that they leave out, or AUDIT. */
-static void on_wanted_ask(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_message *ask)
+static void on_wanted_ask(struct shell *shell, const struct member *from, uint64_t channel,
+                          const struct proto_message *ask)
 {
     if (!shell->leading) {
         shell_answer_not_leader(shell, channel);

@@ -198,7 +198,7 @@ enum status fsm_audit_page(const struct fsm *fsm, const struct proto_audit_ask *
                                .dropped = audit->count > 0 ? entry_at(audit, 0)->sequence - 1 : 0,
                                .last = audit->count > 0 ? entry_at(audit, audit->count - 1)->sequence : 0,
                                .overflow = fsm->audit_overflow.count,
-.level = fsm->level};
+                               .level = fsm->level};
     for (size_t i = 0; i < audit->count && page.next == 0; i++) {
         const struct proto_audit_entry *entry = entry_at(audit, i);
         if (entry->sequence > ask->after && entry->wall_s >= ask->since_s && is_by(entry->who, ask->who)) {

@@ -1,7 +1,7 @@
 /* check: the end of a process whose invariants broke.
  *
- * Writes with write(2) only, so that it works from any thread and state; then aborts, which leaves a core dump where
- * the host keeps them and tells the supervisor that this was no clean exit. */
+ * Writes with write(2) only, so that it works from any thread and state; then aborts, which leaves a core dump if
+ * one was asked for (base/os/dumps.h) and tells the supervisor that this was no clean exit. */
 #include "base/check.h"
 
 #include <stdio.h>

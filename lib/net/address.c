@@ -79,8 +79,9 @@ bool address_is_exposed(const char *host)
     bool is_exposed = false;
     for (const struct addrinfo *one = found; one != NULL; one = one->ai_next) {
         char number[INET6_ADDRSTRLEN];
-        is_exposed |= getnameinfo(one->ai_addr, one->ai_addrlen, number, sizeof(number), NULL, 0, NI_NUMERICHOST) != 0 ||
-                      !address_is_loopback(number);
+        is_exposed |=
+            getnameinfo(one->ai_addr, one->ai_addrlen, number, sizeof(number), NULL, 0, NI_NUMERICHOST) != 0 ||
+            !address_is_loopback(number);
     }
     freeaddrinfo(found);
     return is_exposed;

@@ -36,7 +36,8 @@ bool address_is_exposed(const char *host);
 /* The rule for every API's listener: one that is exposed has a certificate, or else was asked for with --plain-http. */
 MUST_CHECK enum status address_check_protected(const char *host, bool has_certificate, bool allows_plain,
                                                struct error *error);
-#define ADDRESS_PLAIN_HELP "Without a certificate, serve other machines anyway: keys and requests then travel unencrypted"
+#define ADDRESS_PLAIN_HELP                                                                                             \
+    "Without a certificate, serve other machines anyway: keys and requests then travel unencrypted"
 /* The numeric address of a name or an interface (eth0): IPv4 if it has one, otherwise IPv6. "*" is 0.0.0.0. */
 MUST_CHECK enum status address_resolve(const char *host, char *out, size_t out_size, struct error *error);
 /* The same of an endpoint, tcp://HOST:PORT, for a socket that listens there. */

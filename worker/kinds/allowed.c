@@ -168,8 +168,8 @@ static enum status explain(const struct verdict *verdict, struct error *error)
     }
     if (is_secret(before(bytes_of_text(names), ','))) {
         return error_set(error, STATUS_DENIED,
-                         "does not allow %s%s; put secrets into its agent's environment (HF_TOKEN as SHOAL_SERVER_HF_TOKEN), since every operator can read "
-                         "a model's settings",
+                         "does not allow %s%s; put secrets into its agent's environment (HF_TOKEN as "
+                         "SHOAL_SERVER_HF_TOKEN), since every operator can read a model's settings",
                          names, more);
     }
     return error_set(error, STATUS_DENIED,

@@ -24,7 +24,9 @@
 
 enum { KIND_PULL_TOKENS_MIN = 64 }; /* fewer are computed within the steps that asking takes */
 /* The variables with which an agent fetches models. Servers don't inherit them. */
-#define KIND_AGENTS_SECRETS "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN", "HF_TOKEN_PATH", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"
+#define KIND_AGENTS_SECRETS                                                                                            \
+    "HF_TOKEN", "HUGGING_FACE_HUB_TOKEN", "HF_TOKEN_PATH", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",               \
+        "AWS_SESSION_TOKEN"
 
 enum { KIND_VERSION_MAX = 48, KIND_WORDS_MAX = 192, KIND_SCORES_MAX = 21, KIND_MODEL_MAX = 1024 };
 

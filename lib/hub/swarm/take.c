@@ -244,10 +244,8 @@ static enum status dial(struct swarm_take *take, struct error *error)
     const enum status status = address_read("link", take->address, &address, error);
     if (status != STATUS_OK)
         return status;
-    const struct link_host host = {.address = address.host,
-                                   .port = address.port,
-                                   .token = take->token,
-                                   .epoch = SWARM_EPOCH};
+    const struct link_host host = {
+        .address = address.host, .port = address.port, .token = take->token, .epoch = SWARM_EPOCH};
     take->joined = take->gave = false;
     take->asked = take->at;
     return link_visit(take->link, &host, clock_mono_us() + DIAL_US, &take->peer, error);

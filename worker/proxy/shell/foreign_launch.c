@@ -51,7 +51,7 @@ static enum status name_sockets(struct foreign_launch *launch, const char *job, 
     snprintf(launch->settings_path, sizeof(launch->settings_path), "%s/server.yaml", folder);
     snprintf(launch->rendezvous_path, sizeof(launch->rendezvous_path), "%s/rendezvous", folder);
     (void)unlink(launch->rendezvous_path); /* it would have the addresses of dead ranks */
-    (void)unlink(launch->socket_path); /* ZeroMQ does this for the other two */
+    (void)unlink(launch->socket_path);     /* ZeroMQ does this for the other two */
     return STATUS_OK;
 }
 
