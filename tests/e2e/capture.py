@@ -32,8 +32,11 @@ class Capture:
         self.socket.bind(("lo", ETH_P_IP))
 
     def end(self):
+        return b"".join(self.end_in_packets())
+
+    def end_in_packets(self):
         packets = []
         with self.socket, contextlib.suppress(BlockingIOError):
             while True:
                 packets.append(self.socket.recv(1 << 17, socket.MSG_DONTWAIT))
-        return b"".join(packets)
+        return packets

@@ -168,9 +168,13 @@ class Cluster:
         except urllib.error.HTTPError as refused:
             return refused.code, refused.read().decode()
 
+    def metrics_base(self):
+        """Where the router has its /metrics. None: at the API's address."""
+        return None
+
     def metrics(self):
         """{series: value} of the router's /metrics."""
-        status, text = self.get("/metrics")
+        status, text = self.get("/metrics", self.metrics_base())
         assert status == 200, text
         return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1])
                 for line in text.splitlines() if line and not line.startswith("#")}

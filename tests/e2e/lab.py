@@ -53,6 +53,10 @@ class LabCluster(Cluster):
             assert done.returncode == 0, f"shoal {command}: exit {done.returncode}\n{done.stderr}\n{self.logs()}"
         return done
 
+    def metrics_base(self):
+        path = self.folder / "r1/metrics"  # beyond loopback, the API's port has none
+        return f"http://{path.read_text().strip()}"
+
     def child(self, name):
         raise NotImplementedError("processes of a lab are found by host: lab.processes(host, program)")
 

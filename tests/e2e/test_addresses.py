@@ -28,7 +28,7 @@ class Site(Host):
             path.write_text(json.dumps(self.members).replace("127.0.0.1", coordinator))
         (folder / "operator.key").rename(folder / "operator/keys/operator.key")
         self.operator, self.second = Cluster(folder / "operator", ""), Service(folder, "n2", no_preflight="true")
-        self.router.write(listen=f"{router}:{free_port()}")
+        self.router.write(listen=f"{router}:{free_port()}", plain_http="true")
 
     def shoal(self, *words):
         return self.operator.shoal(*words, "--timeout", 90).stdout

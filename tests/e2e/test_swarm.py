@@ -1,14 +1,16 @@
 """Models' files between nodes: what one of them has reaches the others and the routers, without any source."""
 # ruff: noqa: F811
 
+import contextlib
 import json
 import shutil
 import signal
+import socket
 import subprocess
 
 import pytest
 
-from tests.e2e.capture import Capture
+from tests.e2e.capture import TARGET_PORT_AT, Capture
 from tests.e2e.cluster import BIN, wait_for
 from tests.e2e.confined import with_private_disk
 from tests.e2e.fleet import free_port
@@ -34,6 +36,24 @@ def test_files_are_encrypted_unless_both_nodes_say_plain(nodes, source):
         seen = capture.end()
         assert len(seen) > nodes.files(node, "far.gguf").stat().st_size
         assert (piece in seen, HEADER_START in seen) == (links == "plain",) * 2
+
+
+def test_a_seeder_answers_no_greeting_without_a_handshake(nodes, source):
+    """The greeting is a real one, with the token, from between two nodes that say `plain`."""
+    first = free_port()
+    nodes.workers["n1"].stop()
+    nodes.workers["n1"].write(ports=f"{first}-{first + 9}", links="plain")
+    nodes.workers["n1"].start()
+    nodes.begin(source, "far.gguf")
+    capture = Capture(first, first + 9)
+    nodes.workers["n2"].write(links="plain")
+    nodes.join("n2")
+    nodes.spread("far", 2, "--from", "")
+    packet = next(packet for packet in capture.end_in_packets() if HEADER_START in packet)
+    with socket.create_connection(("127.0.0.1", int.from_bytes(packet[TARGET_PORT_AT:][:2], "big")), timeout=60) as connection:
+        connection.sendall(packet[packet.index(HEADER_START):])
+        with contextlib.suppress(ConnectionResetError):
+            assert connection.recv(len(HEADER_START)) == b""
 
 
 def test_what_one_node_has_the_others_get(nodes, source):

@@ -118,7 +118,7 @@ class Machines(Fleet):
     def write_inventory(self, groups, **settings):
         settings = {"ansible_user": "root", "ansible_ssh_private_key_file": str(self.desk / "id"),
                     "ansible_ssh_common_args": SSH, "ansible_python_interpreter": "/usr/bin/python3", "shoal_model": "tiny.gguf",
-                    "firewall_enabled": True, "firewall_interface": "eth0",
+                    "firewall_enabled": True, "firewall_interface": "eth0", "router_plain_http": True,
                     "worker_options": {"cores": 1},  # all hosts share this machine's
                     "monitoring_pagerduty_key": PAGER_KEY, **settings}
         inventory = {group: {"hosts": {host: {"ansible_host": self.hosts[host]} for host in hosts}}

@@ -53,6 +53,13 @@ def test_check_mode_on_bare_machines_does_nothing(machines):
     assert not any(map(machines.has_libcurl, HOSTS))
 
 
+def test_a_new_fleet_needs_a_certificate_or_the_word_for_plain_http(machines):
+    machines.write_inventory(GROUPS, router_plain_http=False)
+    said = machines.play("site", "--check", fails=True)
+    machines.write_inventory(GROUPS)
+    assert "Set router_tls_pem, or router_plain_http: true" in " ".join(said.split())
+
+
 def test_site_leads_from_bare_machines_to_an_answer(machines):
     machines.play("site")
     machines.make_key()  # for the tenant of fleet.yaml

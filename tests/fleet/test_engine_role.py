@@ -121,8 +121,8 @@ def test_the_agent_is_told_what_the_inventory_says(host):
             "engine-dial = h1:9000"} <= set(lines)
     key, = (line.removeprefix("engine-key-file = h1:9000=") for line in lines if line.startswith("engine-key-file"))
     assert host.on("h1", "stat", "--format=%U %a", key) == "shoal 600\n" and host.file_of("h1", key).read_text() == PAGER_KEY
-    assert "tcp flags & (syn | ack) == syn drop" in host.file_of("h1", "/etc/shoal/firewall.nft").read_text()  # NCCL's ports
-    assert "tcp dport 7600-7799 drop" in host.on("h1", "nft", "list", "table", "inet", "shoal")
+    rules = host.on("h1", "nft", "list", "table", "inet", "shoal").splitlines()
+    assert any("7600-7799, 22000-29999, 32768-60999" in rule and rule.endswith(" drop") for rule in rules), rules
     assert list(host.file_of("h1", "/opt/shoal").glob("vllm-0.35.0/lib/*/site-packages/nixl-1.5.1.dist-info"))
 
 
@@ -179,13 +179,13 @@ def test_a_model_moves_to_a_named_build_and_the_default_stays(host):
     assert not any(host.play("site").values())
 
 
-def test_metrics_are_private_in_a_new_fleet_and_stay_public_in_an_old_one(host):
+def test_metrics_are_private_in_a_new_fleet_and_in_an_old_one(host):
     assert host.metrics_status() == 404
     host.on("h1", "sed", "-i", "/^metrics/d", "/etc/shoal/router.conf")  # as 0.2.0 wrote it
     status, said = host.play_roles("routers", "host", "router")
-    assert status == 0 and "Set router_metrics to private" in said, said
-    assert host.metrics_status() == 200
-    assert "event=metrics_public" in host.on("h1", "journalctl", "--unit=shoal-router", "--output=cat")
+    assert status == 0, said
+    assert host.metrics_status() == 404
+    host.on("h1", "python3", "-c", "import urllib.request; urllib.request.urlopen('http://127.0.0.1:7492/metrics')")
 
 
 def test_stopping_the_engines_leaves_no_process_and_no_cgroup(host):

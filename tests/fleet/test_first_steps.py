@@ -45,7 +45,8 @@ def test_the_guides_unit_brings_one_machine_back(machines: Any, tiny_model: Path
     machines.install("h2", machines.package)
     machines.on("h2", "useradd", "--create-home", "alice")
     shutil.copy(tiny_model, machines.file_of("h2", "/srv/tiny.gguf")).chmod(0o644)
-    key, = re.findall(r"(?m)^key +(\S+)", as_alice("shoal", "up", "--model", "/srv/tiny.gguf", "--nodes", "1", "--listen", "0.0.0.0:8000"))
+    key, = re.findall(r"(?m)^key +(\S+)", as_alice("shoal", "up", "--model", "/srv/tiny.gguf", "--nodes", "1", "--listen", "0.0.0.0:8000",
+                                                       "--plain-http"))
     as_alice("shoal", "down")
     (path, unit), = re.findall(r"(?s)```ini\n# (\S+)\n(.*?)```", (ROOT / "docs/guides/start/from-vllm.md").read_text())
     machines.file_of("h2", path).write_text(unit)

@@ -16,6 +16,7 @@ import pytest
 from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.e2e.swarm import ShardedNodes
+from tests.e2e.tools import ran_without_network
 from tests.fleet.installed import Load, built_release
 from tests.releases import COMMITS
 from tests.support import many_keys
@@ -303,3 +304,17 @@ def test_an_older_router_rejects_a_tenant_that_must_stay_in_a_region(tmp_path, r
     finally:
         router.kill()
         router.wait()
+
+
+def test_up_keeps_a_plain_listener_of_0_8_and_says_so(request, tmp_path, slow_model):  # noqa: F811
+    if ran_without_network(request, tmp_path):
+        return
+    cluster = Cluster(tmp_path / "state", slow_model, "--coordinators", 1, "--nodes", 1, "--listen", "0.0.0.0")
+    cluster.bin = built_release("0.8.0") / "bin"
+    cluster.up().down()
+    cluster.bin = BIN
+    try:
+        assert "serving with --plain-http" in cluster.shoal("up", "--listen", "0.0.0.0").stderr
+        assert cluster.get("/v1/models")[0] == 200
+    finally:
+        cluster.down()

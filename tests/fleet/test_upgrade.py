@@ -9,12 +9,14 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import yaml
 
-from tests.e2e.cluster import ROOT, wait_for
+from tests.e2e.cluster import BIN, ROOT, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
+from tests.e2e.tools import fetched_tool
 from tests.fleet.installed import Load, built_release, make_package
 from tests.fleet.machines import COORDINATORS, FLEET, GROUPS, HOSTS, ROUTERS, Machines
-from tests.releases import LAST
+from tests.releases import COMMITS, LAST
 
 
 @pytest.fixture(scope="module")
@@ -23,7 +25,9 @@ def machines(tmp_path_factory, slow_model):  # noqa: F811
     with Machines.booted(tmp_path_factory.mktemp("fleet"), HOSTS) as machines:
         (machines.desk / "fleet.yaml").write_text(FLEET)
         machines.take_collection(release / "ansible")
-        machines.build(next(release.glob("shoal_*.deb")), slow_model, GROUPS).play("site")
+        machines.build(next(release.glob("shoal_*.deb")), slow_model, GROUPS)
+        machines.write_inventory(GROUPS, router_plain_http=False)  # an inventory of that release does not ask for it
+        machines.play("site")
         machines.make_key()
         yield machines
 
@@ -63,9 +67,12 @@ def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
         status, said = upgrade.result()
         machines.boot("h4")
         assert status == 0 or re.search(r"fatal: \[h\d", said), said
-        machines.play("upgrade")
+        status, said = machines.try_play("upgrade")
+        assert status == 0, said
     assert {machines.version(host) for host in HOSTS} == {version}
     assert all(map(machines.has_libcurl, HOSTS))
+    assert all("plain-http = true" in machines.file_of(host, "/etc/shoal/router.conf").read_text() for host in ROUTERS)
+    assert "keeps serving without TLS" in said
     assert not any(machines.play("site").values())
     check_no_false_verdict(machines)
 
@@ -73,3 +80,18 @@ def test_an_upgrade_loses_no_stream_whatever_dies(machines, tmp_path):
 def test_removing_takes_what_the_last_release_installed_too(machines):
     machines.remove_all()
     assert machines.contents() == machines.bare
+
+
+def test_a_helm_release_of_0_8_keeps_serving_plain_http_and_is_told_so(tmp_path):
+    older = subprocess.run(["git", "show", f"{COMMITS['0.8.0']}:packaging/kubernetes/chart/values.yaml"], cwd=ROOT, capture_output=True,
+                           text=True, check=False)
+    if older.returncode != 0:
+        pytest.skip("this clone lacks the history")
+    said = subprocess.run([fetched_tool("helm"), "install", "shoal", ROOT / "packaging/kubernetes/chart", "--dry-run=client",
+                           "--set", "image=shoal", "-f", "-"], input=older.stdout, env={"HOME": str(tmp_path)},
+                          stdout=subprocess.PIPE, text=True, check=True).stdout
+    manifests, notes = said.split("MANIFEST:\n")[1].split("\nNOTES:\n")
+    router, = (one for one in yaml.safe_load_all(manifests) if one and one["metadata"]["name"] == "shoal-router" and "template" in one["spec"])
+    words = [word.replace("$(POD_NAMESPACE)", "shoal") for word in router["spec"]["template"]["spec"]["containers"][0]["args"]]
+    subprocess.run([BIN / "shoal-router", *words, "--check"], check=True)
+    assert "--plain-http" in words and "--plain-http" in notes

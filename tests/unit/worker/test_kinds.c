@@ -188,6 +188,24 @@ static void servers_on_a_port_get_loopback_and_no_key_in_their_arguments(void **
     buf_free(&file);
 }
 
+static void the_ranks_of_one_machine_meet_at_no_port(void **state)
+{
+    static const char store[] = "|SGLANG_DISTRIBUTED_INIT_METHOD_OVERRIDE=file:///job/rendezvous|";
+    struct kind_launch launch = {.program = "server",
+                                 .model_path = "model",
+                                 .settings_path = "server.yaml",
+                                 .rendezvous_path = "/job/rendezvous",
+                                 .embeds = true,
+                                 .ranks = 8};
+    (void)state;
+    assert_true(command_has("sglang", &launch, store));
+    assert_true(command_has("sglang", &launch, "|GLOO_SOCKET_IFNAME=lo|NCCL_SOCKET_IFNAME==lo|"));
+    launch.data_ranks = 2; /* two groups would mistake each other's ranks for their own */
+    assert_false(command_has("sglang", &launch, store));
+    launch.ranks = 1;
+    assert_true(command_has("sglang", &launch, store));
+}
+
 static void the_machines_of_one_server_meet_at_its_leader(void **state)
 {
     struct kind_launch launch = {.program = "server",
@@ -325,6 +343,7 @@ int main(void)
         cmocka_unit_test(servers_are_told_their_share_of_a_gpu),
         cmocka_unit_test(sglang_gets_its_flags_for_tiers_sleep_and_transfer),
         cmocka_unit_test(servers_on_a_port_get_loopback_and_no_key_in_their_arguments),
+        cmocka_unit_test(the_ranks_of_one_machine_meet_at_no_port),
         cmocka_unit_test(the_machines_of_one_server_meet_at_its_leader),
         cmocka_unit_test(progress_changes_with_the_step_counter),
         cmocka_unit_test(the_drawn_id_takes_no_place_of_the_likeliest),

@@ -34,17 +34,18 @@ static void programs_are_where_they_said(void **state)
     say(dir, "c1", "127.0.0.1:41001");
     say(dir, "c3", "127.0.0.1:41003");
     say(dir, "n1", "127.0.0.1:41004");
+    say(dir, "r1", "10.0.0.9:41005"); /* beyond loopback, its API's port has no metrics */
     targets_write(dir, &up, &hosts, &text);
     assert_string_equal(
         buf_text(&text),
         "[{\"targets\": [\"127.0.0.1:41001\"], \"labels\": {\"role\": \"coordinator\", \"instance\": \"c1\"}},\n"
         " {\"targets\": [\"127.0.0.1:41003\"], \"labels\": {\"role\": \"coordinator\", \"instance\": \"c3\"}},\n"
-        " {\"targets\": [\"10.0.0.9:8000\"], \"labels\": {\"role\": \"router\", \"instance\": \"r1\"}},\n"
+        " {\"targets\": [\"10.0.0.9:41005\"], \"labels\": {\"role\": \"router\", \"instance\": \"r1\"}},\n"
         " {\"targets\": [\"127.0.0.1:41004\"], \"labels\": {\"role\": \"node\", \"instance\": \"n1\"}}]\n");
     up = (struct home_up){.routers = 1, .http_port = 443, .tls_cert = "/cert.pem"};
     buf_clear(&text);
-    targets_write(dir, &up, &hosts, &text);
-    assert_string_equal(buf_text(&text), "[{\"targets\": [\"10.0.0.9:443\"], \"labels\": {\"role\": \"router\", "
+    targets_write(dir, &up, &(struct hosts){0}, &text);
+    assert_string_equal(buf_text(&text), "[{\"targets\": [\"127.0.0.1:443\"], \"labels\": {\"role\": \"router\", "
                                          "\"instance\": \"r1\", \"__scheme__\": \"https\"}}]\n");
     buf_free(&text);
     assert_int_equal(file_remove_tree(dir, &error), STATUS_OK);

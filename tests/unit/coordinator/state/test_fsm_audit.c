@@ -229,7 +229,8 @@ static void test_refusals_push_no_entry_out(void **state)
                                                .seen_index = fsm.index,
                                                .note = {.action = BYTES_LITERAL("apply"),
                                                         .detail = bytes_of(detail, sizeof(detail)),
-                                                        .status = BYTES_LITERAL("denied")}};
+                                                        .status = BYTES_LITERAL("denied"),
+                                                        .reason = BYTES_LITERAL("no")}};
         assert_int_equal(apply(&fsm, PROTO_CMD_ONCE, &refused), STATUS_DENIED);
     }
     assert_int_equal(give(&fsm, "otto", add_tenant()), STATUS_OK);
