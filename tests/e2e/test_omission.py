@@ -18,7 +18,7 @@ BOUNDED = {"store_responses_s": 86400, "record_s": 3600, "budget": {"month": 5},
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, tiny_model):
-    cluster = Cluster(tmp_path_factory.mktemp("omission"), tiny_model, "--name", "tiny", "--nodes", 1, "--coordinators", 1).up()
+    cluster = Cluster(tmp_path_factory.mktemp("omission"), tiny_model, "--nodes", 1, "--coordinators", 1).up()
     try:
         apply(cluster, {"tenants": {"shop": BOUNDED}, "nodes": {"n1": {"price": 2}},
                         "models": {"tiny": {"price": {"input": 1, "output": 2}, "tenants": ["shop"], "aliases": ["small"]}}})
@@ -29,7 +29,7 @@ def cluster(tmp_path_factory, tiny_model):
 
 @pytest.fixture
 def own(tmp_path, tiny_model):
-    cluster = Cluster(tmp_path / "cluster", tiny_model, "--name", "tiny", "--nodes", 1, "--coordinators", 1, "--routers", 2).up()
+    cluster = Cluster(tmp_path / "cluster", tiny_model, "--nodes", 1, "--coordinators", 1, "--routers", 2).up()
     cluster.routers = [cluster.rows("router")[name]["address"] for name in ("r1", "r2")]
     yield cluster
     if cluster.child("c1"):
@@ -49,7 +49,7 @@ def export(cluster):
 
 def answer(router, key):
     try:
-        return call("POST", f"http://{router}/v1/completions", key, {"model": "tiny", "prompt": "They swim", "max_tokens": 1}).status
+        return call("POST", f"{router}/v1/completions", key, {"model": "tiny", "prompt": "They swim", "max_tokens": 1}).status
     except OSError:
         return None
 
@@ -105,10 +105,10 @@ def test_an_empty_list_or_a_limit_of_0_is_refused(cluster):
         assert (done.returncode, "write null" in done.stderr) == (1, True)
 
 
-def test_the_admin_api_opens_no_key_for_an_empty_list(cluster):
+def test_the_admin_api_opens_no_key_for_an_empty_list(own):
     with Signer() as signer:
-        apply(cluster, {"issuers": {"company": signer.issuer}})
-        with admin_api(cluster, free_port()) as api:
+        apply(own, {"issuers": {"company": signer.issuer}})
+        with admin_api(own, free_port()) as api:
             def put(body, path="tenants/portal/keys/ci"):
                 return call("PUT", f"{api}/v1/{path}", signer.token("root", "platform", aud="shoal-api"), body).status
 
@@ -152,11 +152,12 @@ def test_a_restore_keeps_what_was_revoked_blocked_or_restricted_since(own, tmp_p
         for router in own.routers:
             first = wait_for("the router", lambda router=router: None not in (got := statuses(router)) and got)
             assert first[:3] == [401, 401, 403] and first[3] != 200
-        wait_for("the state to have all of it, and nothing else", lambda: own.shoal("export").stdout == wanted)
         later = create_key(own, "shop", "later")
         for router in own.routers:
             wait_for("the restored view", lambda router=router: [answer(router, key) for key in (later, renewed, narrowed)] == [200] * 3)
             assert statuses(router)[:3] == [401, 401, 403]
+        own.shoal("key revoke", "later", "--yes")
+        assert own.shoal("export").stdout == wanted
         assert "could not bring back" not in own.shoal("status", check=False).stdout
         assert apply(own, older).stderr.count("is skipped") == 2
 
