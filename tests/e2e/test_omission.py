@@ -144,7 +144,7 @@ def test_a_restore_keeps_what_was_revoked_blocked_or_restricted_since(own, tmp_p
         own.shoal("person block", "company/lee", "--yes")
         wanted = own.shoal("export").stdout
         own.shoal("tenant set", "shop", "--weight", 5)
-        assert "routers bring back" in restore(own, tmp_path)
+        said = restore(own, tmp_path)
 
         def statuses(router):
             return [answer(router, key) for key in (revoked, rotated, signer.token("lee", "staff"), confined)]
@@ -158,6 +158,7 @@ def test_a_restore_keeps_what_was_revoked_blocked_or_restricted_since(own, tmp_p
             assert statuses(router)[:3] == [401, 401, 403]
         own.shoal("key revoke", "later", "--yes")
         assert own.shoal("export").stdout == wanted
+        assert "routers bring back" in said
         assert "could not bring back" not in own.shoal("status", check=False).stdout
         assert apply(own, older).stderr.count("is skipped") == 2
 
