@@ -115,6 +115,9 @@ static void take_model(struct take_back *taking, const struct proto_view_model *
     }
     struct proto_cmd_model_put put = {.model = *present->spec, .expected_index = present->spec->changed_index};
     if (tighten(settings, settings_count, backup->spec, &unhidden, &put.model)) {
+        if (put.model.price_cached != present->spec->price_cached) {
+            put.model.cached_follows = view->cached_follows;
+        }
         settings_copy_state(&put.model, NULL);
         taking->propose(taking->context, PROTO_CMD_MODEL_PUT, &put);
     }
