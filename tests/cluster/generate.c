@@ -127,7 +127,7 @@ static const struct feature features[] = {
     /* leaping clocks, lost quorums and restores */
     {"", {"{skew $N|skew $R|skew leader|skew c1 31536000;skew c2} {3456000|31536000};+{5|40};heal",
           "kill c1;kill c2;{restart $R|crash $N|kill c3};+{5|40};heal", "backup", "{backup;+5;|}restore",
-          "spare $T;backup;end {revoke|rotate --overlap 0} --yes;shoal tenant set $T {--within=region=eu --yes|--store-responses 1d};"
+          "spare $T;backup;end {revoke|rotate --overlap 0} --yes;shoal tenant set $T {--within=region=eu|--store-responses 1d};"
           "+5;{kill $R;|}restore;+15;heal"}},
     /* faults that never heal */
     {"", {"{kill|cut|mute|pause|wall|plague|fill} n2;abandon n2", "{kill n2;kill n4;abandon n2;abandon n4|kill c3;abandon c3}"}},
