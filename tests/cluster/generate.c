@@ -103,8 +103,7 @@ static const struct feature features[] = {
     {"save 1;save 2",
      {"{save $F|leak $T $F revoke --yes|leak $T $F rotate --overlap 0 --yes}", "apply $F {|--prune|--prune --yes} " WAIT, "revert $F",
       "save 3;edit 3 " WEIGHTS " /models/{d|typo|wide}.gguf;edit 3 55.00 77.00;apply 3 --timeout 5;apply 3 --timeout 5",
-      "save 3;drop 3 nodes;apply 3 --prune --timeout 10",
-      "save 3;shoal tenant set $T --store-responses {1d|2d};apply 3 --prune --timeout 10"}},
+      "save 3;drop 3 nodes;{shoal tenant set $T --store-responses 2d;|}apply 3 --prune --timeout 10"}},
     /* crashes */
     {"", {"{crash $N|restart $N|restart $R|restart leader}", "kill {$N|$R|leader};+{1|10|40};heal", "kill {$N|leader}", "heal",
           "kill $N;+35;shoal node remove $N --dead --yes"}},
@@ -126,9 +125,9 @@ static const struct feature features[] = {
     {"", {"{plague|fill} $N" ENDS, "reboot {$N|$R|leader}"}},
     /* leaping clocks, lost quorums and restores */
     {"", {"{skew $N|skew $R|skew leader|skew c1 31536000;skew c2} {3456000|31536000};+{5|40};heal",
-          "kill c1;kill c2;{restart $R|crash $N|kill c3};+{5|40};heal", "backup", "{backup;+5;|}restore",
-          "spare $T;backup;end {revoke|rotate --overlap 0} --yes;shoal tenant set $T {--within=region=eu|--store-responses 1d};"
-          "+5;{kill $R;|}restore;+15;heal"}},
+          "kill c1;kill c2;{restart $R|crash $N|kill c3};+{5|40};heal", "backup",
+          "spare $T;{backup;|}end {revoke|rotate --overlap 0} --yes;"
+          "shoal {tenant set $T --store-responses 1d|limit set --tenant $T --requests 9000/min};{+5;|}restore"}},
     /* faults that never heal */
     {"", {"{kill|cut|mute|pause|wall|plague|fill} n2;abandon n2", "{kill n2;kill n4;abandon n2;abandon n4|kill c3;abandon c3}"}},
     /* requests that kill engines */
