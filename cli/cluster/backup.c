@@ -405,8 +405,9 @@ static enum status restore(struct manage *manage, const char *key, struct error 
         char *command = home_command(manage->dir, "up");
         fprintf(stderr, "restored the state from %s; `%s` starts the cluster with it\n", when, command);
         fprintf(stderr, "Warning: %s\n", loosened);
-        fprintf(stderr, "Warning: `shoal cost` will lack the usage that was recorded after the backup%s\n",
-                seen.lacks_budgets ? "" : "; budgets still count it");
+        (void)fputs("Warning: routers send the usage since the backup again. `shoal cost` will lack the nodes' time "
+                    "since then, and the usage of routers whose state is lost\n",
+                    stderr);
         mem_free(command);
     }
     if (status == STATUS_OK && !seen.lacks_budgets) {

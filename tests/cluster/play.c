@@ -124,13 +124,12 @@ static void strike(void *subject, uint64_t value)
 /* What the last backup is sure to have. */
 static struct backup {
     bool exists;
-    uint64_t informed_us[CLUSTER_ROUTERS];
     size_t thieves;
 } backup;
 
 static void back_up(void)
 {
-    const struct backup next = {true, {CLUSTER_ROUTER(0)->informed_us, CLUSTER_ROUTER(1)->informed_us}, thieves.count};
+    const struct backup next = {true, thieves.count};
     if (cluster_back_up()) {
         backup = next;
         people_back_up();
@@ -140,9 +139,6 @@ static void back_up(void)
 static void restore(void)
 {
     if (backup.exists) {
-        for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
-            charges_forgive(CLUSTER_ROUTER(i), backup.informed_us[i]);
-        }
         thieves.count = faults_router_knows(ended_us) ? thieves.count : MIN_OF(thieves.count, backup.thieves);
         backup.thieves = MIN_OF(thieves.count, backup.thieves);
         protections_restore();
