@@ -73,7 +73,11 @@ static uint64_t ended_us; /* when the last of the thieves came */
 
 static void end_spare(const char *command)
 {
-    if (spares.count > 0 && cluster_shoal("key %s %s", command, spares.items[--spares.count].key).status == 0) {
+    if (spares.count == 0) {
+        return;
+    }
+    const struct outcome outcome = cluster_shoal("key %s %s", command, spares.items[--spares.count].key);
+    if (outcome.status == 0 || strstr(outcome.err, "done, but these routers") != NULL) {
         *ARRAY_PUSH(&thieves) = spares.items[spares.count];
         ended_us = os.now_us;
     }
