@@ -105,7 +105,7 @@ def test_a_change_is_taken_back(cluster):
     assert newest["changes"] == [{"kind": "tenant", "name": "passing", "action": "change",
                                   "fields": {"limits.streams": {"from": 0, "to": 3}}}]
     assert (older["who"], older["changes"][0]["action"]) == ("operator", "create")
-    ends_with(0, cluster, "revert", older["index"])
+    ends_with(0, cluster, "revert", older["index"], "--yes")
     assert json.loads(ends_with(0, cluster, "limit show", "--tenant", "passing", "-o", "json").stdout) == []
     assert "tenant passing" in ends_with(1, cluster, "revert", index).stderr  # nobody said yes
     ends_with(0, cluster, "revert", index, "--yes")

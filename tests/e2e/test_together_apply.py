@@ -178,7 +178,7 @@ def test_a_removed_node_is_skipped(cluster):
     os.kill(agent, signal.SIGSTOP)
     try:
         wait_for("a silence that is long enough", lambda: cluster.shoal("node remove", "n2", "--yes", check=False).returncode == 0)
-        assert "there is no node n2" in cluster.shoal("revert", index, *TIMEOUT).stderr
+        assert "there is no node n2" in cluster.shoal("revert", index, "--yes", *TIMEOUT).stderr
         assert "price.output 0.00 -> 9.00" in run(3, cluster, "plan", exported)
         assert "there is no node n2" in run(0, cluster, "apply", exported, *TIMEOUT)
         run(0, cluster, "plan", exported)
