@@ -7,9 +7,9 @@
 #include "base/format.h"
 #include "coordinator/state/fsm_view.h"
 #include "proto/allowance.h"
+#include "proto/exchange/view_back.h"
 #include "proto/people.h"
 #include "proto/tenant_settings.h"
-#include "proto/view_back.h"
 
 #define NAME(text) bytes_to_text((char[FSM_NAME_MAX + 1]){0}, FSM_NAME_MAX + 1, text)
 

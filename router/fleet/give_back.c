@@ -7,7 +7,7 @@
 #include "base/format.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "proto/view_back.h"
+#include "proto/exchange/view_back.h"
 
 enum { PART_BYTES = 1 << 20, STALLS_MAX = 10, WARN_S = 3600 };
 
@@ -20,7 +20,7 @@ static uint64_t count_parts(const struct view *view)
     return 1 + bytes / PART_BYTES;
 }
 
-/* An adapter that names no tenants has the very list of its base in a view. That is no setting of its own. */
+/* An adapter that names no tenants has the very list of its base in a view. That is not a setting of its own. */
 static struct proto_view_model own_settings(const struct view *view, const struct proto_view_model *model)
 {
     const struct proto_view_model *host = view_host(view, model);

@@ -1,6 +1,6 @@
-/* proto/view_back: how a view that goes back to a restored cluster is divided into parts (coordinator/take_back.h). Pure. */
-#ifndef SHOAL_PROTO_VIEW_BACK_H
-#define SHOAL_PROTO_VIEW_BACK_H
+/* proto/exchange/view_back: how a view that goes back to a restored cluster is divided into parts (coordinator/take_back.h). Pure. */
+#ifndef SHOAL_PROTO_EXCHANGE_VIEW_BACK_H
+#define SHOAL_PROTO_EXCHANGE_VIEW_BACK_H
 
 #include "base/hash.h"
 #include "proto/proto.h"
