@@ -1,6 +1,6 @@
 # The rules of waiting, judged on real routers, engine shells, schedulers and proxies on virtual time: rules.c.
 shoal_cmocka()
-set(shell channels.c cache_news.c gate.c keeps.c submits.c)
+set(shell channels.c cache_news.c gate.c guests.c keeps.c submits.c)
 list(TRANSFORM shell PREPEND ${CMAKE_SOURCE_DIR}/worker/shell/)
 add_library(test_waiting_world STATIC harm.c load.c play.c replica.c routers.c rules.c world.c ${shell})
 target_link_libraries(test_waiting_world PUBLIC shoal_flags test_router_lab simserver shoal_proxy shoal_links shoal_net)
