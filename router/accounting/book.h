@@ -60,7 +60,7 @@ struct book_batch {
 
 struct book_head {
     uint32_t format;
-    uint32_t unused;
+    uint32_t is_in_memory;     /* the shell has no file for it yet */
     uint8_t id[BOOK_ID_BYTES]; /* the ledger's */
     /* Where the file was made: for the shell, which goes on with it only there. */
     char machine[40], boot[40];
