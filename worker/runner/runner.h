@@ -58,6 +58,7 @@ struct report_piece {
     struct buf json;
     uint32_t tokens;                       /* that it adds, which may be none */
     uint32_t input_tokens, reasoning_told; /* as in stream_tokens */
+    uint32_t tokenized_input;              /* likewise */
 };
 
 struct report {

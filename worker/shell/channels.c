@@ -653,6 +653,7 @@ static void add_piece(struct shell *shell, struct shell_router *router, const st
     tokens->piece = buf_bytes(&piece->json);
     tokens->input_tokens = piece->input_tokens;
     tokens->reasoning_told = piece->reasoning_told;
+    tokens->tokenized_input = piece->tokenized_input;
     if (piece->json.length <= SHORT_PIECE_BYTES)
         return;
     const struct proto_stream_tokens alone = router->tokens[--router->tokens_count]; /* it may need a whole frame */
