@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 TOOLS = ("containerd", "kubectl", "kubelet", "helm")
 SMALL = {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "3Gi"}}
-WORKLOADS = "statefulset/shoal-coordinator statefulset/shoal-worker deployment/shoal-router"
+WORKLOADS = "statefulset/shoal-coordinator statefulset/shoal-worker statefulset/shoal-router"
 
 
 def steps(first):
@@ -43,8 +43,8 @@ def service(said):
     return f"http://{address}:8000", re.search(r"sk-shoal-\S+", said)[0], "chat"
 
 
-def settle(former=frozenset()):
-    sh(f"for one in {WORKLOADS}; do kubectl -n shoal rollout status --timeout 10m $one; done")
+def settle(former=frozenset(), workloads=WORKLOADS):
+    sh(f"for one in {workloads}; do kubectl -n shoal rollout status --timeout 10m $one; done")
     wait_for("the former pods' end", lambda: not former & pods(), every=2)
 
 
@@ -96,11 +96,15 @@ def test_the_chart_takes_over_a_cluster_that_older_manifests_made(request, tmp_p
     hub = prepare(tmp_path, tiny_model)
     patch = [{"op": "add", "path": f"/spec/template/spec/containers/0/{path}", "value": value}
              for path, value in (("env/-", hub), ("resources", SMALL), ("image", IMAGE))]
+    plain = [{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--plain-http"}]
     with open(tmp_path / "old/packaging/kubernetes/example/kustomization.yaml", "a") as overlay:
-        yaml.safe_dump({"patches": [{"target": {"kind": "StatefulSet|Deployment|Job"}, "patch": json.dumps(patch)}]}, overlay)
+        yaml.safe_dump({"patches": [{"target": {"kind": "StatefulSet|Deployment|Job"}, "patch": json.dumps(patch)},
+                                    {"target": {"kind": "Deployment"}, "patch": json.dumps(plain)}]}, overlay)
     where = service(sh(steps("kubectl apply -k"), cwd=tmp_path / "old"))
-    settle()
+    settle(workloads=WORKLOADS.replace("statefulset/shoal-router", "deployment/shoal-router"))
     former = pods() - set(sh("kubectl -n shoal get pods -l app.kubernetes.io/component=coordinator -o 'jsonpath={..uid}'").split())
     with no_request_fails(*where):
         sh(steps("helm install").replace("helm install", "helm install --take-ownership --force-conflicts"), cwd=tmp_path)
         settle(former)
+        sh(steps("helm upgrade"), cwd=tmp_path)
+    assert not sh("kubectl -n shoal get deployments -o name").strip()

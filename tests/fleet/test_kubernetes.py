@@ -92,6 +92,15 @@ def test_the_chart_takes_a_value_or_refuses_it():
         assert refused.returncode != 0 and named in refused.stderr, values
 
 
+def test_each_router_has_a_volume_that_outlives_its_pod():
+    text = subprocess.run([fetched_tool("helm"), "template", FILES / "chart", "--set", "image=shoal,router.storage=3Gi"], capture_output=True,
+                          text=True, check=True).stdout
+    [routers] = [one for one in yaml.safe_load_all(text) if one and one["metadata"]["name"] == "shoal-router" and "template" in one["spec"]]
+    [claim] = routers["spec"]["volumeClaimTemplates"]
+    assert (claim["metadata"]["name"], claim["spec"]["resources"]["requests"]["storage"]) == ("state", "3Gi")
+    assert "state" not in [volume["name"] for volume in routers["spec"]["template"]["spec"]["volumes"]]
+
+
 def test_the_gpu_component_is_valid_and_restricted(plane, tmp_path):
     text = plane.sh(f"kubectl kustomize {overlay(tmp_path, components=['../components/apply', '../components/gpu'])}").stdout
     done = dry_run(plane, text)
@@ -142,7 +151,7 @@ class Site:
         return {row["name"]: row for row in self.shoal("status")["rows"] if row["role"] == role}
 
     def settle(self):
-        self.sh("for one in statefulset/shoal-coordinator statefulset/shoal-worker deployment/shoal-router; do "
+        self.sh("for one in statefulset/shoal-coordinator statefulset/shoal-worker statefulset/shoal-router; do "
                 "kubectl -n shoal rollout status $one; done")
         self.wait("two ready replicas", lambda: [row["state"] for row in self.rows("replica").values()] == ["ready"] * 2)
 

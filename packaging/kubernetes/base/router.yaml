@@ -18,16 +18,16 @@ spec:
   ports:
     - {name: http, port: 8000, targetPort: http}
 ---
-# Routers. Each pod joins under its own name, and the leader removes it some time after it is gone.
+# Routers. The volume keeps the router's key, its view and its usage journal.
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: shoal-router
 spec:
   replicas: 2
   minReadySeconds: 5
-  strategy:
-    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  serviceName: shoal
+  podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
   template:
@@ -108,9 +108,15 @@ spec:
             - {name: state, mountPath: /var/lib/shoal}
             - {name: token, mountPath: /etc/shoal, readOnly: true}
       volumes:
-        - {name: state, emptyDir: {}}
         - name: token
           secret:
             secretName: shoal-tokens
             optional: true # the kubelet would wait for it with growing pauses
             items: [{key: router, path: token}]
+  volumeClaimTemplates:
+    - metadata:
+        name: state
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}

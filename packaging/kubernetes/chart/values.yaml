@@ -17,6 +17,7 @@ coordinator:
 
 router:
   replicas: 2 # null leaves the number to an autoscaler
+  storage: 10Gi
   resources:
     requests: {cpu: "1", memory: 1Gi}
   args: []

@@ -1,6 +1,14 @@
-# Routers. Each pod joins under its own name, and the leader removes it some time after it is gone.
+{{- /* Up to 0.8.0, routers were a Deployment. It serves on through the upgrade that adds the StatefulSet, and goes with the next one. */}}
+{{- $kinds := list "StatefulSet" }}
+{{- $ready := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace "shoal-router") }}
+{{- if and (lookup "apps/v1" "Deployment" .Release.Namespace "shoal-router") (not $ready) }}
+{{- $kinds = append $kinds "Deployment" }}
+{{- end }}
+{{- range $kind := $kinds }}
+{{- with $ }}
+# Routers. The volume keeps the router's key, its view and its usage journal.
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ $kind }}
 metadata:
   name: shoal-router
 spec:
@@ -8,8 +16,13 @@ spec:
   replicas: {{ .Values.router.replicas }}
   {{- end }}
   minReadySeconds: 5
+  {{- if eq $kind "Deployment" }}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  {{- else }}
+  serviceName: shoal
+  podManagementPolicy: Parallel
+  {{- end }}
   selector:
     matchLabels: {app.kubernetes.io/name: shoal, app.kubernetes.io/component: router}
   template:
@@ -89,7 +102,9 @@ spec:
             - {{ toJson . }}
             {{- end }}
       volumes:
+        {{- if eq $kind "Deployment" }}
         - {name: state, emptyDir: {}}
+        {{- end }}
         - name: token
           secret:
             secretName: shoal-tokens
@@ -98,7 +113,21 @@ spec:
         {{- range .Values.router.volumes }}
         - {{ toJson . }}
         {{- end }}
+  {{- if eq $kind "StatefulSet" }}
+  volumeClaimTemplates:
+    - metadata:
+        name: state
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: {{ .Values.router.storage }}}
+        {{- with .Values.storageClass }}
+        storageClassName: {{ . }}
+        {{- end }}
+  {{- end }}
 ---
+{{- end }}
+{{- end }}
 # The API: http://shoal:8000/v1
 apiVersion: v1
 kind: Service
