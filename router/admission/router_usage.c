@@ -6,6 +6,7 @@
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_pins.h"
+#include "sched/prefix.h"
 
 static uint64_t wall_s_of(const struct router *router, const struct request *request)
 {
@@ -28,8 +29,9 @@ static void count_prompt(struct router *router, struct stream *stream)
         return;
     }
     struct passed_body *body = stream_body(stream);
-    if (body != NULL) { /* half of the guess is the lower bound, which stands if no count has come */
-        usage_passed_input(router, stream, (body->input_tokens + 1) / 2);
+    if (body != NULL) { /* if no count has come, that of /tokenize stands, or else half of the guess as a lower bound */
+        const uint64_t tokenized = stream->usage.tokenized_input;
+        usage_passed_input(router, stream, tokenized > 0 ? tokenized : (body->input_tokens + 1) / 2);
         body->input_tokens = money_bound_input(request, body->input_tokens);
     }
     first->usage.prompt_counted = request->knows_image_tokens = true;
@@ -77,6 +79,16 @@ bool usage_images(struct router *router, struct stream *stream, uint64_t image_t
     return money_goes_on(router, stream);
 }
 
+void usage_scale_guess(struct stream *stream)
+{
+    if (stream->usage.cached_stand_ins > 0 && stream_body(stream)->is_counted) {
+        const uint64_t stand_ins = MIN_OF(stream->usage.cached_stand_ins, (uint64_t)stream->prompt_tokens);
+        const uint64_t share = stream_input_tokens(stream) * stand_ins / stream->prompt_tokens;
+        stream->cached_tokens = share - share % PREFIX_BLOCK_TOKENS;
+        stream->usage.cached_stand_ins = 0;
+    }
+}
+
 void usage_passed_input(struct router *router, struct stream *stream, uint64_t tokens)
 {
     struct request *request = stream->request;
@@ -87,6 +99,9 @@ void usage_passed_input(struct router *router, struct stream *stream, uint64_t t
     money_correct_input(router, request, body->input_tokens, tokens);
     body->input_tokens = tokens;
     body->is_counted = true;
+    for (size_t i = 0; request->asked.kind == OPENAI_CHAT && i < request->streams_count; i++) {
+        usage_scale_guess(request->streams[i]);
+    }
     if (++request->passed.counted == request->passed.count) {
         limits_correct(router, request, request_usage(request).prompt_tokens);
     }
@@ -161,7 +176,7 @@ void usage_taken(struct router *router, const struct proto_usage_taken *taken)
 {
     struct book *book = router->meter.book;
     if (!bytes_equal(taken->ledger, bytes_of(book->head.id, BOOK_ID_BYTES))) {
-        return; /* an older ledger's: the shell sees to it */
+        return;
     }
     const uint64_t had = book->head.taken;
     if (!book_taken(book, taken->number)) {

@@ -12,7 +12,7 @@
 #include "router/core/router_internal.h"
 
 void usage_output(struct router *router, struct stream *stream, uint64_t total); /* of its new ids, all covered */
-void usage_end(struct router *router, struct stream *stream); /* its completion_tokens are known; may come again */
+void usage_end(struct router *router, struct stream *stream);      /* its completion_tokens are known; may come again */
 void usage_settle(struct router *router, struct request *request); /* no more ids will come; may come again */
 void usage_tick(struct router *router);
 void usage_taken(struct router *router, const struct proto_usage_taken *taken);
@@ -20,5 +20,7 @@ void usage_taken(struct router *router, const struct proto_usage_taken *taken);
 bool usage_images(struct router *router, struct stream *stream, uint64_t image_tokens);
 /* Of a passed stream: its server has counted its prompt. */
 void usage_passed_input(struct router *router, struct stream *stream, uint64_t tokens);
+/* Turns a guess in stand-ins into tokens, if the prompt has been counted. */
+void usage_scale_guess(struct stream *stream);
 
 #endif

@@ -8,6 +8,8 @@
 struct stream_usage {
     uint64_t output_counted; /* by the meter */
     uint32_t guess_attempt; /* its cached tokens are a guess, which the end of that attempt corrects; 0: they are not */
+    uint64_t tokenized_input;  /* of a passed chat, by its server's /tokenize; 0: not known */
+    uint64_t cached_stand_ins; /* its guess, if that came before the prompt's true length */
     /* Of a prompt's first answer: the meter has it, since an id of any of its answers came. */
     bool prompt_counted;
     bool prompt_known;      /* that answer's engine said what was cached, */

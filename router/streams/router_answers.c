@@ -29,8 +29,12 @@ void answers_note_progress(struct router *router, struct stream *stream)
 void answers_take_cached(struct stream *stream, const struct proto_stream_tokens *tokens, size_t had)
 {
     if (tokens->cached_told > 0 && had == stream->prompt_tokens && stream->ids.count > had) {
+        stream->usage.tokenized_input = tokens->tokenized_input;
         if (!stream->cached_known) {
             stream->cached_tokens = MIN_OF(tokens->cached_told - 1, stream_input_tokens(stream));
+            stream->usage.cached_stand_ins =
+                stream_body(stream) != NULL && tokens->input_tokens == 0 ? tokens->cached_told - 1 : 0;
+            usage_scale_guess(stream);
             stream->usage.guess_attempt = tokens->is_cached_guess ? stream->attempt : 0;
         }
         stream->cached_known = true;

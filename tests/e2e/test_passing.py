@@ -110,14 +110,24 @@ def test_late_counts_delay_nothing_and_settle_the_bill(cluster):
     cluster.script(late=True)
     assert text_of(cluster.chat(client, stream=True)) == TEXT
     cluster.await_bill("late", requests=1, input_tokens=INPUT, output_tokens=OUTPUT)
-    cluster.script(late=True, quick=7, step_s=60)
+    cluster.script(late=True, quick=7, step_s=60, tokenizes_no_chat=True)
     with cluster.chat(client, stream=True, timeout=20) as stream:
         next(chunk for chunk in stream if chunk.choices[0].delta.content.endswith(" "))
     cluster.await_bill("late", requests=2, input_tokens=INPUT + LEAST_INPUT, output_tokens=OUTPUT + TEXT.index(" ") + 1)  # an event has one character
 
 
+def test_a_chat_whose_count_never_comes_is_counted_by_tokenize(cluster):
+    client = cluster.client_of("tokenized", "--tokens-total", "1M")
+    cluster.script(late=True)  # as the new server's probes find
+    with cluster.serving(cluster.make("late"), "--pass=chat"):
+        cluster.script(late=True, quick=7, step_s=60)
+        with cluster.chat(client, model="late", stream=True, timeout=20) as stream:
+            next(chunk for chunk in stream if chunk.choices[0].delta.content.endswith(" "))
+        cluster.await_bill("tokenized", requests=1, input_tokens=INPUT)
+
+
 def test_an_answer_without_a_count_is_billed_by_its_lower_bound(cluster):
-    cluster.script(uncounted=True)
+    cluster.script(uncounted=True, tokenizes_no_chat=True)
     assert cluster.chat(cluster.client_of("uncounted")).choices[0].message.content == TEXT
     cluster.await_bill("uncounted", requests=1, input_tokens=LEAST_INPUT, output_tokens=len(TEXT))
 
@@ -179,7 +189,7 @@ def test_the_body_has_only_what_shoal_allows(cluster):
     messages = user({"type": "text", "text": "mine"}, *({**part, "uuid": "guess"} for part in media))
     for salt in "ab":
         cluster.chat(messages=messages, max_completion_tokens=3, temperature=0.5,
-                     extra_body={"cache_salt": salt, "priority": -5, "kv_transfer_params": {"a": 1}, "mm_processor_kwargs": {"a": 1}, "novel": 1,
+                     extra_body={"cache_salt": salt, "priority": -5, "kv_transfer_params": {"a": 1}, "novel": 1,
                                  "bad_words": ["no"], "seed": 7})
     first, second = cluster.bodies("mine")
     assert len({part.pop("uuid") for body in (first, second) for part in body["messages"][0]["content"][1:]}) == 6
@@ -303,7 +313,7 @@ def test_a_fleet_files_new_model_takes_its_folders_defaults_too(cluster, tmp_pat
     (tmp_path / "advised/generation_config.json").write_text('{"presence_penalty": 1.5}')
     file, before = tmp_path / "fleet.yaml", cluster.shoal("export").stdout
     model = {"path": str(tmp_path / "advised"), "engine": "vllm", "on": ["no=node"], **({"request_defaults": own} if own else {})}
-    file.write_text(before.replace("\nmodels:\n", f"\nmodels:\n  advised: {json.dumps(model)}\n"))
+    file.write_text(before.replace("models:\n", f"models:\n  advised: {json.dumps(model)}\n", 1))
     cluster.shoal("apply", file, "--detach", "--yes")
     try:
         assert json.loads(yaml.safe_load(cluster.shoal("export").stdout)["models"]["advised"]["request_defaults"]) == defaults

@@ -5,6 +5,7 @@ the count jumps. A file of audio that begins with `N s` has that length. The scr
 
     uncounted   only probes get their usage
     late        only the last event has the usage
+    tokenizes_no_chat   /tokenize refuses messages
     deltas      with tools, the answer has these deltas, of three tokens each; one that has `error` is sent as it is
     resumes     it tells token IDs, and takes them back
     refuses     what the template refuses: late_system, developer, system, repeated_user, variables
@@ -109,6 +110,11 @@ def of_vllm(server, context):
     def detokenize(body):
         return 200, {"prompt": b"".join(server.bytes.get(id_, b"") for id_ in body["tokens"]).decode(errors="replace")}
 
+    def tokenize(body):
+        if "prompt" not in body and server.script.get("tokenizes_no_chat"):
+            return 400, {"error": {"message": "prompt is required", "code": 400}}
+        return 200, {"tokens": server.tokenize(body["prompt"]) if "prompt" in body else render(server, body), "max_model_len": context}
+
     def classify(body):
         return 200, {"data": [{"label": body["input"].upper(), "probs": [0.25, 0.75]}], "usage": {"prompt_tokens": len(body["input"])}}
 
@@ -131,4 +137,4 @@ def of_vllm(server, context):
 
     routes = {"/v1/chat/completions": check_chat, "/rerank": score, "/score": score, "/classify": classify, "/v1/audio/transcriptions": transcribe,
               "/detokenize": detokenize}
-    return {path: noting(route) for path, route in routes.items()}
+    return {"/tokenize": tokenize, **{path: noting(route) for path, route in routes.items()}}

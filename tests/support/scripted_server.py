@@ -618,7 +618,6 @@ class Vllm(WithWorker):
         return {**super().routes(),
                 **(self.adapter_routes("/v1", lambda why: {"error": {"message": why}}) if loads else {}),
                 "/version": lambda _: (200, {"version": self.script.get("version", self.version)}),
-                "/tokenize": lambda body: (200, {"tokens": self.tokenize(body["prompt"]), "max_model_len": CONTEXT}),
                 "/metrics": self.metrics,
                 **self.sleep_routes(),
                 **scripted_passing.of_vllm(self, CONTEXT),

@@ -30,6 +30,7 @@ struct chat_probes {
     unsigned misreads;           /* and where one did not, which rules that part out */
     uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
     uint32_t plain_tokens;       /* and for a short chat */
+    bool counts_late;            /* a probe or a later chat had output before any count */
     char why_no_resume[200];     /* the last failure of a probe that was cut; "": none has failed */
     char failed[64];             /* the endpoints whose probes have failed */
     char advice[ERROR_TEXT_MAX]; /* for the operator; "": none has */

@@ -134,6 +134,28 @@ static void write_object(struct proxy_stream *stream, const struct kind_request 
     spelling_write(target->kind, chat_probes_lacks(&target->probes), is_in_thoughts, given, &json);
 }
 
+/* A server that counts only at the end never counts an answer whose client leaves. Asking afterwards would be too late for the bill. */
+static bool needs_tokenizing(const struct proxy_stream *stream)
+{
+    const struct target *target = stream->target;
+    return target->probes.counts_late && target->kind->tokenize_path != NULL && stream->extras.body != NULL &&
+           !stream->has_tokenized && proxy_stream_made(stream) == 0;
+}
+
+static void call_tokenize(struct proxy_stream *stream, const char *model, struct buf *body)
+{
+    const struct target *target = stream->target;
+    struct json_writer json = parts_begin(body);
+    parts_write_text(&json, "model", bytes_of_text(model));
+    json_add_bool(&json, "stream", false); /* the rest follows a member, and a model may have no name */
+    spelling_write(target->kind, chat_probes_lacks(&target->probes), false, buf_bytes(&stream->extras.body->bytes),
+                   &json);
+    stream->call = (struct proxy_call){.path = target->kind->tokenize_path,
+                                       .from = stream->request.stream.ids_count,
+                                       .only_tokenizes = true,
+                                       .is_finished = true};
+}
+
 static void write_form(const char *model, struct bytes given, struct buf *body)
 {
     if (model[0] != '\0') {
@@ -160,6 +182,10 @@ static enum proxy_next passed_call(struct proxy_stream *stream, const char *cach
         .cache_salt = cache_salt,
         .shares_cache = target->shares_cache,
     };
+    if (needs_tokenizing(stream)) {
+        call_tokenize(stream, asked.model, body);
+        return PROXY_READ;
+    }
     struct buf own;
     if (extras->body != NULL && extras->body->point.tokens > 0) {
         stream->resume.point = extras->body->point;
@@ -276,7 +302,8 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
     result->event.position = known->ids_count;
     result->event.is_cached_guess = !stream->was_told_cached && stream->target->task == PASSED_CHAT;
     result->computed_tokens = had > 0 ? made - had : input - MIN_OF(stream->cached_tokens, input) + made - 1;
-    result->piece = (struct report_piece){stream->piece, made - had, counts.input, reasoning_told};
+    result->piece =
+        (struct report_piece){stream->piece, made - had, counts.input, reasoning_told, stream->tokenized_input};
     buf_init(&stream->piece, stream->piece.max);
     return PROXY_READ;
 }
@@ -379,6 +406,8 @@ static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json 
         return PROXY_FAILED;
     }
     stream->call.output_events += is_output;
+    stream->has_count |= counts.input > 0;
+    stream->counts_late |= is_output && !stream->has_count;
     if (counts.input == 0) {
         counts.output = is_output ? MIN_OF(stream->call.output_events, stream->call.max_tokens) : 0;
     }
@@ -410,6 +439,10 @@ static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json 
 static enum proxy_next passed_hear(struct proxy_stream *stream, unsigned http_status, const struct json *value,
                                    struct error *error)
 {
+    if (stream->call.only_tokenizes) {
+        stream->tokenized_input = (uint32_t)MIN_OF(json_count(json_get(value, "tokens")), (size_t)TOKENS_MAX);
+        return PROXY_CALL;
+    }
     if (kind_read_error(value, http_status, error) != STATUS_OK) {
         stream->is_limit_refused = stream->call.tries_limit && error->status == STATUS_INVALID;
         stream->end = KIND_GOES_ON;

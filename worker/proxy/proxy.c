@@ -87,6 +87,10 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
     if (next != PROXY_READ && proxy->path->release_end(&entry->stream)) {
         next = PROXY_DONE; /* the answer is whole, whatever has become of its usage */
     }
+    if (next != PROXY_READ && next != PROXY_DONE && entry->call != 0 && entry->stream.call.only_tokenizes) {
+        entry->stream.has_tokenized = true; /* the chat goes on, whatever has come of that */
+        next = PROXY_CALL;
+    }
     if (next == PROXY_CALL) {
         char salt[MIRROR_SALT_BYTES];
         proxy_close_entry_call(proxy, entry);
@@ -156,6 +160,7 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
         intake_ids(&proxy->intake, &entry->intake, had + stream->image_tokens, stream->request.stream.ids_count - had,
                    proxy->now_us);
     }
+    proxy->target->probes.counts_late |= stream->counts_late;
     const bool has_last_id = stream->held_end != NULL && stream->request.stream.ids_count > had;
     if (has_last_id || (!proxy_can_go_on(entry) && !(stream->abilities & PROXY_CAN_RESTART))) {
         entry->stream.abilities &= ~(unsigned)PROXY_CAN_PAUSE;

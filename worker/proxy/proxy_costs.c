@@ -142,7 +142,8 @@ static uint32_t alike_until(const struct batch_request *own, const struct batch_
     if (memcmp(own->cache_key, other->cache_key, sizeof(own->cache_key)) != 0) {
         return from;
     }
-    while (at + KV_BLOCK_TOKENS <= end && memcmp(own->ids + at, other->ids + at, KV_BLOCK_TOKENS * sizeof(*own->ids)) == 0) {
+    while (at + KV_BLOCK_TOKENS <= end &&
+           memcmp(own->ids + at, other->ids + at, KV_BLOCK_TOKENS * sizeof(*own->ids)) == 0) {
         at += KV_BLOCK_TOKENS;
     }
     return at == from || memcmp(own->ids, other->ids, from * sizeof(*own->ids)) == 0 ? at : from;

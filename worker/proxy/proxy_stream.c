@@ -72,7 +72,7 @@ void proxy_stream_free(struct proxy_stream *stream)
 
 size_t proxy_stream_value_max(const struct proxy_stream *stream)
 {
-    if (stream->call.scores_prompt) {
+    if (stream->call.scores_prompt || stream->call.only_tokenizes) {
         return (size_t)PROXY_PROMPT_SCORES_MAX * PROXY_SCORE_BYTES;
     }
     return MAX_OF(stream->piece.max, (size_t)ANSWER_BYTES_MAX);

@@ -60,7 +60,8 @@ struct proxy_call {
     uint32_t output_events; /* of a passed chat: those with text, thoughts or calls */
     bool tries_limit;       /* the server may refuse its max_tokens, and is then asked without */
     bool suppresses_ends, unstreamed, is_part, scores_prompt;
-    bool is_finished; /* the server computes nothing more for it */
+    bool only_tokenizes; /* it asks for the length of a passed chat's prompt */
+    bool is_finished;    /* the server computes nothing more for it */
 };
 
 struct proxy_stream {
@@ -71,11 +72,11 @@ struct proxy_stream {
     unsigned abilities;            /* enum proxy_ability */
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
-    uint32_t cached_tokens;        /* of its first call: the server's count, and until then the guess */
-    uint32_t guessed_tokens;       /* in the ids of its submit */
-    uint32_t told_pulled_tokens;   /* of those; 0: the server tells only its total */
-    bool was_told_cached;          /* by the server */
-    bool is_guess_from_events;     /* otherwise it is from the recent prompts */
+    uint32_t cached_tokens;                 /* of its first call: the server's count, and until then the guess */
+    uint32_t guessed_tokens;                /* in the ids of its submit */
+    uint32_t told_pulled_tokens;            /* of those; 0: the server tells only its total */
+    bool was_told_cached;                   /* by the server */
+    bool is_guess_from_events;              /* otherwise it is from the recent prompts */
     uint32_t image_tokens;         /* by which the prompt is longer in the server; cached_tokens counts them, too */
     struct kind_source source;     /* of its first call */
     int data_rank;                 /* of all its calls */
@@ -93,7 +94,10 @@ struct proxy_stream {
     struct buf piece; /* the choices that were not handed on yet */
     struct resume resume;
     bool is_limit_refused;
-    enum kind_end end; /* that the server has named, until the FINISHED result is there */
+    bool has_count, counts_late; /* an event has had the server's count; output came before any had */
+    bool has_tokenized;
+    uint32_t tokenized_input; /* 0: not known */
+    enum kind_end end;        /* that the server has named, until the FINISHED result is there */
 };
 
 /* How streams are served: with token ids (tokens.h), or with bodies that the server renders itself (passed.h). */
