@@ -87,12 +87,14 @@ void shell_take_purses(struct shell *shell, const struct member *from, uint64_t 
     shell_step_purses(shell);
 }
 
-void shell_answer_budgets(struct shell *shell, const struct member *from, uint64_t channel, const struct proto_budgets_ask *ask)
+void shell_answer_budgets(struct shell *shell, const struct member *from, uint64_t channel,
+                          const struct proto_budgets_ask *ask)
 {
     struct buf frame;
     struct error error;
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
-    if (purses_report(&shell->purses, &shell->fsm, ask, loop_now_us(&shell->loop), &frame, &error) != STATUS_OK || webhook_paths_hide(&shell->fsm, from->name, &frame, &error) != STATUS_OK) {
+    if (purses_report(&shell->purses, &shell->fsm, ask, loop_now_us(&shell->loop), &frame, &error) != STATUS_OK ||
+        webhook_paths_hide(&shell->fsm, from->name, &frame, &error) != STATUS_OK) {
         LOG_E("shell", "budgets_unencodable", "detail=%s", log_quoted(error.text));
     } else if (bus_server_send(shell->server, channel, buf_bytes(&frame)) != STATUS_OK) {
         LOG_D("shell", "answer_unsent", "channel=%llu", (unsigned long long)channel);

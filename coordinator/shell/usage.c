@@ -3,13 +3,17 @@
 #include "base/log.h"
 #include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
+#include "coordinator/state/fsm_rules.h"
 #include "proto/levels.h"
 
 enum { COMMAND_BYTES_MAX = 256 << 10, ANSWER_BYTES_MAX = 4 << 20 };
 
 void shell_tell_taken(struct shell *shell, uint64_t channel, struct bytes ledger)
 {
-    const struct proto_usage_taken taken = {.ledger = ledger, .number = fsm_usage_number(&shell->fsm, ledger)};
+    const struct proto_usage_taken taken = {.ledger = ledger,
+                                            .number = fsm_usage_number(&shell->fsm, ledger),
+                                            .incarnation = shell->fsm.incarnation,
+                                            .is_exact = fsm_ledgers_are_complete(&shell->fsm)};
     shell_send(shell, channel, PROTO_USAGE_TAKEN, &taken);
 }
 

@@ -136,7 +136,8 @@ void fsm_apply_budget_put(struct fsm *fsm, const struct proto_cmd_budget_put *co
     }
     const struct fsm_budget *before = fsm_budget(fsm, command->owner, (enum purse_kind)command->kind);
     const bool differs = before == NULL || before->limit != command->limit;
-    struct fsm_budget *budget = put_budget(fsm, command->owner, (enum purse_kind)command->kind, command->limit, outcome);
+    struct fsm_budget *budget =
+        put_budget(fsm, command->owner, (enum purse_kind)command->kind, command->limit, outcome);
     if (budget == NULL) {
         return;
     }

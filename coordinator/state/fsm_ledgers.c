@@ -159,6 +159,12 @@ bool fsm_ledgers_are_crowded(const struct fsm *fsm)
     return fsm->ledgers.count * 100 >= fsm_ledgers_max(fsm) * CROWDED_PERCENT;
 }
 
+/* Forgetting never brings the table below this size. */
+bool fsm_ledgers_are_complete(const struct fsm *fsm)
+{
+    return fsm->ledgers.count < fsm_ledgers_max(fsm) * TIDY_PERCENT / 100;
+}
+
 /* Folding too early costs only a new id, so it need not wait when room is short. */
 static bool is_due_for_folding(const struct fsm *fsm, const struct candidate *one)
 {

@@ -87,7 +87,8 @@ enum status fsm_status_of_name(struct bytes name); /* STATUS_COUNT: there is non
 /* fsm_audit.c. A note without an action adds nothing. */
 void fsm_audit_add(struct fsm *fsm, enum proto_member_role role, struct bytes name, uint64_t wall_s,
                    const struct proto_audit_note *note, const struct fsm_outcome *outcome);
-void fsm_audit_take(struct fsm_audit *audit, const struct proto_audit_entry *from); /* as it is: operators check the chain */
+void fsm_audit_take(struct fsm_audit *audit,
+                    const struct proto_audit_entry *from); /* as it is: operators check the chain */
 struct proto_audit_entry *fsm_audit_told(const struct fsm_audit *audit, struct arena *arena);
 void fsm_audit_free(struct fsm *fsm);
 
@@ -144,6 +145,7 @@ void fsm_hours_spill(struct fsm *fsm);
 /* Removes finished journals and their leases. Pointers to journals and leases are not valid afterwards. */
 void fsm_ledgers_tidy(struct fsm *fsm);
 bool fsm_ledgers_are_crowded(const struct fsm *fsm);
+bool fsm_ledgers_are_complete(const struct fsm *fsm);   /* none was ever forgotten */
 struct fsm_ledger *fsm_ledger_of_sums(struct fsm *fsm); /* has the spending that no journal stands for */
 struct fsm_ledger *fsm_ledger_find(const struct fsm *fsm, struct bytes id);
 /* Finds or adds the journal with that 16-byte id, and marks it as just heard of. NULL: the command is refused. */

@@ -67,6 +67,7 @@ void book_begin(struct book *book, const uint8_t id[BOOK_ID_BYTES])
     book->head.taken = 0;
     book->head.receipt = 0;
     book->head.written = 0;
+    book->head.archived = 0;
     book->head.open = 1;
     batch_at(book, 1)->number = 1;
     in_this_order();
@@ -120,7 +121,8 @@ struct book_row *book_add(struct book *book, const struct book_whose *whose, siz
 bool book_may_seal(struct book *book)
 {
     const uint64_t next = batch_at(book, book->head.open + 1)->number;
-    const bool is_free = next <= book->head.taken || next > book->head.open; /* killed in book_seal */
+    const bool is_free =
+        next <= MAX_OF(book->head.taken, book->head.archived) || next > book->head.open; /* killed in book_seal */
     return book_open_batch(book)->rows_count > 0 && is_free;
 }
 
@@ -153,15 +155,24 @@ void book_seal_written(struct book *book)
     (void)book_seal(book);
 }
 
-static bool is_there(const struct book *book, uint64_t number)
+bool book_has(const struct book *book, uint64_t number)
 {
     const struct book_batch *batch = &book->batches[number % BOOK_BATCHES];
     return number > 0 && number < book->head.open && batch->number == number && batch->checksum == checksum_of(batch);
 }
 
+uint64_t book_oldest(const struct book *book)
+{
+    uint64_t oldest = book->head.open;
+    while (book_has(book, oldest - 1)) {
+        oldest--;
+    }
+    return oldest;
+}
+
 uint64_t book_next(struct book *book)
 {
-    while (book->head.taken + 1 < book->head.open && !is_there(book, book->head.taken + 1)) {
+    while (book->head.taken + 1 < book->head.open && !book_has(book, book->head.taken + 1)) {
         book->head.taken++;
     }
     return book->head.taken + 1 < book->head.open ? book->head.taken + 1 : 0;
@@ -174,15 +185,11 @@ bool book_taken(struct book *book, uint64_t number)
     return known;
 }
 
-enum status book_report(const struct book *book, uint64_t number, const char *router, struct buf *out,
-                        struct error *error)
+static enum status encode(const struct book *book, uint64_t number, uint64_t oldest, const char *router,
+                          struct buf *out, struct error *error)
 {
     const struct book_batch *batch = &book->batches[number % BOOK_BATCHES];
-    CHECK(is_there(book, number));
-    uint64_t oldest = number;
-    while (is_there(book, oldest - 1)) {
-        oldest--;
-    }
+    CHECK(book_has(book, number));
     struct proto_usage_row *rows = mem_new_array(struct proto_usage_row, batch->rows_count);
     for (size_t i = 0; i < batch->rows_count; i++) {
         rows[i] = book_row_message(&batch->rows[i]);
@@ -196,4 +203,20 @@ enum status book_report(const struct book *book, uint64_t number, const char *ro
     const enum status status = proto_encode(out, PROTO_USAGE_REPORT, &report, error);
     mem_free(rows);
     return status;
+}
+
+enum status book_report(const struct book *book, uint64_t number, const char *router, struct buf *out,
+                        struct error *error)
+{
+    uint64_t oldest = book->head.archived > 0 ? 1 : number;
+    while (book_has(book, oldest - 1)) {
+        oldest--;
+    }
+    return encode(book, number, oldest, router, out, error);
+}
+
+enum status book_report_after_gap(const struct book *book, const char *router, struct buf *out, struct error *error)
+{
+    const uint64_t oldest = book_oldest(book);
+    return encode(book, oldest, oldest, router, out, error);
 }

@@ -1,12 +1,12 @@
 /* router/accounting/book: a router's usage journal: batches of usage rows, laid out so that they outlive the process.
  *
  * The caller provides the memory, usually a mapped file (router/shell/ledger.h). Rows go into the open batch; book_seal
- * closes it and opens the next. A sealed batch never changes, and is kept until the coordinators' log has it and its
- * slot is needed. The journal is consistent wherever the process is killed: a single word, written last, makes a row or
+ * closes it and opens the next. A sealed batch never changes, and is kept until the coordinators' log or the caller's
+ * archive has it, and its slot is needed. The journal is consistent wherever the process is killed: a single word, written last, makes a row or
  * a batch valid.
  *
- * Not more than BOOK_ROWS different rows fit into a batch, nor BOOK_BATCHES batches into the book: then rows join coarser
- * ones, without the key, then without the model, in the end without the tenant. No sum is lost. Pure. */
+ * A batch has room for BOOK_ROWS different rows, and the book for BOOK_BATCHES batches. If neither the log nor the archive takes them,
+ * rows join coarser ones: without the key, then without the model, in the end without the tenant. No sum is lost. Pure. */
 #ifndef SHOAL_ROUTER_ACCOUNTING_BOOK_H
 #define SHOAL_ROUTER_ACCOUNTING_BOOK_H
 
@@ -69,7 +69,8 @@ struct book_head {
     uint64_t taken;   /* the last one that the log has */
     uint64_t receipt; /* of charges that are being committed to a batch's record, and are not counted yet; 0: none */
     char receipt_tenant[40], receipt_batch[40]; /* where that record is; 0.3.0 leaves them empty */
-    uint64_t written; /* a batch that has been open for so long that no older rows of its slot are left on the disk */
+    uint64_t written;  /* a batch that has been open for so long that no older rows of its slot are left on the disk */
+    uint64_t archived; /* the last batch that the caller has copied to its archive; 0: none */
 };
 
 struct book {
@@ -96,13 +97,18 @@ bool book_may_seal(struct book *book); /* what that would return */
 /* The same after a power failure, if the open batch is `written`. Its rows may then lack their last additions. */
 void book_seal_written(struct book *book);
 
+bool book_has(const struct book *book, uint64_t number); /* that batch, sealed and whole */
+uint64_t book_oldest(const struct book *book);           /* from which on it has all sealed batches */
 /* The first sealed batch that the log lacks; 0: it has them all. What a power failure left damaged is passed over. */
 uint64_t book_next(struct book *book);
 /* The log has all batches up to `number`. After the coordinators were restored it may have fewer than before. False: it
  * has some that were never sealed here, so this is an old copy of the book. */
 bool book_taken(struct book *book, uint64_t number);
-/* A usage_report of that batch, which book_next named. */
+/* A usage_report of a batch that it has. Once there is an archive, that can fill any gap before it, so the log is told to accept none. */
 MUST_CHECK enum status book_report(const struct book *book, uint64_t number, const char *router, struct buf *out,
                                    struct error *error);
+/* Of its oldest batch, which the log is to take whatever it lacks before. */
+MUST_CHECK enum status book_report_after_gap(const struct book *book, const char *router, struct buf *out,
+                                             struct error *error);
 
 #endif

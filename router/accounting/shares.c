@@ -115,7 +115,8 @@ static bool is_reached(const struct shares *shares, const struct shares_part *pa
 }
 
 /* Assumes that other routers' use expires at the same pace as ours. */
-static uint64_t until_it_fits(const struct shares *shares, const struct shares_part *part, enum limit_kind kind, uint64_t needs, uint64_t now_us)
+static uint64_t until_it_fits(const struct shares *shares, const struct shares_part *part, enum limit_kind kind,
+                              uint64_t needs, uint64_t now_us)
 {
     const bool is_divided = is_alone(shares, part);
     const uint64_t own = part->share.used, used = saturating_add(own, is_divided ? 0 : part->elsewhere);
@@ -128,7 +129,8 @@ static uint64_t until_it_fits(const struct shares *shares, const struct shares_p
     }
     const double excess = (double)saturating_add(used, needs) - (double)limit;
     const uint64_t own_excess = excess > 0 ? (uint64_t)(excess * ((double)own / (double)used)) : 0;
-    return MIN_OF(share_until_us(&part->share, MIN_OF(MAX_OF(own_excess, (uint64_t)1), own), now_us), (uint64_t)SHARE_MINUTE_US);
+    return MIN_OF(share_until_us(&part->share, MIN_OF(MAX_OF(own_excess, (uint64_t)1), own), now_us),
+                  (uint64_t)SHARE_MINUTE_US);
 }
 
 /* The first of the hold's limits for which that is so. */
@@ -147,7 +149,7 @@ static bool find(const struct shares *shares, struct shares_hold *hold, uint64_t
                                                .kind = kind,
                                                .needs = needs,
                                                .divided_by = is_alone(shares, part) ? shares->routers : 0,
-.until_us = until_it_fits(shares, part, kind, needs, now_us)};
+                                               .until_us = until_it_fits(shares, part, kind, needs, now_us)};
                 return true;
             }
         }

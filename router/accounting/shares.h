@@ -62,7 +62,7 @@ struct shares_hold {
 struct shares {
     struct list owners, waiting;
     struct map owners_by_name;
-    bool has_limits; /* the caller's: the view has one at least */
+    bool has_limits;  /* the caller's: the view has one at least */
     uint64_t routers; /* likewise: how many the view counts; 0: it does not */
     uint64_t session, sequence, term;
     uint64_t asked_us;
@@ -91,7 +91,7 @@ struct shares_fault {
     enum limit_kind kind;
     uint64_t needs;
     uint64_t divided_by; /* so many routers, of which each has a part of the limit; 0: they share it */
-    uint64_t until_us; /* how long it will take, as far as is known; 0: unknown; UINT64_MAX: it never fits */
+    uint64_t until_us;   /* how long it will take, as far as is known; 0: unknown; UINT64_MAX: it never fits */
 };
 /* Takes what the request needs from all its owners' limits, or from none. WAITS: call again after each answer and tick.
  * REFUSED: `fault` has the reason. */

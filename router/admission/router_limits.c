@@ -110,12 +110,14 @@ void limits_view_changed(struct router *router)
 /* ---- what clients are told */
 
 /* Of its owners, the one that has the least left. */
-static const struct shares_owner *tighter(const struct shares *shares, const struct shares_hold *hold, enum limit_kind kind)
+static const struct shares_owner *tighter(const struct shares *shares, const struct shares_hold *hold,
+                                          enum limit_kind kind)
 {
     const struct shares_owner *found = NULL;
     for (size_t i = 0; i < REQUEST_OWNERS && hold->owners[i] != NULL; i++) {
         const struct shares_owner *owner = hold->owners[i];
-        if (owner->parts[kind].limit != 0 && (found == NULL || shares_left(shares, owner, kind) < shares_left(shares, found, kind))) {
+        if (owner->parts[kind].limit != 0 &&
+            (found == NULL || shares_left(shares, owner, kind) < shares_left(shares, found, kind))) {
             found = owner;
         }
     }

@@ -130,7 +130,7 @@ void facts_warn(const struct router *router, char *out, size_t out_size)
     }
     if (out[0] == '\0' && shares_local_owners(&router->shares) > 0) {
         (void)format_into(out, out_size,
-                          "enforces the rate limits of %zu keys and tenants on its own, since it shares at most %d "
+                          "takes a fixed part of the rate limits of %zu keys and tenants, since it shares at most %d "
                           "with other routers",
                           shares_local_owners(&router->shares), SHARES_OWNERS_MAX);
     }
@@ -164,6 +164,9 @@ static const char *why_not_ready(const struct router *router, const char *model,
     }
     if (router_keys_are_stale(router)) {
         return "The router is out of contact with the cluster's coordinators.";
+    }
+    if (router->meter.book->head.is_in_memory) {
+        return "The router can't write its usage journal; `shoal status` says why.";
     }
     if (model[0] == 0) {
         return NULL;
@@ -289,7 +292,8 @@ void facts_metrics(struct router *router, const struct router_event *event, cons
 {
     if (router->config.metrics_apart || router->config.is_exposed) {
         struct openai_error error;
-        openai_fail(&error, 404, "unknown_url", NULL, "This router serves its metrics only at the address of its --metrics.");
+        openai_fail(&error, 404, "unknown_url", NULL,
+                    "This router serves its metrics only at the address of its --metrics.");
         replies_refuse(router, event, call, &error);
         return;
     }

@@ -105,7 +105,8 @@ bool ledger_writer_commit(struct ledger_writer *writer, bool all_purses)
     }
     const struct book *book = writer->book;
     writer->changes.count = 0;
-    for (uint64_t number = writer->committed->head.open; number <= book->head.open; number++) {
+    const uint64_t first = writer->committed->head.open;
+    for (uint64_t number = first; number <= book->head.open && number - first < BOOK_BATCHES; number++) {
         const size_t at = number % BOOK_BATCHES;
         const size_t rows = MAX_OF(book->batches[at].rows_count, writer->committed->batches[at].rows_count);
         (void)find_changes(writer, &book->batches[at],
@@ -137,7 +138,7 @@ struct ledger_writer *ledger_writer_open(struct book *mapped, struct book *book,
                                      .book = mapped,
                                      .committed = (void *)mem_new_array(uint8_t, bytes_max)};
     (void)find_changes(writer, mapped, bytes_used(mapped)); /* a copy that leaves pages of zeros untouched */
-    apply(book, writer->changes.items, writer->changes.count);
+    apply(book, writer->changes.items, book->head.format == 0 ? writer->changes.count : 0);
     ARRAY_FREE(&writer->changes);
     writer->book = book;
     return writer;

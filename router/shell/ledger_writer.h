@@ -13,7 +13,8 @@ struct ledger_writer;
 
 /* Completes the commit that a killed process has begun. After a reboot the redo log can't be trusted, and is only cleared. */
 void ledger_writer_recover(struct book *mapped, bool is_trusted);
-/* Fills `book`, which is all zero. Both have room for `bytes_max`, and outlive the writer. */
+/* Fills `book` if it is all zero; otherwise `mapped` has just begun, and the next commit makes it a copy of `book`.
+ * Both have room for `bytes_max`, and outlive the writer. */
 struct ledger_writer *ledger_writer_open(struct book *mapped, struct book *book, size_t bytes_max);
 void ledger_writer_close(struct ledger_writer *writer); /* commits everything, however long that takes */
 /* Something was spent from this purse of the book. */

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/metrics/garbage.h"
 #include "base/utc.h"
+#include "base/utf8.h"
 #include "proto/capacity.h"
 #include "proto/exchange/quarantine.h"
 #include "proto/levels.h"
@@ -177,14 +178,16 @@ static void coordinator_received(void *context, struct bytes frame)
         words_told(shell->words, &message.any.giver);
     } else if (message.opcode == PROTO_FILE_PART) {
         words_part(shell->words, &message.any.file_part);
-    } else if (message.opcode == PROTO_USAGE_TAKEN || message.opcode == PROTO_USAGE ||
-               message.opcode == PROTO_PURSE_ANSWER || message.opcode == PROTO_LIMIT_ANSWER ||
-               message.opcode == PROTO_WAKE_ANSWER || message.opcode == PROTO_SIGNALS_TAKEN ||
-               message.opcode == PROTO_PINS_ANSWER) {
-        struct router_event event = {.kind = ROUTER_SAID, .said = &message};
-        if (message.opcode == PROTO_USAGE_TAKEN) {
-            ledger_older_taken(shell->ledger, &message.any.usage_taken);
+    } else if (message.opcode == PROTO_USAGE_TAKEN) {
+        if (ledger_taken(shell->ledger, &message.any.usage_taken)) {
+            shell_step(shell, &(struct router_event){.kind = ROUTER_SAID, .said = &message});
         }
+        links_tell_archive(shell);
+    } else if (message.opcode == PROTO_USAGE || message.opcode == PROTO_PURSE_ANSWER ||
+               message.opcode == PROTO_LIMIT_ANSWER || message.opcode == PROTO_WAKE_ANSWER ||
+               message.opcode == PROTO_SIGNALS_TAKEN || message.opcode == PROTO_PINS_ANSWER ||
+               message.opcode == PROTO_VIEW_BACK_TAKEN) {
+        struct router_event event = {.kind = ROUTER_SAID, .said = &message};
         shell_step(shell, &event);
     }
     arena_free(&arena);
@@ -305,6 +308,21 @@ static void warn_of_files(const struct shell *shell, char warning[WARNING_BYTES]
     }
 }
 
+static void warn_of_journal(const struct shell *shell, char warning[WARNING_BYTES])
+{
+    if (shell->is_journal_stalled) {
+        (void)snprintf(warning, WARNING_BYTES,
+                       "can't write its usage journal, and serves no request under a budget: the disk of its --state "
+                       "does not respond");
+    }
+    if (ledger_fault(shell->ledger) != NULL) {
+        (void)format_into(warning, WARNING_BYTES,
+                          "is unready, since it can't write its usage journal; make room in its --state folder: %.200s",
+                          ledger_fault(shell->ledger));
+        warning[utf8_valid_prefix(bytes_of_text(warning))] = '\0';
+    }
+}
+
 /* Trouble that is yet to come gives way to any other warning. */
 static void warn_ahead(const struct shell *shell, char warning[WARNING_BYTES])
 {
@@ -347,11 +365,7 @@ void links_ask_coordinators(struct shell *shell)
     }
     router_warn(shell->router, warning, sizeof(warning));
     warn_of_files(shell, warning);
-    if (shell->is_journal_stalled) {
-        (void)snprintf(warning, sizeof(warning),
-                       "can't write its usage journal, and serves no request under a budget: the disk of its --state "
-                       "does not respond");
-    }
+    warn_of_journal(shell, warning);
     struct proto_disk disk = shell->disk;
     store_report(shell->store, warning, sizeof(warning), &disk);
     warn_ahead(shell, warning);
@@ -407,4 +421,16 @@ void links_ask_leader(struct shell *shell, struct bytes frame)
         bus_client_send(shell->coordinators[index]->client, frame) != STATUS_OK) {
         LOG_D("router", "leader_unasked", "coordinator=%zu", index); /* whoever asks does so again */
     }
+}
+
+void links_tell_archive(struct shell *shell)
+{
+    struct buf frame;
+    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    ledger_tell(shell->ledger, shell->identity.name, router_view_incarnation(shell->router), loop_now_us(&shell->loop),
+                &frame);
+    if (frame.length > 0) {
+        links_ask_leader(shell, buf_bytes(&frame));
+    }
+    buf_free(&frame);
 }

@@ -6,8 +6,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/options/opts.h"
-#include "base/os/log_queue.h"
 #include "base/os/dumps.h"
+#include "base/os/log_queue.h"
 #include "base/os/terminal.h"
 #include "net/address.h"
 #include "net/service.h"
@@ -40,7 +40,8 @@ static const struct opts_entry entries[] = {
      "The certificate's private key (PEM, without a passphrase, not readable by others)"},
     {"tls-client-ca", 0, OPTS_TEXT, offsetof(struct shell_options, tls.client_ca), NULL, 0, 0, NULL, "FILE",
      "mTLS: require a client certificate signed by one of these CAs (PEM)"},
-    {"plain-http", 0, OPTS_FLAG, offsetof(struct shell_options, plain_http), NULL, 0, 0, NULL, NULL, ADDRESS_PLAIN_HELP},
+    {"plain-http", 0, OPTS_FLAG, offsetof(struct shell_options, plain_http), NULL, 0, 0, NULL, NULL,
+     ADDRESS_PLAIN_HELP},
     {"reuse-port", 0, OPTS_FLAG, offsetof(struct shell_options, reuse_port), NULL, 0, 0, NULL, NULL,
      "Share the port with other router processes on this host (SO_REUSEPORT)"},
     {"requests-max", 0, OPTS_INT, offsetof(struct shell_options, requests_max), "4096", 1, 1000000, NULL, "N",
@@ -70,6 +71,8 @@ static const struct opts_entry entries[] = {
      "Response cache size (see shoal model set --keep-answers-s); 0: no caching on this router"},
     {"traffic-mib", 0, OPTS_INT, offsetof(struct shell_options, traffic_mib), "16", 0, 4096, NULL, "MIB",
      "Memory for the times, lengths and prefix hashes of recent requests, for shoal advise; 0 records none"},
+    {"usage-mib", 0, OPTS_INT, offsetof(struct shell_options, usage_mib), "1024", 2, 1 << 20, NULL, "MIB",
+     "Disk space for delivered usage, which is sent again after a restore; beyond it, the oldest goes"},
     {"batches", 0, OPTS_TEXT, offsetof(struct shell_options, batches), NULL, 0, 0, NULL, "FOLDER",
      "Folder for files, batches and stored responses, which several routers may share (default: batches in the state "
      "folder)"},
@@ -91,7 +94,7 @@ static const struct opts_entry entries[] = {
     {"leave-s", 0, OPTS_INT, offsetof(struct shell_options, leave_s), "0", 0, 86400, NULL, "SECONDS",
      "After SIGTERM, keep accepting requests for this long while /ready returns 503, for load balancers"},
     {"drain-s", 0, OPTS_INT, offsetof(struct shell_options, drain_s), "10", 0, 86400, NULL, "SECONDS",
-     "After that, how long open requests may take to finish"},
+     "After that, how long open requests may take to finish, and their usage to reach a leader"},
     {"keys-stale-s", 0, OPTS_INT, offsetof(struct shell_options, keys_stale_s), "0", 0, 1000000000, NULL, "SECONDS",
      "After this long without contact with the coordinators, authenticated requests get 503, since keys may have been "
      "revoked; 0: never"},

@@ -174,19 +174,7 @@ static void tell_manager(struct shell *shell)
     }
 }
 
-/* Batches of a ledger that another life of this router has left. */
-static void tell_older_ledger(struct shell *shell)
-{
-    struct buf frame;
-    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
-    ledger_tell_older(shell->ledger, shell->identity.name, loop_now_us(&shell->loop), &frame);
-    if (frame.length > 0) {
-        links_ask_leader(shell, buf_bytes(&frame));
-    }
-    buf_free(&frame);
-}
-
-/* What the last requests used should be told before the process ends, if somebody listens: it may never come back. */
+/* The process may never come back, so its usage waits for a leader. Leases only wait for one that is there. */
 static bool may_end(struct shell *shell, uint64_t now_us)
 {
     const uint64_t tell_us = shell->succeeded ? TELL_ALL_US : TELL_LAST_US;
@@ -196,9 +184,17 @@ static bool may_end(struct shell *shell, uint64_t now_us)
     if (!http_is_over(shell->http)) {
         return false;
     }
+    const bool has_leader = coordinators_leader(&shell->asking, now_us) != COORDINATORS_NONE;
+    if (!shell->succeeded && !shell->is_hurried && !ledger_is_delivered(shell->ledger)) {
+        if (!has_leader && !shell->awaits_leader) {
+            shell->awaits_leader = true;
+            LOG_W("router", "usage_awaits_leader", "drain_s=%lld", (long long)shell->options.drain_s);
+        }
+        return false;
+    }
     shell->idle_since_us = shell->idle_since_us != 0 ? shell->idle_since_us : now_us;
     return router_usage_is_told(shell->router) || now_us - shell->idle_since_us >= tell_us ||
-           (!shell->succeeded && coordinators_leader(&shell->asking, now_us) == COORDINATORS_NONE);
+           (!shell->succeeded && !has_leader);
 }
 
 static void print_metrics(void *context, struct buf *out)
@@ -243,7 +239,7 @@ static enum status listen_to_clients(struct shell *shell, struct error *error)
 /* Clients are the predecessor's until this one can serve them as well. */
 static void try_to_succeed(struct shell *shell, uint64_t now_us)
 {
-    const char *lacks = router_lacks(shell->router);
+    const char *lacks = ledger_fault(shell->ledger) != NULL ? ledger_fault(shell->ledger) : router_lacks(shell->router);
     struct error error = {0};
     if (lacks != NULL && now_us - shell->opened_us < SUCCEED_US_MAX) {
         return;
@@ -300,7 +296,7 @@ static void tick_due(struct loop_timer *timer)
                              "how long the next batch of usage has waited for the coordinators to count it", NULL,
                              NULL),
                (double)ledger_undelivered_s(shell->ledger, now_us));
-    tell_older_ledger(shell);
+    links_tell_archive(shell);
     http_tick(shell->http);
     tell_manager(shell);
     if (handover_is_successor() && !shell->leaving) {
@@ -327,6 +323,7 @@ static void on_stop(struct loop_signals *signals, int number)
     if (shell->leaving || shell->options.leave_s == 0) { /* the second signal is in a hurry */
         stop_taking(shell);
     }
+    shell->is_hurried = shell->leaving && !shell->succeeded;
     shell->leaving = true;
     if (shell->succeeded) {
         shell->succeeded = false; /* somebody waits */
@@ -431,7 +428,7 @@ static void open_core(struct shell *shell)
     struct host_memory memory;
     host_memory_read("", &memory);
     const uint64_t turns_bytes = MIN_OF((uint64_t)shell->options.turns_mib << 20, memory.total / 4);
-    shell->ledger = ledger_open(shell->options.state);
+    shell->ledger = ledger_open(shell->options.state, (uint64_t)shell->options.usage_mib << 20);
     const struct router_config config = {
         .name = shell->identity.name,
         .version = SHOAL_VERSION,
@@ -536,7 +533,7 @@ bool shell_run(struct shell *shell)
 {
     loop_run(&shell->loop);
     shell->is_busy = false;
-    if (shell->stopping && !router_usage_is_told(shell->router)) {
+    if (shell->stopping && !(router_usage_is_told(shell->router) && ledger_is_delivered(shell->ledger))) {
         LOG_W("router", "usage_undelivered", "detail=%s",
               log_quoted("usage or leases remain in the journal, until a router starts with this state folder"));
     }

@@ -46,7 +46,7 @@ struct shell_options {
     int64_t prefix_index_mib, turns_mib, quiet_from;
     int64_t connections_max;
     int64_t answers_mib; /* that are kept */
-    int64_t traffic_mib;
+    int64_t traffic_mib, usage_mib;
     const char *batches; /* NULL: in the state folder */
     int64_t batches_mib, batch_file_mib_max, batches_keep_s, responses_mib;
     int64_t requests_max;
@@ -108,8 +108,10 @@ struct shell {
     bool performing;
     bool leaving; /* told to end; serves on while balancers take note */
     uint64_t leaving_since_us;
-    bool stopping;  /* takes nothing new */
-    bool succeeded; /* since another process does: nobody waits for this one's end */
+    bool awaits_leader; /* to take its last usage */
+    bool is_hurried;    /* told twice: it waits for no leader */
+    bool stopping;      /* takes nothing new */
+    bool succeeded;     /* since another process does: nobody waits for this one's end */
     uint64_t stopping_since_us;
     uint64_t idle_since_us; /* stopping: no connection is left; 0: some are */
 
@@ -171,6 +173,7 @@ void links_ask_coordinators(struct shell *shell);
 bool links_are_refused(const struct shell *shell); /* by all coordinators that are there */
 /* To whoever leads the coordinators; dropped where nobody is known to. */
 void links_ask_leader(struct shell *shell, struct bytes frame);
+void links_tell_archive(struct shell *shell); /* its next batch, if one is due */
 
 /* words.c: what takes its time about texts, on threads of its own. */
 struct words;

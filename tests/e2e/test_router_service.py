@@ -70,7 +70,7 @@ def test_open_requests_have_their_time(tmp_path, slow_model):
 
 @pytest.mark.long
 def test_they_have_it_after_a_load_balancer_had_its_own(tmp_path, slow_model):
-    fleet = Fleet(tmp_path, slow_model, engines=1, router_options=("--leave-s", 1, "--drain-s", 300))
+    fleet = Fleet(tmp_path, slow_model, engines=1, router_options=("--leave-s", 1, "--drain-s", 300), coordinators=1)
     try:
         requests = [{"prompt": f"a {number}", "max_tokens": 1000, "ignore_eos": True} for number in range(8)]
 
@@ -145,8 +145,6 @@ def test_all_routers_restart_one_after_the_other(tmp_path, slow_model):
         with concurrent.futures.ThreadPoolExecutor(len(asks)) as pool:
             assert all(known) and [restart(number, pool) for number in range(2)] == [known, known]
     finally:
-        for name in ("r1", "r2"):
-            fleet.processes[name].send_signal(signal.SIGINT)  # the first of two: they don't wait for a balancer
         fleet.stop()
 
 

@@ -23,6 +23,7 @@ endforeach()
 target_link_libraries(test_router_ageing PRIVATE shoal_net)
 target_sources(test_router_headers PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/headers.c)
 target_link_libraries(test_router_headers PRIVATE shoal_net)
-target_sources(test_router_ledger PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/ledger.c ${CMAKE_SOURCE_DIR}/router/shell/ledger_writer.c)
+target_sources(test_router_ledger PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/ledger.c ${CMAKE_SOURCE_DIR}/router/shell/ledger_writer.c
+    ${CMAKE_SOURCE_DIR}/router/shell/archive.c)
 target_sources(test_router_tracer PRIVATE ${CMAKE_SOURCE_DIR}/router/shell/tracer.c)
 target_link_libraries(test_router_tracer PRIVATE shoal_hub shoal_net)
