@@ -137,6 +137,17 @@ const char *clients_error(const struct client_request *request)
     return error != NULL ? error : request->call.status == 429 ? "an answer that is cut short" : "";
 }
 
+/* However often a stream is paused or moved, it is billed for its first call, which can't have found all of a new prompt. A resumed
+ * call can. */
+static void check_cached(const struct client_request *request)
+{
+    const uint64_t *tokens = request->receipt.least;
+    const bool is_new = strstr("same shared pinned agent coder", request->kind) == NULL;
+    PROMISE("charged", !is_new || tokens[MEASURE_CACHED] == 0 || tokens[MEASURE_CACHED] < tokens[MEASURE_INPUT],
+            "%s was new, and after %u calls all its %" PRIu64 " tokens are billed as cached", request->mark,
+            request->attempts, tokens[MEASURE_INPUT]);
+}
+
 static void judge(struct client_request *request)
 {
     struct simulated_call *call = &request->call;
@@ -158,6 +169,7 @@ static void judge(struct client_request *request)
     if (strcmp(request->kind, "pinned") == 0 && request->attempts > 0) {
         tenant->pinned_tokens = MAX_OF(tenant->pinned_tokens, receipt->most[MEASURE_INPUT]);
     }
+    check_cached(request);
     figures_note(request);
     if (call->status != 499) {
         oracles_answered(request);

@@ -28,6 +28,7 @@ struct rule {
 
 static ARRAY(struct rule) rules;
 static uint64_t looked_us;
+static uint64_t reached_us[CLUSTER_ROUTERS]; /* when a leader was last within each router's reach */
 
 #define EACH_RULE(rule) for (struct rule *rule = rules.items; rule != rules.items + rules.count; rule++)
 
@@ -82,6 +83,9 @@ void limits_look(void)
             see_owner(allowance->name, allowance->owner + strlen(prefix), allowance->model);
         }
     }
+    for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
+        reached_us[i] = CLUSTER_ROUTER(i)->isolated_us + OS_SECOND / 2 < os.now_us ? os.now_us : reached_us[i];
+    }
     looked_us = os.now_us;
 }
 
@@ -128,7 +132,37 @@ static void check_budget(const struct rule *rule)
             rule->tenant->name, used, rule->amount, purse_kind_name(rule->kind));
 }
 
-/* Without a leader, each router has the whole limit. Output is counted when it is made, and so may exceed it. */
+/* A router's part of the rule without a leader. */
+static struct rule part_of(const struct rule *rule)
+{
+    struct rule part = *rule;
+    part.amount = MAX_OF(rule->amount / CLUSTER_ROUTERS, (uint64_t)1);
+    return part;
+}
+
+/* Its router had long been without a leader when it came, and has been ever since. */
+static bool was_alone(const struct receipt *receipt)
+{
+    const size_t at = receipt->router->host == &CLUSTER_ROUTER(0)->host ? 0 : 1;
+    return reached_us[at] + ELECTION_US < receipt->begin_us && receipt->end_us < CLUSTER_ROUTER(at)->isolated_us;
+}
+
+/* Checked with each later answer, since only then is it known that no leader came back meanwhile. */
+static void check_part(const struct rule *rule, const struct receipt *last)
+{
+    uint64_t used = 0;
+    for (size_t i = rule->tenant->receipts.count;
+         i-- > 0 && rule->tenant->receipts.items[i].end_us + MINUTE_US > os.now_us;) {
+        const struct receipt *receipt = &rule->tenant->receipts.items[i];
+        used += receipt->router == last->router && receipt->begin_us + MINUTE_US > os.now_us && !receipt->is_line &&
+                surely_counts(rule, receipt) && was_alone(receipt);
+    }
+    PROMISE("limited", used <= part_of(rule).amount,
+            "%s received %" PRIu64 " from one router without a leader, under a rate limit of %" PRIu64,
+            rule->tenant->name, used, rule->amount);
+}
+
+/* Output is counted when it is made, and so may exceed a limit. */
 static void check_rate(const struct rule *rule, const struct receipt *last)
 {
     const bool is_shared = have_shared();
@@ -147,6 +181,9 @@ static void check_rate(const struct rule *rule, const struct receipt *last)
     }
     PROMISE("limited", used <= rule->amount, "%s received %" PRIu64 " under a rate limit of %" PRIu64,
             rule->tenant->name, used, rule->amount);
+    if (rule->kind == LIMIT_REQUESTS) {
+        check_part(rule, last);
+    }
 }
 
 void limits_check(const struct tenant *tenant)
@@ -207,8 +244,12 @@ static bool is_withheld(const struct rule *rule, const struct client_request *re
     if (!rule->is_budget) {
         const uint64_t struck_us = MAX_OF(CLUSTER_ROUTER(0)->struck_us, CLUSTER_ROUTER(1)->struck_us);
         const bool awaits_leader = !faults_is_in_contact(router) && os.now_us < router->informed_us + ELECTION_US;
+        const struct rule part = part_of(rule);
+        const bool has_used_part = router->isolated_us != 0 &&
+                                   router->isolated_us + ELECTION_US > request->receipt.begin_us &&
+                                   is_near(&part, request);
         return (struck_us != 0 && struck_us + QUOTA_US > request->receipt.begin_us) || os.lossy_percent != 0 ||
-               awaits_leader;
+               awaits_leader || has_used_part;
     }
     if (faults.restored_us != 0 && (has_rebooted || informed_us < faults.restored_us)) {
         return true;

@@ -261,7 +261,7 @@ def test_a_first_budget_counts_its_whole_period(cluster):
         client.completions.create(model=cluster.model_name, prompt=[5] * 30, max_tokens=3, extra_body={"ignore_eos": True})
 
     def spent():
-        return {row["kind"]: row["spent"] for row in json.loads(cluster.shoal("budget show", "--tenant", "search", "-o", "json").stdout)}
+        return {row["budget"]: row["spent"] for row in json.loads(cluster.shoal("budget show", "--tenant", "search", "-o", "json").stdout)}
 
     cluster.shoal("price set", cluster.model_name, "--input", 1000000, "--output", 1000000)
     cluster.shoal("tenant add", "search")
@@ -272,7 +272,7 @@ def test_a_first_budget_counts_its_whole_period(cluster):
     told = cluster.shoal("budget set", "--tenant", "search", "--tokens-total", 1000).stderr
     assert "already used 66 tokens" in told and "refused" not in told
     assert "already used 66.00 of --total, so its requests are refused" in cluster.shoal("budget set", "--tenant", "search", "--total", 50).stderr
-    with pytest.raises(openai.RateLimitError, match="insufficient_quota"):
+    with pytest.raises(openai.RateLimitError, match="total budget .* is used up"):
         ask()
     cluster.shoal("budget remove", "--tenant", "search", "--total", "--yes")
     ask()

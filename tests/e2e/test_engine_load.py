@@ -41,7 +41,7 @@ class OneServer(Cluster):
 
         counted = sum(self.published("prompt_tokens_cached_total"))
         assert sum(answer.usage.prompt_tokens_details.cached_tokens for answer in answers) == counted > 0
-        wait_for("the usage of every answer", lambda: charged("requests") == len(answers))
+        wait_for("the settled usage of every answer", lambda: charged("requests") == len(answers) and charged("cached_tokens") >= counted)
         assert charged("cached_tokens") == counted
 
 

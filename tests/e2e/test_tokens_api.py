@@ -36,7 +36,7 @@ def test_a_prompts_ids_are_those_that_it_is_continued_from(fleet):
     assert ask(fleet, "/detokenize", tokens=told["tokens"])["prompt"].endswith(TEXT)
     bare = ask(fleet, "/tokenize", prompt=TEXT, add_special_tokens=False)
     assert ask(fleet, "/detokenize", tokens=bare["tokens"]) == {"prompt": TEXT}
-    by_tool = subprocess.run([BIN / "shoal", "tokenize", "--no-special", "--client", fleet.model, TEXT], capture_output=True, text=True,
+    by_tool = subprocess.run([BIN / "shoal", "tokenize", "--no-special", fleet.model, TEXT], capture_output=True, text=True,
                              timeout=60, check=True)
     assert [int(word) for word in by_tool.stdout.replace(",", " ").strip("[] \n").split()] == bare["tokens"]
 
@@ -60,7 +60,8 @@ def test_the_tokenizer_is_described_as_lm_eval_reads_it(fleet):
     assert "messages" in info["chat_template"]
     (end,) = ask(fleet, "/tokenize", prompt=info["eos_token"], add_special_tokens=False)["tokens"]
     assert ask(fleet, "/detokenize", tokens=[end])["prompt"] == info["eos_token"]
-    assert end not in ask(fleet, "/tokenize", prompt=info["eos_token"])["tokens"]  # in a prompt it is text
+    assert end not in ask(fleet, "/tokenize", prompt="a " + info["eos_token"][:-1])["tokens"]
+    assert end in ask(fleet, "/tokenize", prompt="a " + info["eos_token"])["tokens"]
     with pytest.raises(openai.BadRequestError, match="--models"):  # the key has two
         root.get("/tokenizer_info", cast_to=dict)
     with pytest.raises(openai.NotFoundError):

@@ -457,7 +457,8 @@ static void test_a_new_budget_begins_with_the_usage_of_its_period(void **state)
 {
     (void)state;
     const uint64_t month = purse_window_end_s(PURSE_MONTH, purse_window(PURSE_MONTH, HOUR)) / 3600;
-    const struct proto_cmd_tenant_put tenant = {.tenant = {.name = BYTES_LITERAL("t"), .secret = BYTES_LITERAL("0123456789abcdef0123456789abcdef")}};
+    const struct proto_cmd_tenant_put tenant = {
+        .tenant = {.name = BYTES_LITERAL("t"), .secret = BYTES_LITERAL("0123456789abcdef0123456789abcdef")}};
     const struct proto_cmd_budget_remove removal = {.owner = BYTES_LITERAL("tenant/t"), .kind = PURSE_DAY};
     struct keeper keeper;
     make_keeper(&keeper);

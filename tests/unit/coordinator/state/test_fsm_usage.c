@@ -29,7 +29,9 @@ static void start_with_hour(struct fsm *fsm)
 static void start_at_level_7(struct fsm *fsm)
 {
     fsm_init(fsm);
-    assert_int_equal(apply(fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 7, .version = BYTES_LITERAL("0.8.0")}), STATUS_OK);
+    assert_int_equal(
+        apply(fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 7, .version = BYTES_LITERAL("0.8.0")}),
+        STATUS_OK);
     assert_int_equal(tell_hour(fsm, HOUR), STATUS_OK);
 }
 

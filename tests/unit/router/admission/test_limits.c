@@ -192,7 +192,8 @@ static void without_a_leader_each_router_has_its_part_and_at_least_one_request(v
     (void)state;
     static const struct {
         uint64_t requests, tokens, streams, routers, passes;
-    } cases[] = {{10, 0, 0, 2, 5}, {10, 0, 0, 3, 3}, {2, 0, 0, 5, 1}, {0, 24, 0, 2, 3}, {0, 6, 0, 2, 1}, {0, 3, 0, 2, 0}, {0, 0, 4, 2, 2}};
+    } cases[] = {{10, 0, 0, 2, 5}, {10, 0, 0, 3, 3}, {2, 0, 0, 5, 1}, {0, 24, 0, 2, 3},
+                 {0, 6, 0, 2, 1},  {0, 3, 0, 2, 0},  {0, 0, 4, 2, 2}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct lab *lab = new_lab(cases[i].requests, cases[i].tokens, cases[i].streams);
         uint64_t passes = 0;
