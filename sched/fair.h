@@ -76,8 +76,8 @@ struct fair_holder {
 struct fair_seat {
     /* The owner sets these. */
     struct fair_claim claim;
-    int64_t rank;        /* among the seats of its key, and of light keys; the lowest goes first */
-    double cost_s;       /* of its prompt */
+    int64_t rank;  /* among the seats of its key, and of light keys; the lowest goes first */
+    double cost_s; /* of its prompt */
 
     struct fair *account; /* NULL: it is in none */
     struct fair_holder *key;

@@ -262,7 +262,8 @@ static enum status await_limits(struct manage *manage, const char *owner, struct
         if (status != STATUS_OK || why == NULL)
             return status;
         if (manage_is_late(manage))
-            return error_set(error, STATUS_TIMEOUT, "the limit is set, but %s; `shoal budget show` has the amount", why);
+            return error_set(error, STATUS_TIMEOUT, "the limit is set, but %s; `shoal budget show` has the amount",
+                             why);
     }
 }
 
@@ -270,9 +271,12 @@ static void tell_of_earlier_usage(const char *owner, const struct proto_budget_r
 {
     char spent[2 * MONEY_BYTES];
     if (budget->spent > 0)
-        fprintf(stderr, "%s has already used %s%s of --%s%s\n", owner, budget_amount(budget->kind, budget->spent, spent),
+        fprintf(stderr, "%s has already used %s%s of --%s%s\n", owner,
+                budget_amount(budget->kind, budget->spent, spent),
                 budget->kind >= PROTO_BUDGET_DAY_TOKENS ? " tokens" : "", budget_name(budget->kind),
-                budget->spent >= budget->limit ? ", so its requests are refused from now on; a higher limit serves them again" : "");
+                budget->spent >= budget->limit
+                    ? ", so its requests are refused from now on; a higher limit serves them again"
+                    : "");
 }
 
 /* Routers hear of a grace amount, of a budget when it is new, and of its limit never. New ones come last, since the wait is for the last. */
@@ -482,14 +486,13 @@ static int budget_remove(int argc, char **argv)
         MANAGE_YES,
         MANAGE_TOLD_TIMEOUT,
     };
-    static const struct opts opts = {
-        .usage = "shoal budget remove --tenant TENANT|--key ID [options]",
-        .summary = "Removes the given budgets from a tenant or a key.",
-        .details = "If a budget is set again, all usage of its period counts.\n"
-                   "\n" COMMAND_EXIT_CODES,
-        .examples = "  shoal budget remove --tenant search --month",
-        .entries = entries,
-        .entries_count = COUNT_OF(entries)};
+    static const struct opts opts = {.usage = "shoal budget remove --tenant TENANT|--key ID [options]",
+                                     .summary = "Removes the given budgets from a tenant or a key.",
+                                     .details = "If a budget is set again, all usage of its period counts.\n"
+                                                "\n" COMMAND_EXIT_CODES,
+                                     .examples = "  shoal budget remove --tenant search --month",
+                                     .entries = entries,
+                                     .entries_count = COUNT_OF(entries)};
     return run(&opts, argc, argv, check_remove, remove_budgets);
 }
 
