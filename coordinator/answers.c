@@ -477,15 +477,15 @@ static void add_idle_flags(struct proto_status *status, const struct fsm *fsm, s
     status->idle_flags = room_for(arena, fsm->models.count, sizeof(*status->idle_flags));
     for (size_t i = 0; status->idle_flags != NULL && i < fsm->models.count; i++) {
         const struct proto_view_model *model = FSM_AT(fsm->models, fsm_model, i)->spec;
+        const char *unsettled = settings_unsettled(model, fsm->tenants.count > 1);
         char names[FLAGS_IDLE_BYTES];
         const char *kept = flags_name_idle(model, names) ? arena_strndup(arena, names, strlen(names)) : NULL;
         if (kept != NULL) {
             status->idle_flags[status->idle_flags_count++] =
                 (struct proto_idle_flags){.model = model->name, .flags = bytes_of_text(kept)};
-        } else if (model->kv_host_mib > 0 && settings_kv_host_mib(model) == 0 &&
-                   settings_offload_fault(model) == NULL) {
-            status->idle_flags[status->idle_flags_count++] = (struct proto_idle_flags){
-                .model = model->name, .flags = BYTES_LITERAL("--kv-host-memory"), .is_host_memory = true};
+        } else if (unsettled != NULL) {
+            status->idle_flags[status->idle_flags_count++] =
+                (struct proto_idle_flags){.model = model->name, .unsettled = bytes_of_text(unsettled)};
         }
     }
 }

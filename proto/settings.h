@@ -21,6 +21,8 @@
 #define SETTING_ATTENTION_HELP                                                                                         \
     "With sparse, tokens read only a quarter of a long context (or a half, or an eighth); faster, but the output "     \
     "changes"
+#define SETTING_SHARING_CURE                                                                                           \
+    "its server can't keep tenants' caches apart: set --shared-cache on, or name one tenant with --tenants"
 #define SETTING_OFF_ON     "off|on"
 #define SETTING_PER_MINUTE "/min" /* a unit */
 /* shoal's own engine, then the rows of worker/kinds. */
@@ -248,6 +250,15 @@ size_t settings_arguments_bytes(const struct proto_argument *arguments, size_t c
 /* STATUS_INVALID: a setting doesn't go with the model's engine; the error names both. For operators' tools. The state
  * machine doesn't ask, so that a release can allow more without a new format level. */
 MUST_CHECK enum status settings_check_engine(const struct proto_view_model *model, struct error *error);
+/* What the model's server may cache for all tenants alike, although nobody has set --shared-cache. */
+enum settings_sharing { SETTINGS_SHARES_NOTHING, SETTINGS_SHARES_IMAGES, SETTINGS_SHARES_PROMPTS };
+enum settings_sharing settings_sharing(const struct proto_view_model *model);
+/* The one tenant that may use such a cache: the first of the model's tenants, or else `default`. */
+struct bytes settings_sole_tenant(const struct proto_view_model *model);
+bool settings_name_pooling(const struct proto_view_model *model); /* of an ONNX graph, in its arguments */
+/* A setting that would have no effect, or a wrong one; NULL: there is none. Earlier releases stored such models, so `status` names
+ * them, and only new or changed ones are refused. `has_others`: a model without a list of tenants counts as one with several. */
+const char *settings_unsettled(const struct proto_view_model *model, bool has_others);
 /* STATUS_INVALID: that model, which has the name of the adapter's base, can't run it. NULL: there is no such model. */
 MUST_CHECK enum status settings_check_base(const struct proto_view_model *adapter, const struct proto_view_model *base,
                                            struct error *error);

@@ -199,6 +199,11 @@ static bool has_argument(const struct proto_view_model *model, const char *start
     return false;
 }
 
+bool settings_name_pooling(const struct proto_view_model *model)
+{
+    return has_argument(model, "--pooling") || has_argument(model, "--output=sentence_embedding");
+}
+
 /* Why the model can't have KV transfer; NULL: it can. */
 static const char *transfer_fault(const struct proto_view_model *model)
 {
@@ -310,6 +315,37 @@ static enum status check_options(const struct proto_view_model *model, struct er
         return error_set(error, STATUS_INVALID, "--keep-warm %s", warm_fault(model));
     }
     return check_pass(model, error);
+}
+
+/* A `completions` server may ignore the salt and report no cached tokens, so no test can clear it. shoal turns off the other
+ * caches in the servers that it starts. */
+enum settings_sharing settings_sharing(const struct proto_view_model *model)
+{
+    if (model->shares_cache || !settings_are_foreign(model)) {
+        return SETTINGS_SHARES_NOTHING;
+    }
+    const bool is_attached = settings_are_attached(model);
+    if (bytes_is(model->engine, "completions") || (is_attached && bytes_is(model->engine, "tensorrt-llm"))) {
+        return SETTINGS_SHARES_PROMPTS;
+    }
+    return is_attached && bytes_is(model->engine, "sglang") ? SETTINGS_SHARES_IMAGES : SETTINGS_SHARES_NOTHING;
+}
+
+struct bytes settings_sole_tenant(const struct proto_view_model *model)
+{
+    return model->tenants_count > 0 ? model->tenants[0].name : BYTES_LITERAL("default");
+}
+
+const char *settings_unsettled(const struct proto_view_model *model, bool has_others)
+{
+    if (model->max_cost.length > 0 && model->canary.length == 0) {
+        return "--max-cost judges a canary: also give --canary, such as 10%,50%, or set --max-cost ''";
+    }
+    if (model->kv_host_mib > 0 && settings_kv_host_mib(model) == 0) {
+        return "--kv-host-memory needs --kv-offload on (`kv_offload: on` in a file): give that, too, or set it to 0";
+    }
+    const bool is_open = model->tenants_count > 1 || (model->tenants_count == 0 && has_others);
+    return is_open && settings_sharing(model) == SETTINGS_SHARES_PROMPTS ? SETTING_SHARING_CURE : NULL;
 }
 
 /* Errors quote no value, which may be private. */

@@ -414,7 +414,10 @@ static enum status change_record(struct manage *manage, const struct proto_view_
         status = from != NULL ? change_source(manage, from, &files, &model, error) : STATUS_OK;
         status = status == STATUS_OK ? model_files_renew(manage, before, &model, &renewed, error) : status;
     }
-    status = status == STATUS_OK ? model_pipeline_check(before, &model, error) : status;
+    struct proto_view_model kept = model; /* the gates of `deploy` are for one rollout */
+    kept.max_cost = options->is_deploy ? before->max_cost : model.max_cost;
+    kept.canary = options->is_deploy ? before->canary : model.canary;
+    status = status == STATUS_OK ? model_pipeline_check(before, &kept, error) : status;
     *after = status == STATUS_OK ? settings_clone(&model) : NULL;
     manage->deadline_us += clock_mono_us() - begin_us; /* files take the time that they take */
     model_files_free(&files);
@@ -474,9 +477,6 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     const bool lacks_canary = command.policy.max_cost.length > 0 && command.policy.canary.length == 0;
     if (options->is_deploy && (!policy_has_gates(&command.policy) || lacks_canary)) {
         after->canary = BYTES_LITERAL("10%,50%");
-    }
-    if (!options->is_deploy && lacks_canary) {
-        fprintf(stderr, "Warning: max_cost has no effect until the rollout policy has a --canary\n");
     }
     if (status == STATUS_OK && restarts) {
         after->memory_bytes = 0; /* the nodes reckon it */

@@ -39,6 +39,37 @@ static enum status check_settled(const char *path, const struct proto_view_model
     return status;
 }
 
+/* The mean is right for some models and wrong for others. A graph that pools by itself has the name of that output as text. */
+static enum status check_pooling(const char *path, const struct proto_view_model *model, struct error *error)
+{
+    struct model_desc *desc = NULL;
+    struct file_map graph;
+    if (!bytes_is(model->engine, SETTING_ENGINE_ONNX) ||
+        model_open(path, &(struct model_options){.vocab_only = true}, &desc, NULL) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    bool is_guess = sentence_guesses_pooling(desc) && !settings_name_pooling(model);
+    if (is_guess && file_map(desc->path, &graph, NULL) == STATUS_OK) {
+        is_guess = !bytes_contains(bytes_of(graph.data, graph.length), "sentence_embedding");
+        file_unmap(&graph);
+    }
+    model_close(desc);
+    return is_guess ? error_set(error, STATUS_INVALID, "%.200s: " SENTENCE_POOLING_CURE, path) : STATUS_OK;
+}
+
+/* For a model that is new, or changes. */
+static enum status check_settings(const char *path, const struct proto_view_model *before,
+                                  const struct proto_view_model *after, struct error *error)
+{
+    const char *fault =
+        settings_unsettled(after, before != NULL && !before->is_strict); /* routers confine a strict one */
+    if (fault != NULL) {
+        return error_set(error, STATUS_INVALID, "model %.*s: %s", (int)after->name.length,
+                         (const char *)after->name.data, fault);
+    }
+    return check_pooling(path, after, error);
+}
+
 enum status model_pipeline_check(const struct proto_view_model *before, const struct proto_view_model *after,
                                  struct error *error)
 {
@@ -46,13 +77,17 @@ enum status model_pipeline_check(const struct proto_view_model *before, const st
     struct model_desc *desc = NULL;
     char path[sizeof(desc->path) + 1];
     const char *task = model_passed_task(bytes_to_text(path, sizeof(path), after->path), passed_setting(after));
+    const bool changes = before == NULL || settings_effects(before, after) != 0;
+    if (changes && check_settings(path, before, after, error) != STATUS_OK) {
+        return error->status;
+    }
     if (task != NULL) {
         if (!bytes_is(after->pass, task) && (before == NULL || settings_change_weights(before, after))) {
             fprintf(stderr, "Note: " MODEL_PASSED_NOTE "%s\n", task);
         }
         return STATUS_OK;
     }
-    const bool changes_old = before != NULL && !before->is_strict && settings_effects(before, after) != 0;
+    const bool changes_old = changes && before != NULL && !before->is_strict;
     if (changes_old && !settings_are_of_adapter(after) && check_settled(path, after, error) != STATUS_OK) {
         return error->status;
     }

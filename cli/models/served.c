@@ -448,21 +448,26 @@ static enum status take_server_flags(const struct served_options *options, const
     return server_flags_translate(flags, before, record, error);
 }
 
-/* A fleet file's size stays without effect unless it says kv_offload, since earlier releases ignored it. */
-static void imply_offload(const struct served_options *options, struct served_lists *lists,
-                          struct proto_view_model *record)
+/* A fleet file must say kv_offload itself: earlier releases ignored its size, so applying it again must not take that memory. */
+static enum status imply_offload(const struct served_options *options, struct served_lists *lists,
+                                 const struct proto_view_model *before, struct proto_view_model *record,
+                                 struct error *error)
 {
     const size_t row = served_row("kv-host-memory");
     const char *size = options->values[row].text;
+    if (size == NULL && settings_kv_host_mib(before) > 0 && settings_kv_host_mib(record) == 0) {
+        record->kv_host_mib = 0; /* it goes with what used it */
+    }
     lists->sizes_host_memory = size != NULL && is_auto(&settings[row], size);
     if (size == NULL || is_given(&options->values[served_row("kv-offload")]) || record->transfers_kv) {
-        return;
+        return STATUS_OK;
     }
     const bool is_wanted = lists->sizes_host_memory || record->kv_host_mib > 0;
     record->offloads_kv = is_wanted && settings_offload_fault(record) == NULL;
     if (is_wanted && !record->offloads_kv) {
-        fprintf(stderr, "Warning: --kv-host-memory has no effect, since it %s\n", settings_offload_fault(record));
+        return error_set(error, STATUS_INVALID, "--kv-host-memory %s", settings_offload_fault(record));
     }
+    return STATUS_OK;
 }
 
 enum status served_apply(const struct served_options *options, struct served_lists *lists,
@@ -484,7 +489,7 @@ enum status served_apply(const struct served_options *options, struct served_lis
     if (status == STATUS_OK && (is_given(&options->values[template]) || lists->flags.is_set[template])) {
         status = chat_template_resolve(&record->chat_template, lists->chat_template, error);
     }
-    imply_offload(options, lists, record);
+    status = status == STATUS_OK ? imply_offload(options, lists, &before, record, error) : status;
     settings_imply(record, is_given(&options->values[served_row("replicas")]));
     if (status == STATUS_OK && is_given(&options->values[served_row("idle")]) && !settings_may_rest(record)) {
         fprintf(stderr,

@@ -229,7 +229,8 @@ static void propose_taken(void *context, enum proto_opcode opcode, const void *c
 void shell_take_back(struct shell *shell, const struct member *from, uint64_t channel,
                      const struct proto_view_back *back)
 {
-    if (!shell->leading || shell->control_awaits > 0 || back->incarnation >= shell->fsm.incarnation) {
+    const bool is_from_before = back->incarnation > 0 && back->incarnation < shell->fsm.incarnation;
+    if (!shell->leading || shell->control_awaits > 0 || !is_from_before) {
         return;
     }
     if (shell->restored == NULL) {

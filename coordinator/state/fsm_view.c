@@ -179,7 +179,10 @@ static void fill_keys(const struct fsm *fsm, struct arena *arena, struct proto_v
 
 static struct proto_kept_budget view_budget(const struct fsm_budget *from)
 {
-    return (struct proto_kept_budget){.owner = bytes_of_text(from->owner), .kind = from->kind, .limit = from->limit, .is_uncounted = from->is_uncounted};
+    return (struct proto_kept_budget){.owner = bytes_of_text(from->owner),
+                                      .kind = from->kind,
+                                      .limit = from->limit,
+                                      .is_uncounted = from->is_uncounted};
 }
 
 void fsm_fill_budgets(const struct fsm *fsm, struct proto_kept_budget *budgets)

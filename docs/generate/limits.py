@@ -153,7 +153,6 @@ LIMITS = {
         "KEEP_BYTES_MAX": "Size of the streams that an engine keeps for resumption",
     },
     "Stored responses": {
-        "TENANT_RESPONSES_MAX": "Responses per tenant; the oldest go first",
         "LOADED_RESPONSES_MAX": "Responses that one request may build on",
         "STORED_WAIT_S": "Time that a request waits for their folder",
     },

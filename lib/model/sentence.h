@@ -38,7 +38,8 @@ struct sentence_prompt {
 struct sentence {
     struct sentence_step steps[SENTENCE_STEPS_MAX];
     size_t steps_count;
-    bool normalizes; /* the last step is Normalize */
+    bool normalizes;    /* the last step is Normalize */
+    bool names_pooling; /* otherwise the description has a guess */
     /* The rest is empty with model_options.is_legacy. */
     struct sentence_prompt *prompts;
     size_t prompts_count;
@@ -56,6 +57,13 @@ struct sentence {
 const struct sentence *sentence_of(const struct model_desc *desc);
 /* Why shoal can't follow the pipeline; NULL: it can. `is_foreign`: another server or a graph computes the model. */
 const char *sentence_fault(const struct model_desc *desc, bool is_foreign);
+/* An ONNX graph's folder may lack the files of the model that it was exported from. */
+static inline bool sentence_guesses_pooling(const struct model_desc *desc)
+{
+    return desc->is_onnx && desc->pooling == MODEL_POOLING_MEAN && !sentence_of(desc)->names_pooling;
+}
+#define SENTENCE_POOLING_CURE                                                                                          \
+    "no modules.json says how its vectors are pooled: give --engine-arg=--pooling=mean, cls or last, as its card says"
 /* NULL: there is none of that name. */
 const struct sentence_prompt *sentence_find_prompt(const struct sentence *sentence, struct bytes name);
 double sentence_activate(enum sentence_activation activation, double x);

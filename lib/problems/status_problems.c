@@ -354,9 +354,9 @@ static void check_models(struct search *search, const struct proto_status *statu
         }
     }
     for (size_t i = 0; i < status->idle_flags_count; i++) {
-        if (status->idle_flags[i].is_host_memory) {
-            add(search, ABOUT(MODEL, status->idle_flags[i].model, "model set --kv-offload on @"),
-                "has a size for KV host memory, which has no effect until KV offload is on");
+        if (status->idle_flags[i].unsettled.length > 0) {
+            add(search, ABOUT(MODEL, status->idle_flags[i].model, "model show @"), "needs a decision: %s",
+                TEXT(status->idle_flags[i].unsettled));
             continue;
         }
         add(search, ABOUT(MODEL, status->idle_flags[i].model, "model show @"),

@@ -67,6 +67,10 @@ bool images_settle(struct router *router, struct request *request, struct openai
     const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
     const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
     const char *why = images_why_not(router, version != NULL ? version : host);
+    if (why == NULL && host->is_strict && settings_sharing(host) == SETTINGS_SHARES_IMAGES &&
+        !bytes_is(settings_sole_tenant(host), request->access.tenant)) {
+        why = "its server shares its cache of images, so a second tenant's images need --shared-cache on";
+    }
     images->are_shown = request->has_files = request->has_media = why == NULL;
     if (why != NULL) {
         return openai_images_omit(images, bytes_of_text(request->model), why, ignored, error);

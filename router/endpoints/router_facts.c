@@ -49,7 +49,15 @@ static bool has_tokenizer(const struct router *router, const char *name)
 }
 
 /* The gravest first. */
-enum trouble { TROUBLE_TOKENIZER, TROUBLE_PIPELINE, TROUBLE_LEGACY, TROUBLE_CALLS, TROUBLE_FOLDER, TROUBLES };
+enum trouble {
+    TROUBLE_TOKENIZER,
+    TROUBLE_PIPELINE,
+    TROUBLE_LEGACY,
+    TROUBLE_CALLS,
+    TROUBLE_FOLDER,
+    TROUBLE_OLD,
+    TROUBLES
+};
 
 static bool has_unreadable_calls(const struct router *router, const struct router_model *model)
 {
@@ -64,6 +72,22 @@ static bool has_unreadable_calls(const struct router *router, const struct route
            (entry->tool_format.length == 0 || bytes_is(entry->tool_format, "auto"));
 }
 
+/* What would be refused of a new model, and takes its files or its server to tell. */
+static const char *old_fault(const struct router *router, const struct router_model *model)
+{
+    const struct proto_view_model *entry = view_model(&router->view, bytes_of_text(model->name));
+    if (entry == NULL || entry->is_strict || model->texts.state != WORDS_READY) {
+        return NULL;
+    }
+    if (sentence_guesses_pooling(model->texts.words->desc) && !settings_name_pooling(entry)) {
+        return SENTENCE_POOLING_CURE;
+    }
+    const bool is_shared = entry->tenants_count != 1 && router->view.now.tenants_count > 1;
+    return is_shared && settings_sharing(entry) == SETTINGS_SHARES_IMAGES && model->texts.words->has_vision
+               ? SETTING_SHARING_CURE
+               : NULL;
+}
+
 /* Why the model has that trouble; NULL: it doesn't. An operator who has chosen the legacy pipeline is not warned of it. */
 static const char *trouble_of(const struct router *router, const struct router_model *model, enum trouble trouble)
 {
@@ -72,6 +96,9 @@ static const char *trouble_of(const struct router *router, const struct router_m
     }
     if (trouble == TROUBLE_CALLS) {
         return has_unreadable_calls(router, model) ? TOOLCALL_UNREADABLE : NULL;
+    }
+    if (trouble == TROUBLE_OLD) {
+        return old_fault(router, model);
     }
     if (trouble == TROUBLE_FOLDER) {
         return model->texts.state == WORDS_READY ? model->texts.words->refusal : NULL;
@@ -97,6 +124,7 @@ static void warn_of_models(const struct router *router, enum trouble from, enum 
         [TROUBLE_PIPELINE] = {"can't serve", ""},
         [TROUBLE_CALLS] = {"can't parse the tool calls of", ""},
         [TROUBLE_FOLDER] = {"does not follow the folder of", ""},
+        [TROUBLE_OLD] = {"needs a decision for", ""},
         [TROUBLE_LEGACY] = {
             "keeps the output of 0.3.0 for",
             " until `shoal model set --embedding-pipeline` says full (then index again) or legacy; it ignores"}};

@@ -301,6 +301,9 @@ static bool key_allows(const struct proto_view_key *key, struct bytes model)
 
 static bool is_visible(const struct proto_view_key *key, const struct proto_view_model *model)
 {
+    if (model->is_strict && settings_sharing(model) == SETTINGS_SHARES_PROMPTS) {
+        return bytes_equal(settings_sole_tenant(model), key->tenant);
+    }
     if (model->tenants_count > 0) {
         return settings_names_have(model->tenants, model->tenants_count, key->tenant);
     }

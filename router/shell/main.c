@@ -83,8 +83,8 @@ static const struct opts_entry entries[] = {
     {"batches-keep-s", 0, OPTS_INT, offsetof(struct shell_options, batches_keep_s), "2592000", 1, 315360000, NULL,
      "SECONDS", "How long files and finished batches are kept"},
     {"responses-mib", 0, OPTS_INT, offsetof(struct shell_options, responses_mib), "1024", 1, 1 << 30, NULL, "MIB",
-     "Disk space for each tenant's stored responses (see shoal tenant set --store-responses); beyond it, the oldest "
-     "go"},
+     "Disk space for each tenant's stored responses (see shoal tenant set --store-responses); beyond it, no more "
+     "are stored"},
     {"idle-s", 0, OPTS_INT, offsetof(struct shell_options, idle_s), "120", 1, 86400, NULL, "SECONDS",
      "Timeout for idle connections, and for clients that stop reading a response"},
     {"hold-s", 0, OPTS_INT, offsetof(struct shell_options, hold_s), "240", 0, 86400, NULL, "SECONDS",

@@ -61,9 +61,9 @@ def test_a_size_in_a_fleet_file_has_no_effect_until_offload_is_on(cluster, tmp_p
         return done
 
     (file := tmp_path / "fleet.yaml").write_text(json.dumps({"models": {cluster.model_name: {"kv_host_mib": 64}}}))
+    assert "`kv_offload: on`" in " ".join(cluster.shoal("apply", file, check=False).stderr.split()) and tier() is None
+    file.write_text(json.dumps({"models": {cluster.model_name: {"kv_host_mib": 64, "kv_offload": "on"}}}))
     change("apply", file)
-    assert tier() is None and "--kv-offload on" in (said := cluster.shoal("status", check=False).stdout), said
-    change("model set", cluster.model_name, "--kv-offload", "on")
     assert tier()["cpu_bytes_to_use"] == 64 << 20 and "secondary_tiers" not in tier()
     assert "--kv-offload" not in cluster.shoal("status", check=False).stdout
     assert "becomes --kv-host-memory" in change("model set", cluster.model_name, "--", "--kv-offloading-size=0.125").stderr

@@ -203,3 +203,9 @@ def test_an_attached_server_of_each_kind_sees(started, tmp_path, kind):
         if kind == "llama.cpp":
             with pytest.raises(openai.BadRequestError, match="special tokens"):
                 chat.create(model=attached.model_name, messages=show(png(1)))
+        if kind == "sglang":  # its cache of images knows no tenants
+            attached.shoal("tenant add", "other")
+            chat = openai.OpenAI(base_url=attached.url, api_key=attached.shoal("key create", "--tenant", "other").stdout.strip()).chat.completions
+            assert chat.create(model=attached.model_name, messages=[{"role": "user", "content": "Hi"}], max_tokens=2).choices
+            with pytest.raises(openai.BadRequestError, match="--shared-cache on"):
+                chat.create(model=attached.model_name, messages=[{"role": "user", "content": [part(png(1))]}])

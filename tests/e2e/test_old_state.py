@@ -53,7 +53,8 @@ def stored_part(answer):
 
 
 def known(release):
-    return stored_part((KEPT / release / "known.json").read_text())
+    """What is stored as no choice of `client_specials` has been named `auto` since 0.9.0."""
+    return stored_part((KEPT / release / "known.json").read_text().replace('"client_specials": "text"', '"client_specials": "auto"'))
 
 
 def ask(cluster, question):

@@ -107,7 +107,8 @@ def test_a_reranker_gets_the_types_of_its_pairs(cluster, tmp_path):
 
 
 def test_pooling_is_the_folders_or_the_arguments_or_the_graphs(cluster, tmp_path):
-    TINY.write(tmp_path, floats=F16)
+    TINY.write(tmp_path, floats=F16, says_pooling=False)
+    assert "--engine-arg=--pooling=mean, cls or last" in " ".join(add(cluster, tmp_path, check=False).stderr.split())
     shutil.copy(tmp_path / "config.json", tmp_path / "onnx")  # as publishers do
     shutil.copy(TOKENIZERS / "xlm-roberta/modules.json", tmp_path)
     shutil.copytree(TOKENIZERS / "xlm-roberta/1_Pooling", tmp_path / "1_Pooling")
@@ -115,7 +116,7 @@ def test_pooling_is_the_folders_or_the_arguments_or_the_graphs(cluster, tmp_path
     assert_vectors(cluster, "m", pooling="cls", within=1e-3)
     cluster.shoal("model set", "m", "--engine-arg=--pooling=last", "--timeout", 60)
     assert_vectors(cluster, "m", pooling="last", within=1e-3)
-    pooled = TINY.write(tmp_path / "pooled", output="sentence_embedding")
+    pooled = TINY.write(tmp_path / "pooled", output="sentence_embedding", says_pooling=False)
     cluster.shoal("model set", "m", "--path", pooled, "--engine-arg", "", "--timeout", 60)
     assert_vectors(cluster, "m", pooling="cls")
 

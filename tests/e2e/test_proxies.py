@@ -73,7 +73,7 @@ def complete(url, streams):
 def test_no_request_fails_in_a_rolling_restart(name, tmp_path, tiny_model):
     fetched_tool(name)
     shipped = dict(re.findall(r"(?m)^(leave-s|drain-s) = (\d+)", (ROOT / "packaging/router.conf").read_text()))
-    fleet = Fleet(tmp_path, tiny_model, engines=1, routers=2, router_options=[f"--{key}={value}" for key, value in shipped.items()])
+    fleet = Fleet(tmp_path, tiny_model, engines=1, routers=2, coordinators=1, router_options=[f"--{key}={value}" for key, value in shipped.items()])
     routers = [f"http://127.0.0.1:{port}" for port in fleet.router_ports]
     over, answers = threading.Event(), []
 

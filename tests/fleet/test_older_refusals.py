@@ -27,18 +27,20 @@ def test_an_upgrade_stops_no_model(tmp_path):
     cluster.up()
     try:
         cluster.shoal("model add", tmp_path / "odd.gguf", "--name", "odd")
+        cluster.shoal("model add", tmp_path / "odd.gguf", "--name", "costly", "--tool-calls", "none", "--max-cost", "1.2")
         cluster.shoal("model add", adapter, "--base", "muted", "--name", "tuned")
         (tmp_path / "fleet.yaml").write_text(cluster.shoal("export").stdout)
         cluster.down()
         cluster.bin = BIN
-        cluster.up().ready(2)
+        cluster.up().ready(3)
         wait_for("level 8", lambda: cluster.status()["format_level"] >= 8)
         cluster.shoal("apply", tmp_path / "fleet.yaml", "--prune", "--yes")
         assert [status_of(model) for model in ("odd", "muted", "tuned")] == [200] * 3
-        for model, words in (("odd", "--tool-calls"), ("muted", "suppress_tokens"), ("tuned", "chat template differs")):
+        for model, words in (("odd", "--tool-calls"), ("muted", "suppress_tokens"), ("tuned", "chat template differs"), ("costly", "--canary")):
             done = cluster.shoal("model set", model, "--keep-answers-s", 600, check=False)
             assert done.returncode != 0 and words in " ".join(done.stderr.split())
 
+        assert "--max-cost judges a canary" in " ".join(cluster.shoal("status", check=False).stdout.split())
         wait_for("the first warning", lambda: "tool calls of odd" in warnings(cluster))
         cluster.shoal("model set", "odd", "--keep-answers-s", 600, "--tool-calls", "none")
         wait_for("the second", lambda: "folder of muted" in warnings(cluster))

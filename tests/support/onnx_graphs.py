@@ -107,7 +107,7 @@ class TinyGraph:
                         (12, port(output, floats, *shape)))
         return message((1, 8), (7, graph), (8, message((2, 17))))
 
-    def write(self, folder, name="onnx/model.onnx", config=None, **graph):
+    def write(self, folder, name="onnx/model.onnx", config=None, says_pooling=True, **graph):
         """Returns the path of the graph."""
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -115,6 +115,11 @@ class TinyGraph:
         if graph.get("data"):
             (path.parent / graph["data"]).write_bytes(self.weights["words"].tobytes())
         shutil.copy(self.tokenizer_file, folder)
+        if says_pooling and not self.ranks:
+            (folder / "1_Pooling").mkdir(exist_ok=True)
+            (folder / "1_Pooling/config.json").write_text(json.dumps({"pooling_mode": "mean"}))
+            (folder / "modules.json").write_text(json.dumps([{"path": path, "type": f"sentence_transformers.models.{kind}"}
+                                                             for path, kind in (("", "Transformer"), ("1_Pooling", "Pooling"))]))
         (folder / "config.json").write_text(json.dumps({
             "model_type": "minnow", "architectures": ["MinnowForSequenceClassification" if self.ranks else "MinnowModel"],
             "dim": HIDDEN, "vocab_size": VOCAB, "max_position_embeddings": CONTEXT + 2, "num_labels": 1, **(config or {})}))

@@ -120,9 +120,7 @@ const struct kind kind_completions = {
     .penalty_max = 2,
     .repetition_max = 100,
     .fallback = &basic,
-    .fallback_advice =
-        "note: the server takes only text and OpenAI's basic fields: tenants share its prefix cache if it has "
-        "one, and top_k, min_p and repetition_penalty have no effect",
+    .fallback_advice = "note: the server takes only text and OpenAI's basic fields",
     .command = command,
     .about_path = "/v1/models",
     .read_about = read_about,

@@ -667,7 +667,8 @@ static void end_stream(struct shell *shell, struct shell_stream *stream, const s
                        const struct report *report)
 {
     if (stream->made > 0)
-        working_set_found(&shell->working_set, stream->conversation, event->is_cached_unseen ? 0 : event->cached_tokens);
+        working_set_found(&shell->working_set, stream->conversation,
+                          event->is_cached_unseen ? 0 : event->cached_tokens);
     if (event->finish == BATCH_FINISH_FAULT)
         tell_fault(shell, stream, ENGINE_NOT_FINITE);
     else if (stream->router != NULL)

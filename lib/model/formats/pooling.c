@@ -129,6 +129,7 @@ static enum status read_pooling(struct reader *reader, const struct json *config
     reader->has_pooled = true;
     reader->sentence->normalizes = false;
     reader->desc->pooling = MODEL_POOLING_MEAN;
+    reader->sentence->names_pooling = true;
     for (size_t i = 0; i < COUNT_OF(ways); i++) {
         if (json_bool(json_get(config, ways[i].flag), false) || json_is_string(mode, ways[i].name)) {
             reader->desc->pooling = ways[i].pooling;
