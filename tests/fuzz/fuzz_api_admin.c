@@ -20,7 +20,7 @@ static void read_as(enum manifest_kind kind, struct admin_call *call)
     struct error error;
     struct json *written;
     arena_init(&arena, 64 << 20);
-    if (admin_fields_read(kind, call->body, &arena, &record, &error) == STATUS_OK) {
+    if (admin_fields_read(kind, call->body, NULL, &arena, &record, &error) == STATUS_OK) {
         buf_clear(&call->out);
         call->json = json_writer_of(&call->out, JSON_SPACED);
         json_begin_object(&call->json, NULL);

@@ -193,7 +193,7 @@ static void check_chat(const char *path, const struct conversation_fit *fit, str
     write_chat(&maker, continues);
     const char *chat = buf_text(&maker.out);
     struct json *root = parsed(chat);
-    const struct template_context context = {root, "<s>", "</s>", !continues, continues, .fit_content = true};
+    const struct template_context context = {root, "<s>", "</s>", NULL, !continues, continues, .fit_content = true};
     struct template_result result, plain;
     struct error error = {0};
     if (conversation_render(fit, &context, &result, &error) != STATUS_OK)
