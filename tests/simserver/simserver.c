@@ -184,6 +184,15 @@ void simserver_submit(struct simserver *server, uint64_t call, const struct sims
     begin(server, request, (struct bytes){0}, SIMSERVER_ANY_RANK);
 }
 
+uint32_t simserver_would_find(struct simserver *server, uint64_t call)
+{
+    struct request *request = map_get_u64(&server->calls, call);
+    if (request == NULL || request->rank == NULL) {
+        return 0;
+    }
+    return request->has_begun ? request->cached_tokens : blocks_find(request).tokens;
+}
+
 void simserver_close(struct simserver *server, uint64_t call, uint64_t now_us)
 {
     advance(server, now_us);

@@ -108,6 +108,8 @@ void simserver_open(struct simserver *server, uint64_t call, const char *path, s
                     uint64_t now_us);
 /* A streamed request without the cost of HTTP's messages: its parts have no data. Its adapter counts as loaded. */
 void simserver_submit(struct simserver *server, uint64_t call, const struct simserver_prompt *prompt, uint64_t now_us);
+/* What the call's prompt would find in the cache, if it began now. */
+uint32_t simserver_would_find(struct simserver *server, uint64_t call);
 /* Aborts the request, and drops its outputs. A call that has had its END need not be closed. */
 void simserver_close(struct simserver *server, uint64_t call, uint64_t now_us);
 

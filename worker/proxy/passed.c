@@ -283,11 +283,12 @@ static enum proxy_next add_piece(struct proxy_stream *stream, struct counts coun
         return proxy_corrupt(error, "it sends too much for the tokens that it counts");
     }
     if (counts.input > 0 && stream->resume.kept == 0) {
+        stream->first_guess = guess_cached(stream, counts.input);
         if (json_is_integer(counts.cached)) {
             stream->was_told_cached = true;
             stream->cached_tokens = parts_read_count(counts.cached);
         } else if (!stream->was_told_cached) {
-            stream->cached_tokens = guess_cached(stream, counts.input);
+            stream->cached_tokens = stream->first_guess;
         }
         stream->cached_tokens = MIN_OF(stream->cached_tokens, counts.input);
         stream->image_tokens = counts.input - MIN_OF(known->prompt_tokens, counts.input);

@@ -169,7 +169,10 @@ void proxy_note_sent(struct proxy *proxy, struct entry *entry)
     entry->shares_prompt = shared >= entry->intake.cached_tokens + ALIKE_TOKENS;
     if (entry->first_end == 0) {
         const uint32_t whole = proxy->target->embeds ? 0 : (uint32_t)mirror_whole_blocks(proxy->mirror, shared);
-        entry->stream.guessed_tokens = entry->stream.cached_tokens = MAX_OF(entry->stream.cached_tokens, whole);
+        entry->stream.cached_tokens = MAX_OF(entry->stream.cached_tokens, whole);
+    }
+    if (entry->first_end == 0 && !entry->stream.was_taken_back) {
+        entry->stream.first_guess = entry->stream.guessed_tokens = entry->stream.cached_tokens;
     }
     entry->intake.has_adapter = entry->stream.request.adapter_path != NULL;
     intake_sent(&proxy->intake, &entry->intake, proxy->now_us);

@@ -350,7 +350,7 @@ enum proxy_next proxy_request_write(struct proxy_stream *stream, const char *cac
     if (stream->request.scores > 0 && stream->request.scores_prompt && proxy_stream_made(stream) == 0) {
         stream->call.scores_prompt = stream->was_told_cached = true;
         stream->call.max_tokens = 1;
-        stream->cached_tokens = 0; /* a cache has no scores */
+        stream->cached_tokens = stream->first_guess = 0; /* a cache has no scores */
     }
     stream->dropped = 0;
     const bool fits = written != STATUS_LIMIT && !text.overflow;

@@ -95,7 +95,7 @@ struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_ev
 {
     struct proxy_result *result = mem_new(struct proxy_result);
     result->event = (struct batch_event){
-        .kind = kind, .handle = stream->request.stream.handle, .cached_tokens = stream->cached_tokens};
+        .kind = kind, .handle = stream->request.stream.handle, .cached_tokens = proxy_stream_billed_cached(stream)};
     result->begun_us = stream->begun_us;
     list_push_back(stream->results, &result->node);
     return result;

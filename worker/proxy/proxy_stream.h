@@ -73,7 +73,9 @@ struct proxy_stream {
     uint32_t *ids;
     char adapter[PROXY_ADAPTER_NAME_BYTES]; /* the server's name for the request's */
     uint32_t cached_tokens;                 /* of its first call: the server's count, and until then the guess */
-    uint32_t guessed_tokens;                /* in the ids of its submit */
+    uint32_t guessed_tokens;                /* for its very first call, in the ids of its submit */
+    uint32_t first_guess;                   /* the same in the server's tokens */
+    bool was_taken_back;                    /* before its first id, so first_guess is billed */
     uint32_t told_pulled_tokens;            /* of those; 0: the server tells only its total */
     bool was_told_cached;                   /* by the server */
     bool is_guess_from_events;              /* otherwise it is from the recent prompts */
@@ -128,6 +130,11 @@ struct proxy_result *proxy_stream_add(struct proxy_stream *stream, enum batch_ev
 struct proxy_result *proxy_stream_finish(struct proxy_stream *stream, enum batch_finish finish);
 size_t proxy_stream_value_max(const struct proxy_stream *stream); /* bytes of one JSON value of the call's answer */
 uint32_t proxy_stream_made(const struct proxy_stream *stream);    /* ids after the original prompt */
+/* For its bill. A prompt that is sent again may find what it has computed itself, which earns no discount. */
+static inline uint32_t proxy_stream_billed_cached(const struct proxy_stream *stream)
+{
+    return stream->was_taken_back ? stream->first_guess : stream->cached_tokens;
+}
 uint32_t proxy_stream_uncached(const struct proxy_stream *stream, uint32_t ids_count); /* of so many leading ids */
 
 #endif

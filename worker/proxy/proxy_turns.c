@@ -240,6 +240,7 @@ static void take_back(struct proxy *proxy, struct entry *entry)
 {
     if (entry->first_end == 0) {
         entry->stream.calls = 0;
+        entry->stream.was_taken_back = true;
         entry->stream.source = (struct kind_source){.port = 0};
         fair_charge(&entry->seat, -entry->seat.cost_s);
     }

@@ -42,7 +42,7 @@ static bool release_end(struct proxy_stream *stream)
     if (stream->held_end == NULL) {
         return false;
     }
-    stream->held_end->event.cached_tokens = stream->cached_tokens;
+    stream->held_end->event.cached_tokens = proxy_stream_billed_cached(stream);
     stream->held_end->event.is_cached_unseen &= !stream->was_told_cached;
     list_push_back(stream->results, &stream->held_end->node);
     stream->held_end = NULL;

@@ -87,6 +87,7 @@ static struct harm_got sum_up(const struct load *load, const struct play_run *ru
         got.finished += it->end == PLAY_FINISHED;
         got.interrupted += it->calls > 1;
         got.overbilled += bill_factor(it) > 1;
+        got.underbilled += it->calls > 1 && it->end == PLAY_FINISHED && bill_factor(it) < 1;
         got.keys += !has_key[it->key % LOAD_KEYS_MAX];
         has_key[it->key % LOAD_KEYS_MAX] = true;
         got.work_s += work_s(&load->fleet, it);

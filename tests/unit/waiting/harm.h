@@ -14,7 +14,7 @@ enum harm_rule { HARM_WASTE, HARM_WORSE, HARM_BILL, HARM_RULES };
 struct harm_got {
     unsigned requests; /* without the shed ones */
     unsigned finished, shed;
-    unsigned interrupted, overbilled; /* by a pause or a move */
+    unsigned interrupted, overbilled, underbilled; /* by a pause or a move */
     unsigned keys;
     double work_s;
     double held_s[HARM_RESOURCES]; /* for which it had a whole server's worth */

@@ -18,6 +18,7 @@ struct world_replica {
     struct target target;
     struct proxy *proxy;
     struct simserver *server;
+    ARRAY(uint32_t) first_found; /* by handle: what the server had cached when the stream was first sent */
 };
 
 static struct world_replica replicas[WORLD_REPLICAS_MAX];
@@ -47,12 +48,28 @@ enum status __wrap_bus_server_send(struct world_replica *replica, uint64_t chann
 
 /* ---- the other server */
 
+static void note_sent(struct world_replica *replica, uint64_t call)
+{
+    const struct entry *entry = map_get_u64(&replica->proxy->by_call, call);
+    if (entry == NULL || entry->intake.state != INTAKE_PROMPT || entry->stream.request.stream.handle == CANARY) {
+        return;
+    }
+    const uint64_t handle = entry->stream.request.stream.handle;
+    while (replica->first_found.count <= handle) {
+        *ARRAY_PUSH(&replica->first_found) = UINT32_MAX;
+    }
+    if (replica->first_found.items[handle] == UINT32_MAX) {
+        replica->first_found.items[handle] = simserver_would_find(replica->server, call);
+    }
+}
+
 static void perform(struct world_replica *replica)
 {
     for (struct proxy_action action; proxy_next_action(replica->proxy, &action); buf_free(&action.body)) {
         if (action.kind == PROXY_OPEN) {
             simserver_open(replica->server, action.call, action.path, buf_bytes(&action.body), action.data_rank,
                            world.now_us);
+            note_sent(replica, action.call);
         } else {
             simserver_close(replica->server, action.call, world.now_us);
         }
@@ -67,7 +84,11 @@ static void note_first_token(const struct world_replica *replica, const struct s
     }
     const struct shell_stream *stream = map_get_u64(&replica->shell.streams, entry->stream.request.stream.handle);
     if (stream != NULL && stream->router != NULL) {
-        world_note_call((unsigned)stream->router->channel - 1, stream->stream, output->cached_tokens);
+        /* A prompt that was taken back may find what it has computed itself, which it would not have found undisturbed. */
+        const uint32_t found = entry->stream.was_taken_back
+                                   ? replica->first_found.items[entry->stream.request.stream.handle]
+                                   : output->cached_tokens;
+        world_note_call((unsigned)stream->router->channel - 1, stream->stream, found);
     }
 }
 
@@ -325,6 +346,7 @@ void world_replica_close(unsigned number)
         batch_free(replica->batch);
     }
     ARRAY_FREE(&replica->snapshots);
+    ARRAY_FREE(&replica->first_found);
     shell_forget_routers(&replica->shell);
     working_set_free(&replica->shell.working_set);
     keep_free(&replica->shell.keep);

@@ -86,6 +86,7 @@ static void a_turn_that_was_taken_back_and_then_paused_keeps_its_discount(void *
     const struct load load = load_draw(6266);
     const struct harm harm = judge(&load);
     assert_true(harm.shoal[2].interrupted > 10 && harm.shoal[2].overbilled == 0);
+    assert_int_equal(harm.shoal[2].underbilled, 0);
 }
 
 static void a_request_that_waits_for_its_adapter_does_not_block_the_base_model(void **state)
