@@ -15,8 +15,8 @@ static const uint8_t command_levels[UINT8_MAX + 1] = {
 
 const char *proto_level_version(unsigned level)
 {
-    static const char *const versions[PROTO_LEVEL] = {
-        "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", PROTO_LEVEL_VERSION};
+    static const char *const versions[PROTO_LEVEL] = {"0.2.0", "0.3.0", "0.4.0", "0.5.0",
+                                                      "0.6.0", "0.7.0", "0.8.0", PROTO_LEVEL_VERSION};
     CHECK(level >= 1 && level <= PROTO_LEVEL);
     return versions[level - 1];
 }

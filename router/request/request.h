@@ -21,7 +21,7 @@
 
 #include "base/list.h"
 #include "router/accounting/meter.h"
-#include "router/batches/maker.h"
+#include "router/fleet/maker.h"
 #include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
 #include "router/openai/answer/passed_state.h"

@@ -18,7 +18,7 @@ import pytest
 from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
 from tests.e2e.fleet import free_port
 from tests.e2e.members import join_operator, make_certificate
-from tests.e2e.test_addresses import Site
+from tests.e2e.sites import Site
 from tests.e2e.tools import ran_without_network
 from tests.support import scripted_server
 

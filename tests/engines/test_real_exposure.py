@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN
-from tests.e2e.test_addresses import interface
+from tests.e2e.sites import interface
 from tests.e2e.tools import ran_without_network
 from tests.engines.servers import NODES, START_S, Servers
 

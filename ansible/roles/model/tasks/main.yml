@@ -14,7 +14,7 @@
 - name: Apply the inventory's models and the fleet file
   shoal.fleet.manifest:
     content: "{{ model_fleet_text | shoal.fleet.over_models(model_records) }}"
-    confirmed: "{{ model_confirmed }}"
+    confirmed: "{{ model_confirmed | bool }}"
     wait: "{{ model_wait }}"
   delegate_to: "{{ model_lister }}"
   run_once: true

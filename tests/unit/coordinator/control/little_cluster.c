@@ -454,5 +454,6 @@ void little_cluster_set_level(struct little_cluster *cluster, unsigned level)
     cluster->fsm.level = level;
     for (size_t i = 0; i < cluster->fsm.models.count; i++) {
         FSM_AT(cluster->fsm.models, fsm_model, i)->spec->defaults_to_full = level >= 3;
+        FSM_AT(cluster->fsm.models, fsm_model, i)->spec->is_strict = level >= 8;
     }
 }

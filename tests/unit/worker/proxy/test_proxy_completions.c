@@ -130,7 +130,7 @@ static void a_strict_server_gets_text_and_the_basic_fields(void **state)
     refuse(404, ""); /* /tokenize */
     refuse(422, "Failed to deserialize the JSON body\n");
     lab_start(&lab, 2);
-    assert_has(lab.target.advice, "tenants share its prefix cache");
+    assert_has(lab.target.advice, "takes only text");
     struct engine_request request = lab_request(1, 4);
     request.stream = (struct batch_request){1, ids, COUNT_OF(ids), COUNT_OF(ids), .max_tokens = 4};
     submit(request);
