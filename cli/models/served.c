@@ -337,28 +337,44 @@ static enum status check_text(const struct setting *setting, const char *text, u
                : error_set(error, STATUS_INVALID, "--%s may have at most %" PRIu64 " bytes", setting->flag, bytes_max);
 }
 
-/* What was given replaces the whole list; a single '' empties it. A label replaces an earlier one with its key. */
+/* A label replaces an earlier one with its key. */
+static enum status take_item(const struct setting *setting, struct bytes item, struct proto_name *items, size_t *count,
+                             struct error *error)
+{
+    char *text = mem_strndup((const char *)item.data, item.length);
+    enum status status = check_text(setting, text, setting->item_bytes_max, error);
+    size_t at = setting->syntax == SETTING_LABEL ? 0 : *count;
+    while (at < *count && !bytes_starts_with(items[at].name, bytes_of(text, strcspn(text, "=") + 1))) {
+        at++;
+    }
+    if (status == STATUS_OK && at == setting->most) {
+        status = error_set(error, STATUS_INVALID, "--%s: '%s' is one too many; a model can have at most %" PRIu64 "",
+                           setting->flag, text, setting->most);
+    }
+    if (status == STATUS_OK) {
+        items[at].name = item;
+        *count += at == *count;
+    }
+    mem_free(text);
+    return status;
+}
+
+/* What was given replaces the whole list; a single '' empties it. Commas separate names, as in a fleet file. */
 static enum status take_list(const struct setting *setting, const struct opts_list *given, struct proto_name *items,
                              struct proto_view_model *record, struct error *error)
 {
     const size_t given_count = given->count == 1 && given->items[0][0] == '\0' ? 0 : given->count;
+    const char *separators = setting->syntax == SETTING_NAME ? "," : "";
     size_t count = 0;
     for (size_t i = 0; i < given_count; i++) {
-        const char *text = given->items[i];
-        const enum status status = check_text(setting, text, setting->item_bytes_max, error);
-        if (status != STATUS_OK) {
-            return status;
-        }
-        size_t at = setting->syntax == SETTING_LABEL ? 0 : count;
-        while (at < count && !bytes_starts_with(items[at].name, bytes_of(text, strcspn(text, "=") + 1))) {
-            at++;
-        }
-        if (at == setting->most) {
-            return error_set(error, STATUS_INVALID, "--%s: '%s' is one too many; a model can have at most %" PRIu64 "",
-                             setting->flag, text, setting->most);
-        }
-        items[at].name = bytes_of_text(text);
-        count += at == count;
+        const char *rest = given->items[i];
+        do {
+            const struct bytes item = bytes_of(rest, strcspn(rest, separators));
+            if (take_item(setting, item, items, &count, error) != STATUS_OK) {
+                return error->status;
+            }
+            rest += item.length;
+        } while (*rest++ != '\0');
     }
     setting_set_list(setting, record, items, count);
     return STATUS_OK;

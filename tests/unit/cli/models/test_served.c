@@ -84,7 +84,7 @@ static void test_refusals_name_the_words(void **state)
          "--reasoning must be auto, none, think, mistral, seed, minimax, gemma4, harmony, muse or inkling"},
         {"--context 0", "--context must be between 1 and"},
         {"--hedge maybe", "--hedge must be one of off|on"},
-        {"--alias a,b", "spaces, commas"},
+        {"--alias a,,b", "must have 1 to 96 bytes"},
         {"--on gpu", "--on: 'gpu' is not a label"},
         {"--on a=1 --on b=1 --on c=1 --on d=1 --on e=1 --on f=1 --on g=1 --on h=1 --on i=1", "'i=1' is one too many"},
         {"--spread a=b", "--spread: 'a=b' is not a label's key"}};
