@@ -86,7 +86,7 @@ class Installed(Fleet):
         example = self.file_of(host, f"/usr/share/doc/shoal/examples/{unit}.conf").read_text()
         if any(other[0] == "n" and its == host for other, its in PLACES.items()):
             example = example.replace("election-ms = 200", "election-ms = 300").replace("heartbeat-ms = 25", "heartbeat-ms = 50")
-        example = example.replace("#plain-http = true", "plain-http = true")
+        example = example.replace("#plain-http = true", "plain-http = true").replace("listen = 127.0.0.1:8000", "listen = 0.0.0.0:8000")
         (etc / f"{unit}.conf").write_text(example.replace("\nhost = 127.0.0.1\n", f"\nhost = {host}\n"))
         shutil.copy(keys / f"{name}.key", etc / f"{unit}.key")
 
