@@ -1,6 +1,7 @@
 """A cluster whose programs run on hosts of their own (chaos/lab), used like any other cluster."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -54,8 +55,9 @@ class LabCluster(Cluster):
         return done
 
     def metrics_base(self):
-        path = self.folder / "r1/metrics"  # beyond loopback, the API's port has none
-        return f"http://{path.read_text().strip()}"
+        """Beyond loopback, the API's port has none. The router's state folder is on its own host, so its log tells."""
+        host, port = re.findall(r"room=metrics event=listens address=(\S+):0 port=(\d+)", (self.folder / "logs/r1.log").read_text())[-1]
+        return f"http://{host}:{port}"
 
     def child(self, name):
         raise NotImplementedError("processes of a lab are found by host: lab.processes(host, program)")

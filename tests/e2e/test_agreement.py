@@ -1,6 +1,8 @@
 """Coordinators agree: on what the state is, where the memory of one of them breaks, and on what time it is for keys."""
 
+import os
 import re
+import signal
 import time
 from pathlib import Path
 
@@ -38,10 +40,14 @@ def overwrite(pid, old, new):
 def test_a_state_that_broke_is_replaced(cluster):
     victim = next(name for name in ("c1", "c2", "c3") if name != cluster.leader())
     path = str(cluster.model).encode()
+    pid = cluster.child(victim)
+    os.kill(pid, signal.SIGSTOP)  # or it may be healed halfway, and broken a second time
     try:
-        assert overwrite(cluster.child(victim), path, path.upper()) > 0
+        assert overwrite(pid, path, path.upper()) > 0
     except PermissionError:
         pytest.skip("this user may not write to another process's memory")
+    finally:
+        os.kill(pid, signal.SIGCONT)
     for number in range(ENTRIES):
         cluster.shoal("tenant add", f"t{number}")
     log = cluster.folder / "logs" / f"{victim}.log"

@@ -138,11 +138,11 @@ def test_a_name_brings_one_graph_with_its_data(cluster, tmp_path, monkeypatch, r
     def here():
         return sorted(path.name for path in snapshot.rglob("*") if path.is_file())
 
-    assert here() == ["Constant_7", "config.json", "model_small.onnx", "tokenizer.json"]
+    assert here() == ["Constant_7", "config.json", "config.json", "model_small.onnx", "modules.json", "tokenizer.json"]
     cluster.shoal("model remove", "m", "--yes")
     assert Path(shoal("pull", "team/tiny", "--engine", "onnx").strip()) == snapshot / "onnx/model.onnx"
     shoal("rm", next(word for word in shoal("models", "--local").split() if word.endswith("model_small.onnx")))
-    assert here() == ["config.json", "model.onnx", "tokenizer.json"]
+    assert here() == ["config.json", "config.json", "model.onnx", "modules.json", "tokenizer.json"]
 
 
 @pytest.mark.parametrize("by_http", [True, False], ids=["http", "folder"])
@@ -165,7 +165,7 @@ def test_a_fleet_file_may_name_a_folder(cluster, tmp_path):
 
 
 @pytest.mark.parametrize(("written", "options", "said"), [
-    ({"config": {"architectures": ["MinnowForCausalLM"]}}, [], "the model generates text"),
+    ({"config": {"architectures": ["MinnowForCausalLM"]}, "says_pooling": False}, [], "the model generates text"),
     ({"config": {"architectures": ["MinnowForSequenceClassification"], "num_labels": 3}}, [], "with 3 labels"),
     ({}, ["--layout", "tp=2"], "takes no --url, --layout"),
     ({"more_inputs": ["past_key_values.0.key"]}, [], "exported to generate text"),

@@ -48,7 +48,7 @@ def cluster(tmp_path, tiny_model):
     threading.Thread(target=server.serve_forever, daemon=True).start()
     attached = ("--engine", "completions", "--url", f"http://127.0.0.1:{server.server_port}")
     cluster = Cluster(tmp_path, tiny_model, "--nodes", 1, "--coordinators", 1, *attached, "--served-name", "reef").up()
-    cluster.asked = server.asked
+    cluster.asked, cluster.attached = server.asked, attached
     yield cluster
     cluster.down()
     server.shutdown()
@@ -88,5 +88,5 @@ def test_it_computes_little_that_nobody_reads_and_long_answers_are_whole(cluster
     assert client.completions.create(model="tiny", prompt="Count:", extra_body={"top_k": -1, "min_p": 0}).choices[0].text == ANSWER[:16]
     assert "takes only text" not in cluster.shoal("status").stdout.partition("PROBLEMS")[2]
     assert "note: the server takes only text" in cluster.ready(1)[0]["reason"]
-    said = cluster.shoal("model add", tiny_model, "--name", "other", *attached, check=False).stderr
+    said = cluster.shoal("model add", cluster.model, "--name", "other", *cluster.attached, check=False).stderr
     assert "lists postprocessing, reef; choose one with --served-name" in " ".join(said.split())
