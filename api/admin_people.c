@@ -77,7 +77,7 @@ bool admin_admit_person(struct admin_call *call)
     command.former = find_former(call, &command.person);
     const bool is_due = record != NULL ? !is_current(record, &command.person) : is_blocked || has_role(call);
     const bool fits = record != NULL || fleet->people_count < CAPACITY_PEOPLE;
-    if (fleet->level >= PEOPLE_RECORDS_LEVEL && fits && (is_due || command.former.length > 0)) {
+    if (fits && (is_due || command.former.length > 0)) {
         if (!admin_propose(call, PROTO_CMD_PERSON_PUT, &command) || !admin_read_fleet(call)) {
             return false;
         }
@@ -109,9 +109,7 @@ struct proto_cmd_person_key admin_personal(const struct admin_call *call, const 
                                                    .person = bytes_of_text(call->token.person),
                                                    .label = bytes_of_text(call->token.name),
                                                    .group = token_group_in(&call->token, call->issuer, tenant)}};
-    if (call->admin->fleet->level >= PEOPLE_RECORDS_LEVEL) {
-        command.issued_s = issued_s >= 1 && issued_s < 1e15 ? (uint64_t)issued_s : 1;
-    }
+    command.issued_s = issued_s >= 1 && issued_s < 1e15 ? (uint64_t)issued_s : 1;
     return command;
 }
 

@@ -225,18 +225,6 @@ int command_unknown(const struct command *group, const char *name)
 }
 
 /* argv[0] is the group's name. */
-/* `shoal simulate` of 0.2.0 took options before the word `routes`, too. */
-static void move_routes_first(int argc, char **argv)
-{
-    for (int i = argc - 1; strcmp(argv[0], "simulate") == 0 && argv[1][0] == '-' && i > 1; i--) {
-        if (strcmp(argv[i], "routes") == 0) {
-            char *word = argv[i];
-            memmove(&argv[2], &argv[1], (size_t)(i - 1) * sizeof(*argv));
-            argv[1] = word;
-        }
-    }
-}
-
 static int run_of_group(const struct command *group, int argc, char **argv)
 {
     if (argc < 2) {
@@ -247,7 +235,6 @@ static int run_of_group(const struct command *group, int argc, char **argv)
         help_group(group, stdout);
         return EXIT_OK;
     }
-    move_routes_first(argc, argv);
     const struct command *command = command_find(command_group(group), argv[1]);
     if (command == NULL) {
         return command_unknown(group, argv[1]);

@@ -17,6 +17,7 @@
 #include "coordinator/control/control_schedule.h"
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/control/members/cluster_time.h"
+#include "proto/levels.h"
 #include "proto/audit.h"
 #include "proto/servers.h"
 #include "proto/settings.h"
@@ -84,7 +85,7 @@ static struct proto_name *labels_told(const struct labels *labels, struct arena 
     return names;
 }
 
-static void add_routers(struct proto_status *status, const struct fsm *fsm, const struct control *control,
+static void add_routers(struct proto_status *status, const struct control *control,
                         uint64_t now_us, struct arena *arena)
 {
     for (size_t i = 0; i < control->routers.count; i++) {
@@ -98,11 +99,7 @@ static void add_routers(struct proto_status *status, const struct fsm *fsm, cons
         row->disk = router->disk;
         row->undelivered_s = silent ? 0 : router->undelivered_s;
         row->labels = labels_told(&router->labels, arena, &row->labels_count);
-        row->reason = bytes_of_text(router->level < 2 && fsm_needs_pages(fsm)
-                                        ? "too old for this many keys, so it gets no updates: upgrade it"
-                                    : fsm_outgrows(fsm, router->level)
-                                        ? "too old for this many models or replicas, so it gets no updates: upgrade it"
-                                        : router->warning);
+        row->reason = bytes_of_text(router->warning);
     }
 }
 
@@ -591,6 +588,23 @@ static void add_names_of_routers(const struct roster *roster, struct arena *aren
     }
 }
 
+static void add_outdated(const struct roster *roster, struct arena *arena, struct proto_status *status)
+{
+    enum { OUTDATED_MAX = 64 };
+    if (roster == NULL || (status->outdated = room_for(arena, OUTDATED_MAX, sizeof(*status->outdated))) == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < roster->count && status->outdated_count < OUTDATED_MAX; i++) {
+        const struct roster_member *member = &roster->list[i];
+        if (member->level_told > 0 && member->level_told - 1 < PROTO_LEVEL_FLOOR) {
+            status->outdated[status->outdated_count++] =
+                (struct proto_outdated_member){.name = bytes_of_text(member->name),
+                                               .is_router = member->role == PROTO_MEMBER_ROUTER,
+                                               .level = member->level_told - 1};
+        }
+    }
+}
+
 static void add_awaited(const struct fsm *fsm, struct arena *arena, struct proto_status *status)
 {
     if (!purses_are_awaited(fsm) ||
@@ -694,7 +708,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     arena_init(&arena, ANSWER_ARENA_BYTES);
     answer.rows = mem_new_array(struct proto_status_row, rows_max);
     add_coordinators(&answer, fsm, leader, now_us);
-    add_routers(&answer, fsm, control, now_us, &arena);
+    add_routers(&answer, control, now_us, &arena);
     add_nodes(&answer, fsm, control, now_us, &arena);
     if (leader->peers != NULL && leader->roster != NULL) {
         cluster_time_tell(leader->peers, leader->roster, now_us, &answer);
@@ -710,6 +724,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
     control_tell_rollouts(control, fsm, now_us, &arena, &answer);
     control_tell_adapters(control, fsm, now_us, &arena, &answer);
     add_names_of_routers(leader->roster, &arena, &answer);
+    add_outdated(leader->roster, &arena, &answer);
     add_awaited(fsm, &arena, &answer);
     add_full_tables(fsm, &arena, &answer);
     add_ending_tokens(fsm, &arena, &answer);

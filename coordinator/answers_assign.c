@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "coordinator/answers.h"
 #include "coordinator/control/control_warm.h"
-#include "proto/levels.h"
 #include "proto/passed.h"
 #include "proto/settings.h"
 
@@ -68,11 +67,10 @@ static void add_siblings(const struct fsm *fsm, const struct fsm_replica *replic
     }
 }
 
-/* There is none until operators can raise it. */
 static uint64_t start_limit_s(const struct fsm *fsm, const struct fsm_replica *replica)
 {
     const uint64_t set_s = fsm_model(fsm, replica->model)->spec->start_limit_s;
-    return set_s != 0 || fsm->level < PROTO_FIELD_LEVEL(view_model, start_limit_s) ? set_s : SETTING_START_LIMIT_S;
+    return set_s != 0 ? set_s : SETTING_START_LIMIT_S;
 }
 
 static bool may_be_warm(const struct fsm *fsm, const struct fsm_replica *replica, const char *node)
@@ -137,14 +135,9 @@ static void add_assignments(const struct fsm *fsm, const struct fsm_replica *rep
         };
         assignment->peers_count = assignment->peers != NULL ? replica->stages_count : 0;
         add_siblings(fsm, replica, arena, assignment);
-        if (settings_attention(model->spec) > 0) { /* an older agent skips unknown fields, and would serve it densely */
+        if (settings_attention(model->spec) > 0) {
             assignment->attention = model->spec->attention;
-            assignment->sparse_kv_type = model->spec->kv_type;
-            assignment->kv_type = BYTES_LITERAL("sparse");
-        }
-        if (settings_need_new_agent(model->spec)) { /* an older one reports that it "does not have the engine …" */
-            assignment->guarded_engine = model->spec->engine;
-            assignment->engine = BYTES_LITERAL("of shoal 0.4.0");
+            assignment->sparse_kv_type = model->spec->kv_type; /* only for 0.8.0 */
         }
     }
 }
@@ -187,11 +180,11 @@ static void add_adapters(const struct fsm *fsm, struct proto_assign *assign)
     add_adapters_among(fsm->formers, &capacity, assign);
 }
 
-/* Engines hear routers and operators. Below level 1, agents know them from files of their own. */
-static void add_guests(const struct fsm *fsm, const struct roster *roster, struct arena *arena,
+/* Engines hear routers and operators. */
+static void add_guests(const struct roster *roster, struct arena *arena,
                        struct proto_assign *assign)
 {
-    if (roster == NULL || fsm->level == 0 ||
+    if (roster == NULL ||
         (assign->guests = room_for(arena, roster->count, sizeof(*assign->guests))) == NULL) {
         return;
     }
@@ -249,7 +242,7 @@ enum status answer_assign(const struct fsm *fsm, const struct roster *roster, co
         }
     }
     add_adapters(fsm, &assign);
-    add_guests(fsm, roster, &arena, &assign);
+    add_guests(roster, &arena, &assign);
     assign.archived = archived_lists(fsm, &arena);
     enum status status = proto_encode(out, PROTO_ASSIGN, &assign, error);
     arena_free(&arena);

@@ -9,7 +9,6 @@
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
-#include "proto/levels.h"
 #include "proto/settings.h"
 
 enum { EVENTS_MAX = 256, EVENT_BYTES_MAX = 2048, REASON_MAX = 480, ARENA_BYTES = 1 << 20 };
@@ -368,8 +367,7 @@ void events_open(struct events *events, struct bytes command)
     struct arena arena;
     struct proto_message message;
     arena_init(&arena, ARENA_BYTES);
-    if (events->fsm->level >= PROTO_FIELD_LEVEL(cmd_once, events) &&
-        proto_decode(command, &arena, &message, NULL) == STATUS_OK) {
+    if (proto_decode(command, &arena, &message, NULL) == STATUS_OK) {
         describe(events, message.opcode, &message.any);
         for (size_t i = 0; message.opcode == PROTO_CMD_APPLY && i < message.any.cmd_apply.changes_count; i++) {
             const struct bytes change = message.any.cmd_apply.changes[i].command;

@@ -27,7 +27,6 @@ struct giver {
     char name[FSM_NAME_MAX + 1];
     char link[129];
     uint8_t token[16];
-    bool handshakes;
     uint64_t places, heard_us, expects_until_us;
     struct partial *partial;
     size_t partial_count;
@@ -74,7 +73,6 @@ void givers_heard(struct givers *givers, const struct proto_heartbeat *heartbeat
     }
     FSM_SET(giver->link, report->link);
     memcpy(giver->token, report->token.data, sizeof(giver->token));
-    giver->handshakes = report->handshakes;
     giver->places = report->places;
     giver->expects_until_us = report->places < PLACES ? 0 : giver->expects_until_us;
     giver->heard_us = now_us;
@@ -281,7 +279,7 @@ struct proto_giver givers_answer(struct givers *givers, const char *asker, const
         answer.node = bytes_of_text(found->name);
         answer.link = bytes_of_text(found->link);
         answer.token = bytes_of(found->token, sizeof(found->token));
-        answer.handshakes = found->handshakes;
+        answer.handshakes = true;
     }
     if (!ask->has_source && !ask->keeps_turn && !(is_chain && answer.nodes > 0)) { /* a chain soon has a free end */
         answer_offer(givers, ask, now_us, &answer);

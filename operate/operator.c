@@ -22,7 +22,6 @@
 
 enum {
     OPERATOR_LOOK_MS = 10,      /* between two looks at whom to ask */
-    OPERATOR_OLD_MS = 500,      /* a leader answers what it knows within that */
     OPERATOR_REFUSED_MS = 1500, /* coordinators may hear of a new key one after the other */
     OPERATOR_ARENA_BYTES = 64 << 20,
     GATHERED_BYTES = 1 << 30,
@@ -427,30 +426,37 @@ static enum status ask(struct operator_channel *channel, enum proto_opcode opcod
     return channel->answered ? STATUS_OK : explain_silence(channel, timeout_ms, error);
 }
 
-static const struct {
-    enum proto_opcode opcode;
-    const char *subject; /* NULL: silence is not put down to an older release */
-} questions[] = {
-    [PROTO_STATUS] = {PROTO_STATUS_ASK, NULL},
-    [PROTO_NODES] = {PROTO_NODES_ASK, NULL},
-    [PROTO_USAGE_FILE] = {PROTO_USAGE_FILE_ASK, NULL},
-    [PROTO_USAGE] = {PROTO_USAGE_ASK, "token usage"},
-    [PROTO_BUDGETS] = {PROTO_BUDGETS_ASK, "remaining budgets"},
-    [PROTO_MEMBERS] = {PROTO_MEMBERS_ASK, "cluster members"},
-    [PROTO_BACKUP] = {PROTO_BACKUP_ASK, "their state"},
-    [PROTO_WANTED] = {PROTO_WANTED_ASK, "the desired state"},
-    [PROTO_FLEET] = {PROTO_FLEET_ASK, "the desired state"},
-    [PROTO_KEYS] = {PROTO_KEYS_ASK, "the desired state"},
-    [PROTO_AUDIT] = {PROTO_AUDIT_ASK, "the audit log"},
-    [PROTO_EVENTS] = {PROTO_EVENTS_ASK, NULL},
-    [PROTO_RELAY] = {PROTO_RELAY_ASK, NULL},
+static const enum proto_opcode questions[] = {
+    [PROTO_STATUS] = PROTO_STATUS_ASK,
+    [PROTO_NODES] = PROTO_NODES_ASK,
+    [PROTO_USAGE_FILE] = PROTO_USAGE_FILE_ASK,
+    [PROTO_USAGE] = PROTO_USAGE_ASK,
+    [PROTO_BUDGETS] = PROTO_BUDGETS_ASK,
+    [PROTO_MEMBERS] = PROTO_MEMBERS_ASK,
+    [PROTO_BACKUP] = PROTO_BACKUP_ASK,
+    [PROTO_WANTED] = PROTO_WANTED_ASK,
+    [PROTO_FLEET] = PROTO_FLEET_ASK,
+    [PROTO_KEYS] = PROTO_KEYS_ASK,
+    [PROTO_AUDIT] = PROTO_AUDIT_ASK,
+    [PROTO_EVENTS] = PROTO_EVENTS_ASK,
+    [PROTO_RELAY] = PROTO_RELAY_ASK,
 };
+
+/* Three answers have the cluster's level, and every change begins with one of them. */
+static enum status check_floor(const struct proto_message *answer, struct error *error)
+{
+    const uint64_t level = answer->opcode == PROTO_STATUS   ? answer->any.status.level
+                           : answer->opcode == PROTO_WANTED ? answer->any.wanted.level
+                           : answer->opcode == PROTO_FLEET  ? answer->any.fleet.level
+                                                            : PROTO_LEVEL;
+    return proto_check_floor("the cluster", level, NULL, error);
+}
 
 enum status operator_ask(struct operator_channel *channel, enum proto_opcode awaited, const void *question,
                          uint64_t timeout_ms, void *out, struct error *error)
 {
-    CHECK((size_t)awaited < COUNT_OF(questions) && questions[awaited].opcode != 0);
-    const enum proto_opcode opcode = questions[awaited].opcode;
+    CHECK((size_t)awaited < COUNT_OF(questions) && questions[awaited] != 0);
+    const enum proto_opcode opcode = questions[awaited];
     union proto_any numbered;
     memset(&numbered, 0, sizeof(numbered));
     if (question != NULL) {
@@ -458,20 +464,12 @@ enum status operator_ask(struct operator_channel *channel, enum proto_opcode awa
     }
     *(uint64_t *)((char *)&numbered + request_offset(opcode)) = ++channel->sequence;
     const enum status status = ask(channel, opcode, &numbered, awaited, timeout_ms, error);
-    if (status == STATUS_OK) {
-        const void *answer = &channel->answer.any;
-        memcpy(out, &answer, sizeof(answer));
-    }
-    /* An older leader is silent about a question that it doesn't know, and answers others. */
-    const struct proto_status *other;
-    if (status != STATUS_UNREACHABLE || questions[awaited].subject == NULL ||
-        operator_status(channel, OPERATOR_OLD_MS, &other, NULL) != STATUS_OK) {
+    if (status != STATUS_OK) {
         return status;
     }
-    return error_set(error, STATUS_UNSUPPORTED,
-                     "the running coordinators are from an older release, which can't report %s: restart the cluster "
-                     "with this one (shoal down, then shoal up)",
-                     questions[awaited].subject);
+    const void *answer = &channel->answer.any;
+    memcpy(out, &answer, sizeof(answer));
+    return check_floor(&channel->answer, error);
 }
 
 struct bytes operator_frame(const struct operator_channel *channel)

@@ -59,8 +59,7 @@ MUST_CHECK enum status operator_budgets(struct operator_channel *channel, const 
 /* A page of the audit log; asked->request is the channel's to say. */
 MUST_CHECK enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked,
                                       uint64_t timeout_ms, const struct proto_audit **out, struct error *error);
-/* Asks one member (proto/relay.h). *answer is a frame, which lives as above. UNREACHABLE: the member is silent. UNSUPPORTED: it is
- * too old. A leader that is too old stays silent, so look at status.relays first. */
+/* Asks one member (proto/relay.h). *answer is a frame, which lives as above. UNREACHABLE: the member is silent. */
 MUST_CHECK enum status operator_relay(struct operator_channel *channel, const struct proto_relay_ask *asked,
                                       uint64_t timeout_ms, struct bytes *answer, struct error *error);
 /* Over a channel with a join token's keys: makes who has `key` a member; endpoint: "", or where a

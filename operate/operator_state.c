@@ -7,7 +7,6 @@
 #include "base/clock.h"
 #include "operate/operator_ask.h"
 #include "proto/key_pages.h"
-#include "proto/levels.h"
 
 /* A WANTED or FLEET, and the keys that it left out. */
 struct gathering {
@@ -194,10 +193,5 @@ enum status operator_budgets(struct operator_channel *channel, const char *owner
 enum status operator_audit(struct operator_channel *channel, const struct proto_audit_ask *asked, uint64_t timeout_ms,
                            const struct proto_audit **out, struct error *error)
 {
-    const enum status status = OPERATOR_ASK(channel, asked, timeout_ms, out, error);
-    if (status == STATUS_UNSUPPORTED || (status == STATUS_OK && (*out)->level < PROTO_FIELD_LEVEL(cmd_once, note))) {
-        (void)error_set(error, STATUS_UNSUPPORTED, "the audit log begins once all members run shoal 0.3.0");
-        return STATUS_UNSUPPORTED;
-    }
-    return status;
+    return OPERATOR_ASK(channel, asked, timeout_ms, out, error);
 }

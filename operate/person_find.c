@@ -210,7 +210,7 @@ enum status person_find(const struct proto_fleet *fleet, const struct person_que
     if (query->lifts) {
         return STATUS_OK;
     }
-    if (is_address && fleet->level >= PEOPLE_RECORDS_LEVEL) {
+    if (is_address) {
         people_add_line(out->others, sizeof(out->others), search.name);
     }
     if (query->also != NULL) {

@@ -45,10 +45,5 @@ struct untold untold_find(const struct members *members, const struct proto_stat
         (void)bytes_to_text(name, sizeof(name), status->routers[i].name);
         look_at_router(&untold, status, name, index);
     }
-    for (size_t i = 0; !status->tells_routers && i < members->count; i++) { /* an older leader knows no better */
-        if (members->list[i].role == MEMBER_ROUTER) {
-            look_at_router(&untold, status, members->list[i].name, index);
-        }
-    }
     return untold;
 }

@@ -17,7 +17,7 @@
 enum {
     IMAGE_DIGEST_BYTES = 32,
     IMAGE_BYTES_MAX = 20 << 20,
-    IMAGE_PIECE_BYTES = 5 << 20, /* a larger file takes several messages, which engines of 0.4.0 drop */
+    IMAGE_PIECE_BYTES = 5 << 20, /* a larger file takes several messages */
     IMAGE_PIXELS_MAX = 8000 * 8000,
     IMAGES_MAX = 100, /* of one request, and so is the next */
     IMAGES_BYTES_MAX = 40 << 20

@@ -1,7 +1,7 @@
 /* key_pages: API keys in pages, so that neither a message nor a change to one key costs as much as all keys.
  *
  * A key's page follows from its hash alone, on every coordinator and router. A cluster with few keys sends them within the
- * view, as releases up to 0.2.0 expect. Pure. */
+ * view. Pure. */
 #ifndef SHOAL_PROTO_KEY_PAGES_H
 #define SHOAL_PROTO_KEY_PAGES_H
 

@@ -21,6 +21,21 @@ const char *proto_level_version(unsigned level)
     return versions[level - 1];
 }
 
+enum status proto_check_floor(const char *who, uint64_t level, const char *step, struct error *error)
+{
+    if (level >= PROTO_LEVEL_FLOOR) {
+        return STATUS_OK;
+    }
+    const char *floor = proto_level_version(PROTO_LEVEL_FLOOR);
+    (void)error_set(error, STATUS_UNSUPPORTED, "%s runs shoal %s%s, and %s works only with %s or newer: %s", who,
+                    proto_level_version(MAX_OF((unsigned)level, 1U)), level <= 1 ? " or older" : "",
+                    PROTO_LEVEL_VERSION, floor,
+                    step != NULL ? step
+                                 : "upgrade all members to the latter first, or stop them all, install "
+                                   PROTO_LEVEL_VERSION " and start them again");
+    return STATUS_UNSUPPORTED;
+}
+
 /* Old fields whose values are new together. */
 static unsigned level_of_model(const struct proto_view_model *model)
 {

@@ -3,7 +3,11 @@
  * Every coordinator must read the log alike, so the log holds nothing above the level that all of them know: the leader
  * raises the replicated level (cmd_level) when every program in the cluster is new enough. Each release has one level, from 0
  * for 0.1.0 on. The rows of messages.def state the levels, and a new command or field gets PROTO_LEVEL. Tests hold each
- * released level to the schema that tests/releases records for it. Pure. */
+ * released level to the schema that tests/releases records for it.
+ *
+ * Programs work only with those of the last release, whose level is the floor. Stored state of any level opens, and its leader
+ * raises it to the floor before it does anything else. So only the state machine, which replays old logs, asks for a level
+ * below the floor. Pure. */
 #ifndef SHOAL_PROTO_LEVELS_H
 #define SHOAL_PROTO_LEVELS_H
 
@@ -11,6 +15,7 @@
 
 enum { PROTO_LEVEL = 8 };           /* the highest that this build understands */
 #define PROTO_LEVEL_VERSION "0.9.0" /* of shoal, the first that has it */
+enum { PROTO_LEVEL_FLOOR = PROTO_LEVEL - 1 };
 
 /* Constants, such as PROTO_COMMAND_LEVEL(cmd_node_stop) and PROTO_FIELD_LEVEL(view_model, base). An unknown name does not
  * compile, and neither does a field whose row states no level. */
@@ -23,6 +28,9 @@ enum { PROTO_LEVEL = 8 };           /* the highest that this build understands *
 unsigned proto_level_of(const struct proto_message *command);
 /* The first version of shoal that has a level, from 1 to PROTO_LEVEL. */
 const char *proto_level_version(unsigned level);
+/* STATUS_UNSUPPORTED: the level is below the floor. The error names `who`, both versions and the step. A `step` of NULL is for
+ * coordinators, or a whole cluster. */
+MUST_CHECK enum status proto_check_floor(const char *who, uint64_t level, const char *step, struct error *error);
 
 /* A field's row does not name its record, so its level is kept as the size of a struct's member: level + 2, or 1 for none. */
 /* clang-format off */

@@ -15,7 +15,7 @@
 
 #include "proto/proto.h"
 
-enum { RELAY_LEVEL = 3, RELAY_ANSWER_BYTES_MAX = 128 << 10, RELAY_LOG_PART_BYTES = 64 << 10 };
+enum { RELAY_ANSWER_BYTES_MAX = 128 << 10, RELAY_LOG_PART_BYTES = 64 << 10 };
 
 /* Appends the answer's frame, or says why there is none. */
 typedef enum status relay_respond(void *context, const struct proto_message *question, struct buf *answer,

@@ -1,5 +1,4 @@
-/* proto/servers: a node's inference servers as one list. An inventory keeps the named builds apart, since older releases
- * refuse their long names among its kinds. */
+/* proto/servers: a node's inference servers as one list. An inventory keeps the named builds apart. */
 #ifndef SHOAL_PROTO_SERVERS_H
 #define SHOAL_PROTO_SERVERS_H
 

@@ -389,11 +389,6 @@ struct bytes settings_source(const struct proto_view_model *model)
                : bytes_of(colon + 1, path.length - (size_t)(colon + 1 - path.data));
 }
 
-bool settings_need_new_agent(const struct proto_view_model *model)
-{
-    return model->data_ranks > 1 || model->engine_env_count > 0 || model->transfers_kv;
-}
-
 size_t settings_variables_bytes(const struct proto_view_model *model)
 {
     return settings_arguments_bytes((const struct proto_argument *)model->engine_env, model->engine_env_count);

@@ -197,8 +197,7 @@ struct bytes settings_cut_build(struct bytes *engine);
 bool settings_is_build(struct bytes name);
 /* "vllm@nightly", or "vllm" without a build; returns `out`. */
 const char *settings_server(struct bytes kind, struct bytes build, char out[SETTING_SERVER_BYTES]);
-/* Where nodes and routers fetch its files: `from`, or else a path that is a URL (hub/remote.h), from its "//" on.
- * To a member of 0.4.0 that is a missing folder, so it asks other nodes; an unknown scheme would crash it. */
+/* Where nodes and routers fetch its files: `from`, or else a path that is a URL (hub/remote.h), from its "//" on. */
 struct bytes settings_source(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
@@ -241,8 +240,6 @@ uint64_t settings_ranks(const struct proto_view_model *model);
 const char *settings_layout(const struct proto_view_model *model, char out[SETTING_LAYOUT_BYTES]);
 /* What one device must hold of the weights in another server, judged by the model's files; 0: they don't tell. */
 uint64_t settings_rank_weights_bytes(const struct proto_view_model *model);
-/* Whether it has settings for another server that an agent of 0.3.0 would ignore. */
-bool settings_need_new_agent(const struct proto_view_model *model);
 size_t settings_variables_bytes(const struct proto_view_model *model); /* with a zero after each */
 /* The length of the environment variable's name that the text begins with; 0: it begins with none. */
 size_t settings_variable_length(struct bytes text);

@@ -200,7 +200,7 @@ static bool take_secret(const char *text, const struct json *tenant, char secret
     return secret[0] != '\0' && bytes_starts_with(bytes_of_text(digits), json_string(json_get(tenant, "fingerprint")));
 }
 
-/* From the file, or else from the environment. That may have any key, and a service of 0.6.0 has no fingerprint to tell. */
+/* From the file, or else from the environment. Either may have any key, which the fingerprint tells. */
 static bool read_secret(const char *path, const struct json *tenant, char secret[KEY_SECRET_BYTES])
 {
     struct buf text;

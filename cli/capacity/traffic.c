@@ -84,7 +84,7 @@ enum status traffic_fetch(struct manage *manage, const char *model, struct recor
             *ARRAY_PUSH(&routers) = arena_strndup(&it.arena, (const char *)row->name.data, row->name.length);
         }
     }
-    if (status == STATUS_OK && (!cluster->relays || routers.count == 0)) {
+    if (status == STATUS_OK && routers.count == 0) {
         status = error_set(error, STATUS_UNREACHABLE, "no router can be asked for its traffic: see `shoal status`");
     }
     for (size_t i = 0; status == STATUS_OK && i < routers.count; i++) {

@@ -15,7 +15,6 @@
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
 #include "cli/models/cutoff.h"
-#include "proto/levels.h"
 
 enum {
     LOOK_MS = 200,
@@ -288,7 +287,7 @@ static enum status drain(struct manage *manage, struct error *error)
         return status;
     }
     const bool is_soft =
-        options->deadline == NULL && wanted->level >= PROTO_FIELD_LEVEL(cmd_node_wish, deadline_is_soft);
+        options->deadline == NULL;
     const struct loads loads = is_soft ? (struct loads){0} : look_at_loads(manage);
     const uint64_t begin_us = clock_mono_us();
     status = wish(manage, PROTO_WISH_DRAINING, is_soft, error);

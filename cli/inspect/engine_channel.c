@@ -34,12 +34,10 @@ struct place {
     uint8_t key[CURVE_KEY_BYTES];
 };
 
-/* As the cluster has it; older coordinators don't tell, and have what the file says. */
 static enum status find_key(struct operator_channel *asked, const char *node, uint64_t timeout_ms, struct place *out,
                             struct error *error)
 {
     const struct proto_members *members;
-    const struct member *listed = members_by_name(operator_members(asked), MEMBER_NODE, node);
     const enum status status = OPERATOR_ASK(asked, NULL, timeout_ms, &members, error);
     for (size_t i = 0; status == STATUS_OK && i < members->members_count; i++) {
         const struct proto_member *member = &members->members[i];
@@ -48,10 +46,6 @@ static enum status find_key(struct operator_channel *asked, const char *node, ui
             memcpy(out->key, member->key.data, sizeof(out->key));
             return STATUS_OK;
         }
-    }
-    if (status == STATUS_UNSUPPORTED && listed != NULL) {
-        memcpy(out->key, listed->public_key, sizeof(out->key));
-        return STATUS_OK;
     }
     return status != STATUS_OK ? status : error_set(error, STATUS_NOT_FOUND, "node %s is no longer a member", node);
 }
@@ -188,7 +182,7 @@ enum status engine_channel_ask(struct engine_channel *channel, const struct prot
     if (!channel->is_answered)
         return error_set(
             error, STATUS_UNREACHABLE,
-            "the replica's engine did not respond within %.1f s: it is from an older release, or unreachable from here",
+            "the replica's engine did not respond within %.1f s: it may be unreachable from here",
             (double)timeout_ms / 1000);
     *out = &channel->answer.any.timeline;
     return STATUS_OK;

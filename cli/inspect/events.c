@@ -6,7 +6,6 @@
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
 #include "cli/common/since.h"
-#include "proto/levels.h"
 
 enum { PAUSE_MS = 500, FOLLOWED_EVENTS = 10, NAME_MAX_BYTES = 128, TEXT_BYTES = 512 };
 
@@ -88,19 +87,6 @@ static void print_json(const struct proto_events *found, bool as_lines)
     json_output_print(list, as_lines ? NULL : stdout);
 }
 
-static enum status check_level(struct manage *manage, struct error *error)
-{
-    const struct proto_status *answer;
-    char text[TEXT_BYTES];
-    const enum status status = manage_status(manage, &answer, error);
-    if (status != STATUS_OK || answer->level >= PROTO_COMMAND_LEVEL(cmd_replica_exit) ||
-        (answer->relays && answer->level_held_by.length == 0)) {
-        return status;
-    }
-    return error_set(error, STATUS_UNSUPPORTED, "events are recorded once the upgrade is finished: %s",
-                     answer->relays ? cell(answer->level_held_by, text) : "the leader runs shoal 0.3.0 or older");
-}
-
 static enum status show(struct manage *manage, struct error *error)
 {
     const struct events_options *options = (const void *)manage->options;
@@ -113,7 +99,6 @@ static enum status show(struct manage *manage, struct error *error)
     struct widths widths = {4, 4};
     enum status status =
         name[0] != '\0' ? manage_check_name("model, replica or node", name, NAME_MAX_BYTES, error) : STATUS_OK;
-    status = status == STATUS_OK ? check_level(manage, error) : status;
     while (status == STATUS_OK || (status == STATUS_UNREACHABLE && ask.from != 0)) {
         const struct proto_events *found;
         const bool was_answered = status == STATUS_OK;

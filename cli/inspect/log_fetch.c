@@ -142,11 +142,6 @@ enum status log_fetch_find(struct log_fetch *fetch, const char *name, struct err
     if (status != STATUS_OK) {
         return status;
     }
-    if (!answer->relays) {
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "the leader runs shoal 0.3.0 or older, which can't fetch logs: upgrade the "
-                         "coordinators, or run `journalctl -u 'shoal-*'` on the hosts");
-    }
     add_rows(fetch, name, answer);
     return fetch->files->count == 0 && name != NULL ? add_last_place(fetch, name, error) : STATUS_OK;
 }

@@ -62,10 +62,6 @@ static enum status ask_routers(struct manage *manage, struct bytes question, str
     if (status != STATUS_OK) {
         return status;
     }
-    if (!cluster->relays) {
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "the leader runs shoal 0.3.0 or older, which can't fetch requests: upgrade the coordinators");
-    }
     ARRAY(const char *) names = {0};
     size_t answers = 0;
     for (size_t i = 0; i < cluster->routers_count; i++) { /* the next question overwrites `cluster` */

@@ -231,10 +231,8 @@ static void show_status_json(const struct proto_status *status, const char *flag
     json_add_count(json, "index", status->index);
     json_add_bool(json, "settled", status->is_settled);
     json_add_bytes(json, "lacks_spare", status->lacks_spare);
-    if (status->tells_level) {
-        json_add_count(json, "format_level", status->level);
-        json_output_if_any(json, "format_level_held_by", status->level_held_by);
-    }
+    json_add_count(json, "format_level", status->level);
+    json_output_if_any(json, "format_level_held_by", status->level_held_by);
     write_problems(json, status, flags);
     write_request_counts(json, status);
     write_withdrawals(json, status);

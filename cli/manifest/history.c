@@ -216,7 +216,7 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
         (status = manifest_check_goldens(manage->dir, &revert.changes, false, &history.arena, error)) == STATUS_OK) {
         *giving = manifest_give(manage, &revert.changes, NULL, 0);
         manifest_reckon(state, &revert.changes);
-        while (state->level >= TRIAL_LEVEL && skip_gates_without_room(state, &guard->disks, &revert.changes)) {
+        while (skip_gates_without_room(state, &guard->disks, &revert.changes)) {
         }
         status = manifest_apply(manage, guard, state, &revert.changes, error);
     }

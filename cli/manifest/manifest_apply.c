@@ -75,7 +75,7 @@ enum status manifest_rehearse(const struct manage *manage, const struct manifest
     if (status == STATUS_OK && forecast->refusal != NULL) {
         return error_set(error, STATUS_LIMIT, "%s", forecast->refusal);
     }
-    const bool is_upgrading = state->level > 0 && state->level < PROTO_LEVEL; /* a cluster that has just begun has 0 */
+    const bool is_upgrading = state->level < PROTO_LEVEL;
     return status == STATUS_OK && is_upgrading ? check_level(state, changes, error) : status;
 }
 

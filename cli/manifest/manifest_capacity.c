@@ -4,7 +4,6 @@
 #include "base/amounts.h"
 #include "base/check.h"
 #include "proto/capacity.h"
-#include "proto/levels.h"
 
 enum amount { MODELS, REPLICAS, STAGES, MODEL_TEXTS, TENANTS, KEYS, KEY_MODELS, BUDGETS, ALLOWANCES, ALERTS, AMOUNTS };
 
@@ -21,22 +20,18 @@ static const char *const names[AMOUNTS] = {
     [ALERTS] = "budget alert URLs",
 };
 
-static uint64_t maximum(enum amount amount, uint64_t level)
-{
-    const uint64_t maximums[AMOUNTS] = {
-        [MODELS] = capacity_fleet(level).models,
-        [REPLICAS] = capacity_fleet(level).replicas,
-        [STAGES] = capacity_fleet(level).stages,
-        [MODEL_TEXTS] = capacity_fleet(level).model_texts,
-        [TENANTS] = CAPACITY_TENANTS,
-        [KEYS] = capacity_keys(level),
-        [KEY_MODELS] = capacity_key_models(level),
-        [BUDGETS] = capacity_budgets(level),
-        [ALLOWANCES] = CAPACITY_ALLOWANCES,
-        [ALERTS] = CAPACITY_ALERTS,
-    };
-    return maximums[amount];
-}
+static const uint64_t maximums[AMOUNTS] = {
+    [MODELS] = CAPACITY_MODELS,
+    [REPLICAS] = CAPACITY_REPLICAS,
+    [STAGES] = CAPACITY_STAGES,
+    [MODEL_TEXTS] = CAPACITY_MODEL_TEXTS,
+    [TENANTS] = CAPACITY_TENANTS,
+    [KEYS] = CAPACITY_KEYS,
+    [KEY_MODELS] = CAPACITY_KEY_MODELS,
+    [BUDGETS] = CAPACITY_BUDGETS,
+    [ALLOWANCES] = CAPACITY_ALLOWANCES,
+    [ALERTS] = CAPACITY_ALERTS,
+};
 
 static void add(uint64_t sums[AMOUNTS], enum manifest_kind kind, const struct manifest_record *record)
 {
@@ -59,15 +54,11 @@ static void add(uint64_t sums[AMOUNTS], enum manifest_kind kind, const struct ma
     }
 }
 
-static enum status refuse(enum amount amount, uint64_t level, uint64_t count, struct error *error)
+static enum status refuse(enum amount amount, uint64_t count, struct error *error)
 {
     char most[AMOUNTS_COUNT_BYTES], made[AMOUNTS_COUNT_BYTES];
-    const bool upgrade_helps = count <= maximum(amount, PROTO_LEVEL);
-    return error_set(error, STATUS_LIMIT, "a cluster can have at most %s %s%s%s; this file would make %s",
-                     amounts_count(maximum(amount, level), most), names[amount],
-                     upgrade_helps ? " until all its members run shoal " : "",
-                     upgrade_helps ? proto_level_version(count <= maximum(amount, 2) ? 2 : 3) : "",
-                     amounts_count(count, made));
+    return error_set(error, STATUS_LIMIT, "a cluster can have at most %s %s; this file would make %s",
+                     amounts_count(maximums[amount], most), names[amount], amounts_count(count, made));
 }
 
 enum status manifest_capacity_check(const struct proto_fleet *state, const struct manifest *present,
@@ -93,8 +84,8 @@ enum status manifest_capacity_check(const struct proto_fleet *state, const struc
     }
     for (enum amount amount = MODELS; amount < AMOUNTS; amount++) {
         const uint64_t after = before[amount] + added[amount] - removed[amount];
-        if (after > before[amount] && after > maximum(amount, state->level)) {
-            return refuse(amount, state->level, after, error);
+        if (after > before[amount] && after > maximums[amount]) {
+            return refuse(amount, after, error);
         }
     }
     return STATUS_OK;

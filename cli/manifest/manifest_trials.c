@@ -34,7 +34,7 @@ static const struct proto_view_model *model_of(const struct proto_fleet *state, 
 
 void manifest_trials_end(const struct proto_fleet *state, bool ends_any, struct manifest_changes *changes)
 {
-    for (size_t i = 0; state->level >= TRIAL_LEVEL && i < changes->count; i++) {
+    for (size_t i = 0; i < changes->count; i++) {
         struct manifest_change *change = &changes->list[i];
         struct proto_view_model *model = &change->record.model;
         for (size_t j = 0; model->on_trial && j < state->formers_count; j++) {
@@ -99,12 +99,6 @@ enum status manifest_trials_check(const struct proto_fleet *state, const struct 
         const struct proto_rollout_policy policy = policy_of(model);
         if (model->on_trial && rollout != NULL && rollout_view_is_judging(rollout)) {
             return rollout_view_refuse(rollout, error);
-        }
-        if (state->level < TRIAL_LEVEL && policy_has_gates(&policy) && host != NULL &&
-            host->rest == PROTO_REST_RESTING) {
-            return error_set(error, STATUS_BUSY,
-                             "the rollout of %s needs the old version: run `shoal model wake %.*s` first", name,
-                             (int)host->name.length, (const char *)host->name.data);
         }
     }
     return STATUS_OK;

@@ -14,7 +14,6 @@
 #include "cli/models/forecast_tenants.h"
 #include "proto/capacity.h"
 #include "proto/files.h"
-#include "proto/levels.h"
 #include "proto/policy.h"
 #include "proto/schedule.h"
 #include "sched/input/place_settings.h"
@@ -262,8 +261,7 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
         before != NULL ? settings_effects(before, after) | (has_new_files ? SETTING_RESTART : 0U) : 0;
     const bool restarts = (effects & SETTING_RESTARTS_ENGINES) != 0;
     const char *name = copy(world->arena, after->name);
-    const bool serves = restarts && is_served(world, name, NULL);
-    const bool rolls = serves && state->level >= PROTO_COMMAND_LEVEL(cmd_model_promote);
+    const bool rolls = restarts && is_served(world, name, NULL);
     struct error error;
     if ((before == NULL || restarts) && forecast_check_allowed(world->disks, after, &error) != STATUS_OK) {
         error_prefix(&error, "model %s", name);
@@ -277,9 +275,6 @@ static void take_wish(struct world *world, const struct proto_fleet *state, cons
         next.weights = has_new_files || settings_change_weights(before, after) ? next.version : before->weights;
         next.memory_bytes = next.memory_bytes != 0 ? next.memory_bytes : before->memory_bytes; /* the best guess */
         take_models(world, before, 1, true);
-    } else if (serves) {
-        forecast_warn(world->out, FORECAST_NO_VERSIONS, name);
-        world->out->interrupts = true;
     }
     take_models(world, &next, 1, false);
     world->models[world->models_count - 1].on_trial = rolls;

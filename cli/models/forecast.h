@@ -85,10 +85,6 @@ struct forecast_wish {
     size_t released_count;
 };
 
-/* Of a cluster below format level 2, for printf with the model's name. */
-#define FORECAST_NO_VERSIONS                                                                                           \
-    "all replicas of %s will restart at once: changes roll only when every member runs shoal 0.3.0 or newer"
-
 /* `disks` may be empty: then models whose files are listed may have to be fetched everywhere. */
 void forecast_make(const struct proto_fleet *state, const struct forecast_disks *disks,
                    const struct forecast_wish *wish, struct forecast *out);

@@ -161,7 +161,7 @@ struct giving *giving_open(struct manage *manage, const struct proto_view_model 
     giving->ear = (struct operator_ear){.context = giving, .hear = hear, .due = offer};
     operator_listen(giving->channel, &giving->ear);
     const uint64_t begin_us = clock_mono_us();
-    while (!is_heard(giving) && clock_mono_us() - begin_us < HEARD_US) { /* an older leader never answers */
+    while (!is_heard(giving) && clock_mono_us() - begin_us < HEARD_US) {
         offer(giving);
         manage_pause(manage);
     }

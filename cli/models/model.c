@@ -30,7 +30,6 @@
 #include "hub/listing.h"
 #include "model/desc.h"
 #include "model/passed.h"
-#include "proto/levels.h"
 #include "proto/passed.h"
 #include "proto/policy.h"
 #include "proto/trial.h"
@@ -148,11 +147,6 @@ static enum status check_adapters(struct manage *manage, const struct proto_view
 {
     const struct proto_wanted *wanted;
     const enum status status = manage_wanted_without_keys(manage, &wanted, error);
-    const unsigned level = PROTO_FIELD_LEVEL(view_model, base);
-    if (status == STATUS_OK && settings_are_of_adapter(model) && wanted->level < level) {
-        return error_set(error, STATUS_UNSUPPORTED, "adapters need every member to run shoal %s or newer",
-                         proto_level_version(level));
-    }
     for (size_t i = 0; status == STATUS_OK && i <= model->tenants_count; i++) {
         const struct bytes tenant = i < model->tenants_count ? model->tenants[i].name : model->tenant;
         if (tenant.length > 0 && manage_find_tenant(wanted, tenant) == NULL) {
@@ -427,16 +421,12 @@ static enum status change_record(struct manage *manage, const struct proto_view_
 }
 
 /* A rollout needs something that differs, and an old version to compare it with. */
-static enum status check_deploy(struct manage *manage, uint64_t level, const struct proto_view_model *before,
+static enum status check_deploy(struct manage *manage, const struct proto_view_model *before,
                                 bool restarts, struct error *error)
 {
     const char *name = manage->words[0];
     const struct proto_status *answer;
     struct readiness state;
-    if (level < PROTO_COMMAND_LEVEL(cmd_rollout_step)) {
-        return error_set(error, STATUS_UNSUPPORTED, "rollouts need every member to run shoal %s or newer",
-                         proto_level_version(PROTO_COMMAND_LEVEL(cmd_rollout_step)));
-    }
     if (!restarts) {
         return error_set(error, STATUS_INVALID,
                          "nothing to deploy: %s has these weights and engine settings already; `shoal model set` "
@@ -449,7 +439,7 @@ static enum status check_deploy(struct manage *manage, uint64_t level, const str
     }
     readiness_read(answer, name, &state);
     const struct bytes host = settings_are_of_adapter(before) ? before->base : before->name;
-    for (size_t i = 0; level >= TRIAL_LEVEL && state.failed == 0 && i < answer->restings_count; i++) {
+    for (size_t i = 0; state.failed == 0 && i < answer->restings_count; i++) {
         if (bytes_equal(answer->restings[i].model, host) && answer->restings[i].rest != PROTO_REST_AWAKE) {
             return STATUS_OK; /* the rollout wakes it */
         }
@@ -463,7 +453,7 @@ static enum status check_deploy(struct manage *manage, uint64_t level, const str
 }
 
 /* Proposes `after` for the model as it was read: whoever was quicker keeps what is theirs. *giving: to be closed. */
-static enum status propose(struct manage *manage, uint64_t level, const struct proto_view_model *before,
+static enum status propose(struct manage *manage, const struct proto_view_model *before,
                            struct proto_view_model *after, struct giving **giving, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
@@ -472,7 +462,7 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
     const bool restarts = has_new_files || (settings_effects(before, after) & SETTING_RESTARTS_ENGINES) != 0;
     struct proto_cmd_model_put command = {.expected_index = before->changed_index, .has_new_files = has_new_files};
     struct golden_file golden;
-    enum status status = options->is_deploy ? check_deploy(manage, level, before, restarts, error) : STATUS_OK;
+    enum status status = options->is_deploy ? check_deploy(manage, before, restarts, error) : STATUS_OK;
     command.policy = policy_of(after);
     const bool lacks_canary = command.policy.max_cost.length > 0 && command.policy.canary.length == 0;
     if (options->is_deploy && (!policy_has_gates(&command.policy) || lacks_canary)) {
@@ -482,7 +472,7 @@ static enum status propose(struct manage *manage, uint64_t level, const struct p
         after->memory_bytes = 0; /* the nodes reckon it */
         status = golden_file_policy(manage->dir, after, &golden, &command.policy, error);
         status = status == STATUS_OK && !settings_are_of_adapter(after)
-                     ? rolling_confirm_model(manage, level, after, has_new_files, error)
+                     ? rolling_confirm_model(manage, after, has_new_files, error)
                      : status;
     } else if (status == STATUS_OK && (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0) {
         status = cutoff_confirm_model(manage, after, error);
@@ -514,10 +504,9 @@ static enum status change_once(struct manage *manage, struct error *error)
     }
     struct proto_view_model *before = settings_clone(model), *after; /* they outlive the answer */
     struct giving *giving = NULL;
-    const uint64_t level = wanted->level;
     if ((status = change_record(manage, before, &after, error)) == STATUS_OK &&
         (status = check_adapters(manage, before, after, error)) == STATUS_OK &&
-        (status = propose(manage, level, before, after, &giving, error)) == STATUS_OK) {
+        (status = propose(manage, before, after, &giving, error)) == STATUS_OK) {
         status = wait_for(manage, giving, name, after->replicas, error);
     }
     giving_close(giving);

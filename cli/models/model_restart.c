@@ -10,7 +10,6 @@
 #include "cli/common/command.h"
 #include "cli/models/rolling.h"
 #include "cli/models/served.h"
-#include "proto/levels.h"
 #include "proto/policy.h"
 
 struct restart_options {
@@ -49,7 +48,7 @@ static enum status choose_replica(struct manage *manage, const struct proto_view
     return rolling_confirm_pause(manage, error);
 }
 
-static enum status restart_model(struct manage *manage, uint64_t level, struct proto_view_model *model,
+static enum status restart_model(struct manage *manage, struct proto_view_model *model,
                                  struct error *error)
 {
     const struct restart_options *options = (const void *)manage->options;
@@ -58,7 +57,7 @@ static enum status restart_model(struct manage *manage, uint64_t level, struct p
         bytes_is(model->name, manage->words[0]) ? STATUS_OK : choose_replica(manage, model, &command.replica, error);
     if (status == STATUS_OK && command.replica.length == 0 && !model->on_trial && model->rest != PROTO_REST_RESTING) {
         policy_clear_gates(model);
-        status = rolling_confirm_model(manage, level, model, true, error);
+        status = rolling_confirm_model(manage, model, true, error);
     }
     if (status != STATUS_OK ||
         (status = manage_propose(manage, PROTO_CMD_MODEL_RESTART, &command, error)) != STATUS_OK) {
@@ -74,7 +73,6 @@ static enum status restart_model(struct manage *manage, uint64_t level, struct p
 static enum status restart(struct manage *manage, struct error *error)
 {
     const char *name = manage->words[0], *slash = strrchr(name, '/');
-    const unsigned level = PROTO_COMMAND_LEVEL(cmd_model_restart);
     const struct proto_wanted *wanted;
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
     if (status != STATUS_OK) {
@@ -85,13 +83,9 @@ static enum status restart(struct manage *manage, struct error *error)
     if (found == NULL) {
         return manage_unknown("model", name, wanted->models, sizeof(wanted->models[0]), wanted->models_count, error);
     }
-    if (wanted->level < level) {
-        return error_set(error, STATUS_UNSUPPORTED, "restarts need every member to run shoal %s or newer",
-                         proto_level_version(level));
-    }
     manage->guards_pause = true;
     struct proto_view_model *model = settings_clone(found); /* it outlives the answer */
-    status = restart_model(manage, wanted->level, model, error);
+    status = restart_model(manage, model, error);
     mem_free(model);
     return status;
 }

@@ -18,12 +18,10 @@
 #include "hub/s3.h"
 #include "model/formats/advice.h"
 #include "proto/files.h"
-#include "proto/levels.h"
 #include "proto/servers.h"
 #include "proto/settings.h"
 
 enum {
-    SURVEY_LEVEL = 4,
     ANSWER_MS = 20000,
     PAUSE_MS = 100,
     START_MS = 3000,
@@ -89,11 +87,6 @@ static enum status find_known(struct search *search, struct error *error)
 {
     const struct proto_wanted *wanted;
     const enum status status = operator_wanted(search->channel, OPERATOR_WITHOUT_KEYS, ANSWER_MS, &wanted, error);
-    if (status == STATUS_OK && wanted->level < SURVEY_LEVEL) {
-        return error_set(error, wanted->level == 0 ? STATUS_AGAIN : STATUS_UNSUPPORTED,
-                         "nodes fetch a new model only when every member runs shoal %s or newer",
-                         proto_level_version(SURVEY_LEVEL));
-    }
     for (size_t i = 0; status == STATUS_OK && search->path == NULL && i < wanted->models_count; i++) {
         char path[sizeof(search->model)];
         if (hub_remote_matches(bytes_to_text(path, sizeof(path), wanted->models[i].path), search->model)) {
@@ -122,10 +115,8 @@ static enum status find_nodes(struct search *search, struct error *error)
     search->nodes = mem_new_array(struct candidate, nodes->nodes_count);
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         const struct proto_node_report *node = &nodes->nodes[i];
-        char version[65]; /* empty until it reports; an older node may have joined later */
-        (void)bytes_to_text(version, sizeof(version), node->inventory.version);
-        if (strverscmp(version, proto_level_version(SURVEY_LEVEL)) >= 0 &&
-            (bytes_is(node->state, "up") || bytes_is(node->state, "cordoned"))) {
+        const bool has_reported = node->inventory.version.length > 0;
+        if (has_reported && (bytes_is(node->state, "up") || bytes_is(node->state, "cordoned"))) {
             struct candidate *candidate = &search->nodes[search->nodes_count++];
             (void)bytes_to_text(candidate->name, sizeof(candidate->name), node->name);
             candidate->rank = rank_of(search, node);

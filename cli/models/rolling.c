@@ -13,7 +13,6 @@
 #include "cli/models/rollout_view.h"
 #include "cli/models/rollout_watch.h"
 #include "cli/models/served.h"
-#include "proto/levels.h"
 
 /* ---- before ------------------------------------------------------------------------------------------------------ */
 
@@ -72,13 +71,9 @@ static enum status confirm_in(struct manage *manage, const struct proto_fleet *s
     return status;
 }
 
-enum status rolling_confirm_model(struct manage *manage, uint64_t level, const struct proto_view_model *after,
+enum status rolling_confirm_model(struct manage *manage, const struct proto_view_model *after,
                                   bool has_new_files, struct error *error)
 {
-    if (level < PROTO_COMMAND_LEVEL(cmd_model_promote)) { /* and its leader may not know what a forecast needs */
-        fprintf(stderr, "Warning: " FORECAST_NO_VERSIONS "\n", (const char *)after->name.data);
-        return rolling_confirm_pause(manage, error);
-    }
     struct forecast_disks disks = {0};
     const struct proto_fleet *state;
     rolling_ask_for_disks(manage, &disks);

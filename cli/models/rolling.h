@@ -16,7 +16,7 @@ MUST_CHECK enum status rolling_confirm(struct manage *manage, const struct forec
 MUST_CHECK enum status rolling_confirm_pause(struct manage *manage, struct error *error);
 /* As rolling_confirm, for a change of one model that restarts its engines, in a cluster of that format level. It replaces the
  * coordinators' last answer, so `after` must not point into that. */
-MUST_CHECK enum status rolling_confirm_model(struct manage *manage, uint64_t level,
+MUST_CHECK enum status rolling_confirm_model(struct manage *manage,
                                              const struct proto_view_model *after, bool has_new_files,
                                              struct error *error);
 

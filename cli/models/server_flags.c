@@ -423,8 +423,8 @@ static enum status add_value(struct translation *it, const struct yaml *value)
     return status;
 }
 
-/* Whether `false` in a file becomes this --no-… flag. Nodes of 0.7.0 refuse the negations of these common switches. They are off
- * by default, so leaving them out changes nothing, and keeps the file working on such nodes. */
+/* Whether `false` in a file becomes this --no-… flag. These common switches are off by default, and stored models
+ * lack their negations, so adding one would restart a model for nothing. */
 static bool needs_negation(const struct translation *it, struct proto_argument *negated)
 {
     static const char off[] =

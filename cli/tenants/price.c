@@ -12,7 +12,6 @@
 #include "cli/common/table.h"
 #include "cli/tenants/price.h"
 #include "operate/money.h"
-#include "proto/levels.h"
 #include "proto/passed.h"
 #include "proto/settings.h"
 
@@ -186,7 +185,6 @@ static enum status set(struct manage *manage, struct error *error)
         command = (struct proto_cmd_model_put){.model = *model, .expected_index = model->changed_index};
         command.model.changed_index = 0; /* the coordinators' to say */
         apply(&options->prices, &command.model);
-        command.model.cached_follows &= wanted->level >= PROTO_FIELD_LEVEL(view_model, cached_follows);
         status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {

@@ -334,7 +334,7 @@ static size_t add_labels(const struct child *child, struct child_command *comman
     return at;
 }
 
-/* The routers share one folder of files and batches: by links, since a router of an older release has no --batches. */
+/* The routers share one folder of files and batches, by links in their state folders. */
 static void share_batches(const char *dir, const char *router)
 {
     char *shared = file_join(dir, "batches"), *state = file_join(dir, router), *link_path = file_join(state, "batches");

@@ -38,8 +38,8 @@ static bool has_key_of_a_coordinator(const char *dir, const struct members *memb
     return found;
 }
 
-/* Commands dial keys/coordinators rather than members.json. Where `up` of 0.3.0 or older has taken over an operator's
- * folder, that file still leads to the real cluster, whose coordinators no program in this folder knows. */
+/* Commands dial keys/coordinators rather than members.json. In a stored folder that `up` once took over from an
+ * operator, that file still leads to the real cluster, whose coordinators no program in this folder knows. */
 static bool dials_another_cluster(const char *dir, const struct members *members)
 {
     struct directory dialled = {0}, known = {0};

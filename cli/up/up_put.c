@@ -17,12 +17,6 @@
 
 enum { ANSWERS_END_US = 30000000 };
 
-/* A cluster at its first start has format level 0, which knows no conditions; nobody else changes anything then. */
-static bool knows_conditions(const struct proto_wanted *wanted)
-{
-    return wanted->level > 0;
-}
-
 static enum status ask_wanted(struct up *up, const struct proto_wanted **out, struct error *error)
 {
     return operator_wanted(up->channel, OPERATOR_WITH_KEYS, up_ms_left(up), out, error);
@@ -33,7 +27,7 @@ static enum status put_tenant(struct up *up, bool is_new, struct error *error)
     uint8_t secret[32];
     crypto_random(secret, sizeof(secret));
     const struct proto_cmd_tenant_put command = {
-        .tenant = {.name = bytes_of_text("default"), .secret = bytes_of(secret, sizeof(secret))}, .is_new = is_new};
+        .tenant = {.name = bytes_of_text("default"), .secret = bytes_of(secret, sizeof(secret))}, .is_new = true};
     enum status status = operator_propose(up->channel, PROTO_CMD_TENANT_PUT, &command, up_ms_left(up), error);
     crypto_wipe(secret, sizeof(secret));
     return status == STATUS_EXISTS ? STATUS_OK : status;
@@ -87,7 +81,6 @@ enum status up_put_access(struct up *up, struct error *error)
     if (up->chats[0] == '\0') { /* not after another try with other ports */
         snprintf(up->chats, sizeof(up->chats), "%s", up->client.model);
     }
-    const bool is_new = knows_conditions(wanted);
     const bool has_key = up->client.api_key[0] != '\0', is_known = has_key && is_valid(wanted, up->client.api_key);
     if (has_key && !is_known && up->was_logged) {
         up_say(up, "the API key in client.json was revoked or has expired: here is a new one");
@@ -127,7 +120,7 @@ static enum status apply_options(const struct up *up, const struct proto_wanted 
 
 static enum status add_model(struct up *up, const struct proto_wanted *wanted, struct error *error)
 {
-    struct proto_cmd_model_put command = {.model = up_record(&up->asked), .is_new = knows_conditions(wanted)};
+    struct proto_cmd_model_put command = {.model = up_record(&up->asked), .is_new = true};
     struct served_lists lists;
     enum status status = apply_options(up, wanted, &lists, &command.model, error); /* beyond up.json */
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
@@ -137,12 +130,12 @@ static enum status add_model(struct up *up, const struct proto_wanted *wanted, s
     return status == STATUS_OK ? propose_model(up, &command, error) : status;
 }
 
-static enum status confirm(struct up *up, uint64_t level, const struct proto_view_model *after, struct error *error)
+static enum status confirm(struct up *up, const struct proto_view_model *after, struct error *error)
 {
     const struct manage_options options = {0};
     struct manage manage = {
         .command = "up", .options = &options, .channel = up->channel, .deadline_us = up->deadline_us};
-    const enum status status = rolling_confirm_model(&manage, level, after, false, error);
+    const enum status status = rolling_confirm_model(&manage, after, false, error);
     up->deadline_us = manage.deadline_us;
     return status;
 }
@@ -161,7 +154,6 @@ static enum status change_model(struct up *up, const struct proto_wanted *wanted
         command.model.source = command.model.files = (struct bytes){0}; /* of what was there */
     }
     struct served_lists lists;
-    const uint64_t level = wanted->level;
     enum status status = apply_options(up, wanted, &lists, &command.model, error);
     status = status == STATUS_OK ? model_pipeline_check(model, &command.model, error) : status;
     if (status != STATUS_OK) {
@@ -175,7 +167,7 @@ static enum status change_model(struct up *up, const struct proto_wanted *wanted
     struct proto_view_model *after = settings_clone(&command.model);
     command.model = *after;
     if (up->runs && (settings_effects(model, after) & SETTING_RESTARTS_ENGINES) != 0) {
-        status = confirm(up, level, after, error);
+        status = confirm(up, after, error);
     }
     if (status == STATUS_OK && (is_moved || served_is_said(said))) {
         status = propose_model(up, &command, error);

@@ -7,7 +7,7 @@
  * quota until every router has reported, or the quotas of the silent ones have expired. If a router is lost in the same
  * minute as the leader, what it admitted is forgotten.
  *
- * A request that names an older leader may be stale, and its router may hold more by now. So the answer only repeats
+ * A request that names a former leader may be stale, and its router may hold more by now. So the answer only repeats
  * its quotas; the router's next request names this leader. Pure: no clock, no socket. */
 #ifndef SHOAL_COORDINATOR_ACCOUNTING_LIMITS_H
 #define SHOAL_COORDINATOR_ACCOUNTING_LIMITS_H

@@ -324,7 +324,6 @@ enum status control_router_report(struct control *control, const struct proto_ro
     }
     router->view_index = view_index;
     mem_free(router->unreached);
-    router->tells_unreached = report->tells_unreached;
     router->unreached_count = report->unreached_count;
     router->unreached =
         report->unreached_count > 0 ? mem_dup(report->unreached, report->unreached_count * sizeof(uint32_t)) : NULL;
@@ -390,7 +389,7 @@ static void propose_node(struct control_commands *commands, const struct fsm *fs
     struct control_command *command = control_add_command(commands, PROTO_CMD_NODE);
     if (command != NULL) {
         command->any.cmd_node.node = *node;
-        control_tell_devices(fsm, known, heard, command->devices, &command->any.cmd_node.node);
+        control_tell_devices(known, heard, command->devices, &command->any.cmd_node.node);
     }
 }
 
@@ -403,7 +402,7 @@ static bool is_unfit(const struct fsm_node *known, const struct control_node *he
 
 static bool node_differs(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard)
 {
-    return control_devices_differ(fsm, known, heard) || known->state == PROTO_NODE_DOWN ||
+    return control_devices_differ(known, heard) || known->state == PROTO_NODE_DOWN ||
            known->incarnation != heard->incarnation || known->cores != heard->cores ||
            known->memory_bytes != heard->memory_bytes || known->unfit != is_unfit(known, heard) ||
            strcmp(known->host, heard->host) != 0 || strcmp(known->key, heard->key) != 0;

@@ -216,7 +216,6 @@ struct control_router {
     struct control_channel channel;
     struct labels labels;
     uint64_t wake_ms;
-    bool tells_unreached;
     uint32_t *unreached; /* as in router_report */
     size_t unreached_count;
     uint64_t judged_us;                  /* when control_verdicts last compared those with the tally */
@@ -476,9 +475,9 @@ void control_tell_demotions(const struct fsm *fsm, struct arena *arena, struct p
 /* control_devices.c */
 void control_take_devices(struct control_node *node, const struct proto_inventory *inventory);
 /* As the log shall have them of a node that was heard, in a list of the node's own. */
-void control_tell_devices(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard,
+void control_tell_devices(const struct fsm_node *known, const struct control_node *heard,
                           struct proto_device list[FSM_DEVICES_MAX], struct proto_view_node *to);
-bool control_devices_differ(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard);
+bool control_devices_differ(const struct fsm_node *known, const struct control_node *heard);
 /* Appends "GPU 2" or "GPUs 0, 1". */
 void control_name_devices(uint64_t devices, struct buf *out);
 /* What is wrong with the node's driver, or which GPUs are not fully available and why; empty: nothing. `heard` may be NULL. */

@@ -6,7 +6,6 @@
 #include "base/utf8.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 
 enum { TROUBLE_BYTES = 128, TROUBLES_BYTES_MAX = 4096 };
 
@@ -24,48 +23,32 @@ void control_take_devices(struct control_node *node, const struct proto_inventor
     }
 }
 
-/* Whether the log has them as the agent tells: not before all can read that, and not while it can't list them. */
-static bool is_news(const struct fsm *fsm, const struct control_node *heard)
+/* Whether the log has them as the agent tells: not while it can't list them. */
+static bool is_news(const struct control_node *heard)
 {
-    return fsm->level >= PROTO_FIELD_LEVEL(view_node, devices) && !heard->seeks_devices &&
-           (heard->devices_count > 0 || heard->driver_fault[0] == '\0');
+    return !heard->seeks_devices && (heard->devices_count > 0 || heard->driver_fault[0] == '\0');
 }
 
-static bool logs_health(const struct fsm *fsm)
-{
-    return fsm->level >= PROTO_COMMAND_LEVEL(cmd_gpu_cordon);
-}
-
-/* Until the log can say more, an unhealthy GPU is one without memory. */
-static struct proto_device for_log(const struct fsm_device *device, bool has_health)
-{
-    const struct proto_device told = fsm_device_told(device);
-    return has_health ? told
-                      : (struct proto_device){.kind = told.kind,
-                                              .memory_bytes = told.fault.length > 0 ? 0 : told.memory_bytes};
-}
-
-void control_tell_devices(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard,
+void control_tell_devices(const struct fsm_node *known, const struct control_node *heard,
                           struct proto_device list[FSM_DEVICES_MAX], struct proto_view_node *to)
 {
-    const bool news = heard != NULL && is_news(fsm, heard);
+    const bool news = heard != NULL && is_news(heard);
     const struct fsm_device *from = news ? heard->devices : known != NULL ? known->devices : NULL;
     to->devices = list;
     to->devices_count = news ? heard->devices_count : known != NULL ? known->devices_count : 0;
     for (size_t i = 0; i < to->devices_count; i++) {
-        list[i] = for_log(&from[i], logs_health(fsm));
+        list[i] = fsm_device_told(&from[i]);
     }
 }
 
-bool control_devices_differ(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard)
+bool control_devices_differ(const struct fsm_node *known, const struct control_node *heard)
 {
-    if (!is_news(fsm, heard)) {
+    if (!is_news(heard)) {
         return false;
     }
-    const bool has_health = known->devices_count > 0 && logs_health(fsm);
     bool differ = known->devices_count != heard->devices_count;
     for (size_t i = 0; !differ && i < known->devices_count; i++) {
-        const struct proto_device told = for_log(&heard->devices[i], has_health);
+        const struct proto_device told = fsm_device_told(&heard->devices[i]);
         struct fsm_device copy = known->devices[i];
         differ = fsm_device_take(&copy, &told);
     }

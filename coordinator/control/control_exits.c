@@ -4,7 +4,6 @@
  * next heartbeat, or nobody leads meanwhile. The stages of a chain end together: that is one exit, for the replica's reason. */
 #include "coordinator/control/control.h"
 #include "proto/audit.h"
-#include "proto/levels.h"
 
 /* Sets exits and reason. False: the log has them. */
 static bool find_news(const struct control *control, const struct fsm_replica *replica,
@@ -29,8 +28,7 @@ static bool find_news(const struct control *control, const struct fsm_replica *r
 
 void control_step_exits(const struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
-    for (size_t i = 0;
-         fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_exit) && control->time_s != 0 && i < fsm->replicas.count; i++) {
+    for (size_t i = 0; control->time_s != 0 && i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         struct proto_cmd_replica_exit news = {
             .replica = bytes_of_text(replica->name), .epoch = replica->epoch, .wall_s = control->time_s};

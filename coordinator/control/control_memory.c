@@ -13,7 +13,6 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "coordinator/control/control.h"
-#include "proto/levels.h"
 #include "proto/settings.h"
 
 enum { TOLERANCE = 20 }; /* 1 / 20 of the number */
@@ -105,7 +104,7 @@ static uint64_t better_number(const struct finding *finding, bool any_lacks_room
 
 bool control_step_memory(struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
-    if (fsm->level < PROTO_COMMAND_LEVEL(cmd_model_memory) || control_has_seen(control, fsm, control->needs_index)) {
+    if (control_has_seen(control, fsm, control->needs_index)) {
         return false;
     }
     struct finding *findings = find_needs(control, fsm);

@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 
 enum {
     CHAIN_RETURNS_US = 30000000,
@@ -38,7 +37,7 @@ bool control_may_return(struct control *control, const struct fsm *fsm, const st
                         uint64_t now_us)
 {
     bool may = replica->state == PROTO_REPLICA_LOST && replica->endpoint[0] != '\0' && replica->url[0] == '\0' &&
-               replica->retired_index == 0 && fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave);
+               replica->retired_index == 0;
     for (size_t i = 0; i < replica->stages_count && may; i++) {
         const char *node = replica->stages[i].node;
         const struct control_engine *engine = control_engine(control, replica, i);
@@ -87,7 +86,7 @@ void control_pace_note(struct control *control, const struct fsm *fsm, uint64_t 
         const struct fsm_replica *replica = fsm_replica(fsm, actions[i].replica);
         replica = replica != NULL ? replica : fsm_replica(fsm, actions[i].instead_of);
         if (actions[i].kind == PLACE_PUT && replica != NULL &&
-            (replica->state == PROTO_REPLICA_LOST || control_grade_of(control, fsm, replica) != SICKNESS_SOUND)) {
+            (replica->state == PROTO_REPLICA_LOST || control_grade_of(replica) != SICKNESS_SOUND)) {
             struct control_recovery *recovery =
                 fsm_table_put(&control->recoveries, actions[i].replica, sizeof(*recovery));
             recovery->since_us = now_us;

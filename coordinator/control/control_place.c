@@ -17,7 +17,6 @@
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 #include "sched/input/place_settings.h"
 #include "sched/placement/place.h"
 
@@ -163,14 +162,13 @@ bool control_is_warm(struct control *control, const struct fsm_replica *replica,
 static void fill_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
                          struct place_replica *to)
 {
-    const bool can_leave = fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_leave);
     *to = (struct place_replica){.name = replica->name,
                                  .model = replica->model,
                                  .nodes_count = (uint32_t)replica->stages_count,
                                  .reason = replica->reason,
                                  .instead_of = replica->instead_of,
                                  .url = replica->url,
-                                 .serves = can_leave && control_is_ready(control, replica),
+                                 .serves = control_is_ready(control, replica),
                                  .is_lost = replica->state == PROTO_REPLICA_LOST,
                                  .is_starting = replica->state == PROTO_REPLICA_PLACED,
                                  .is_out = replica->state == PROTO_REPLICA_FAILED || fsm_replica_rests(fsm, replica) ||
@@ -182,7 +180,7 @@ static void fill_replica(const struct control *control, const struct fsm *fsm, c
                                  .epoch = replica->epoch,
                                  .version = replica->version,
                                  .is_retired = replica->retired_index != 0};
-    to->may_have_streams = can_leave && replica->state == PROTO_REPLICA_READY && !to->is_out;
+    to->may_have_streams = replica->state == PROTO_REPLICA_READY && !to->is_out;
     for (size_t stage = 0; stage < replica->stages_count; stage++) {
         const struct control_engine *engine = control_engine(control, replica, stage);
         to->nodes[stage] = replica->stages[stage].node;
@@ -490,7 +488,7 @@ static bool waits_for_others(const struct control *control, const struct fsm *fs
     for (size_t i = 0; i < control->nodes.count && fsm->nodes.count < FSM_NODES_MAX; i++) {
         const struct control_node *heard = FSM_AT(control->nodes, control_node, i);
         const struct fsm_node *known = fsm_node(fsm, heard->name);
-        any_joins = any_joins || ((known == NULL || control_devices_differ(fsm, known, heard)) &&
+        any_joins = any_joins || ((known == NULL || control_devices_differ(known, heard)) &&
                                   now_us - MIN_OF(heard->heard_us, now_us) < control->health.suspect_after_us);
     }
     return any_usable && any_joins && now_us - control->leading_since_us < JOIN_US;
@@ -542,7 +540,7 @@ void control_step_placement(struct control *control, const struct fsm *fsm, uint
         question.replicas[i].moves = restless->moves[i];
         question.replicas[i].may_return = control_may_return(control, fsm, replica, now_us);
         question.replicas[i].retry = control_retry_of(control, fsm, replica);
-        question.replicas[i].health = control_grade_of(control, fsm, replica);
+        question.replicas[i].health = control_grade_of(replica);
         question.replicas[i].is_relied_on = control_is_relied_on(control, fsm, replica);
         if (replica->instead_of[0] != '\0') {
             question.replicas[i].serves = control_is_warm(control, replica, now_us);

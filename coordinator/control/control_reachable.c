@@ -153,15 +153,12 @@ void control_explain_unreachable(const struct control *control, const struct fsm
 
 bool control_has_witnesses(const struct control *control)
 {
-    bool has = false;
     for (size_t i = 0; i < control->routers.count; i++) {
-        const struct control_router *router = FSM_AT(control->routers, control_router, i);
-        if (control_hears(control, router) && !router->tells_unreached) {
-            return false;
+        if (control_hears(control, FSM_AT(control->routers, control_router, i))) {
+            return true;
         }
-        has = has || control_hears(control, router);
     }
-    return has;
+    return false;
 }
 
 bool control_node_serves(const struct control *control, const struct fsm *fsm, const char *node)

@@ -12,7 +12,6 @@
 #include "base/check.h"
 #include "coordinator/control/control.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 
 enum { STARTS_MAX = 2, MOVES_MAX = 3, TRIAL_MOVES_MAX = 1, SUSPECTS_MAX = 2 * PLACE_STAGES_MAX };
 
@@ -94,7 +93,7 @@ static void propose(const struct fsm_node *node, uint64_t devices, enum proto_co
 static void hold_out(const struct fsm *fsm, const struct place_suspect *suspect, struct control_commands *commands)
 {
     const struct fsm_node *node = fsm_node(fsm, suspect->node);
-    if (node == NULL || node->unfit || fsm->level < PROTO_COMMAND_LEVEL(cmd_gpu_cordon)) {
+    if (node == NULL || node->unfit) {
         return;
     }
     for (size_t i = 0; i < node->devices_count; i++) {

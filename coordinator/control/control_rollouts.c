@@ -15,7 +15,6 @@
 #include "coordinator/control/control_speeds.h"
 #include "coordinator/control/control_verdicts.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 #include "proto/settings.h"
 #include "sched/release/paired.h"
 
@@ -619,8 +618,7 @@ static bool try_elsewhere(struct control *control, const struct judge *judge, st
 {
     const struct fsm_table replicas = fsm_replicas_of(judge->fsm, judge->rollout->name);
     struct control_trial *trial = fsm_table_put(&control->trials, judge->rollout->name, sizeof(*trial));
-    if (trial->retried_version == judge->rollout->version ||
-        judge->fsm->level < PROTO_COMMAND_LEVEL(cmd_replica_verdict)) {
+    if (trial->retried_version == judge->rollout->version) {
         return false;
     }
     for (size_t i = 0; i < replicas.count; i++) {
@@ -682,10 +680,6 @@ void control_step_rollouts(struct control *control, const struct fsm *fsm, uint6
         if (event != ROLLOUT_STAY && control->time_s != 0) {
             struct control_command *command = control_add_command(commands, PROTO_CMD_ROLLOUT_STEP);
             command->result = judge.result;
-            if (fsm->level < PROTO_FIELD_LEVEL(rollout_counts, cost_permille)) { /* the detail has it, too */
-                struct proto_rollout_counts *counts = &command->result.counts;
-                counts->cost_permille = counts->cost_low_permille = counts->cost_high_permille = 0;
-            }
             command->any.cmd_rollout_step =
                 (struct proto_cmd_rollout_step){.model = bytes_of_text(rollout->name),
                                                 .trial = rollout->trial,

@@ -3,12 +3,11 @@
  * Nobody is there to choose --accept-loss. A replica that no other node has room for leaves as soon as another replica
  * serves its model and its confined tenants; the last one serves on until the deadline, in case room appears. */
 #include "coordinator/control/control.h"
-#include "proto/levels.h"
 
 /* One node in a step, so that two do not each count on the other's replicas. */
 void control_step_stops(const struct control *control, const struct fsm *fsm, struct control_commands *commands)
 {
-    if (fsm->level < PROTO_COMMAND_LEVEL(cmd_node_stop) || control->time_s == 0) {
+    if (control->time_s == 0) {
         return;
     }
     for (size_t i = 0; i < control->nodes.count; i++) {

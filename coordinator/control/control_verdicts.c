@@ -10,7 +10,6 @@
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/audit.h"
-#include "proto/levels.h"
 
 enum {
     REPORTED_US = 5000000,
@@ -258,7 +257,7 @@ static void judge(struct control *control, const struct fsm *fsm, const struct f
         const bool is_overruled =
             logged->is_pardoned && (rule->is_found_by_routers || rule->use != SICKNESS_USE_ALWAYS);
         const bool counts =
-            rule->severity > sickness_rules[worst].severity && rule->level <= fsm->level && !is_overruled;
+            rule->severity > sickness_rules[worst].severity && !is_overruled;
         const char *found = counts ? evidence_for(control, replica, cause, symptoms) : NULL;
         if (found != NULL && (cause == logged->sickness || is_within_cap(fsm, replica, cause, commands))) {
             worst = cause;
@@ -290,9 +289,6 @@ void control_step_verdicts(struct control *control, const struct fsm *fsm, struc
         if (control->stepped_us >= FSM_AT(control->findings, findings, i)->until_us) {
             fsm_table_remove(&control->findings, control->findings.items[i]);
         }
-    }
-    if (fsm->level < PROTO_COMMAND_LEVEL(cmd_replica_verdict)) {
-        return;
     }
     for (size_t i = 0; i < control->routers.count; i++) {
         struct control_router *router = control->routers.items[i];
@@ -339,17 +335,9 @@ void control_describe_verdict(const struct fsm_replica *replica, const struct fs
     buf_free(&gpus);
 }
 
-enum sickness_grade control_grade_of(const struct control *control, const struct fsm *fsm,
-                                     const struct fsm_replica *replica)
+enum sickness_grade control_grade_of(const struct fsm_replica *replica)
 {
     const struct sickness_rule *rule = &sickness_rules[replica->verdict.sickness];
-    if (fsm->level >= PROTO_COMMAND_LEVEL(cmd_replica_verdict) || fsm->level < PROTO_COMMAND_LEVEL(cmd_replica_leave)) {
-        return rule->is_found_by_routers && replica->url[0] != '\0'
-                   ? SICKNESS_SOUND
-                   : rule->grade; /* a substitute would get the same server */
-    }
-    if (control_sight_of(control, replica) == SIGHT_UNREACHABLE) {
-        return SICKNESS_UNREACHED;
-    }
-    return control_keeps_crashing(control, replica) ? SICKNESS_DOUBTED : SICKNESS_SOUND;
+    const bool is_attached = replica->url[0] != '\0'; /* a substitute would get the same server */
+    return rule->is_found_by_routers && is_attached ? SICKNESS_SOUND : rule->grade;
 }

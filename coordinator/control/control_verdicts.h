@@ -19,9 +19,8 @@ struct fsm_verdict control_suspicion_of(const struct control *control, const str
 void control_describe_verdict(const struct fsm_replica *replica, const struct fsm_verdict *verdict,
                               char out[PLACE_REASON_MAX + 1]);
 
-/* For placement. Below format level 5 there are no verdicts, and it goes by the leader's own detectors. */
-enum sickness_grade control_grade_of(const struct control *control, const struct fsm *fsm,
-                                     const struct fsm_replica *replica);
+/* For placement. */
+enum sickness_grade control_grade_of(const struct fsm_replica *replica);
 bool control_is_relied_on(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica);
 
 #endif

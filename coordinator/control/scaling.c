@@ -15,7 +15,6 @@
 #include "coordinator/control/control_schedule.h"
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/levels.h"
 #include "proto/settings.h"
 #include "sched/placement/scale.h"
 #include "sched/prefix.h"
@@ -102,11 +101,6 @@ void scaling_free(struct scaling *scaling)
     *scaling = (struct scaling){0};
 }
 
-static bool is_enabled(const struct fsm *fsm)
-{
-    return fsm->level >= PROTO_COMMAND_LEVEL(cmd_model_scale);
-}
-
 static bool is_older(uint64_t then_us, uint64_t now_us, uint64_t age_us)
 {
     return now_us - MIN_OF(then_us, now_us) >= age_us;
@@ -160,8 +154,7 @@ void scaling_take(struct scaling *scaling, const struct fsm *fsm, const struct p
     char name[FSM_NAME_MAX + 1];
     (void)format_into(name, sizeof(name), "%.*s@%" PRIx64, (int)report->name.length, (const char *)report->name.data,
                       report->incarnation);
-    if (!is_enabled(fsm) ||
-        (scaling->senders.count == SENDERS_MAX && fsm_table_find(&scaling->senders, name) == NULL)) {
+    if (scaling->senders.count == SENDERS_MAX && fsm_table_find(&scaling->senders, name) == NULL) {
         return;
     }
     struct sender *sender = fsm_table_put(&scaling->senders, name, sizeof(*sender));
@@ -280,7 +273,7 @@ static void sum_up_routers(struct scaling *scaling, uint64_t now_us)
                 model->sample.held += (double)last->counts.held;
                 model->sample.queued_s += (double)last->counts.queued_us / 1e6;
                 model->open += last->counts.open;
-                const struct proto_traffic_origins *origins = &last->counts.origins; /* older routers report none */
+                const struct proto_traffic_origins *origins = &last->counts.origins;
                 model->user_streams += origins->other_streams > 0 ? origins->user_streams : last->counts.open;
                 model->other_streams += origins->other_streams;
                 model->batch_streams = MAX_OF(model->batch_streams, last->counts.batch_streams);
@@ -655,7 +648,7 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
 void scaling_step(struct control *control, const struct fsm *fsm, uint64_t now_us, struct control_commands *commands)
 {
     struct scaling *scaling = &control->scaling;
-    if (scaling->seen_index != fsm->index && is_enabled(fsm)) {
+    if (scaling->seen_index != fsm->index) {
         follow_models(scaling, fsm);
         time_starts(control, fsm, now_us);
         scaling->seen_index = fsm->index;

@@ -33,14 +33,8 @@ static void set(struct upkeep_obstacle *obstacle, const char *role, const char *
 
 static const char too_old[] = "is too old: restart it with this version of shoal";
 
-/* At level 0 no command removes a member, and the members file is the only way to give one up. */
-static const char *silent(uint64_t level)
-{
-    return level == 1
-               ? "is silent, and may be too old: restart it with this version of shoal, or remove it from "
-                 "the coordinators' members.json"
-               : "is silent, and may be too old: restart it with this version of shoal, or use `shoal member remove`";
-}
+static const char silent[] =
+    "is silent, and may be too old: restart it with this version of shoal, or use `shoal member remove`";
 
 static void look_at_coordinators(const struct peers *peers, uint64_t now_us, bool is_new, uint64_t level,
                                  struct upkeep_obstacle *obstacle)
@@ -63,14 +57,14 @@ static void look_at_others(const struct control *control, uint64_t now_us, uint6
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
         if (router->level < level) {
-            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent(level),
+            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent,
                 false);
         }
     }
     for (size_t i = 0; i < control->nodes.count; i++) {
         const struct control_node *node = FSM_AT(control->nodes, control_node, i);
         if (node->level < level) {
-            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent(level), false);
+            set(obstacle, "node", node->name, now_us - node->heard_us < IN_CONTACT_US ? too_old : silent, false);
         }
     }
 }
@@ -88,26 +82,41 @@ static bool is_member(const struct roster *roster, const char *node)
 /* What a former leader has heard is lost, so a node of the state counts as too old until it says otherwise. Only while it is
  * a member. */
 static void look_for_unheard(const struct fsm *fsm, const struct control *control, const struct roster *roster,
-                             bool is_new, uint64_t level, struct upkeep_obstacle *obstacle)
+                             bool is_new, struct upkeep_obstacle *obstacle)
 {
     for (size_t i = 0; i < fsm->nodes.count; i++) {
         const char *name = FSM_AT(fsm->nodes, fsm_node, i)->name;
         if (control_node(control, name) == NULL && is_member(roster, name)) {
-            set(obstacle, "node", name, is_new ? "has not reported yet" : silent(level), is_new);
+            set(obstacle, "node", name, is_new ? "has not reported yet" : silent, is_new);
         }
     }
+}
+
+/* A majority must go on after it, since older coordinators exit. The others get a moment to report, so that a new cluster begins
+ * at the highest level. */
+static bool may_reach_floor(const struct peers *peers, bool is_new)
+{
+    size_t voters = 0, able = 0;
+    for (size_t i = 0; i < peers->count; i++) {
+        voters += !peers->list[i].is_guest;
+        able += !peers->list[i].is_guest && peers->list[i].level >= PROTO_LEVEL_FLOOR;
+    }
+    return able == voters || (able > voters / 2 && !is_new);
 }
 
 unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
                       const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle)
 {
     const uint64_t leading_us = now_us - control->leading_since_us;
-    unsigned level = fsm->level;
+    unsigned level = MAX_OF(fsm->level, (unsigned)PROTO_LEVEL_FLOOR);
     *obstacle = (struct upkeep_obstacle){0};
+    if (fsm->level < PROTO_LEVEL_FLOOR && !may_reach_floor(peers, leading_us < PATIENCE_US)) {
+        return fsm->level;
+    }
     for (; level < PROTO_LEVEL; level++) {
         look_at_coordinators(peers, now_us, leading_us < PATIENCE_US, level + 1, obstacle);
         look_at_others(control, now_us, level + 1, obstacle);
-        look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, level + 1, obstacle);
+        look_for_unheard(fsm, control, roster, leading_us < NODES_PATIENCE_US, obstacle);
         if (leading_us < SETTLED_AFTER_US && (fsm->models.count > 0 || fsm->keys.count > 0)) {
             set(obstacle, "the", "leader", "was just elected and has not heard from every member yet", true);
         }
@@ -130,33 +139,12 @@ static enum status check_model_put(const struct fsm *fsm, const struct proto_mes
     if (model != NULL) {
         whole.any.cmd_model_put.model = *model->spec;
         settings_copy_state(&whole.any.cmd_model_put.model, NULL); /* which no command can drop */
-        whole.any.cmd_model_put.model.cached_follows = false;      /* without it, the price counts as given */
     }
     const unsigned level = proto_level_of(&whole);
-    return level <= MAX_OF(known, (uint64_t)1)
-               ? STATUS_OK
-               : error_set(error, STATUS_INVALID,
-                           "model %s has settings that this shoal would drop; change it with shoal %s or newer", name,
-                           proto_level_version(level));
-}
-
-/* Without its `subject`, an issuer's people would become others. */
-static enum status check_put(const struct fsm *fsm, const struct proto_message *command, uint64_t known,
-                             struct error *error)
-{
-    char name[FSM_NAME_MAX + 1];
-    if (command->opcode != PROTO_CMD_ISSUER_PUT) {
-        return check_model_put(fsm, command, known, error);
-    }
-    FSM_SET(name, command->any.cmd_issuer_put.issuer.name);
-    const struct fsm_issuer *issuer = fsm_table_find(&fsm->issuers, name);
-    const unsigned level = issuer != NULL ? proto_level_of(&(struct proto_message){
-                                                .opcode = PROTO_CMD_ISSUER_PUT, .any.cmd_issuer_put = {*issuer->spec}})
-                                          : 0;
     return level <= known
                ? STATUS_OK
                : error_set(error, STATUS_INVALID,
-                           "issuer %s has settings that this shoal would drop; change it with shoal %s or newer", name,
+                           "model %s has settings that this shoal would drop; change it with shoal %s or newer", name,
                            proto_level_version(level));
 }
 
@@ -164,19 +152,22 @@ enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, u
 {
     struct arena arena;
     struct proto_message message, change;
+    if (proto_check_floor("this command", known, "install " PROTO_LEVEL_VERSION " here", error) != STATUS_OK) {
+        return error->status;
+    }
     if (known >= fsm->level) {
         return STATUS_OK;
     }
     arena_init(&arena, COMMAND_ARENA_BYTES);
     enum status status = proto_decode(command, &arena, &message, error);
     if (status == STATUS_OK) {
-        status = check_put(fsm, &message, known, error);
+        status = check_model_put(fsm, &message, known, error);
     }
     const struct proto_cmd_apply *apply = &message.any.cmd_apply;
     for (size_t i = 0; status == STATUS_OK && message.opcode == PROTO_CMD_APPLY && i < apply->changes_count; i++) {
         status = proto_decode(apply->changes[i].command, &arena, &change, error);
         if (status == STATUS_OK) {
-            status = check_put(fsm, &change, known, error);
+            status = check_model_put(fsm, &change, known, error);
         }
     }
     arena_free(&arena);
@@ -210,7 +201,7 @@ size_t upkeep_expired_keys(const struct fsm *fsm, uint64_t from_s, uint64_t time
 uint64_t upkeep_hour(const struct fsm *fsm, uint64_t time_s)
 {
     const uint64_t hour = (time_s - MIN_OF(time_s % DAY_S, (uint64_t)HOUR_LATE_S)) / HOUR_S; /* budgets renew on time */
-    return fsm->level > 0 && hour > fsm->hour && hour <= UINT32_MAX ? hour : 0;
+    return hour > fsm->hour && hour <= UINT32_MAX ? hour : 0;
 }
 
 uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn)
@@ -221,5 +212,5 @@ uint64_t upkeep_next_incarnation(uint64_t before, uint32_t drawn)
 bool upkeep_is_outranked(const struct fsm *fsm, uint64_t heard)
 {
     const bool was_restored = fsm->incarnation >> INCARNATION_DRAWN_BITS != 0;
-    return was_restored && fsm->level > 0 && heard > fsm->incarnation && heard >> INCARNATION_BITS == 0;
+    return was_restored && heard > fsm->incarnation && heard >> INCARNATION_BITS == 0;
 }

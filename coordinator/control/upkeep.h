@@ -15,12 +15,13 @@ struct upkeep_obstacle {
 };
 
 /* The highest level that may be proposed now, and what keeps it from the next one; the state's own when there is nothing
- * to raise. All coordinators have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard. */
+ * to raise. All coordinators have to be heard, and all nodes of the state that are members; no router or agent may have been too old when last heard.
+ * The floor needs only a majority of the coordinators. */
 unsigned upkeep_level(const struct fsm *fsm, const struct control *control, const struct peers *peers,
                       const struct roster *roster, uint64_t now_us, struct upkeep_obstacle *obstacle);
 
 /* An operator's program reads a model, changes it and proposes it whole, without the settings that it doesn't know.
- * STATUS_INVALID: the command would take such settings away. `known`: the level of the operator's program. */
+ * STATUS_INVALID: the command would take such settings away. STATUS_UNSUPPORTED: the program is below the floor. `known`: the level of the operator's program. */
 MUST_CHECK enum status upkeep_check_operator(const struct fsm *fsm, struct bytes command, uint64_t known,
                                              struct error *error);
 

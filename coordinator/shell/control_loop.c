@@ -166,7 +166,7 @@ static void log_command(const struct control_command *command)
 static void propose_members(struct shell *shell)
 {
     size_t proposed = 0;
-    for (size_t i = 0; shell->fsm.level > 0 && i < shell->roster.count && proposed < SEEDS_MAX; i++) {
+    for (size_t i = 0; i < shell->roster.count && proposed < SEEDS_MAX; i++) {
         const struct roster_member *member = &shell->roster.list[i];
         if (!member->is_logged) {
             struct proto_cmd_member_put command = {.member = roster_told(member)};
@@ -250,14 +250,13 @@ static void remove_expired_keys(struct shell *shell)
 static void tell_lost_quorum(struct shell *shell)
 {
     const uint64_t election_s = 4 + 4 * (uint64_t)shell->options.election_ms / 1000; /* at the most */
-    if (shell->quorum_lost_s > election_s && shell->fsm.level >= PROTO_COMMAND_LEVEL(cmd_quorum_back)) {
+    if (shell->quorum_lost_s > election_s) {
         propose_command(shell, PROTO_CMD_QUORUM_BACK, &(struct proto_cmd_quorum_back){shell->quorum_lost_s});
     }
     shell->quorum_lost_s = 0;
 }
 
-/* What the log itself needs: a higher format level, keys that expire, the hour, members. */
-static void step_upkeep(struct shell *shell)
+static void raise_level(struct shell *shell)
 {
     struct upkeep_obstacle obstacle;
     const struct fsm *fsm = &shell->fsm;
@@ -268,6 +267,13 @@ static void step_upkeep(struct shell *shell)
         LOG_I("control", "level_rises", "from=%u to=%u", fsm->level, level);
         propose_command(shell, PROTO_CMD_LEVEL, &command);
     }
+}
+
+/* What the log itself needs: a higher format level, keys that expire, the hour, members. */
+static void step_upkeep(struct shell *shell)
+{
+    const struct fsm *fsm = &shell->fsm;
+    raise_level(shell);
     remove_expired_keys(shell);
     const struct proto_cmd_hour hour = {.hour = upkeep_hour(fsm, shell->control.time_s)};
     if (hour.hour != 0) {
@@ -291,6 +297,10 @@ void shell_control_step(struct shell *shell)
     }
     if (shell->fsm.coordinators_count == 0) {
         propose_cluster(shell);
+        return;
+    }
+    if (shell->fsm.level < PROTO_LEVEL_FLOOR) {
+        raise_level(shell);
         return;
     }
     shell_follow_members(shell); /* nobody that was removed is proposed again */

@@ -282,7 +282,7 @@ void shell_step_voters(struct shell *shell)
         shell->peers[i]->votes = votes;
         shell->reports.list[i].is_guest = !votes && count > 0;
     }
-    if (!shell->leading || shell->fsm.level == 0 || shell->fsm.coordinators_count == 0) {
+    if (!shell->leading || !shell_is_open(shell)) {
         return; /* the state does not say yet who they are */
     }
     struct voters voters;

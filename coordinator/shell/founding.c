@@ -162,13 +162,17 @@ bool shell_knows_claim(const struct shell *shell, const char *name, struct bytes
     if (told != NULL && told->has_claim) {
         return bytes_equal(claim, bytes_of(told->claim, sizeof(told->claim)));
     }
-    /* Level 0 ends when all have been heard together: whoever is missing there has not come yet. */
-    return told != NULL && shell->fsm.level == 0 && peer->heard_us == 0;
+    if (told == NULL || peer->heard_us != 0) {
+        return false;
+    }
+    /* A claim is logged as soon as it is heard, so a coordinator without one has not come yet. */
+    const struct fsm_coordinator *one = fsm_coordinator_of_key(&shell->fsm, peer->member->public_key);
+    return one == NULL || !fsm_has_claim(one);
 }
 
 void shell_log_claims(struct shell *shell)
 {
-    for (size_t i = 0; shell->fsm.level > 0 && i < shell->peers_count; i++) {
+    for (size_t i = 0; i < shell->peers_count; i++) {
         const struct peers_one *told = &shell->reports.list[i];
         const struct member *member = shell->peers[i]->member;
         const struct fsm_coordinator *one = fsm_coordinator_of_key(&shell->fsm, member->public_key);

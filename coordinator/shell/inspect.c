@@ -8,20 +8,18 @@
 enum { SILENT_AFTER_US = 2000000 };
 
 /* NULL: it has not reported to this coordinator. */
-static struct control_channel *channel_of(struct shell *shell, bool is_node, const char *name, uint64_t *level)
+static struct control_channel *channel_of(struct shell *shell, bool is_node, const char *name)
 {
     struct control_node *node = is_node ? fsm_table_find(&shell->control.nodes, name) : NULL;
     struct control_router *router = is_node ? NULL : fsm_table_find(&shell->control.routers, name);
-    *level = node != NULL ? node->level : router != NULL ? router->level : 0;
     return node != NULL ? &node->channel : router != NULL ? &router->channel : NULL;
 }
 
 /* A router that reloads has two processes for a while: the newer connection counts. */
 void shell_keep_channel(struct shell *shell, const struct member *from, uint64_t channel)
 {
-    uint64_t level;
     const uint64_t now_us = loop_now_us(&shell->loop);
-    struct control_channel *kept = channel_of(shell, from->role == MEMBER_NODE, from->name, &level);
+    struct control_channel *kept = channel_of(shell, from->role == MEMBER_NODE, from->name);
     if (kept != NULL && (channel >= kept->number || now_us - kept->heard_us > SILENT_AFTER_US / 2)) {
         *kept = (struct control_channel){channel, now_us};
     }
@@ -35,23 +33,17 @@ static void refuse(struct shell *shell, const struct proto_relay_ask *ask, enum 
 }
 
 /* False: the operator is told why not, or asks again when a new leader has heard everybody. */
-static bool can_answer(struct shell *shell, const struct proto_relay_ask *ask, const char *name, uint64_t heard_us,
-                       uint64_t level)
+static bool can_answer(struct shell *shell, const struct proto_relay_ask *ask, const char *name, uint64_t heard_us)
 {
     struct error error;
     const uint64_t now_us = loop_now_us(&shell->loop);
     const bool is_heard = heard_us != 0 && now_us - heard_us <= SILENT_AFTER_US;
-    if (is_heard && level < RELAY_LEVEL) {
-        refuse(shell, ask,
-               error_set(&error, STATUS_UNSUPPORTED, "%s runs shoal 0.3.0 or older: upgrade it, or look on its host",
-                         name),
-               error.text);
-    } else if (!is_heard && now_us - shell->control.leading_since_us > SILENT_AFTER_US) {
+    if (!is_heard && now_us - shell->control.leading_since_us > SILENT_AFTER_US) {
         refuse(shell, ask,
                error_set(&error, STATUS_UNREACHABLE, "%s is not reporting to the leader: look on its host", name),
                error.text);
     }
-    return is_heard && level >= RELAY_LEVEL;
+    return is_heard;
 }
 
 static void ask_coordinator(struct shell *shell, const struct proto_relay_ask *ask, const char *name)
@@ -67,7 +59,7 @@ static void ask_coordinator(struct shell *shell, const struct proto_relay_ask *a
             LOG_D("shell", "relay_unsent", "bytes=%zu", frame.length); /* the operator asks again */
         }
         buf_free(&frame);
-    } else if (can_answer(shell, ask, name, peer->heard_us, peer->level)) {
+    } else if (can_answer(shell, ask, name, peer->heard_us)) {
         const struct proto_not_leader hint = {.leader = ask->name,
                                               .directory = directory_told(&shell->directory, list)};
         shell_send(shell, ask->asker, PROTO_NOT_LEADER, &hint);
@@ -78,9 +70,8 @@ static void on_relay_ask(struct shell *shell, const struct member *from, const s
 {
     struct fsm_outcome denial;
     char name[FSM_NAME_MAX + 1];
-    uint64_t level;
     FSM_SET(name, ask->name);
-    const struct control_channel *to = channel_of(shell, ask->role == PROTO_MEMBER_NODE, name, &level);
+    const struct control_channel *to = channel_of(shell, ask->role == PROTO_MEMBER_NODE, name);
     if (!shell->leading && (ask->role != PROTO_MEMBER_COORDINATOR || strcmp(name, shell->self->name) != 0)) {
         shell_answer_not_leader(shell, ask->asker);
     } else if (from->role == MEMBER_OPERATOR &&
@@ -89,7 +80,7 @@ static void on_relay_ask(struct shell *shell, const struct member *from, const s
         refuse(shell, ask, denial.status, denial.detail);
     } else if (ask->role == PROTO_MEMBER_COORDINATOR) {
         ask_coordinator(shell, ask, name);
-    } else if (can_answer(shell, ask, name, to != NULL ? to->heard_us : 0, level) && to != NULL) {
+    } else if (can_answer(shell, ask, name, to != NULL ? to->heard_us : 0) && to != NULL) {
         shell_send(shell, to->number, PROTO_RELAY_ASK, ask);
     }
 }

@@ -37,9 +37,6 @@ void shell_take_rotation(struct shell *shell, const struct member *from, uint64_
     struct fsm_outcome outcome;
     if (!shell->leading) {
         shell_answer_not_leader(shell, channel);
-    } else if (shell->fsm.level == 0) {
-        shell_tell_joined(shell, channel, join->request, STATUS_UNSUPPORTED,
-                          "keys can only be rotated once every program runs this release");
     } else if (!fsm_wants_rotation(&shell->fsm, &command, &outcome)) {
         shell_tell_joined(shell, channel, join->request, outcome.status, outcome.detail);
     } else {
@@ -56,7 +53,7 @@ static void take_join(struct shell *shell, const struct bus_peer *peer, const st
                                            .wall_s = shell_time_s(shell),
                                            .endpoint = join->endpoint};
     struct fsm_outcome outcome;
-    if (!shell->leading) {
+    if (!shell->leading || !shell_is_open(shell)) {
         shell_answer_not_leader(shell, peer->channel);
         return;
     }

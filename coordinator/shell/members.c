@@ -95,7 +95,7 @@ static void follow_tokens(struct shell *shell)
     }
 }
 
-/* With 0.1.0, deleting a line from the file locked that member out. */
+/* An operator may expect that deleting a line from the file locks that member out. */
 static void warn_of_unlisted(struct shell *shell)
 {
     char warning[sizeof(shell->warning)];

@@ -1,9 +1,9 @@
 /* coordinator/shell/propose.c: commands on their way through the log, and who hears what came of them.
  *
  * Every command is decoded before it is proposed, and none is proposed that the log's format level does not have. An
- * operator's command with a seen_index goes into a cmd_once, so that the log takes it once, whoever leads when it is asked
- * for again. From format level 2 each command that the audit log records carries its note (coordinator/notes.h), and
- * so a command that the leader refuses goes through the log, too. From level 3 commands carry their events (coordinator/events.h). */
+ * operator's command goes into a cmd_once, so that the log takes it once, whoever leads when it is asked
+ * for again. Each command that the audit log records carries its note (coordinator/notes.h), and
+ * so a command that the leader refuses goes through the log, too. Commands carry their events (coordinator/events.h). */
 #include <string.h>
 
 #include "base/check.h"
@@ -112,14 +112,13 @@ static enum status look_at(const struct shell *shell, struct bytes command, enum
     return status;
 }
 
-/* The note has no action if the log can't have one yet. */
+/* What can't be decoded gets a note without an action. */
 static void open_note(const struct shell *shell, struct bytes command, struct note *note)
 {
     struct arena arena;
     struct proto_message message;
     arena_init(&arena, COMMAND_ARENA_BYTES);
-    if (shell->fsm.level < PROTO_FIELD_LEVEL(cmd_once, note) ||
-        proto_decode(command, &arena, &message, NULL) != STATUS_OK) {
+    if (proto_decode(command, &arena, &message, NULL) != STATUS_OK) {
         message.opcode = PROTO_PROPOSE;
     }
     note_open(note, &shell->fsm, &message);
@@ -188,39 +187,42 @@ enum status shell_propose_because(struct shell *shell, struct bytes command, con
     unsigned level;
     struct error error;
     enum status status = look_at(shell, command, &opcode, &level, &error);
-    if (status == STATUS_OK && level > shell->fsm.level && opcode != PROTO_CMD_LEVEL) {
-        status = STATUS_UNSUPPORTED;
+    const struct shell_pending pending = {.own = true};
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status == STATUS_OK ? propose_as_leader(shell, command, why, &(struct shell_pending){.own = true}) : status;
+    if (shell->fsm.level < PROTO_LEVEL_FLOOR) { /* without a wrapper, which such a log may not have */
+        const bool opens = opcode == PROTO_CMD_CLUSTER || opcode == PROTO_CMD_LEVEL;
+        return opens ? propose(shell, command, &pending) : STATUS_UNSUPPORTED;
+    }
+    if (level > shell->fsm.level && opcode != PROTO_CMD_LEVEL) {
+        return STATUS_UNSUPPORTED;
+    }
+    return propose_as_leader(shell, command, why, &pending);
 }
 
 /* ---- operators --------------------------------------------------------------------------------------------------- */
 
-/* Whether the log's level has what the command needs; `once`: also what takes it once. In the first moments of a leader, or
- * of a voter, whose clock is not known yet, the operator is told to ask again; a cluster with programs that are too old takes
- * what these know, as often as it comes. */
-static enum status check_level(struct shell *shell, unsigned level, bool *once, struct error *error)
+/* Whether the log's level has what the command needs. In the first moments of a leader, or of a voter, whose clock is not known
+ * yet, the operator is told to ask again. */
+static enum status check_level(struct shell *shell, unsigned level, struct error *error)
 {
     if (shell_lacks_time(shell)) {
         return error_set(error, STATUS_UNREACHABLE,
                          "the coordinators have not agreed on the time yet: try again in a moment");
     }
-    if (shell->fsm.level >= PROTO_COMMAND_LEVEL(cmd_once) && shell->fsm.level >= level) {
+    if (shell->fsm.level >= level) {
         return STATUS_OK;
     }
     struct upkeep_obstacle obstacle;
     const uint64_t now_us = loop_now_us(&shell->loop);
     const unsigned next =
         upkeep_level(&shell->fsm, &shell->control, &shell->reports, &shell->roster, now_us, &obstacle);
-    if ((*once || level > shell->fsm.level) && (obstacle.may_pass || next > shell->fsm.level)) {
+    if (obstacle.may_pass || next > shell->fsm.level) {
         return error_set(error, STATUS_UNREACHABLE, "the leader was just elected: try again in a moment");
     }
-    *once = false;
-    if (level > shell->fsm.level) {
-        return error_set(error, STATUS_UNSUPPORTED, "this needs format level %u, but the cluster has %u: %s", level,
-                         shell->fsm.level, obstacle.text);
-    }
-    return STATUS_OK;
+    return error_set(error, STATUS_UNSUPPORTED, "this needs format level %u, but the cluster has %u: %s", level,
+                     shell->fsm.level, obstacle.text);
 }
 
 /* settled: NULL, or the outcome that the leader has found itself, which the log only records. */
@@ -234,11 +236,9 @@ static enum status propose_once(struct shell *shell, const char *who, const stru
                                      .who = bytes_of_text(who),
                                      .wall_s = shell_time_s(shell),
                                      .command = settled == NULL ? asked->command : (struct bytes){0},
-                                     .note = note_told(note)};
-    if (shell->fsm.level >= PROTO_FIELD_LEVEL(cmd_once, person)) {
-        command.person = asked->person;
-        command.person_name = asked->person_name;
-    }
+                                     .note = note_told(note),
+                                     .person = asked->person,
+                                     .person_name = asked->person_name};
     if (settled != NULL) {
         command.note.status = bytes_of_text(status_name(settled->status));
         command.note.reason = audit_cut(bytes_of_text(settled->detail), AUDIT_REASON_MAX);
@@ -340,7 +340,7 @@ static enum status check_member(struct shell *shell, struct bytes command, struc
 }
 
 /* All that the leader can say against a command. */
-static enum status check_proposal(struct shell *shell, const char *who, const struct proto_propose *asked, bool *once,
+static enum status check_proposal(struct shell *shell, const char *who, const struct proto_propose *asked,
                                   bool *removes_node, struct error *error)
 {
     enum proto_opcode opcode;
@@ -351,7 +351,7 @@ static enum status check_proposal(struct shell *shell, const char *who, const st
         status = error_set(error, STATUS_INVALID, "%s is not an operator command", proto_opcode_name(opcode));
     }
     if (status == STATUS_OK) {
-        status = check_level(shell, level, once, error);
+        status = check_level(shell, level, error);
     }
     if (status == STATUS_OK && !fsm_operator_may_give(&shell->fsm, who, asked->command, &denial)) {
         status = error_set(error, denial.status, "%s", denial.detail);
@@ -387,18 +387,15 @@ enum status shell_take_proposal(struct shell *shell, const char *who, uint64_t c
     if (is_under_way(shell, &pending)) {
         return STATUS_OK;
     }
-    const bool audits = shell->fsm.level >= PROTO_FIELD_LEVEL(cmd_once, note);
-    bool once = asked->seen_index != 0 || audits;
     struct error error = {0};
     struct note note;
-    enum status status = check_proposal(shell, who, asked, &once, &pending.removes_node, &error);
+    enum status status = check_proposal(shell, who, asked, &pending.removes_node, &error);
     open_note(shell, asked->command, &note);
     note_name_person(&note, asked->person, asked->person_name);
-    note.action = audits && note.action[0] == '\0' ? "unknown" : note.action;
+    note.action = note.action[0] == '\0' ? "unknown" : note.action;
     if (status == STATUS_OK) {
-        status =
-            once ? propose_once(shell, who, asked, &note, NULL, &pending) : propose(shell, asked->command, &pending);
-    } else if (audits && status != STATUS_UNREACHABLE) { /* that only means "ask again" */
+        status = propose_once(shell, who, asked, &note, NULL, &pending);
+    } else if (status != STATUS_UNREACHABLE) { /* that only means "ask again" */
         struct fsm_outcome refusal = {.status = status};
         memcpy(refusal.detail, error.text, sizeof(refusal.detail));
         error.text[0] = '\0';
@@ -418,9 +415,6 @@ bool shell_audit(struct shell *shell, const char *who, const struct proto_messag
 {
     const struct proto_propose asked = {.client = client, .sequence = sequence};
     struct note note;
-    if (shell->fsm.level < PROTO_FIELD_LEVEL(cmd_once, note)) {
-        return true;
-    }
     note_open(&note, &shell->fsm, deed);
     const bool is_taken =
         !shell_lacks_time(shell) &&

@@ -37,7 +37,7 @@ uint64_t shell_time_s(struct shell *shell)
 
 bool shell_lacks_time(const struct shell *shell)
 {
-    return shell->fsm.level > 0 && peers_time_s(&shell->reports) == 0;
+    return peers_time_s(&shell->reports) == 0;
 }
 
 static void note_quorum(struct shell *shell, uint64_t age_ms, uint64_t now_us)
@@ -97,8 +97,19 @@ void shell_check_clock(struct shell *shell)
     }
 }
 
+/* Until the log has reached the floor, the way back to the older release is open, so this program gives way. From then on the
+ * older one exits by itself. */
+static void check_floor(struct shell *shell, const struct member *from, const struct proto_peer_report *report)
+{
+    struct error error;
+    if (shell->fsm.level < PROTO_LEVEL_FLOOR && proto_check_floor(from->name, report->level, NULL, &error) != STATUS_OK) {
+        shell_fatal(shell, error.status, error.text);
+    }
+}
+
 static void take_report(struct shell *shell, const struct member *from, const struct proto_peer_report *report)
 {
+    check_floor(shell, from, report);
     for (size_t i = 0; i < shell->peers_count; i++) {
         if (shell->peers[i]->member == from) {
             peers_report(&shell->reports, i, report, loop_now_us(&shell->loop));

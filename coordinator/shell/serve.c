@@ -226,23 +226,18 @@ static bool send_pages(struct shell *shell, const char *router, uint64_t channel
 /* The VIEW as of now, encoded once for all who ask. False: it could not be sent, so nothing may be said of it. */
 static bool send_view(struct shell *shell, const char *router, uint64_t channel, const struct proto_view_ask *ask)
 {
-    const bool has_pages = fsm_has_pages(&shell->fsm, ask->takes_pages);
-    if ((!ask->takes_pages && fsm_needs_pages(&shell->fsm)) || fsm_outgrows(&shell->fsm, ask->router.level)) {
-        return false; /* status tells the operator */
-    }
-    if (has_pages && !send_pages(shell, router, channel, ask)) {
+    if (fsm_has_pages(&shell->fsm) && !send_pages(shell, router, channel, ask)) {
         return false;
     }
-    if (shell->view_index != shell->fsm.view_index || shell->view_has_pages != has_pages) {
+    if (shell->view_index != shell->fsm.view_index) {
         struct error error;
         buf_clear(&shell->view);
         shell->view_index = 0;
-        if (fsm_view(&shell->fsm, has_pages, &shell->view, &error) != STATUS_OK) {
+        if (fsm_view(&shell->fsm, &shell->view, &error) != STATUS_OK) {
             LOG_E("shell", "view_unencodable", "detail=%s", log_quoted(error.text));
             return false;
         }
         shell->view_index = shell->fsm.view_index;
-        shell->view_has_pages = has_pages;
     }
     return send_frame(shell, channel, &shell->view);
 }
@@ -584,14 +579,36 @@ static void on_backup(struct shell *shell, const struct member *from, uint64_t c
     buf_free(&frame);
 }
 
+/* Routers and agents below the floor could not read a refusal. They get no views or assignments, and `status` names them. Their
+ * usage is still taken. */
+static bool is_outdated(struct shell *shell, const struct member *from, const struct proto_message *message)
+{
+    struct error error;
+    if (message->opcode != PROTO_HEARTBEAT && message->opcode != PROTO_VIEW_ASK) {
+        return false;
+    }
+    const uint64_t level =
+        message->opcode == PROTO_HEARTBEAT ? message->any.heartbeat.level : message->any.view_ask.router.level;
+    const bool is_news = roster_hear_level(&shell->roster, from->public_key, level);
+    if (proto_check_floor(from->name, level, "upgrade it", &error) == STATUS_OK) {
+        return false;
+    }
+    if (is_news) {
+        LOG_E("shell", "member_outdated", "detail=%s", log_quoted(error.text));
+    }
+    return true;
+}
+
 /* Which role may send what; everything else is refused and logged. */
 static void dispatch(struct shell *shell, const struct member *from, uint64_t channel, struct proto_message *message)
 {
     const bool seeds = from->role == MEMBER_OPERATOR &&
                        (message->opcode == PROTO_OFFER || message->opcode == PROTO_FILE_PART) &&
                        fsm_operator_may(&shell->fsm, from->name, message->opcode, &(struct fsm_outcome){0});
-    if (shell_is_nameless(shell)) {
+    if (!shell_is_open(shell)) {
         shell_answer_not_leader(shell, channel);
+    } else if (is_outdated(shell, from, message)) {
+        return;
     } else if (message->opcode == PROTO_JOIN) {
         shell_take_rotation(shell, from, channel, &message->any.join);
     } else if (from->role == MEMBER_OPERATOR &&

@@ -35,6 +35,7 @@
 #include "net/loop.h"
 #include "net/service.h"
 #include "proto/directory.h"
+#include "proto/levels.h"
 
 /* Outcomes wait from apply to the end of that turn of the loop: more of them than proposals may be under way. */
 enum {
@@ -169,7 +170,6 @@ struct shell {
     struct backup_source backup;
     struct buf view; /* the encoded VIEW of view_index */
     uint64_t view_index;
-    bool view_has_pages;
     struct metrics *metrics;
     struct metric *sync_seconds;
     struct disk disk;      /* the file system's, with a clock on it */
@@ -341,6 +341,12 @@ MUST_CHECK enum status shell_salvage(struct shell *shell, const struct shell_opt
 static inline bool shell_is_nameless(const struct shell *shell)
 {
     return shell->fsm.coordinators_count == 0 && shell->fsm.incarnation != 0;
+}
+
+/* Whether members may be told of the state, or change it. */
+static inline bool shell_is_open(const struct shell *shell)
+{
+    return !shell_is_nameless(shell) && shell->fsm.level >= PROTO_LEVEL_FLOOR;
 }
 
 /* control_loop.c: one step from the applied state; nothing on followers and while it awaits proposals. */

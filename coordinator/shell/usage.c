@@ -4,7 +4,6 @@
 #include "base/metrics/garbage.h"
 #include "coordinator/shell/shell.h"
 #include "coordinator/state/fsm_rules.h"
-#include "proto/levels.h"
 
 enum { COMMAND_BYTES_MAX = 256 << 10, ANSWER_BYTES_MAX = 4 << 20 };
 
@@ -41,13 +40,6 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
     if (report->number <= fsm_usage_number(&shell->fsm, report->ledger) || shell->fsm.hour == 0) {
         shell_tell_taken(shell, channel, report->ledger);
         return;
-    }
-    for (size_t i = 0; shell->fsm.level < PROTO_FIELD_LEVEL(usage_row, pinned_token_hours) && i < report->rows_count;
-         i++) {
-        report->rows[i].pinned_token_hours = 0; /* the log has no field for them yet, and no price */
-    }
-    for (size_t i = 0; shell->fsm.level < PROTO_FIELD_LEVEL(usage_row, alias_mark) && i < report->rows_count; i++) {
-        report->rows[i].alias_mark = 0;
     }
     const struct proto_cmd_usage command = {.ledger = report->ledger,
                                             .router = report->router,

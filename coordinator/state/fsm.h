@@ -452,25 +452,14 @@ void fsm_apply(struct fsm *fsm, uint64_t index, struct bytes command, struct fsm
 /* Roughly how many objects an operator's command would change; 0 for other commands. Cheap, and not exact. */
 size_t fsm_work(const struct fsm *fsm, struct bytes command);
 
-/* Whether there are so many keys that they go in pages to those who accept pages (`takes_pages`). Others get all keys in
- * the message, or STATUS_LIMIT if they don't fit. */
-static inline bool fsm_has_pages(const struct fsm *fsm, bool takes_pages)
+/* Whether there are so many keys that they go in pages. */
+static inline bool fsm_has_pages(const struct fsm *fsm)
 {
-    return takes_pages && fsm->level >= 2 && fsm->keys.count > KEY_PAGES_INLINE_MAX;
-}
-/* Whether there are more keys than a router of 0.2.0 is sure to take. */
-static inline bool fsm_needs_pages(const struct fsm *fsm)
-{
-    return fsm->keys.count > CAPACITY_KEYS_LEVEL_1 || fsm->keys.models > CAPACITY_KEY_MODELS_LEVEL_1;
-}
-/* Whether a router that knows only that format level may be unable to take so many models or replicas. */
-static inline bool fsm_outgrows(const struct fsm *fsm, uint64_t level)
-{
-    return fsm->models.count > capacity_fleet(level).models || fsm->replicas.count > capacity_fleet(level).replicas;
+    return fsm->keys.count > KEY_PAGES_INLINE_MAX;
 }
 /* The VIEW of the applied state, of index view_index. Only routers and coordinators may get it: it holds the tenants'
  * secrets. */
-MUST_CHECK enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, struct error *error);
+MUST_CHECK enum status fsm_view(const struct fsm *fsm, struct buf *out, struct error *error);
 /* Whether the router lacks the current version of that page. */
 bool fsm_page_is_newer(const struct fsm *fsm, size_t page, const struct proto_view_ask *ask);
 /* KEYS: the pages from `page` on, as many as a message should have, but none from `page_end` on. `request`: an

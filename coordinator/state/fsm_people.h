@@ -14,7 +14,7 @@
 
 #include "coordinator/state/fsm_rules.h"
 
-#define FSM_NO_TENANT "some, not all" /* a name that none can have: see hide_private in fsm_view.c */
+#define FSM_NO_TENANT "some, not all" /* a name that none can have, since views up to 0.8.0 use it as a mark */
 
 void fsm_people_free(struct fsm *fsm); /* all but records and blocks, which no cmd_apply changes */
 void fsm_people_copy(struct fsm *copy, const struct fsm *fsm);

@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "coordinator/state/fsm_people.h"
 #include "coordinator/state/fsm_rules.h"
-#include "proto/levels.h"
 #include "proto/settings.h"
 
 enum { VIEW_ARENA_BYTES = 256 << 20, KEYS_MESSAGE_ITEMS = 8192 /* keys and their models: a few milliseconds */ };
@@ -249,21 +248,8 @@ static void leave_out(struct proto_view *view)
     }
 }
 
-/* A router that does not know `within` would skip it. Without a secret it rejects the tenant's keys, also from a saved view. */
-static void hide_confined(struct proto_view *view)
-{
-    for (size_t i = 0; i < view->tenants_count; i++) {
-        struct proto_view_tenant *tenant = &view->tenants[i];
-        if (tenant->within.length > 0) {
-            tenant->confined_secret = tenant->secret;
-            tenant->secret = (struct bytes){0};
-        }
-    }
-}
-
-/* Likewise for an adapter's `tenant`: to such a router, the adapter has no base that could run it. To a
- * router that does not know `tenants`, such a model belongs to a tenant that cannot exist. An adapter that names no tenant has its base's. */
-static void hide_private(const struct fsm *fsm, struct proto_view *view)
+/* An adapter that names no tenant has its base's. */
+static void inherit_tenants(const struct fsm *fsm, struct proto_view *view)
 {
     for (size_t i = 0; i < view->models_count; i++) {
         struct proto_view_model *model = &view->models[i];
@@ -271,13 +257,6 @@ static void hide_private(const struct fsm *fsm, struct proto_view *view)
         if (base != NULL && model->tenant.length + model->tenants_count == 0) {
             model->tenants = base->spec->tenants;
             model->tenants_count = base->spec->tenants_count;
-        }
-        if (model->tenants_count > 0) {
-            model->tenant = BYTES_LITERAL(FSM_NO_TENANT);
-        }
-        if (model->tenant.length > 0 && settings_are_of_adapter(model)) {
-            model->private_base = model->base;
-            model->base = model->name;
         }
     }
 }
@@ -289,19 +268,18 @@ static void fill_sources(struct proto_view_model *models, size_t count)
     }
 }
 
-enum status fsm_view(const struct fsm *fsm, bool takes_pages, struct buf *out, struct error *error)
+enum status fsm_view(const struct fsm *fsm, struct buf *out, struct error *error)
 {
     struct arena arena;
     struct proto_view view;
     uint8_t indexes[KEY_PAGES_INDEXES_BYTES];
-    const bool has_pages = fsm_has_pages(fsm, takes_pages);
+    const bool has_pages = fsm_has_pages(fsm);
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     fsm_fill_rollouts(fsm, &arena, &view);
     view.denials = fsm_denials(fsm);
     leave_out(&view);
-    hide_confined(&view);
     hide_inactive(view.keys, &view.keys_count, true);
-    hide_private(fsm, &view);
+    inherit_tenants(fsm, &view);
     fill_sources(view.models, view.models_count);
     fill_sources(view.formers, view.formers_count);
     for (size_t page = 0; page < KEY_PAGES; page++) {
@@ -379,7 +357,7 @@ enum status fsm_wanted(const struct fsm *fsm, const struct proto_wanted_ask *ask
 {
     struct arena arena;
     struct proto_view view;
-    const bool has_pages = fsm_has_pages(fsm, ask->takes_pages);
+    const bool has_pages = fsm_has_pages(fsm);
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     take_secrets(&view);
     const struct proto_wanted wanted = {.request = ask->request,
@@ -404,7 +382,7 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
 {
     struct arena arena;
     struct proto_view view;
-    const bool has_pages = fsm_has_pages(fsm, ask->takes_pages);
+    const bool has_pages = fsm_has_pages(fsm);
     fsm_fill_view(fsm, !has_pages, &arena, &view);
     take_secrets(&view);
     struct proto_kept_budget *budgets = fsm_view_room(&arena, fsm->budgets.count, sizeof(*budgets));
@@ -420,8 +398,8 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
     fsm_alerts_told(fsm, alerts);
     const struct fsm_revoked_room room = fsm_secrets_room(fsm);
     struct proto_revoked_secret *revoked =
-        fsm_revoked_told(&fsm->revoked, fsm->level >= PROTO_COMMAND_LEVEL(cmd_secrets_keep) ? &room : NULL, &arena);
-    const size_t revoked_count = MIN_OF(fsm->revoked.hashes.count, (size_t)CAPACITY_ROTATED); /* all that 0.5.0 takes */
+        fsm_revoked_told(&fsm->revoked, &room, &arena);
+    const size_t revoked_count = MIN_OF(fsm->revoked.hashes.count, (size_t)CAPACITY_ROTATED); /* all that the field takes */
     struct proto_fleet fleet = {.request = ask->request,
                                 .incarnation = fsm->incarnation,
                                 .index = fsm->index,

@@ -14,6 +14,7 @@
 #include "base/utc.h"
 #include "problems/disk_space.h"
 #include "problems/status_models.h"
+#include "proto/levels.h"
 #include "proto/clocks.h"
 
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
@@ -441,6 +442,17 @@ static void check_cluster(struct search *search, const struct proto_status *stat
     if (status->lacks_spare.length > 0) {
         add(search, ABOUT(CLUSTER, .next = "node ls"), "The other nodes have no spare capacity for the loss of %s",
             TEXT(status->lacks_spare));
+    }
+    for (size_t i = 0; i < status->outdated_count; i++) {
+        const struct proto_outdated_member *member = &status->outdated[i];
+        struct error why;
+        if (proto_check_floor("it", member->level, "install " PROTO_LEVEL_VERSION " there, and restart it", &why) !=
+            STATUS_OK) {
+            add(search,
+                member->is_router ? ABOUT(ROUTER, member->name, "member ls", .is_critical = true)
+                                  : ABOUT(NODE, member->name, "member ls", .is_critical = true),
+                "gets no updates, because %s", why.text);
+        }
     }
     if (status->level_held_by.length > 0) {
         add(search, ABOUT(CLUSTER, .next = "member ls"),

@@ -59,7 +59,7 @@ static enum status add_up(struct operator_channel *channel, const struct range *
                 continue;
             }
             cost_labels_add(view->labels, answer->rows[i].key, answer->rows[i].label);
-            const bool is_of_node = answer->rows[i].node.length > 0; /* an older coordinator has none */
+            const bool is_of_node = answer->rows[i].node.length > 0;
             if (sum == NULL && answer->rows[i].sized_s > 0) {
                 cost_scaling_add(&view->scaling, &answer->rows[i]);
             }

@@ -11,7 +11,6 @@
 #include "base/mem.h"
 #include "operate/key_secret.h"
 #include "operate/manifest/manifest_changes.h"
-#include "proto/levels.h"
 #include "proto/people.h"
 #include "proto/tenant_settings.h"
 
@@ -119,7 +118,6 @@ static void put_model(struct writing *writing, const struct manifest_change *cha
                                           .policy = change->policy,
                                           .skips_gates = change->skips_gates};
     command.model.name = name_of(change);
-    command.model.cached_follows &= writing->level >= PROTO_FIELD_LEVEL(view_model, cached_follows);
     command.model.changed_index = 0; /* the coordinators' to say */
     command.model.created_s = change->present == NULL ? writing->now_s : command.model.created_s;
     if (change->present != NULL && !bytes_equal(change->present->record.model.base, command.model.base)) {
@@ -393,7 +391,7 @@ static void write_step(struct writing *writing, enum step step, const struct man
 enum status manifest_changes_command(const struct manifest_changes *changes, const struct proto_fleet *state,
                                      uint64_t now_s, struct manifest_command *out, struct error *error)
 {
-    struct writing writing = {.now_s = now_s, .level = state->level, .out = out, .error = error};
+    struct writing writing = {.now_s = now_s, .out = out, .error = error};
     *out = (struct manifest_command){0};
     buf_init(&out->frames, FRAMES_BYTES_MAX);
     find_former(&writing, state);

@@ -124,8 +124,8 @@ void wallet_open(struct wallet *wallet, uint8_t page[BOOK_PURSES_BYTES], const u
 void wallet_close(struct wallet *wallet);
 /* Validates a page that was read from a file. */
 bool wallet_is_sound(const uint8_t page[BOOK_PURSES_BYTES]);
-/* Moves the purses of 0.2.0 into `page`, unless that has been done, and leaves `former` so that 0.2.0 would begin a new
- * ledger. False: they are damaged. */
+/* Moves the purses of 0.2.0 into `page`, unless that has been done, and marks `former` as moved.
+ * False: they are damaged. */
 MUST_CHECK bool wallet_adopt(uint8_t page[BOOK_PURSES_BYTES], uint8_t former[BOOK_PURSES_BYTES]);
 /* The page's size, and the one that it should have soon. Whoever has the memory for that calls wallet_page_grow. */
 size_t wallet_page_bytes(const uint8_t page[BOOK_PURSES_BYTES]);

@@ -169,7 +169,6 @@ enum gate_verdict prepare_gate_settings(struct router *router, struct request *r
     request->admission.reasoning_format = asked->reasoning_format;
     prepare_settle(router, request, version);
     asked->has_old_model = !host->is_strict;
-    asked->has_old_engines = bound_is_wanted(asked) && fleet_has_old_engines(&router->fleet);
     asked->pipeline = (struct openai_pipeline){.is_legacy = settings_are_legacy(entry, version),
                                                .is_foreign = settings_are_foreign(version)};
     signals_begin(router, request, caller.key);
@@ -394,7 +393,7 @@ enum gate_verdict prepare_gate_features(struct router *router, struct request *r
     if (request->adapter.path != NULL && (lacks & PROTO_FEATURE_ADAPTERS) != 0) {
         openai_fail(error, 400, "unsupported_parameter", "model",
                     "The model `%s` is a LoRA adapter, which no replica of its base can apply. That needs shoal's "
-                    "engine of release 0.3.0 or later on a CPU, or vLLM or SGLang with --enable-lora.",
+                    "engine on a CPU, or vLLM or SGLang with --enable-lora.",
                     request->model);
         return GATE_REFUSE;
     }

@@ -433,12 +433,12 @@ void asks_requests(struct router *router, const struct router_event *event, cons
                    const struct proto_status *status)
 {
     struct ask *ask = begin(router, event, call, PROTO_REQUESTS_ASK);
-    if (ask != NULL && status->relays) {
+    if (ask != NULL) {
         find_peers(router, ask, status);
     }
 }
 
-/* The key's own, without the names of routers and replicas. Routers of release 0.4.0 send all keys' requests. */
+/* The key's own, without the names of routers and replicas. */
 static void keep_own(const struct ask *ask, struct proto_requests *found)
 {
     size_t count = 0;
@@ -483,7 +483,7 @@ bool asks_take(struct router *router, struct proto_message *answer, struct arena
     struct ask *ask = NULL;
     LIST_FOR_EACH (node, &router->asks->list) {
         ask = LIST_ENTRY(node, struct ask, node);
-        if (answer->opcode == PROTO_STATUS && any->status.relays && ask->question.opcode == PROTO_REQUESTS_ASK &&
+        if (answer->opcode == PROTO_STATUS && ask->question.opcode == PROTO_REQUESTS_ASK &&
             ask->peers == NULL) {
             find_peers(router, ask, &any->status);
         }

@@ -89,9 +89,7 @@ void console_tick(struct router *router)
             router->actions, PROTO_CHANGES_ASK,
             &(struct proto_changes_ask){.incarnation = known->incarnation, .wanted_index = known->wanted_index});
         actions_ask_leader(router->actions, PROTO_BUDGETS_ASK, &(struct proto_budgets_ask){0});
-        if (console->kept[STATUS] == NULL || answer_of(console, STATUS)->status.relays) { /* not a leader of 0.3.0 */
-            actions_ask_leader(router->actions, PROTO_PLACEMENTS_ASK, &(struct proto_placements_ask){0});
-        }
+        actions_ask_leader(router->actions, PROTO_PLACEMENTS_ASK, &(struct proto_placements_ask){0});
         actions_ask_leader(router->actions, PROTO_STATUS_ASK, &(struct proto_status_ask){0});
     }
 }

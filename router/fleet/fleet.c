@@ -408,7 +408,6 @@ void fleet_hello(struct fleet *fleet, struct replica *replica, const struct prot
     replica->weights_id = hello->weights_id;
     replica->features = hello->features;
     replica->takes_denials = hello->takes_denials;
-    replica->is_old = ((hello->features | hello->lacks) & PROTO_FEATURE_IMAGES) == 0;
     replica->lacks =
         hello->lacks | ((PROTO_FEATURE_ADAPTERS | PROTO_FEATURE_POOLING | PROTO_FEATURE_IMAGES) & ~hello->features);
     replica->adapters_count = 0;
@@ -479,8 +478,6 @@ static void take_report(struct replica *replica, const struct proto_load *load)
     replica->kv_token_ps = (uint64_t)(1e12 * report.cost.kv_token_s);
 }
 
-enum { OLD_CONVERSATIONS = 12 }; /* that a cache is taken to hold, where its engine does not tell their size */
-
 static size_t copy_ids(uint32_t *to, size_t most, const uint32_t *from, size_t count)
 {
     for (size_t i = 0; i < MIN_OF(count, most); i++) {
@@ -498,14 +495,8 @@ static void take_working_set(struct replica *replica, const struct proto_load *l
         return;
     }
     set->room_told = load->conversations_room;
-    /* An engine of 0.6.0 counts room in conversations, for all holders alike, and adds none while it is idle. */
-    const uint64_t pool_tokens = load->blocks_total * PREFIX_BLOCK_TOKENS;
-    const uint64_t old_count = MAX_OF(set->room_told, 1U) - 1 + (load->running + load->waiting == 0);
-    const uint32_t old_room = (uint32_t)(old_count * pool_tokens / OLD_CONVERSATIONS);
-    set->small_tokens = load->room_tokens_count > 0 ? load->small_tokens : pool_tokens / WORKING_SET_SMALL_PARTS;
-    for (size_t tier = 0; tier < FAIR_CLASSES; tier++) {
-        set->room_tokens[tier] = tier < load->room_tokens_count ? load->room_tokens[tier] : old_room;
-    }
+    set->small_tokens = load->small_tokens;
+    (void)copy_ids(set->room_tokens, COUNT_OF(set->room_tokens), load->room_tokens, load->room_tokens_count);
     set->turn_tokens = load->turn_tokens;
     set->holders_count = copy_ids(set->holders, COUNT_OF(set->holders), load->holders_room, load->holders_room_count);
     set->surplus_count = copy_ids(set->surplus, COUNT_OF(set->surplus), load->surplus, load->surplus_count);
@@ -676,14 +667,4 @@ uint64_t replica_blocks(const struct replica *replica, struct route_chain *chain
     uint64_t tokens;
     route_prefix_match(&held, 1, chain, ids, ids_count, cache_key, replica->cache_salt, &tokens);
     return tokens / PREFIX_BLOCK_TOKENS;
-}
-
-bool fleet_has_old_engines(const struct fleet *fleet)
-{
-    LIST_FOR_EACH (node, &fleet->replicas) {
-        if (LIST_ENTRY(node, struct replica, node)->is_old) {
-            return true;
-        }
-    }
-    return false;
 }

@@ -67,7 +67,6 @@ struct replica {
     uint64_t weights_id; /* of what it has really loaded; 0: not known */
     uint64_t features;   /* bits of enum proto_feature */
     bool takes_denials;
-    bool is_old;       /* its engine is from before 0.4.0 */
     uint64_t lacks;    /* likewise: what its kind of engine can't do at all */
     char engine[17];   /* that kind, for error messages only */
     uint64_t stall_us; /* without a step though streams run: it is stuck */
@@ -309,7 +308,6 @@ const void *fleet_suspect(const struct fleet *fleet, const char *model);
 /* The bits of enum proto_feature that all replicas of the version lack, and then the name of their engine. 0 while none has
  * said hello. */
 uint64_t fleet_lacks(const struct fleet *fleet, const char *model, uint64_t version, const char **engine);
-bool fleet_has_old_engines(const struct fleet *fleet);
 /* The version's replicas that take new requests. */
 size_t fleet_active(const struct fleet *fleet, const char *model, uint64_t version, const char *within);
 /* As the next one. */

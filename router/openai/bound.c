@@ -272,7 +272,7 @@ bool bound_make(const struct text_model *text, const struct openai_request *requ
     const bool is_open = text_model_thinks(text, thinking, prompt);
     const bool asks = json_bool(json_get(request->context, "thinking"),
                                 json_bool(json_get(request->context, "enable_thinking"), request->thinking_budget > 1));
-    if (thinking != REASONING_NONE && reasoning_syntax(thinking)->answer == NULL && !request->has_old_engines) {
+    if (thinking != REASONING_NONE && reasoning_syntax(thinking)->answer == NULL) {
         out->section = is_open                                    ? BOUND_AFTER_SECTION
                        : asks && !request->continue_final_message ? BOUND_WITH_SECTION
                                                                   : BOUND_NO_SECTION;

@@ -290,7 +290,7 @@ void probes_report(const struct router *router, struct proto_router_report *out)
                                      .is_proven = checkup_is_sick(&replica->checkup),
                                      .evidence = bytes_of_text(finding->evidence)};
         *ARRAY_PUSH(&findings) = told;
-        if (finding->lesser_cause != SICKNESS_NONE) { /* a leader of 0.6.0 skips this one */
+        if (finding->lesser_cause != SICKNESS_NONE) {
             told.sickness = finding->lesser_cause;
             told.is_proven = true;
             *ARRAY_PUSH(&findings) = told;

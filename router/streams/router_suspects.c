@@ -171,7 +171,7 @@ static void doubt(const struct router *router, struct request_failover *failover
     failover->verdict_us = router->now_us + VERDICT_US;
 }
 
-/* Another router's suspect may have had its turn first. Engines before 0.4.0 don't say. */
+/* Another router's suspect may have had its turn first. */
 static bool is_isolated(const struct stream *stream)
 {
     return stream->failover.is_alone &&

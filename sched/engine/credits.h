@@ -7,7 +7,7 @@
  *
  * A promise can't be taken back, so each router holds only a window of them, refilled as it sends: idle routers
  * keep at most a quarter of the places from the others. While places are short the router that has the fewest gets the
- * next one. A router that counts nothing (of an older release) gets what is not promised to others. Where routers
+ * next one. A router that counts nothing gets what is not promised to others. Where routers
  * outnumber places promises may exceed them, and a submit may find its place taken: it is refused, and sent again.
  *
  * A new replica has nothing queued and nothing cached, so for a moment every router would send it everything. It opens

@@ -98,4 +98,4 @@ def test_a_draining_chains_blocks_are_copied(chains, expected):
     wait_for("the end of all its stages", lambda: not any(is_alive(pid) for pid in pids))
     wait_for("blocks that were pulled", lambda: sum(
         value for series, value in chains.metrics().items()
-        if series.startswith("shoal_replica_blocks_pulled") and f'"{victim}"' not in series))
+        if series.startswith("shoal_replica_pulled_blocks_total") and f'"{victim}"' not in series))

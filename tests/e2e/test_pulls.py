@@ -216,7 +216,7 @@ class Client:
 
 
 def pulled(cluster):
-    return {name: value for name, value in cluster.metrics().items() if name.startswith("shoal_replica_blocks_pulled")}
+    return {name: value for name, value in cluster.metrics().items() if name.startswith("shoal_replica_pulled_blocks_total")}
 
 
 def wait_for_a_pull(cluster, client):
@@ -248,7 +248,7 @@ def test_prefixes_travel_between_hosts(expected, lab):
     ask_all(client, 1)
     assert texts(ask_all(client)) == expected
     wait_for_a_pull(lab, client)
-    wait_for("the lender's report", lambda: lab.metric("shoal_replica_blocks_lent") >= sum(pulled(lab).values()))
+    wait_for("the lender's report", lambda: lab.metric("shoal_replica_lent_blocks_total") >= sum(pulled(lab).values()))
 
 
 @pytest.mark.parametrize("layout, nodes", [("tp=2", 2), ("pp=2", 4)])
@@ -264,7 +264,7 @@ def test_prefixes_travel_between_groups(expected, tmp_path, slow_model, layout, 
         ask_all(client, 1)
         assert texts(ask_all(client)) == expected
         wait_for_a_pull(cluster, client)
-        wait_for("the lender's report", lambda: cluster.metric("shoal_replica_blocks_lent") >= sum(pulled(cluster).values()))
+        wait_for("the lender's report", lambda: cluster.metric("shoal_replica_lent_blocks_total") >= sum(pulled(cluster).values()))
         wait_for("nobody holds blocks", lambda: cluster.metric("shoal_replica_blocks_used") == 0)
     finally:
         cluster.down()

@@ -89,13 +89,13 @@ def test_long_prompts_are_computed_elsewhere(expected, cluster):
     first = itertools.count(LONG, LONG)
 
     def pulled():
-        if metric(cluster, "shoal_replica_blocks_pulled", decodes) >= LONG:
+        if metric(cluster, "shoal_replica_pulled_blocks_total", decodes) >= LONG:
             return True
         asyncio.run(Streams(cluster, next(first)).all(None))
         return False
 
     wait_for("blocks that were pulled", pulled)
-    wait_for("blocks that were lent", lambda: metric(cluster, "shoal_replica_blocks_lent", prefills))
+    wait_for("blocks that were lent", lambda: metric(cluster, "shoal_replica_lent_blocks_total", prefills))
 
 
 def test_who_prefills_dies_and_nobody_notices(expected, cluster):

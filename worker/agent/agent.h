@@ -297,7 +297,13 @@ void agent_watch(struct agent *agent, struct agent_engine *engine, const struct 
 bool agent_applies_options(const struct agent *agent);
 /* The option by which an adopted engine has cores or GPUs that are no longer its own; NULL: none. */
 const char *agent_outdated_share(const struct agent *agent, const struct agent_engine *engine);
-/* Of a LIVE engine with OPTIONS_UNKNOWN. If they differ it restarts; a stage of a chain fails, so that all stages do. */
+/* Whether an adopted engine is older than the last release. Engines tell no level, but from 0.8.0 on a ready one tells its slots. */
+static inline bool agent_is_below_floor(const struct agent_engine *engine)
+{
+    const struct proto_engine_report *report = &engine->report;
+    return engine->adopted && report->state == PROTO_ENGINE_READY && report->stage == 0 && report->slots == 0;
+}
+/* Of a LIVE engine with OPTIONS_UNKNOWN, or below the floor. If they differ it restarts; a stage of a chain fails, so that all stages do. */
 void agent_compared(struct agent_engine *engine, bool differs, uint64_t now_us, struct agent_actions *actions);
 /* The node leaves: nothing is wanted any more; go on ticking until engines_count is 0. The next agent asks anew. */
 void agent_stop_all(struct agent *agent, uint64_t now_us, struct agent_actions *actions);

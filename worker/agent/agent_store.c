@@ -167,7 +167,7 @@ static bool load_engine(struct agent_engine *engine, const struct json *from, ui
     }
     engine->wanted = json_bool(json_get(from, "wanted"), false);
     engine->epoch_highest = (uint64_t)json_integer(json_get(from, "epoch_highest"), 0);
-    const struct json *needs = json_get(from, "needs"); /* absent: an older agent's state */
+    const struct json *needs = json_get(from, "needs"); /* absent in old state files */
     engine->needs.shared_bytes = (uint64_t)json_integer(json_at(needs, 0), 0);
     engine->needs.pool_bytes = (uint64_t)json_integer(json_at(needs, 1), 0);
     engine->needs.work_bytes = (uint64_t)json_integer(json_at(needs, 2), 0);

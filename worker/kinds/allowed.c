@@ -207,9 +207,6 @@ enum status allowed_check(const struct opts_list *allows, const struct proto_vie
 
 /* ---- policies ---- */
 
-/* Its rules are a subset of ours, so its agents refuse whatever we refuse. */
-#define HASH_OF_0_7_0 "faed18a14fa9af80"
-
 static void hash_rows(char out[ALLOWED_HASH_BYTES])
 {
     uint64_t hash = 0;
@@ -239,16 +236,12 @@ static enum status check_policy(const char *policy, const char *own_hash, const 
                                 struct error *error)
 {
     char words[ALLOWED_POLICY_BYTES], *rest = words;
-    if (policy[0] == '\0' && settings_need_new_agent(model)) {
-        return error_set(error, STATUS_DENIED,
-                         "is too old for the model's settings; upgrade it to shoal 0.4.0 or newer");
-    }
     if (model->engine_args_count + model->engine_env_count == 0) {
         return STATUS_OK;
     }
     bytes_to_text(words, sizeof(words), bytes_of_text(policy));
     const char *hash = strsep(&rest, " ");
-    if (strcmp(hash, own_hash) != 0 && strcmp(hash, HASH_OF_0_7_0) != 0) {
+    if (strcmp(hash, own_hash) != 0) {
         return STATUS_OK;
     }
     struct opts_list allows = {0};

@@ -27,7 +27,7 @@ MUST_CHECK enum status allowed_check(const struct opts_list *allows, const struc
 
 /* If the rules don't fit, it is a policy by which nothing is judged. */
 void allowed_write_policy(const struct opts_list *allows, char out[ALLOWED_POLICY_BYTES]);
-/* As allowed_check. An agent of 0.3.0 has the policy "", and is refused the settings that it would ignore. */
+/* As allowed_check. A policy of other rules than ours refuses nothing. */
 MUST_CHECK enum status allowed_check_policy(const char *policy, const struct proto_view_model *model,
                                             struct error *error);
 

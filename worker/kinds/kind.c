@@ -109,8 +109,7 @@ bool kind_is_too_old(struct bytes name, struct bytes version, struct error *erro
     (void)settings_cut_build(&name);
     const struct kind *kind = kind_find(name);
     bytes_to_text(text, sizeof(text), version);
-    /* Agents before 0.5.0 report llama.cpp as "1.1.0-build-N", which does not compare with a build number. */
-    return kind != NULL && isdigit((unsigned char)text[0]) && strstr(text, BUILD_MARK) == NULL &&
+    return kind != NULL && isdigit((unsigned char)text[0]) &&
            kind_check_version(kind, text, error) != STATUS_OK;
 }
 

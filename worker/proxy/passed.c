@@ -11,7 +11,7 @@
 #include "worker/kinds/parts.h"
 #include "worker/proxy/spelling.h"
 
-enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200, OLD_PIECE_BYTES_MAX = 2 << 20 };
+enum { TOKENS_MAX = 1 << 24, EMPTY_EVENTS_MAX = 4096, SILENCE_BYTES = 3200 };
 
 #define FORM_FIELD(name) "\r\nContent-Disposition: form-data; name=\"" name "\"\r\n\r\n"
 
@@ -55,11 +55,6 @@ static bool wants_ids(const struct proxy_stream *stream)
 {
     const struct chat_probes *probes = &stream->target->probes;
     return stream->extras.body != NULL ? stream->extras.body->may_resume && probes->resumes : chat_probes_cuts(probes);
-}
-
-static bool takes_any_piece(const struct proxy_stream *stream)
-{
-    return stream->extras.body != NULL && stream->extras.body->takes_any_piece;
 }
 
 /* ---- the call ---- */
@@ -207,7 +202,7 @@ static enum proxy_next passed_call(struct proxy_stream *stream, const char *cach
     }
     buf_free(&own);
     buf_free(&stream->piece);
-    buf_init(&stream->piece, takes_any_piece(stream) ? PASSED_PIECE_BYTES_MAX : OLD_PIECE_BYTES_MAX);
+    buf_init(&stream->piece, PASSED_PIECE_BYTES_MAX);
     stream->end = KIND_GOES_ON;
     stream->calls++;
     stream->call = (struct proxy_call){.path = stream->resume.step == RESUME_LOCATING ? RESUME_LOCATE_PATH
@@ -423,7 +418,7 @@ static enum proxy_next hear_chat(struct proxy_stream *stream, const struct json 
     } else {
         buf_append_text(&stream->piece, "{}");
     }
-    const bool is_due = takes_any_piece(stream) && (is_output || stream->end != KIND_GOES_ON);
+    const bool is_due = stream->extras.body != NULL && (is_output || stream->end != KIND_GOES_ON);
     if (counts.input == 0 && !is_due && !stream->piece.overflow) {
         return PROXY_READ;
     }

@@ -1,7 +1,7 @@
 /* worker/proxy/passed: the path of a stream whose server renders and parses requests itself (proto/passed.h).
  *
- * Each event is handed on as it comes. Until the server counts, an event with output stands for one token; routers of 0.7.0 get nothing
- * before the count. A request without a body is shoal's own, and stands for a fixed one of the task. Pure. */
+ * Each event is handed on as it comes. Until the server counts, an event with output stands for one token.
+ * A request without a body is shoal's own, and stands for a fixed one of the task. Pure. */
 #ifndef SHOAL_WORKER_PROXY_PASSED_H
 #define SHOAL_WORKER_PROXY_PASSED_H
 

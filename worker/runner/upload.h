@@ -18,7 +18,7 @@ struct images {
 /* A request that the server renders and parses itself (proto/passed.h). */
 struct request_body {
     struct buf bytes;
-    bool may_restart, may_resume, may_pause, takes_any_piece; /* as the submit says */
+    bool may_restart, may_resume, may_pause; /* as the submit says */
     struct resume_point point;                                /* from which its answer goes on */
 };
 

@@ -279,7 +279,6 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
     if (!router->attached)
         LOG_I("engine", "router_attached", "router=%s channel=%" PRIu64, router->name, router->channel);
     router->attached = true;
-    router->takes_idle = attach->takes_idle;
     router->takes_quiet = attach->takes_quiet;
     router->takes_denials = attach->denials.incarnation != 0;
     quiet_note_use(&router->quiet, loop_now_us(&shell->loop));

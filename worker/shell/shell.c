@@ -410,16 +410,12 @@ static void on_end(struct loop_timer *timer)
     loop_stop(&shell->loop);
 }
 
-/* The later stages of a pipeline hear no submits, so nothing would wake them. Routers of 0.2.0 would take it for silent. */
+/* The later stages of a pipeline hear no submits, so nothing would wake them. */
 static bool may_idle(struct shell *shell)
 {
-    bool may = (shell->phase == PROTO_ENGINE_READY || shell->sleep == SHELL_ASLEEP) && shell->options.stage == 0 &&
-               shell->streams.count == 0 && loop_now_us(&shell->loop) - shell->active_us >= IDLE_AFTER_US &&
-               !timeline_is_on();
-    SHELL_FOR_EACH (router, shell) {
-        may &= router->takes_idle || !router->attached;
-    }
-    return may;
+    return (shell->phase == PROTO_ENGINE_READY || shell->sleep == SHELL_ASLEEP) && shell->options.stage == 0 &&
+           shell->streams.count == 0 && loop_now_us(&shell->loop) - shell->active_us >= IDLE_AFTER_US &&
+           !timeline_is_on();
 }
 
 static void on_load_due(struct loop_timer *timer)

@@ -40,7 +40,7 @@ struct shell_router {
     uint64_t channel;
     char name[65];
     bool attached;                /* it gets loads and events */
-    bool takes_idle, takes_quiet; /* as in attach */
+    bool takes_quiet; /* as in attach */
     bool takes_denials;
     struct quiet quiet;
     uint64_t kv_sequence;

@@ -84,14 +84,10 @@ void *shell_complete_ids(struct shell *shell, struct proto_submit *submit)
     return ids;
 }
 
-/* Routers of 0.6.0 tell the tier only by the priority, which is one better for a stream that has begun. */
 static struct fair_claim claim_of(const struct proto_submit *submit)
 {
-    enum { HIGHEST = 4 };
-    const uint64_t priority = MAX_OF(submit->priority + (submit->ids_count > submit->prompt_tokens), (uint64_t)HIGHEST);
     return (struct fair_claim){
-        .tier =
-            (enum fair_class)(submit->tier > 0 ? submit->tier - 1 : MIN_OF(priority - HIGHEST, (uint64_t)FAIR_FLEX)),
+        .tier = submit->tier > 0 ? (enum fair_class)(submit->tier - 1) : FAIR_DEFAULT,
         .weight = (uint32_t)submit->weight,
         .tenant = load_u64le(submit->cache_key.data),
         .key = submit->key,

@@ -158,6 +158,16 @@ void roster_hear_clock(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BY
     }
 }
 
+bool roster_hear_level(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t level)
+{
+    const struct roster_member *member = roster_find(roster, key);
+    if (member == NULL || member->level_told == 1 + level) {
+        return false;
+    }
+    roster->list[member - roster->list].level_told = 1 + level;
+    return true;
+}
+
 void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving)
 {
     const struct roster_member *member = roster_find(roster, key);

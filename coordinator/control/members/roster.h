@@ -22,8 +22,9 @@ struct roster_member {
     bool is_rotated, is_former; /* this member has two keys for now; this is the one that goes */
     uint8_t former_key[FSM_CURVE_KEY_BYTES];
     uint64_t heard_us;          /* its program spoke with this key; 0: it did not */
-    uint64_t clock_s, clock_us; /* the wall clock that it last reported (0 from older releases), and when */
+    uint64_t clock_s, clock_us; /* the wall clock that it last reported, and when */
     uint64_t ephemeral_s;
+    uint64_t level_told; /* 1 + the format level that it last reported; 0: it has not */
     bool is_leaving;    /* a router said so last */
     uint64_t listed_us; /* when roster_expired first saw it: silence counts from then on */
 };
@@ -46,6 +47,8 @@ void roster_warn(const struct roster *roster, char *out, size_t out_size);
 /* Records a message from the member. */
 void roster_hear(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t now_us);
 void roster_hear_clock(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t wall_s, uint64_t now_us);
+/* True: that is news. */
+bool roster_hear_level(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], uint64_t level);
 void roster_hear_leaving(struct roster *roster, const uint8_t key[FSM_CURVE_KEY_BYTES], bool is_leaving);
 /* This process was stalled for that long, which doesn't count as the members' silence. */
 void roster_slept(struct roster *roster, uint64_t slept_us);

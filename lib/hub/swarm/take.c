@@ -264,7 +264,7 @@ static enum status find_giver(struct swarm_take *take, struct error *error)
         take->has_waited = true;
         return STATUS_OK;
     }
-    if (take->is_passed_on && take->has_source) /* an older leader offers an operator's machine too early */
+    if (take->is_passed_on && take->has_source)
         return error_set(error, STATUS_NOT_FOUND, "no other node has the model's files");
     if (take->nodes == 0 && clock_mono_us() - take->begun_us >= take->config.patience_us)
         return error_set(error, STATUS_NOT_FOUND, "no other node has the model's files");

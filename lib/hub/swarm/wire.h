@@ -7,7 +7,7 @@
  *   FULL    giver → taker   others are being served: ask the leader again
  *
  * The taker ends the connection when it has what it wants. Its connections have the same random member number, and take one slot
- * together. Up to 0.6.0, takers and givers have the number 0, and a slot is one connection. */
+ * together. */
 #ifndef SHOAL_HUB_SWARM_WIRE_H
 #define SHOAL_HUB_SWARM_WIRE_H
 

@@ -42,7 +42,7 @@ struct link_question {
     struct link_get *get; /* NULL: it has ended */
 };
 
-#define LINK_TAG_RESTS UINT64_MAX /* of the beats of a link that rests; release 0.2.0 ignores it, and never sends it */
+#define LINK_TAG_RESTS UINT64_MAX /* of the beats of a link that rests */
 
 struct link_peer {
     struct list node; /* in link->peers */

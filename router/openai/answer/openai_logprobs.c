@@ -81,7 +81,7 @@ static void write_value(struct buf *out, float logprob)
     enum { IMPOSSIBLE = -9999 }; /* as the public API has it; JSON has no infinity */
     char text[32];
     int digits = 1;
-    logprob = isnan(logprob) ? -INFINITY : logprob; /* engines up to 0.5.0 may send it */
+    logprob = isnan(logprob) ? -INFINITY : logprob; /* JSON has no NaN either */
     if (write_usual_value(out, logprob)) {
         return;
     }

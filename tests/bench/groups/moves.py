@@ -102,7 +102,7 @@ async def drain(fleet, options):
             await asyncio.sleep(0.02)
         end = time.monotonic()
         pauses += [max(gaps(times, begin, end)) for times in streams]
-        blocks = await asyncio.to_thread(fleet.metric, "shoal_replica_blocks_pulled")
+        blocks = await asyncio.to_thread(fleet.metric, "shoal_replica_pulled_blocks_total")
         if any(task.done() for task in tasks):
             sys.exit("a stream ended before the last drain: more tokens are needed")
     for task in tasks:

@@ -215,6 +215,7 @@ static void follow_options(struct shell *shell, struct agent_engine *engine, str
     struct buf command = command_of(engine->pid);
     const char *option = command.length > 0 ? engine_command_outdated(shell, &command) : NULL;
     option = option != NULL ? option : agent_outdated_share(&shell->agent, engine);
+    option = agent_is_below_floor(engine) ? "version" : option;
     if (option != NULL) {
         LOG_I("agent", "option_changed", "job=%s option=%s", engine->running.name, option);
     }
@@ -237,7 +238,8 @@ void shell_watch_jobs(struct shell *shell)
         }
         uint64_t now_us = loop_now_us(&shell->loop);
         struct shell_engine *slot = shell_engine_of(shell, engine->running.name, true);
-        if ((engine->phase == AGENT_LIVE || engine->phase == AGENT_WARM) && engine->options == OPTIONS_UNKNOWN) {
+        const bool is_due = engine->options == OPTIONS_UNKNOWN || agent_is_below_floor(engine);
+        if ((engine->phase == AGENT_LIVE || engine->phase == AGENT_WARM) && is_due) {
             follow_options(shell, engine, &actions);
         }
         if (!is_any_stopped && may_skip_look(engine, slot, now_us)) {

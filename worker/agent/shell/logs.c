@@ -87,11 +87,8 @@ static enum status respond(void *context, const struct proto_message *question, 
     const struct job_file file = open_file(shell, engine != NULL && engine->folder[0] != '\0' ? engine->folder : job,
                                            ask->previous ? "previous.log" : "engine.log", O_RDONLY);
     if (file.fd < 0) {
-        return error_set(error, STATUS_NOT_FOUND, "no engine of %s has %s on %s yet%s", job,
-                         ask->previous ? "ended" : "started", shell->identity.name,
-                         log_is_journal() && !ask->previous
-                             ? ", or shoal 0.3.0 started it and it logs only to the journal there"
-                             : "");
+        return error_set(error, STATUS_NOT_FOUND, "no engine of %s has %s on %s yet", job,
+                         ask->previous ? "ended" : "started", shell->identity.name);
     }
     struct proto_log_part part = relay_log_part(ask, file.inode, file.end);
     part.data = read_at(file, part.at, data, part.data.length);

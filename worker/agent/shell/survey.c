@@ -150,7 +150,7 @@ static enum status download(struct survey *survey, struct hub_import *import, st
     enum status status = hub_cache_lock(lock_path, &survey->watch, &survey->lock, error);
     if (status == STATUS_OK && find_earlier(survey, import->stamp, sums)) {
         status = check_model(survey, survey->opens, error);
-        if (status == STATUS_OK && hub_is_for_others(survey->use)) { /* 0.5.0 has kept them unchecked */
+        if (status == STATUS_OK && hub_is_for_others(survey->use)) { /* stored files may never have been checked */
             status = hub_survey_check(survey->opens, survey->use, error);
         }
     } else if (status == STATUS_OK) {

@@ -5,8 +5,8 @@
  *   offer   of these the leading ones that are there: for each a key to get its bytes by, their place in the pool
  *           for a read over the fabric, and the checksum of each unit. If they are as many as an offer holds, the
  *           puller asks again for the rest
- *   reach   an empty offer with tag 0, whose `units` says how long a chain may be. Releases before 0.5.0 ignore it and send
- *           none; they disconnect whoever names more than PULL_ROUND_BLOCKS
+ *   reach   an empty offer with tag 0, whose `units` says how long a chain may be. Until it has come, a chain
+ *           has at most PULL_ROUND_BLOCKS
  *   done    the puller needs them no more. With one byte of data: one was damaged, and the owner should check them
  *   card    how to read the owner's pool over the fabric (tag 1), or why that is not possible (tag 0)
  *
