@@ -123,7 +123,7 @@ static bool routers_have(struct server *server, const struct admin_call *call)
     }
     server->told_index = 0;
     if (channel != NULL && operator_status(channel, ADMIN_ASK_MS, &status, &(struct error){0}) == STATUS_OK) {
-        struct untold untold = untold_find(operator_members(channel), status, status->index);
+        struct untold untold = untold_find(status, status->index);
         server->told_index = untold.told_index;
         buf_free(&untold.names);
     }

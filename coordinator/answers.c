@@ -496,6 +496,8 @@ static void add_scalings(struct proto_status *status, const struct fsm *fsm, con
         const struct proto_view_model *spec = model->spec;
         const struct control_range range = control_range_of(control, spec);
         if (settings_scale(spec)) {
+            struct schedule_range next;
+            const uint64_t next_s = control_next_range(control, spec, &next);
             status->scalings[status->scalings_count++] = (struct proto_scaling){
                 .model = spec->name,
                 .replicas = settings_replicas_wanted(spec),
@@ -503,6 +505,7 @@ static void add_scalings(struct proto_status *status, const struct fsm *fsm, con
                 .replicas_max = range.now.most,
                 .is_scheduled = range.is_scheduled,
                 .lacks_zone = range.lacks_zone,
+.next_s = next_s, .next_min = next.least, .next_max = next.most,
                 .headroom_permille = scaling_headroom_permille(spec),
                 .scaled_s = spec->scaled_s,
                 .scaled_reason = spec->rest == PROTO_REST_RESTING ? (struct bytes){0} : spec->scaled_reason,
@@ -690,7 +693,7 @@ enum status answer_status(const struct fsm *fsm, const struct control *control, 
                                   .hour = fsm->hour,
                                   .refused_keys = leader->refused_keys,
                                   .refused_keys_count = leader->refused_keys_count,
-                                  .relays = true,
+                                  .relays = true, .dry_runs = true,
                                   .level = fsm->level,
                                   .is_settled = control_is_settled(control, fsm)};
     if (leader->level_held_by != NULL) {

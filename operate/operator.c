@@ -440,6 +440,7 @@ static const enum proto_opcode questions[] = {
     [PROTO_AUDIT] = PROTO_AUDIT_ASK,
     [PROTO_EVENTS] = PROTO_EVENTS_ASK,
     [PROTO_RELAY] = PROTO_RELAY_ASK,
+    [PROTO_DRY_RUN] = PROTO_DRY_RUN_ASK,
 };
 
 /* Three answers have the cluster's level, and every change begins with one of them. */
@@ -562,6 +563,30 @@ enum status operator_relay(struct operator_channel *channel, const struct proto_
         (void)bytes_to_text(error->text, sizeof(error->text), relay->detail);
     }
     return status;
+}
+
+enum status operator_dry_run(struct operator_channel *channel, const struct bytes *commands, size_t count,
+                             uint64_t timeout_ms, const struct proto_dry_run **out, struct error *error)
+{
+    const struct proto_status *leader = NULL;
+    enum status status = operator_status(channel, timeout_ms, &leader, error);
+    *out = NULL;
+    if (status != STATUS_OK || leader == NULL || !leader->dry_runs) {
+        return status;
+    }
+    struct proto_dry_run_ask question = {.run = channel->sequence, .total = count};
+    const struct proto_dry_run *answer = NULL;
+    do {
+        question.position = answer != NULL ? answer->position : 0;
+        question.command = question.position < count ? commands[question.position] : (struct bytes){0};
+        status = operator_ask(channel, PROTO_DRY_RUN, &question, timeout_ms, (void *)&answer, error);
+    } while (status == STATUS_OK && answer != NULL && !answer->is_done);
+    if (status != STATUS_OK || answer == NULL) {
+        return status;
+    }
+    *out = answer;
+    (void)bytes_to_text(error->text, sizeof(error->text), answer->detail);
+    return status_of_name(answer->status);
 }
 
 /* An index from before the command is first proposed: with it the log knows how far back a repetition may be. */

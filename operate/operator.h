@@ -62,6 +62,10 @@ MUST_CHECK enum status operator_audit(struct operator_channel *channel, const st
 /* Asks one member (proto/relay.h). *answer is a frame, which lives as above. UNREACHABLE: the member is silent. */
 MUST_CHECK enum status operator_relay(struct operator_channel *channel, const struct proto_relay_ask *asked,
                                       uint64_t timeout_ms, struct bytes *answer, struct error *error);
+/* Has the leader try encoded commands on a copy of its state. The timeout is for each sign of life. If the leader would refuse a
+ * command, that is the result, and *out is set as well. OK with *out NULL: only for 0.8.0, whose leader can't. */
+MUST_CHECK enum status operator_dry_run(struct operator_channel *channel, const struct bytes *commands, size_t count,
+                                        uint64_t timeout_ms, const struct proto_dry_run **out, struct error *error);
 /* Over a channel with a join token's keys: makes who has `key` a member; endpoint: "", or where a
  * coordinator is reached. May be repeated. DENIED and EXISTS say why not. */
 MUST_CHECK enum status operator_join(struct operator_channel *channel, const char *name,
@@ -85,6 +89,8 @@ void operator_rest(struct operator_channel *channel, uint64_t ms);
 
 /* The audit log names this person beside the operator, until the next call. The texts must last that long. */
 void operator_act_for(struct operator_channel *channel, const char *person, const char *name);
+/* The last answer as it arrived; valid until the next question. */
+struct bytes operator_frame(const struct operator_channel *channel);
 /* Where the last command stands in the log. */
 uint64_t operator_index(const struct operator_channel *channel);
 /* As the operator's file has them: the cluster may have others by now. */

@@ -4,8 +4,6 @@
 
 #include "operate/operator.h"
 
-/* The last answer as it arrived; valid until the next question. */
-struct bytes operator_frame(const struct operator_channel *channel);
 /* Memory for an answer that is put together from several messages. Frees that of the previous one. */
 struct arena *operator_renew_arena(struct operator_channel *channel);
 

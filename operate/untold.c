@@ -33,7 +33,7 @@ static void look_at_router(struct untold *untold, const struct proto_status *sta
     }
 }
 
-struct untold untold_find(const struct members *members, const struct proto_status *status, uint64_t index)
+struct untold untold_find(const struct proto_status *status, uint64_t index)
 {
     struct untold untold = {.told_index = index};
     if (status->view_index != 0) { /* a command that changed nothing makes no new view */

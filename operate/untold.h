@@ -3,7 +3,6 @@
 #define SHOAL_OPERATE_UNTOLD_H
 
 #include "base/buf.h"
-#include "net/bus/identity.h"
 #include "proto/proto.h"
 
 /* Routers without the view of `index`, by whether they are in contact with the leader. */
@@ -14,6 +13,6 @@ struct untold {
 };
 
 /* The caller frees the names. */
-struct untold untold_find(const struct members *members, const struct proto_status *status, uint64_t index);
+struct untold untold_find(const struct proto_status *status, uint64_t index);
 
 #endif

@@ -1,6 +1,7 @@
 /* schedule: see schedule.h. */
 #include "proto/schedule.h"
 
+#include <ctype.h>
 #include <string.h>
 #include <strings.h>
 
@@ -40,14 +41,14 @@ static unsigned day_of(struct bytes word)
 static unsigned read_days(struct bytes text)
 {
     unsigned days = 0;
-    if (bytes_is(text, "daily")) {
+    if (text.length == 5 && strncasecmp((const char *)text.data, "daily", 5) == 0) {
         return (1U << DAYS) - 1;
     }
     while (text.length > 0) {
-        struct bytes span = take_until(&text, ",");
+        struct bytes span = bytes_trim(take_until(&text, ","), BYTES_BLANKS);
         const bool is_span = span.length > 3;
-        const unsigned first = day_of(take_until(&span, "-"));
-        const unsigned last = is_span ? day_of(span) : first;
+        const unsigned first = day_of(bytes_trim(take_until(&span, "-"), BYTES_BLANKS));
+        const unsigned last = is_span ? day_of(bytes_trim(span, BYTES_BLANKS)) : first;
         if (first == DAYS || last == DAYS) {
             return 0;
         }
@@ -98,7 +99,12 @@ static bool read_range(struct bytes text, struct schedule_range *out)
 static const char *read_window(struct bytes text, struct schedule_window *out)
 {
     uint32_t until_s = 0;
-    out->days = read_days(take_until(&text, BYTES_BLANKS));
+    size_t days_length = 0; /* the days may have blanks between them, and end where the hours begin */
+    while (days_length < text.length && !isdigit(text.data[days_length])) {
+        days_length++;
+    }
+    out->days = read_days(bytes_trim(bytes_of(text.data, days_length), BYTES_BLANKS));
+    text = bytes_of(text.data + days_length, text.length - days_length);
     if (out->days == 0) {
         return "must begin each window with its days, such as mon-fri, sat,sun or daily";
     }
@@ -108,7 +114,11 @@ static const char *read_window(struct bytes text, struct schedule_window *out)
         return "must have each window's hours after its days, such as 08:00-18:00 or 00:00-24:00";
     }
     out->length_s = until_s + (until_s < out->from_s ? DAY_S : 0) - out->from_s;
-    if (!read_range(bytes_trim(text, BYTES_BLANKS), &out->range)) {
+    text = bytes_trim(text, BYTES_BLANKS);
+    if (bytes_is(text, "0") || bytes_is(text, "0..0")) {
+        return "must allow 1 replica or more in each window; with 0..1, the model scales to zero after --idle";
+    }
+    if (!read_range(text, &out->range)) {
         return "must end each window with a range of replicas, such as 4..8 or 0..1, and have a ; before the next";
     }
     return NULL;
@@ -160,16 +170,68 @@ struct schedule_range schedule_hull(const struct schedule *schedule)
     return all;
 }
 
-static struct schedule_range range_at(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s)
+/* The position of the first window that has that time; the count if none has. */
+static size_t window_at(const struct schedule *schedule, uint32_t week_s)
 {
-    for (const struct schedule_window *it = schedule->windows; it < schedule->windows + schedule->count; it++) {
+    for (size_t i = 0; i < schedule->count; i++) {
+        const struct schedule_window *it = &schedule->windows[i];
         const uint32_t since_s = (week_s + SCHEDULE_WEEK_S - it->from_s) % SCHEDULE_WEEK_S; /* it began on Monday */
         if ((it->days >> (since_s / DAY_S) & 1U) != 0 && since_s % DAY_S < it->length_s) {
-            const uint32_t most = MIN_OF(MAX_OF(it->range.most, usual.least), usual.most);
-            return (struct schedule_range){MIN_OF(MAX_OF(it->range.least, usual.least), most), most};
+            return i;
         }
     }
-    return usual;
+    return schedule->count;
+}
+
+static struct schedule_range range_at(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s)
+{
+    const size_t at = window_at(schedule, week_s);
+    if (at == schedule->count) {
+        return usual;
+    }
+    const struct schedule_range range = schedule->windows[at].range;
+    const uint32_t most = MIN_OF(MAX_OF(range.most, usual.least), usual.most);
+    return (struct schedule_range){MIN_OF(MAX_OF(range.least, usual.least), most), most};
+}
+
+uint32_t schedule_next_edge_s(const struct schedule *schedule, uint32_t week_s)
+{
+    uint32_t next_s = DAY_S;
+    for (const struct schedule_window *it = schedule->windows; it < schedule->windows + schedule->count; it++) {
+        next_s = MIN_OF(next_s, DAY_S - (week_s + DAY_S - it->from_s) % DAY_S);
+        next_s = MIN_OF(next_s, DAY_S - (week_s + 2 * DAY_S - it->from_s - it->length_s) % DAY_S);
+    }
+    return next_s;
+}
+
+uint32_t schedule_next_range(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s,
+                             struct schedule_range *next)
+{
+    const struct schedule_range now = range_at(schedule, usual, week_s);
+    for (uint32_t ahead_s = 0; ahead_s < SCHEDULE_WEEK_S;) {
+        ahead_s += schedule_next_edge_s(schedule, week_s + ahead_s);
+        *next = range_at(schedule, usual, week_s + ahead_s);
+        if (next->least != now.least || next->most != now.most) {
+            return ahead_s;
+        }
+    }
+    return 0;
+}
+
+size_t schedule_find_hidden(const struct schedule *schedule, size_t *behind)
+{
+    bool decides[SCHEDULE_WINDOWS_MAX + 1] = {false};
+    for (uint32_t week_s = 0; week_s < SCHEDULE_WEEK_S; week_s += schedule_next_edge_s(schedule, week_s)) {
+        decides[window_at(schedule, week_s)] = true;
+    }
+    for (size_t i = 0; i < schedule->count; i++) {
+        const struct schedule_window *it = &schedule->windows[i];
+        if (!decides[i]) {
+            *behind = window_at(schedule, (uint32_t)__builtin_ctz(it->days) * DAY_S + it->from_s);
+            return i;
+        }
+    }
+    return schedule->count;
 }
 
 struct schedule_range schedule_range(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s,

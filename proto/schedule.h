@@ -41,5 +41,12 @@ struct schedule_range schedule_hull(const struct schedule *schedule); /* which h
 /* The range at that time. Its minimum rises early by twice a replica's start-up time, which is 0 if it is not known. */
 struct schedule_range schedule_range(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s,
                                      uint64_t start_ms);
+/* Seconds until the next time of day at which a window begins or ends, on any day: 1 to a day. */
+uint32_t schedule_next_edge_s(const struct schedule *schedule, uint32_t week_s);
+/* Seconds until the windows give another range, which is *next; 0: they never do. */
+uint32_t schedule_next_range(const struct schedule *schedule, struct schedule_range usual, uint32_t week_s,
+                             struct schedule_range *next);
+/* The position of a window that never decides, because earlier ones have all its hours, such as *behind. The count: there is none. */
+size_t schedule_find_hidden(const struct schedule *schedule, size_t *behind);
 
 #endif

@@ -184,7 +184,7 @@ enum status manage_tell_routers(struct manage *manage, struct error *error)
             error_prefix(error, "done, but it is not known whether the routers have the change yet");
             return STATUS_TIMEOUT;
         }
-        struct untold untold = untold_find(operator_members(manage->channel), answer, index);
+        struct untold untold = untold_find(answer, index);
         const uint64_t waited_us = clock_mono_us() - begin_us;
         const bool gives_up = manage_is_late(manage) || (untold.late == 0 && waited_us >= ABSENT_US);
         if (untold.late + untold.absent == 0 || gives_up) {

@@ -9,7 +9,7 @@
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
 #include "cli/common/table.h"
-#include "cli/models/cutoff.h"
+#include "cli/models/rolling.h"
 #include "operate/money.h"
 #include "sched/labels.h"
 
@@ -136,7 +136,7 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
     for (size_t i = 0; i < labels.count; i++) {
         names[i].name = bytes_of_text(labels.list[i]);
     }
-    enum status status = labels_have(&labels, &before) ? STATUS_OK : cutoff_confirm_labels(manage, &command, "", error);
+    enum status status = labels_have(&labels, &before) ? STATUS_OK : rolling_confirm_command(manage, PROTO_CMD_NODE_LABELS, &command, "", error);
     if (status == STATUS_OK) {
         status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
     }

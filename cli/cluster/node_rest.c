@@ -14,7 +14,7 @@
 #include "cli/client/readiness.h"
 #include "cli/cluster/node_view.h"
 #include "cli/common/command.h"
-#include "cli/models/cutoff.h"
+#include "cli/models/rolling.h"
 
 enum {
     LOOK_MS = 200,
@@ -342,7 +342,7 @@ static enum status remove_node(struct manage *manage, struct error *error)
              node->replicas > 0 ? ", and its replicas placed on other nodes" : "");
     const struct proto_cmd_node_remove command = {.name = bytes_of_text(name), .is_dead = options->is_dead};
     const struct proto_cmd_node_labels none = {.name = command.name};
-    status = node->labels_count > 0 ? cutoff_confirm_labels(manage, &none, what_goes, error)
+    status = node->labels_count > 0 ? rolling_confirm_command(manage, PROTO_CMD_NODE_LABELS, &none, what_goes, error)
                                     : manage_confirm(manage, what_goes, error);
     if (status == STATUS_OK) {
         status = manage_propose(manage, PROTO_CMD_NODE_REMOVE, &command, error);

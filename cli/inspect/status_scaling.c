@@ -12,6 +12,10 @@ void status_scaling_describe(const struct proto_scaling *scaling, struct buf *ou
     buf_append_bytes(out, scaling->model);
     buf_printf(out, " scales from %" PRIu64 " to %" PRIu64 " replicas%s and wants %" PRIu64 ".", scaling->replicas_min,
                scaling->replicas_max, scaling->is_scheduled ? " now, by its schedule," : "", scaling->replicas);
+    if (scaling->next_s != 0) {
+        buf_printf(out, " From %s, its schedule has %" PRIu64 " to %" PRIu64 ".", utc_text(scaling->next_s, time),
+                   scaling->next_min, scaling->next_max);
+    }
     if (scaling->scaled_reason.length > 0) {
         buf_printf(out, " At %s it %.*s.", utc_text(scaling->scaled_s, time), (int)scaling->scaled_reason.length,
                    (const char *)scaling->scaled_reason.data);
@@ -99,6 +103,7 @@ void status_scaling_write_json(const struct proto_status *status, struct json_wr
         json_add_count(json, "replicas_min", scaling->replicas_min);
         json_add_count(json, "replicas_max", scaling->replicas_max);
         json_add_bool(json, "scheduled", scaling->is_scheduled);
+        json_add_time(json, "schedule_changes", scaling->next_s);
         json_add_count(json, "needed", scaling->needed);
         json_add_fixed(json, "headroom", (double)scaling->headroom_permille / 1000, 3);
         json_add_time(json, "scaled", scaling->scaled_s);

@@ -15,7 +15,6 @@
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
 #include "cli/manifest/manifest_apply.h"
-#include "cli/manifest/manifest_capacity.h"
 #include "cli/manifest/manifest_flags.h"
 #include "cli/manifest/manifest_models.h"
 #include "cli/manifest/manifest_schema.h"
@@ -141,7 +140,6 @@ static enum status compare(struct manage *manage, bool fetches, struct differenc
     }
     if (status == STATUS_OK) {
         manifest_tell_spared(&out->changes);
-        status = manifest_capacity_check(out->state, &out->present, &out->changes, error);
     }
     if (status != STATUS_OK) {
         error_prefix(error, "%s", manage->words[0]);
@@ -225,9 +223,6 @@ static enum status list_files(struct manage *manage, struct difference *differen
         }
     }
     status = status == STATUS_OK ? manifest_check_adapters(difference->state, changes, error) : status;
-    status = status == STATUS_OK ? manifest_check_aliases(difference->state, changes, error) : status;
-    status =
-        status == STATUS_OK ? manifest_trials_check(difference->state, &difference->progress, changes, error) : status;
     manage->deadline_us += clock_mono_us() - begin_us; /* much to read takes its time */
     return status == STATUS_OK ? manifest_check_goldens(manage->dir, changes, true, &difference->present.arena, error)
                                : status;
@@ -311,12 +306,14 @@ static enum status show_plan(struct manage *manage, const struct manifest_guard 
     if (status == STATUS_OK) {
         status = list_files(manage, &difference, false, error);
     }
+    struct forecast forecast;
+    forecast_init(&forecast);
     if (status == STATUS_OK) {
-        struct forecast forecast;
+        status = manifest_foresee(manage, difference.state, &difference.changes, &forecast, error);
+    }
+    if (status == STATUS_OK) {
         const uint64_t index = difference.state->wanted_index;
         *options->found = difference.changes.changing > 0;
-        manifest_foresee(difference.state, &guard->disks, &difference.changes, &forecast);
-        manifest_warn_of_paths(&difference.changes, &guard->disks, &forecast);
         warn_of_unfinished(&difference, options->wanted, &forecast);
         manifest_warn_of_absent(&difference.present, options->wanted, options->prune, &forecast);
         struct buf risks;
@@ -337,11 +334,9 @@ static enum status show_plan(struct manage *manage, const struct manifest_guard 
         }
         buf_free(&risks);
         (void)fflush(stdout);
-        status = *options->found
-                     ? manifest_rehearse(manage, guard, difference.state, &difference.changes, &forecast, error)
-                     : STATUS_OK;
-        forecast_free(&forecast);
+        status = *options->found ? manifest_rehearse(manage, guard, &difference.changes, &forecast, error) : STATUS_OK;
     }
+    forecast_free(&forecast);
     difference_free(&difference);
     return status;
 }
@@ -351,7 +346,11 @@ static enum status plan(struct manage *manage, struct error *error)
     const struct apply_options *options = (const void *)manage->options;
     struct manifest_guard guard;
     enum status status = manifest_guard_open(manage, options->prune, &guard, error);
-    status = status == STATUS_OK ? show_plan(manage, &guard, error) : status;
+    if (status == STATUS_OK) {
+        do {
+            status = show_plan(manage, &guard, error);
+        } while (status == STATUS_CONFLICT && !manage_is_late(manage));
+    }
     manifest_guard_free(&guard);
     return status;
 }

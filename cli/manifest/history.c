@@ -166,18 +166,19 @@ int command_history(int argc, char **argv)
 /* ---- revert ------------------------------------------------------------------------------------------------------ */
 
 /* The way back must stay open on a full fleet, and that version has served before. False: no such model is left. */
-static bool skip_gates_without_room(const struct proto_fleet *state, const struct forecast_disks *disks,
+static bool skip_gates_without_room(struct manage *manage, const struct proto_fleet *state,
                                     struct manifest_changes *changes)
 {
     struct forecast forecast;
     bool skips = false;
-    manifest_foresee(state, disks, changes, &forecast);
-    for (size_t i = 0; forecast.refused != NULL && i < changes->count && !skips; i++) {
+    forecast_init(&forecast);
+    const bool is_told = manifest_foresee(manage, state, changes, &forecast, &(struct error){0}) == STATUS_OK;
+    for (size_t i = 0; is_told && i < changes->count && !skips; i++) {
         struct manifest_change *change = &changes->list[i];
         if (change->action == MANIFEST_CHANGE && change->wanted->kind == MANIFEST_MODEL && !change->skips_gates &&
-            bytes_is(change->wanted->name, forecast.refused)) {
+            bytes_equal(change->wanted->name, forecast.told.refused)) {
             fprintf(stderr, "Warning: %s goes back without a rollout, as both versions don't fit at once\n",
-                    forecast.refused);
+                    (const char *)change->wanted->name.data);
             skips = change->skips_gates = true;
         }
     }
@@ -216,7 +217,7 @@ static enum status revert_once(struct manage *manage, const struct manifest_guar
         (status = manifest_check_goldens(manage->dir, &revert.changes, false, &history.arena, error)) == STATUS_OK) {
         *giving = manifest_give(manage, &revert.changes, NULL, 0);
         manifest_reckon(state, &revert.changes);
-        while (skip_gates_without_room(state, &guard->disks, &revert.changes)) {
+        while (skip_gates_without_room(manage, state, &revert.changes)) {
         }
         status = manifest_apply(manage, guard, state, &revert.changes, error);
     }

@@ -5,8 +5,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/mem.h"
+#include "cli/manifest/manifest_models.h"
 #include "cli/manifest/manifest_view.h"
-#include "proto/levels.h"
 
 enum status manifest_ask_progress(struct manage *manage, struct arena *arena, struct proto_status *out,
                                   struct error *error)
@@ -30,8 +31,8 @@ enum status manifest_ask_progress(struct manage *manage, struct arena *arena, st
 
 void manifest_tell_absent(const struct manifest *present, const struct manifest *wanted, bool prune)
 {
-    struct forecast only_warnings = {0};
-    arena_init(&only_warnings.arena, 256 << 20);
+    struct forecast only_warnings;
+    forecast_init(&only_warnings);
     manifest_warn_of_absent(present, wanted, prune, &only_warnings);
     manifest_view_warnings(&only_warnings, stderr);
     forecast_free(&only_warnings);
@@ -50,33 +51,57 @@ void manifest_tell_spared(const struct manifest_changes *changes)
     }
 }
 
-static enum status check_level(const struct proto_fleet *state, const struct manifest_changes *changes,
-                               struct error *error)
+/* The transactions that propose_parts would send. */
+static enum status try_parts(struct manage *manage, const struct manifest_command *command, uint64_t index,
+                             struct forecast *out, struct error *error)
 {
-    struct manifest_command command;
-    enum status status = manifest_changes_command(changes, state, 0, &command, error);
-    const struct proto_message message = {.opcode = PROTO_CMD_APPLY, .any.cmd_apply = command.apply};
-    const unsigned level = status == STATUS_OK ? proto_level_of(&message) : 0;
-    if (level > state->level) {
-        status = error_set(error, STATUS_UNSUPPORTED, "these changes need every member to run shoal %s or newer",
-                           proto_level_version(level));
+    struct bytes *parts = mem_new_array(struct bytes, command->apply.changes_count + 1);
+    size_t count = 0;
+    enum status status = STATUS_OK;
+    for (size_t first = 0; status == STATUS_OK && first < command->apply.changes_count;) {
+        struct proto_cmd_apply part = manifest_command_part(command, first);
+        struct buf frame;
+        part.check_index = first == 0 ? index : 0;
+        first += part.changes_count;
+        buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+        status = proto_encode(&frame, PROTO_CMD_APPLY, &part, error);
+        parts[count++] = bytes_of(arena_dup(&out->arena, frame.data, frame.length), frame.length);
+        CHECK(status != STATUS_OK || parts[count - 1].data != NULL);
+        buf_free(&frame);
     }
+    status = status == STATUS_OK ? forecast_ask(manage, parts, count, out, error) : status;
+    mem_free(parts);
+    return status;
+}
+
+enum status manifest_foresee(struct manage *manage, const struct proto_fleet *state,
+                             const struct manifest_changes *changes, struct forecast *out, struct error *error)
+{
+    struct manifest_changes tried = *changes;
+    struct manifest_command command;
+    tried.list = mem_new_array(struct manifest_change, changes->count + 1);
+    for (size_t i = 0; i < changes->count; i++) {
+        struct proto_view_model *model = &tried.list[i].record.model;
+        tried.list[i] = changes->list[i];
+        /* `plan` downloads nothing, but the state machine takes no adapter without a list of files. */
+        model->files = settings_are_of_adapter(model) && model->files.length == 0 ? BYTES_LITERAL("\n") : model->files;
+    }
+    enum status status = manifest_changes_command(&tried, state, clock_wall_us() / 1000000, &command, error);
+    status = status == STATUS_OK ? try_parts(manage, &command, state->wanted_index, out, error) : status;
+    manifest_warn_of_paths(changes, out);
     manifest_command_free(&command);
+    mem_free(tried.list);
     return status;
 }
 
 enum status manifest_rehearse(const struct manage *manage, const struct manifest_guard *guard,
-                              const struct proto_fleet *state, const struct manifest_changes *changes,
-                              const struct forecast *forecast, struct error *error)
+                              const struct manifest_changes *changes, const struct forecast *forecast,
+                              struct error *error)
 {
     struct manage agreed = *manage;
     agreed.options = &(struct manage_options){.yes = true};
     const enum status status = manifest_guard_ask(&agreed, guard, changes, error);
-    if (status == STATUS_OK && forecast->refusal != NULL) {
-        return error_set(error, STATUS_LIMIT, "%s", forecast->refusal);
-    }
-    const bool is_upgrading = state->level < PROTO_LEVEL;
-    return status == STATUS_OK && is_upgrading ? check_level(state, changes, error) : status;
+    return status == STATUS_OK ? forecast_check(forecast, error) : status;
 }
 
 static void forget_removed(const struct manage *manage, const struct manifest_changes *changes)
@@ -117,14 +142,17 @@ static enum status propose_parts(struct manage *manage, const struct manifest_co
     return status;
 }
 
-static enum status confirm_models(struct manage *manage, const struct manifest_guard *guard,
-                                  const struct proto_fleet *state, const struct manifest_changes *changes,
-                                  struct error *error)
+static enum status confirm(struct manage *manage, const struct manifest_guard *guard, const struct proto_fleet *state,
+                           const struct manifest_changes *changes, struct error *error)
 {
     struct forecast forecast;
-    manifest_foresee(state, &guard->disks, changes, &forecast);
-    manifest_warn_of_paths(changes, &guard->disks, &forecast);
-    const enum status status = rolling_confirm(manage, &forecast, error);
+    forecast_init(&forecast);
+    enum status status = manifest_foresee(manage, state, changes, &forecast, error);
+    if (status == STATUS_OK) {
+        manifest_view_changes(changes, stderr);
+        status = manifest_guard_ask(manage, guard, changes, error);
+    }
+    status = status == STATUS_OK ? rolling_confirm(manage, &forecast, "", error) : status;
     forecast_free(&forecast);
     return status;
 }
@@ -134,9 +162,8 @@ enum status manifest_apply(struct manage *manage, const struct manifest_guard *g
 {
     struct manifest_command command;
     const uint64_t index = state->wanted_index;
-    manifest_view_changes(changes, stderr);
-    enum status status = manifest_guard_ask(manage, guard, changes, error);
-    if (status != STATUS_OK || (status = confirm_models(manage, guard, state, changes, error)) != STATUS_OK) {
+    enum status status = confirm(manage, guard, state, changes, error);
+    if (status != STATUS_OK) {
         return status;
     }
     status = manifest_changes_command(changes, state, clock_wall_us() / 1000000, &command, error);

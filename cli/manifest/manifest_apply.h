@@ -13,10 +13,14 @@ MUST_CHECK enum status manifest_ask_progress(struct manage *manage, struct arena
                                              struct error *error);
 /* Prints the warnings of manifest_warn_of_absent. */
 void manifest_tell_absent(const struct manifest *present, const struct manifest *wanted, bool prune);
-/* Fails where manifest_apply would with --yes, and changes nothing. */
+/* Adds the leader's forecast of the changes. Fails where the leader would refuse any of their transactions; CONFLICT as below. */
+MUST_CHECK enum status manifest_foresee(struct manage *manage, const struct proto_fleet *state,
+                                        const struct manifest_changes *changes, struct forecast *out,
+                                        struct error *error);
+/* Fails where manifest_apply would with --yes and that forecast, and changes nothing. */
 MUST_CHECK enum status manifest_rehearse(const struct manage *manage, const struct manifest_guard *guard,
-                                         const struct proto_fleet *state, const struct manifest_changes *changes,
-                                         const struct forecast *forecast, struct error *error);
+                                         const struct manifest_changes *changes, const struct forecast *forecast,
+                                         struct error *error);
 /* Says what changes, asks where something goes, and proposes it for the state as it was read. CONFLICT: somebody changed
  * what is wanted meanwhile, and the rest was not done. */
 MUST_CHECK enum status manifest_apply(struct manage *manage, const struct manifest_guard *guard,

@@ -67,7 +67,6 @@ enum status manifest_guard_open(struct manage *manage, bool prune, struct manife
         to->kind = from->kind;
         to->used = from->spent + from->held - from->standing; /* which is recalled at once */
     }
-    rolling_ask_for_disks(manage, &out->disks);
     qsort(out->budgets, out->budgets_count, sizeof(*out->budgets), compare_budgets);
     return STATUS_OK;
 }
@@ -76,7 +75,6 @@ void manifest_guard_free(struct manifest_guard *guard)
 {
     cost_sum_free(&guard->spent);
     mem_free(guard->budgets);
-    forecast_disks_free(&guard->disks);
 }
 
 /* What a tenant owes is not to be lost by a file that forgot it. */

@@ -4,7 +4,6 @@
 #define SHOAL_CLI_MANIFEST_MANIFEST_GUARD_H
 
 #include "cli/client/manage.h"
-#include "cli/models/forecast.h"
 #include "operate/cost/cost_sum.h"
 #include "operate/manifest/manifest_changes.h"
 
@@ -13,10 +12,9 @@ struct manifest_guard {
     bool lacks_usage;      /* some of its rows can't be read */
     struct guard_budget *budgets;
     size_t budgets_count;
-    struct forecast_disks disks;
 };
 
-/* Asks the coordinators what is spent and what the nodes have, before the state that changes are reckoned from. To be freed also on failure.
+/* Asks the coordinators what is spent, before the state that changes are reckoned from. To be freed also on failure.
  * prune: whether tenants may go. */
 MUST_CHECK enum status manifest_guard_open(struct manage *manage, bool prune, struct manifest_guard *out,
                                            struct error *error);

@@ -192,7 +192,7 @@ struct giving *manifest_give(struct manage *manage, const struct manifest_change
     return giving;
 }
 
-/* ---- the forecast ------------------------------------------------------------------------------------------------ */
+/* ---- checks and warnings ----------------------------------------------------------------------------------------- */
 
 void manifest_reckon(const struct proto_fleet *state, struct manifest_changes *changes)
 {
@@ -217,18 +217,6 @@ static void change_model(const struct manifest_change *change, struct proto_view
     *count += at == *count;
     models[at] = change->record.model;
     models[at].name = item_of(change)->name;
-}
-
-static void change_node(const struct manifest_change *change, struct proto_view_node *nodes, size_t count)
-{
-    for (struct proto_view_node *node = nodes; node < nodes + count; node++) {
-        if (bytes_equal(node->name, item_of(change)->name)) {
-            node->labels = change->record.labels;
-            node->labels_count = change->record.labels_count;
-            node->copies = change->record.copies;
-            node->power = change->record.power;
-        }
-    }
 }
 
 /* The cluster's models after the changes; mem_free. */
@@ -293,88 +281,7 @@ enum status manifest_check_adapters(const struct proto_fleet *state, const struc
     return status;
 }
 
-/* As fsm_names_are_free in coordinator/state/fsm_models.c. */
-static enum status check_names(const struct proto_view_model *models, size_t count,
-                               const struct proto_view_model *model, struct error *error)
-{
-    for (const struct proto_view_model *other = models; other < models + count; other++) {
-        const bool is_self = bytes_equal(other->name, model->name), shares = model->weight + other->weight > 0;
-        for (size_t i = 0; i < model->aliases_count; i++) {
-            const struct bytes name = model->aliases[i].name;
-            const bool has_it = settings_names_have(other->aliases, is_self ? i : other->aliases_count, name);
-            if (bytes_equal(other->name, name) || (has_it && (is_self || !shares))) {
-                return error_set(error, STATUS_INVALID, "alias of %.*s: the model %.*s is called %.*s already%s",
-                                 (int)model->name.length, (const char *)model->name.data, (int)other->name.length,
-                                 (const char *)other->name.data, (int)name.length, (const char *)name.data,
-                                 has_it && !is_self ? "; with a weight, both share the requests for it" : "");
-            }
-        }
-    }
-    return STATUS_OK;
-}
-
-enum status manifest_check_aliases(const struct proto_fleet *state, const struct manifest_changes *changes,
-                                   struct error *error)
-{
-    size_t count;
-    struct proto_view_model *models = models_after(state, changes, &count);
-    enum status status = STATUS_OK;
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = check_names(models, count, &models[i], error);
-    }
-    mem_free(models);
-    return status;
-}
-
-void manifest_foresee(const struct proto_fleet *state, const struct forecast_disks *disks,
-                      const struct manifest_changes *changes, struct forecast *out)
-{
-    size_t count;
-    struct proto_view_model *models = models_after(state, changes, &count);
-    struct proto_view_node *nodes = mem_new_array(struct proto_view_node, state->nodes_count);
-    struct bytes *released = mem_new_array(struct bytes, changes->count);
-    struct forecast_wish wish = {.models = models, .models_count = count, .nodes = nodes, .released = released};
-    for (size_t i = 0; i < state->nodes_count; i++) {
-        nodes[i] = state->nodes[i];
-    }
-    for (size_t i = 0; i < changes->count; i++) {
-        const struct manifest_change *change = &changes->list[i];
-        for (size_t at = 0; change->skips_gates && at < count; at++) {
-            if (bytes_equal(models[at].name, change->wanted->name)) {
-                policy_clear_gates(&models[at]);
-            }
-        }
-        if (item_of(change)->kind == MANIFEST_NODE) {
-            change_node(change, nodes, state->nodes_count);
-        } else if (change->present != NULL && change->present->kind == MANIFEST_TENANT &&
-                   (change->action == MANIFEST_REMOVE ||
-                    !bytes_equal(change->present->record.tenant.within, change->record.tenant.within))) {
-            released[wish.released_count++] = change->present->name;
-        }
-    }
-    struct arena arena;
-    arena_init(&arena, ARENA_BYTES);
-    const struct proto_fleet from = manifest_trials_ended(state, changes, &arena);
-    forecast_make(&from, disks, &wish, out);
-    arena_free(&arena);
-    mem_free(released);
-    mem_free(nodes);
-    mem_free(models);
-}
-
-static bool is_on_a_node(const struct proto_view_model *model, const struct forecast_disks *disks)
-{
-    char id[PROTO_FILES_ID_BYTES];
-    bool is = false;
-    proto_files_id(model->files, id);
-    for (size_t i = 0; model->files.length > 0 && i < disks->count && !is; i++) {
-        is = proto_files_listed(buf_bytes(&disks->list[i].lists), id);
-    }
-    return is;
-}
-
-void manifest_warn_of_paths(const struct manifest_changes *changes, const struct forecast_disks *disks,
-                            struct forecast *forecast)
+void manifest_warn_of_paths(const struct manifest_changes *changes, struct forecast *forecast)
 {
     for (size_t at = 0; at < changes->count; at++) {
         const struct manifest_change *change = &changes->list[at];
@@ -386,9 +293,10 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, const struct
             continue;
         }
         const char *its = (const char *)item_of(change)->name.data;
+        const bool is_on_a_node = settings_names_have(forecast->told.held, forecast->told.held_count, bytes_of_text(its));
         if (is_name(bytes_to_text(path, PATH_BYTES, model->path), &name) && model->files.length == 0) {
             forecast_warn(forecast, "model %s: %s has not been looked up; `shoal apply` will download it", its, path);
-        } else if (!file_exists(path) && settings_source(model).length == 0 && !is_on_a_node(model, disks)) {
+        } else if (!file_exists(path) && settings_source(model).length == 0 && !is_on_a_node) {
             forecast_warn(forecast, "model %s: %s does not exist on this machine, and no node is known to have it", its,
                           path);
         }

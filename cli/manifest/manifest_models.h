@@ -1,5 +1,5 @@
-/* cli/manifest/manifest_models: what a file's changes mean for its models: which files their names stand for, what their
- * replicas take, and where they will run. */
+/* cli/manifest/manifest_models: what a file's changes mean for its models: which files their names stand for, and what
+ * their replicas take. */
 #ifndef SHOAL_CLI_MANIFEST_MANIFEST_MODELS_H
 #define SHOAL_CLI_MANIFEST_MANIFEST_MODELS_H
 
@@ -20,17 +20,11 @@ struct giving *manifest_give(struct manage *manage, const struct manifest_change
                              const struct proto_view_model *models, size_t count);
 /* Fills memory_bytes of the models that change, where it isn't known and their files are on this machine. */
 void manifest_reckon(const struct proto_fleet *state, struct manifest_changes *changes);
-void manifest_foresee(const struct proto_fleet *state, const struct forecast_disks *disks,
-                      const struct manifest_changes *changes, struct forecast *out);
 /* Adds a warning for each new path that is not on this machine, has no source, and no node is known to have. */
-void manifest_warn_of_paths(const struct manifest_changes *changes, const struct forecast_disks *disks,
-                            struct forecast *forecast);
+void manifest_warn_of_paths(const struct manifest_changes *changes, struct forecast *forecast);
 /* Adds a warning for each node that is skipped, and for whatever names a model that is removed. */
 void manifest_warn_of_absent(const struct manifest *present, const struct manifest *wanted, bool prune,
                              struct forecast *forecast);
-/* Whether the coordinators would accept the models' aliases after the changes. */
-MUST_CHECK enum status manifest_check_aliases(const struct proto_fleet *state, const struct manifest_changes *changes,
-                                              struct error *error);
 /* Whether adapters and their bases still go together after the changes. */
 MUST_CHECK enum status manifest_check_adapters(const struct proto_fleet *state, const struct manifest_changes *changes,
                                                struct error *error);

@@ -52,58 +52,6 @@ void manifest_trials_end(const struct proto_fleet *state, bool ends_any, struct 
     }
 }
 
-static void *duplicate(struct arena *arena, const void *items, size_t bytes)
-{
-    void *copy = bytes > 0 ? arena_dup(arena, items, bytes) : arena_alloc(arena, 1);
-    CHECK(copy != NULL);
-    return copy;
-}
-
-struct proto_fleet manifest_trials_ended(const struct proto_fleet *state, const struct manifest_changes *changes,
-                                         struct arena *arena)
-{
-    struct proto_fleet after = *state;
-    after.models = duplicate(arena, state->models, state->models_count * sizeof(*state->models));
-    after.formers = duplicate(arena, state->formers, state->formers_count * sizeof(*state->formers));
-    after.replicas = duplicate(arena, state->replicas, state->replicas_count * sizeof(*state->replicas));
-    for (size_t i = 0; i < state->models_count; i++) {
-        const struct proto_view_model *tried = &state->models[i];
-        const struct manifest_change *change = change_of(changes, tried->name);
-        if (change == NULL || change->fallback == NULL) {
-            continue;
-        }
-        after.formers[change->fallback - state->formers] = *tried;
-        after.models[i] = *change->fallback;
-        settings_copy_scale(&after.models[i], tried);
-        for (size_t j = 0; j < after.replicas_count; j++) {
-            if (bytes_equal(after.replicas[j].model, tried->name)) {
-                after.replicas[j].retired_index = after.replicas[j].version != tried->fallback ? state->index : 0;
-            }
-        }
-    }
-    return after;
-}
-
-enum status manifest_trials_check(const struct proto_fleet *state, const struct proto_status *progress,
-                                  const struct manifest_changes *changes, struct error *error)
-{
-    for (size_t i = 0; i < changes->count; i++) {
-        const struct manifest_change *change = &changes->list[i];
-        if (!restarts(change) || change->fallback != NULL) {
-            continue;
-        }
-        const char *name = (const char *)change->present->name.data;
-        const struct proto_view_model *model = &change->record.model;
-        const struct proto_view_model *host = settings_are_of_adapter(model) ? model_of(state, model->base) : model;
-        const struct proto_rollout *rollout = rollout_view_find(progress, name);
-        const struct proto_rollout_policy policy = policy_of(model);
-        if (model->on_trial && rollout != NULL && rollout_view_is_judging(rollout)) {
-            return rollout_view_refuse(rollout, error);
-        }
-    }
-    return STATUS_OK;
-}
-
 /* Replicas that have no node, or have lost theirs, don't count as long as another one serves. */
 static bool serves(const struct proto_status *progress, const char *name, const struct proto_view_model *model)
 {

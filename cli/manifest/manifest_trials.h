@@ -8,12 +8,6 @@
 
 /* Sets `fallback` of the changes that go back to it. `ends_any`: and of all that restart the engines of a model on trial. */
 void manifest_trials_end(const struct proto_fleet *state, bool ends_any, struct manifest_changes *changes);
-/* The state once those trials have ended, for a forecast. What differs is in the arena. */
-struct proto_fleet manifest_trials_ended(const struct proto_fleet *state, const struct manifest_changes *changes,
-                                         struct arena *arena);
-/* BUSY: the coordinators would refuse a new version, because of a rollout. */
-MUST_CHECK enum status manifest_trials_check(const struct proto_fleet *state, const struct proto_status *progress,
-                                             const struct manifest_changes *changes, struct error *error);
 /* Adds the models of `wanted` whose replicas the changes concern, and those that don't serve with their settings yet. */
 void manifest_trials_await(const struct proto_fleet *state, const struct proto_status *progress,
                            const struct manifest *wanted, const struct manifest_changes *changes,

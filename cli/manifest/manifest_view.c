@@ -12,11 +12,11 @@
 
 enum { OUTPUT_MAX = 256 << 20, NAME_BYTES = 320, KEPT_LINES_MAX = 20 /* of one kind; more are counted */ };
 
-static const char *const fates[] = {[FORECAST_STARTS] = "starts",
-                                    [FORECAST_MOVES] = "moves",
-                                    [FORECAST_RESTARTS] = "restarts",
-                                    [FORECAST_STOPS] = "stops",
-                                    [FORECAST_WAITS] = "pending"};
+static const char *const fates[] = {[PROTO_FATE_STARTS] = "starts",
+                                    [PROTO_FATE_MOVES] = "moves",
+                                    [PROTO_FATE_RESTARTS] = "restarts",
+                                    [PROTO_FATE_STOPS] = "stops",
+                                    [PROTO_FATE_WAITS] = "pending"};
 
 static const struct manifest_item *item_of(const struct manifest_change *change)
 {
@@ -174,26 +174,33 @@ void manifest_view_changes(const struct manifest_changes *changes, FILE *to)
     view_kept_counts(kept, to);
 }
 
+enum { NODES_BYTES = 1057 }; /* of a replica's stages */
+
+static const char *cell(struct bytes text, char out[NODES_BYTES])
+{
+    return text.length > 0 ? bytes_to_text(out, NODES_BYTES, text) : "-";
+}
+
 void manifest_view_forecast(const struct forecast *forecast, size_t columns, FILE *to)
 {
     const struct table_look look = {.width = columns, .folds = true};
-    if (forecast->replicas_count > 0) {
+    if (forecast->told.replicas_count > 0) {
         const char *const head[] = {"REPLICA", "WHAT", "FROM", "TO", "FETCHES"};
         uint64_t fetches = 0;
-        for (size_t i = 0; i < forecast->replicas_count; i++) {
-            fetches += forecast->replicas[i].fetch_bytes;
+        for (size_t i = 0; i < forecast->told.replicas_count; i++) {
+            fetches += forecast->told.replicas[i].fetch_bytes;
         }
         struct table *table = table_new(COUNT_OF(head) - (fetches == 0));
         table_add(table, head);
-        for (size_t i = 0; i < forecast->replicas_count; i++) {
-            const struct forecast_replica *row = &forecast->replicas[i];
-            char fetched[32];
-            const char *const cells[] = {row->name, fates[row->fate], row->before[0] != '\0' ? row->before : "-",
-                                         row->after[0] != '\0' ? row->after : "-",
+        for (size_t i = 0; i < forecast->told.replicas_count; i++) {
+            const struct proto_forecast_replica *row = &forecast->told.replicas[i];
+            char fetched[32], name[NODES_BYTES], before[NODES_BYTES], after[NODES_BYTES], reason[NODES_BYTES];
+            const char *const cells[] = {cell(row->name, name), fates[row->fate], cell(row->before, before),
+                                         cell(row->after, after),
                                          row->fetch_bytes > 0 ? amounts_bytes(row->fetch_bytes, fetched) : "-"};
             table_add(table, cells);
-            if (row->reason[0] != '\0') {
-                table_note(table, row->reason);
+            if (row->reason.length > 0) {
+                table_note(table, cell(row->reason, reason));
             }
         }
         table_print_as(table, &look, to);
@@ -203,17 +210,19 @@ void manifest_view_forecast(const struct forecast *forecast, size_t columns, FIL
     struct table *table = table_new(COUNT_OF(head));
     table->is_number[1] = table->is_number[2] = table->is_number[3] = true;
     table_add(table, head);
-    for (size_t i = 0; i < forecast->nodes_count; i++) {
-        const struct forecast_node *node = &forecast->nodes[i];
-        char before[32], after[32], all[32];
-        const char *const cells[] = {node->name, amounts_memory(node->before_bytes, before),
+    for (size_t i = 0; i < forecast->told.nodes_count; i++) {
+        const struct proto_forecast_node *node = &forecast->told.nodes[i];
+        char name[NODES_BYTES], before[32], after[32], all[32];
+        const char *const cells[] = {cell(node->name, name), amounts_memory(node->before_bytes, before),
                                      amounts_memory(node->after_bytes, after), amounts_memory(node->memory_bytes, all)};
         table_add(table, cells);
     }
-    table_print_as(table, &look, to);
+    if (forecast->told.is_done) {
+        table_print_as(table, &look, to);
+    }
     table_free(table);
-    if (forecast->lacks_spare[0] != '\0') {
-        fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n", forecast->lacks_spare);
+    if (forecast->told.lacks_spare.length > 0) {
+        fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n", cell(forecast->told.lacks_spare, (char[NODES_BYTES]){0}));
     }
     manifest_view_warnings(forecast, to);
 }
@@ -294,21 +303,21 @@ static void write_forecast(const struct forecast *forecast, struct json_writer *
 {
     json_break(json, "\n ");
     json_begin_array(json, "replicas");
-    for (size_t i = 0; i < forecast->replicas_count; i++) {
-        const struct forecast_replica *row = &forecast->replicas[i];
+    for (size_t i = 0; i < forecast->told.replicas_count; i++) {
+        const struct proto_forecast_replica *row = &forecast->told.replicas[i];
         json_break(json, "\n  ");
         json_begin_object(json, NULL);
-        json_add_optional(json, "name", bytes_of_text(row->name));
+        json_add_optional(json, "name", row->name);
         json_add_text(json, "what", fates[row->fate]);
-        json_add_optional(json, "from", bytes_of_text(row->before));
-        json_add_optional(json, "to", bytes_of_text(row->after));
-        json_add_optional(json, "reason", bytes_of_text(row->reason));
+        json_add_optional(json, "from", row->before);
+        json_add_optional(json, "to", row->after);
+        json_add_optional(json, "reason", row->reason);
         json_add_count(json, "fetch_bytes", row->fetch_bytes);
         json_end(json);
     }
     json_end(json);
     json_break(json, "\n ");
-    json_add_optional(json, "lacks_spare", bytes_of_text(forecast->lacks_spare));
+    json_add_optional(json, "lacks_spare", forecast->told.lacks_spare);
     json_break(json, "\n ");
     json_begin_array(json, "warnings");
     for (size_t i = 0; i < forecast->warnings_count; i++) {
@@ -317,11 +326,11 @@ static void write_forecast(const struct forecast *forecast, struct json_writer *
     json_end(json);
     json_break(json, "\n ");
     json_begin_array(json, "nodes");
-    for (size_t i = 0; i < forecast->nodes_count; i++) {
-        const struct forecast_node *node = &forecast->nodes[i];
+    for (size_t i = 0; i < forecast->told.nodes_count; i++) {
+        const struct proto_forecast_node *node = &forecast->told.nodes[i];
         json_break(json, "\n  ");
         json_begin_object(json, NULL);
-        json_add_optional(json, "name", bytes_of_text(node->name));
+        json_add_optional(json, "name", node->name);
         json_add_count(json, "before_bytes", node->before_bytes);
         json_add_count(json, "after_bytes", node->after_bytes);
         json_add_count(json, "memory_bytes", node->memory_bytes);

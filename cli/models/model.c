@@ -13,7 +13,6 @@
 #include "cli/client/readiness.h"
 #include "cli/common/command.h"
 #include "cli/local/pull.h"
-#include "cli/models/cutoff.h"
 #include "cli/models/giving.h"
 #include "cli/models/golden_file.h"
 #include "cli/models/model_adapters.h"
@@ -169,12 +168,20 @@ static enum status check_adapters(struct manage *manage, const struct proto_view
 /* Before a download that may take hours. */
 static enum status check_allowed(struct manage *manage, const struct proto_view_model *model, struct error *error)
 {
-    struct forecast_disks disks = {0};
-    if (settings_are_foreign(model)) {
-        rolling_ask_for_disks(manage, &disks);
+    if (!settings_are_foreign(model)) {
+        return STATUS_OK;
     }
-    const enum status status = forecast_check_allowed(&disks, model, error);
-    forecast_disks_free(&disks);
+    const struct model_command *options = (const void *)manage->options;
+    struct proto_cmd_model_put draft = {.model = *model, .is_new = true};
+    struct forecast forecast;
+    draft.model.name = bytes_of_text(options->name != NULL ? options->name : "to be added");
+    draft.model.path = BYTES_LITERAL("/");
+    draft.model.replicas = draft.model.replicas_min = draft.model.replicas_max = 0;
+    draft.model.prefill_replicas = draft.model.decode_replicas = 0;
+    forecast_init(&forecast);
+    enum status status = forecast_ask_one(manage, PROTO_CMD_MODEL_PUT, &draft, &forecast, error);
+    status = status == STATUS_OK ? forecast_check(&forecast, error) : status;
+    forecast_free(&forecast);
     return status;
 }
 
@@ -207,10 +214,10 @@ static enum status add(struct manage *manage, struct error *error)
                  ? model_memory_size_host(manage->channel, &command.model, error)
                  : status;
     status = status == STATUS_OK ? check_fallback(manage, options->name, error) : status;
-    status = status == STATUS_OK ? check_allowed(manage, &command.model, error) : status;
     if (status == STATUS_OK && options->name != NULL) {
         status = manage_check_name("model", options->name, MODEL_NAME_MAX, error);
     }
+    status = status == STATUS_OK ? check_allowed(manage, &command.model, error) : status;
     const enum hub_use use = model_files_use(&command.model);
     struct model_files files = {0};
     struct golden_file golden;
@@ -232,6 +239,7 @@ static enum status add(struct manage *manage, struct error *error)
         (use == HUB_FOR_ADAPTER || command.model.tenant.length + command.model.tenants_count > 0)) {
         status = check_adapters(manage, NULL, &command.model, error);
     }
+    status = status == STATUS_OK ? rolling_confirm_model(manage, &command, error) : status;
     if (status != STATUS_OK) {
         model_files_free(&files);
         found_free(&found);
@@ -471,14 +479,6 @@ static enum status propose(struct manage *manage, const struct proto_view_model 
     if (status == STATUS_OK && restarts) {
         after->memory_bytes = 0; /* the nodes reckon it */
         status = golden_file_policy(manage->dir, after, &golden, &command.policy, error);
-        status = status == STATUS_OK && !settings_are_of_adapter(after)
-                     ? rolling_confirm_model(manage, after, has_new_files, error)
-                     : status;
-    } else if (status == STATUS_OK && (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0) {
-        status = cutoff_confirm_model(manage, after, error);
-    }
-    if (status != STATUS_OK) {
-        return status;
     }
     command.model = *after;
     command.policy = restarts ? command.policy : (struct proto_rollout_policy){0};
@@ -486,6 +486,12 @@ static enum status propose(struct manage *manage, const struct proto_view_model 
         if (settings[i].effect == SETTING_ROLLOUT) {
             setting_copy(&settings[i], &command.model, before);
         }
+    }
+    if (status == STATUS_OK && (restarts || (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0)) {
+        status = rolling_confirm_model(manage, &command, error);
+    }
+    if (status != STATUS_OK) {
+        return status;
     }
     const struct proto_view_model set = golden_file_as_model(&command.policy), *const given[] = {&set, after};
     *giving = giving_open(manage, given, options->path != NULL ? 2 : 1);

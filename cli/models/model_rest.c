@@ -108,6 +108,23 @@ static enum status wait_until_it_rests(struct manage *manage, const char *name, 
     }
 }
 
+/* The leader would wake it again at once. */
+static enum status check_schedule(struct manage *manage, const char *name, struct error *error)
+{
+    const struct proto_status *answer;
+    const enum status status = manage_status(manage, &answer, error);
+    for (size_t i = 0; status == STATUS_OK && i < answer->scalings_count; i++) {
+        const uint64_t least = answer->scalings[i].replicas_min;
+        if (least > 0 && bytes_is(answer->scalings[i].model, name)) {
+            return error_set(error, STATUS_INVALID,
+                             "the schedule of %s wants at least %" PRIu64 " replica%s now; remove it with `shoal model "
+                             "set %s --schedule ''`",
+                             name, least, least == 1 ? "" : "s", name);
+        }
+    }
+    return status;
+}
+
 static enum status rest(struct manage *manage, struct error *error)
 {
     const struct rest_options *options = (const void *)manage->options;
@@ -124,7 +141,8 @@ static enum status rest(struct manage *manage, struct error *error)
                          name, settings_replicas_min(model), settings_replicas_min(model) == 1 ? "" : "s", name,
                          settings_replicas_max(model));
     }
-    status = propose(manage, PROTO_REST_RESTING, error);
+    status = check_schedule(manage, name, error);
+    status = status == STATUS_OK ? propose(manage, PROTO_REST_RESTING, error) : status;
     return status == STATUS_OK && !options->detach ? wait_until_it_rests(manage, name, error) : status;
 }
 

@@ -56,8 +56,7 @@ static enum status restart_model(struct manage *manage, struct proto_view_model 
     enum status status =
         bytes_is(model->name, manage->words[0]) ? STATUS_OK : choose_replica(manage, model, &command.replica, error);
     if (status == STATUS_OK && command.replica.length == 0 && !model->on_trial && model->rest != PROTO_REST_RESTING) {
-        policy_clear_gates(model);
-        status = rolling_confirm_model(manage, model, true, error);
+        status = rolling_confirm_command(manage, PROTO_CMD_MODEL_RESTART, &command, "", error);
     }
     if (status != STATUS_OK ||
         (status = manage_propose(manage, PROTO_CMD_MODEL_RESTART, &command, error)) != STATUS_OK) {

@@ -16,15 +16,6 @@
 
 /* ---- before ------------------------------------------------------------------------------------------------------ */
 
-void rolling_ask_for_disks(struct manage *manage, struct forecast_disks *disks)
-{
-    const struct proto_nodes *nodes;
-    struct error error;
-    if (OPERATOR_ASK(manage->channel, NULL, manage_ms_left(manage), &nodes, &error) == STATUS_OK) {
-        forecast_disks_take(disks, nodes);
-    }
-}
-
 enum status rolling_confirm_pause(struct manage *manage, struct error *error)
 {
     const bool is_watched = isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
@@ -33,56 +24,52 @@ enum status rolling_confirm_pause(struct manage *manage, struct error *error)
                : STATUS_OK;
 }
 
-enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, struct error *error)
+enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, const char *also,
+                            struct error *error)
 {
-    if (forecast->refusal != NULL) {
-        return error_set(error, STATUS_LIMIT, "%s", forecast->refusal);
+    const struct bytes cuts_off = forecast->told.cuts_off;
+    struct buf what;
+    enum status status = forecast_check(forecast, error);
+    if (status != STATUS_OK) {
+        return status;
     }
     for (size_t i = 0; i < forecast->warnings_count; i++) {
         fprintf(stderr, "Warning: %s\n", forecast->warnings[i]);
     }
-    if (forecast->cuts_off.length > 0) {
-        return manage_confirm(manage, buf_text(&forecast->cuts_off), error);
+    if (cuts_off.length == 0 && also[0] == '\0') {
+        return forecast->told.interrupts ? rolling_confirm_pause(manage, error) : STATUS_OK;
     }
-    return forecast->interrupts ? rolling_confirm_pause(manage, error) : STATUS_OK;
+    buf_init(&what, MANAGE_QUESTION_BYTES_MAX);
+    buf_printf(&what, "%s%s", also, also[0] != '\0' && cuts_off.length > 0 ? " " : "");
+    buf_append_bytes(&what, cuts_off);
+    status = manage_confirm(manage, buf_text(&what), error);
+    buf_free(&what);
+    return status;
 }
 
-static enum status confirm_in(struct manage *manage, const struct proto_fleet *state,
-                              const struct forecast_disks *disks, const struct proto_view_model *after,
-                              bool has_new_files, struct error *error)
+enum status rolling_confirm_command(struct manage *manage, enum proto_opcode opcode, const void *command,
+                                    const char *also, struct error *error)
 {
-    struct proto_view_model *models = mem_new_array(struct proto_view_model, state->models_count);
-    for (size_t i = 0; i < state->models_count; i++) {
-        const bool is_it = bytes_equal(state->models[i].name, after->name);
-        models[i] = is_it ? *after : state->models[i];
-        if (is_it && after->memory_bytes == 0) {
-            models[i].memory_bytes = model_memory_bytes(state, after);
-        }
-    }
-    const struct forecast_wish wish = {.models = models,
-                                       .models_count = state->models_count,
-                                       .nodes = state->nodes,
-                                       .renewed = has_new_files ? after->name : (struct bytes){0}};
     struct forecast forecast;
-    forecast_make(state, disks, &wish, &forecast);
-    const enum status status = rolling_confirm(manage, &forecast, error);
+    forecast_init(&forecast);
+    enum status status = forecast_ask_one(manage, opcode, command, &forecast, error);
+    status = status == STATUS_OK ? rolling_confirm(manage, &forecast, also, error) : status;
     forecast_free(&forecast);
-    mem_free(models);
     return status;
 }
 
-enum status rolling_confirm_model(struct manage *manage, const struct proto_view_model *after,
-                                  bool has_new_files, struct error *error)
+enum status rolling_confirm_model(struct manage *manage, const struct proto_cmd_model_put *command, struct error *error)
 {
-    struct forecast_disks disks = {0};
+    struct proto_cmd_model_put tried = *command;
     const struct proto_fleet *state;
-    rolling_ask_for_disks(manage, &disks);
-    enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &state, error);
-    if (status == STATUS_OK) {
-        status = confirm_in(manage, state, &disks, after, has_new_files, error);
+    if (tried.model.memory_bytes == 0) {
+        const enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &state, error);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        tried.model.memory_bytes = model_memory_bytes(state, &tried.model);
     }
-    forecast_disks_free(&disks);
-    return status;
+    return rolling_confirm_command(manage, PROTO_CMD_MODEL_PUT, &tried, "", error);
 }
 
 /* ---- after ------------------------------------------------------------------------------------------------------- */

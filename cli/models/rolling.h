@@ -7,17 +7,17 @@
 #include "cli/models/forecast.h"
 #include "cli/models/giving.h"
 
-/* Without it, a forecast is less sure. Asked before the state, whose answer the next one would replace. */
-void rolling_ask_for_disks(struct manage *manage, struct forecast_disks *disks);
-/* Prints the warnings. If a model would stop serving, asks on a terminal, and elsewhere goes on. CANCELLED: the answer was no.
- * Cutting a confined tenant off always takes a yes. LIMIT: a rollout has no room. */
-MUST_CHECK enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, struct error *error);
+/* Prints the warnings. If a model would stop serving, asks on a terminal, and elsewhere goes on. Cutting a confined tenant off always
+ * takes a yes, and so does `also`, a sentence, unless it is "". CANCELLED: the answer was no. LIMIT: the change could not work. */
+MUST_CHECK enum status rolling_confirm(struct manage *manage, const struct forecast *forecast, const char *also,
+                                       struct error *error);
 /* Only the question whether a model may stop serving. */
 MUST_CHECK enum status rolling_confirm_pause(struct manage *manage, struct error *error);
-/* As rolling_confirm, for a change of one model that restarts its engines, in a cluster of that format level. It replaces the
- * coordinators' last answer, so `after` must not point into that. */
-MUST_CHECK enum status rolling_confirm_model(struct manage *manage,
-                                             const struct proto_view_model *after, bool has_new_files,
+/* rolling_confirm with the leader's forecast for one command, which must not point into the coordinators' last answer. */
+MUST_CHECK enum status rolling_confirm_command(struct manage *manage, enum proto_opcode opcode, const void *command,
+                                               const char *also, struct error *error);
+/* Likewise; where the model's memory is not known yet, it is estimated from its files. */
+MUST_CHECK enum status rolling_confirm_model(struct manage *manage, const struct proto_cmd_model_put *command,
                                              struct error *error);
 
 /* The models to wait for. Begins with zeros. */

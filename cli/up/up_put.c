@@ -130,12 +130,12 @@ static enum status add_model(struct up *up, const struct proto_wanted *wanted, s
     return status == STATUS_OK ? propose_model(up, &command, error) : status;
 }
 
-static enum status confirm(struct up *up, const struct proto_view_model *after, struct error *error)
+static enum status confirm(struct up *up, const struct proto_cmd_model_put *command, struct error *error)
 {
     const struct manage_options options = {0};
     struct manage manage = {
         .command = "up", .options = &options, .channel = up->channel, .deadline_us = up->deadline_us};
-    const enum status status = rolling_confirm_model(&manage, after, false, error);
+    const enum status status = rolling_confirm_model(&manage, command, error);
     up->deadline_us = manage.deadline_us;
     return status;
 }
@@ -167,7 +167,7 @@ static enum status change_model(struct up *up, const struct proto_wanted *wanted
     struct proto_view_model *after = settings_clone(&command.model);
     command.model = *after;
     if (up->runs && (settings_effects(model, after) & SETTING_RESTARTS_ENGINES) != 0) {
-        status = confirm(up, after, error);
+        status = confirm(up, &command, error);
     }
     if (status == STATUS_OK && (is_moved || served_is_said(said))) {
         status = propose_model(up, &command, error);

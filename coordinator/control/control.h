@@ -425,10 +425,12 @@ void control_step_stops(const struct control *control, const struct fsm *fsm, st
 /* control_chains.c */
 void control_step_chains(struct control *control, const struct fsm *fsm, uint64_t now_us,
                          struct control_commands *commands, struct control_restless *restless);
-/* control_place.c */
+/* control_question.c */
 /* Whether a node that may have the files of a replica's model better than those of the replica runs no such replica yet. */
 bool control_files_are_elsewhere(const struct control *control, const struct fsm *fsm,
                                  const struct fsm_replica *replica);
+/* control_place.c. The list must have room. */
+void control_add_placement(const struct fsm *fsm, const struct place_action *action, struct control_commands *commands);
 void control_step_placement(struct control *control, const struct fsm *fsm, uint64_t now_us,
                             struct control_restless *restless, struct control_commands *commands);
 /* control_pace.c: what placement puts off. Before it is asked: */

@@ -43,6 +43,7 @@ MUST_CHECK enum status control_survey_compare(const struct control_survey *befor
 
 void control_tell_unserved(const struct control *control, const struct fsm *fsm, struct arena *arena,
                            struct proto_status *status);
+/* Only for 0.8.0, whose commands make their own forecasts. */
 void control_tell_demands(const struct control *control, const struct fsm *fsm, struct arena *arena,
                           struct proto_nodes *nodes);
 

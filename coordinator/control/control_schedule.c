@@ -46,3 +46,35 @@ struct control_range control_range_of(const struct control *control, const struc
     }
     return range;
 }
+
+/* False: it has no schedule that the leader can follow. */
+static bool read_now(const struct control *control, const struct proto_view_model *spec, struct schedule *schedule,
+                     uint32_t *week_s)
+{
+    if (spec->schedule.length == 0 || control->time_s == 0 || schedule_read(spec->schedule, schedule) != NULL) {
+        return false;
+    }
+    const struct known_zone *zone = fsm_table_find(&control->zones, schedule->zone);
+    *week_s = zone != NULL ? schedule_week_s(control->time_s, zone->offset_s) : 0;
+    return zone != NULL && !zone->is_missing;
+}
+
+uint64_t control_next_edge_s(const struct control *control, const struct proto_view_model *spec)
+{
+    struct schedule schedule;
+    uint32_t week_s = 0;
+    return read_now(control, spec, &schedule, &week_s) ? control->time_s + schedule_next_edge_s(&schedule, week_s)
+                                                       : UINT64_MAX;
+}
+
+uint64_t control_next_range(const struct control *control, const struct proto_view_model *spec,
+                            struct schedule_range *next)
+{
+    const struct schedule_range usual = {(uint32_t)spec->replicas_min, (uint32_t)spec->replicas_max};
+    struct schedule schedule;
+    uint32_t week_s = 0;
+    *next = (struct schedule_range){0};
+    const uint32_t ahead_s =
+        read_now(control, spec, &schedule, &week_s) ? schedule_next_range(&schedule, usual, week_s, next) : 0;
+    return ahead_s != 0 ? control->time_s + ahead_s : 0;
+}

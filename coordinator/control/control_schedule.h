@@ -14,5 +14,10 @@ struct control_range {
 /* Reads the time zones' offsets again, once a minute and after a change of the state. */
 void control_schedule_step(struct control *control, const struct fsm *fsm);
 struct control_range control_range_of(const struct control *control, const struct proto_view_model *spec);
+/* The next time, since 1970, at which one of the model's windows may begin or end; UINT64_MAX: it has none. */
+uint64_t control_next_edge_s(const struct control *control, const struct proto_view_model *spec);
+/* When its windows next give another range, by the zone's present offset; 0: never. */
+uint64_t control_next_range(const struct control *control, const struct proto_view_model *spec,
+                            struct schedule_range *next);
 
 #endif

@@ -32,7 +32,7 @@ void shell_send(struct shell *shell, uint64_t channel, enum proto_opcode opcode,
 {
     struct buf frame;
     struct error error;
-    buf_init(&frame, PROTO_FRAME_BYTES_MAX);
+    buf_init(&frame, opcode == PROTO_DRY_RUN ? PROTO_STATE_BYTES_MAX : PROTO_FRAME_BYTES_MAX);
     if (proto_encode(&frame, opcode, message, &error) == STATUS_OK) {
         (void)send_frame(shell, channel, &frame);
     } else {
@@ -660,6 +660,8 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
         on_hand_on(shell, from, channel, message);
     } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_PROPOSE) {
         on_propose(shell, from, channel, &message->any.propose);
+    } else if (from->role == MEMBER_OPERATOR && message->opcode == PROTO_DRY_RUN_ASK) {
+        shell_take_dry_run(shell, channel, &message->any.dry_run_ask);
     } else if (!shell_inspect(shell, from, channel, message)) {
         GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "message_refused", "from=%s role=%s opcode=%s", from->name,
                      member_role_name(from->role), proto_opcode_name(message->opcode));
@@ -667,7 +669,7 @@ static void dispatch(struct shell *shell, const struct member *from, uint64_t ch
 }
 
 /* What operators are told of the state is never older than what anybody was told before. Files of usage never change, and
- * neither models' files nor members' answers are in the state. */
+ * neither models' files nor members' answers are in the state. A dry run follows a fresh read. */
 static bool must_be_fresh(const struct shell *shell, const struct member *from, const struct proto_message *message)
 {
     const uint64_t since = message->opcode == PROTO_USAGE_ASK ? message->any.usage_ask.since_index : 0;
@@ -677,7 +679,7 @@ static bool must_be_fresh(const struct shell *shell, const struct member *from, 
     }
     return from->role == MEMBER_OPERATOR && message->opcode != PROTO_PROPOSE &&
            message->opcode != PROTO_USAGE_FILE_ASK && message->opcode != PROTO_OFFER &&
-           message->opcode != PROTO_FILE_PART && message->opcode != PROTO_RELAY_ASK;
+           message->opcode != PROTO_FILE_PART && message->opcode != PROTO_RELAY_ASK && message->opcode != PROTO_DRY_RUN_ASK;
 }
 
 void shell_received(void *context, const struct bus_peer *peer, struct bytes frame)

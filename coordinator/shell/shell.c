@@ -78,6 +78,7 @@ static void control_tick(struct loop_timer *timer)
     shell_step_alerts(timer->context);
     shell_step_issuers(timer->context);
     shell_step_backup(timer->context);
+    shell_step_dry_runs(timer->context);
     tell_manager(timer->context);
 }
 
@@ -219,6 +220,7 @@ void shell_close(struct shell *shell)
     shell_close_power(shell);
     replog_close(shell->replog);
     hasher_stop(&shell->hasher);
+    shell_close_dry_runs(shell);
     backup_forget(&shell->backup);
     shell_close_reads(shell);
     loop_close(&shell->loop);

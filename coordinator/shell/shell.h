@@ -42,6 +42,7 @@ enum {
     SHELL_OUTCOMES = 4096,
     SHELL_PENDING_MAX = 1024,
     SHELL_SWITCHES_MAX = 16, /* runs of the power program at once */
+    SHELL_DRY_RUNS_MAX = 8,
     SHELL_ARENA_BYTES = 64 << 20,
     SHELL_STATE_BYTES_MAX = FSM_SNAPSHOT_BYTES_MAX,
     SHELL_LEDGER_BYTES = 16
@@ -148,6 +149,7 @@ struct shell {
     struct alerts alerts;
     struct shell_post *post;                           /* of an alert, on its way; NULL: none */
     struct shell_switch *switches[SHELL_SWITCHES_MAX]; /* NULL: free */
+    struct shell_dry_run *dry_runs[SHELL_DRY_RUNS_MAX]; /* NULL: free */
     struct hasher hasher;
     struct peers reports; /* in the order of `peers` */
     struct healing healing;
@@ -278,6 +280,11 @@ MUST_CHECK bool shell_audit(struct shell *shell, const char *who, const struct p
 /* A router's batch, as the command that `frame` holds; the router is told what the log has when it is through. */
 MUST_CHECK enum status shell_propose_usage(struct shell *shell, uint64_t channel, const struct proto_cmd_usage *command,
                                            struct bytes frame);
+
+/* dry_runs.c: what operators' commands would do; for the leader. */
+void shell_take_dry_run(struct shell *shell, uint64_t channel, const struct proto_dry_run_ask *ask);
+void shell_step_dry_runs(struct shell *shell);
+void shell_close_dry_runs(struct shell *shell);
 
 /* usage.c: what tenants used; for the leader. */
 void shell_take_usage(struct shell *shell, const struct member *from, uint64_t channel,

@@ -150,7 +150,8 @@ static bool texts_fit(const struct fsm *fsm, const char *name, const struct prot
     const size_t sum =
         fsm_model_texts_bytes(fsm) + texts_bytes(from) - (replaced != NULL ? texts_bytes(replaced->spec) : 0);
     if (sum > capacity_fleet(fsm->level).model_texts) {
-        fsm_refuse(outcome, STATUS_LIMIT, "the models' lists of files would take more than %zu KiB together",
+        fsm_refuse(outcome, STATUS_LIMIT, "the models' %s would take more than %zu KiB together",
+                   fsm->level >= 8 ? "chat templates, arguments and lists of files" : "lists of files",
                    capacity_fleet(fsm->level).model_texts >> 10);
     }
     return sum <= capacity_fleet(fsm->level).model_texts;

@@ -72,6 +72,7 @@ static void remember_heard(struct roster *roster, const struct roster *before)
         roster->list[i].listed_us = known != NULL ? known->listed_us : 0;
         roster->list[i].clock_s = known != NULL ? known->clock_s : 0;
         roster->list[i].clock_us = known != NULL ? known->clock_us : 0;
+        roster->list[i].level_told = known != NULL ? known->level_told : 0;
         roster->list[i].is_leaving = known != NULL && known->is_leaving;
     }
 }

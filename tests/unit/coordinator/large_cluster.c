@@ -216,6 +216,6 @@ void large_cluster_check(struct large_cluster *cluster)
 
 struct bytes large_cluster_view(struct large_cluster *cluster)
 {
-    CHECK(fsm_view(&cluster->fsm, true, fresh_frame(cluster), NULL) == STATUS_OK);
+    CHECK(fsm_view(&cluster->fsm, fresh_frame(cluster), NULL) == STATUS_OK);
     return buf_bytes(&cluster->frame);
 }

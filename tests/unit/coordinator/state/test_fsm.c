@@ -363,7 +363,7 @@ static void test_the_largest_state_can_be_saved(void **state)
     struct error error;
     uint8_t hashes[2][32];
     buf_init(&frame, PROTO_STATE_BYTES_MAX);
-    assert_int_equal(fsm_view(&fsm, true, &frame, &error), STATUS_OK);
+    assert_int_equal(fsm_view(&fsm, &frame, &error), STATUS_OK);
     check_view(buf_bytes(&frame));
     buf_free(&frame);
     buf_init(&frame, FSM_SNAPSHOT_BYTES_MAX);

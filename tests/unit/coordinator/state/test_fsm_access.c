@@ -379,7 +379,7 @@ static void assert_routers_see(const struct fsm *fsm, const char *within)
     struct error error;
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
     arena_init(&arena, 1 << 20);
-    assert_int_equal(fsm_view(fsm, false, &frame, &error), STATUS_OK);
+    assert_int_equal(fsm_view(fsm, &frame, &error), STATUS_OK);
     assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
     const struct proto_view_tenant *tenant = &message.any.view.tenants[0];
     assert_true(bytes_equal(tenant->within, bytes_of_text(within)));

@@ -143,7 +143,7 @@ static size_t fetch(const struct fsm *fsm, struct view *view, bool loses, enum s
             buf_clear(&frame);
         }
     }
-    assert_int_equal(fsm_view(fsm, true, &frame, NULL), STATUS_OK);
+    assert_int_equal(fsm_view(fsm, &frame, NULL), STATUS_OK);
     *status = view_offer(view, buf_bytes(&frame), NULL);
     buf_free(&frame);
     return sent;

@@ -211,7 +211,7 @@ static void an_older_router_serves_a_model_for_some_tenants_to_nobody(void **sta
     buf_init(&frame, 1 << 20);
     arena_init(&arena, 1 << 20);
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
-    assert_int_equal(fsm_view(&fsm, false, &frame, &error), STATUS_OK);
+    assert_int_equal(fsm_view(&fsm, &frame, &error), STATUS_OK);
     assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
     struct proto_cmd_tenant_put owner = {
         .tenant = {.name = message.any.view.models[0].tenant, .secret = message.any.view.tenants[0].secret}};

@@ -255,7 +255,7 @@ static void view_content(const struct fsm *fsm, struct buf *out)
     struct fsm same = *fsm;
     same.view_index = 0;
     buf_clear(out);
-    assert_int_equal(fsm_view(&same, false, out, &error), STATUS_OK);
+    assert_int_equal(fsm_view(&same, out, &error), STATUS_OK);
 }
 
 static void test_a_view_is_new_where_its_content_is(void **state)

@@ -370,7 +370,7 @@ static void test_prices_travel(void **state)
         struct proto_message message;
         buf_init(&frame, 4 << 20);
         arena_init(&arena, 4 << 20);
-        assert_int_equal(fsm_view(&fsm, false, &frame, &error), STATUS_OK);
+        assert_int_equal(fsm_view(&fsm, &frame, &error), STATUS_OK);
         assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
         assert_int_equal(message.any.view.models[0].price_input, 1500);
         assert_int_equal(message.any.view.models[0].price_cached, 150);
