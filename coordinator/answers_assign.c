@@ -181,11 +181,9 @@ static void add_adapters(const struct fsm *fsm, struct proto_assign *assign)
 }
 
 /* Engines hear routers and operators. */
-static void add_guests(const struct roster *roster, struct arena *arena,
-                       struct proto_assign *assign)
+static void add_guests(const struct roster *roster, struct arena *arena, struct proto_assign *assign)
 {
-    if (roster == NULL ||
-        (assign->guests = room_for(arena, roster->count, sizeof(*assign->guests))) == NULL) {
+    if (roster == NULL || (assign->guests = room_for(arena, roster->count, sizeof(*assign->guests))) == NULL) {
         return;
     }
     assign->tells_guests = true;

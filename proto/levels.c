@@ -27,12 +27,12 @@ enum status proto_check_floor(const char *who, uint64_t level, const char *step,
         return STATUS_OK;
     }
     const char *floor = proto_level_version(PROTO_LEVEL_FLOOR);
-    (void)error_set(error, STATUS_UNSUPPORTED, "%s runs shoal %s%s, and %s works only with %s or newer: %s", who,
-                    proto_level_version(MAX_OF((unsigned)level, 1U)), level <= 1 ? " or older" : "",
-                    PROTO_LEVEL_VERSION, floor,
-                    step != NULL ? step
-                                 : "upgrade all members to the latter first, or stop them all, install "
-                                   PROTO_LEVEL_VERSION " and start them again");
+    (void)error_set(
+        error, STATUS_UNSUPPORTED, "%s runs shoal %s%s, and %s works only with %s or newer: %s", who,
+        proto_level_version(MAX_OF((unsigned)level, 1U)), level <= 1 ? " or older" : "", PROTO_LEVEL_VERSION, floor,
+        step != NULL ? step
+                     : "upgrade all members to the latter first, or stop them all, install " PROTO_LEVEL_VERSION
+                       " and start them again");
     return STATUS_UNSUPPORTED;
 }
 

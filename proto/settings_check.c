@@ -244,11 +244,12 @@ static enum status check_schedule(const struct proto_view_model *model, struct e
     }
     const struct schedule_range all = schedule_hull(&schedule);
     if (!settings_scale(model) || all.least < model->replicas_min || all.most > model->replicas_max) {
-        return error_set(error, STATUS_INVALID,
-                         "--schedule narrows the model's range of replicas, so that must be at least --replicas %u..%u; "
-                         "for a fixed size, remove the schedule with --schedule ''",
-                         MIN_OF(all.least, (uint32_t)settings_replicas_min(model)),
-                         MAX_OF(all.most, (uint32_t)settings_replicas_max(model)));
+        return error_set(
+            error, STATUS_INVALID,
+            "--schedule narrows the model's range of replicas, so that must be at least --replicas %u..%u; "
+            "for a fixed size, remove the schedule with --schedule ''",
+            MIN_OF(all.least, (uint32_t)settings_replicas_min(model)),
+            MAX_OF(all.most, (uint32_t)settings_replicas_max(model)));
     }
     return STATUS_OK;
 }

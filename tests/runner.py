@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import IO
 
 import inputs
-from releases import LAST
+from releases import BELOW_FLOOR, LAST
 from results import Journal, Results, Run
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -118,13 +118,12 @@ EMBEDDER = "sentence-transformers/all-MiniLM-L6-v2"
 LONG_TESTS_NEED = {
     "test_bench": fetch("k6", "locust"),
     "test_codex": fetch("codex"),
-    "test_events_logs": [["sh", "-c", "tests/older 0.3.0 || true"]],  # the last release without events
     "test_kserve": fetch("tritonclient", "kserve", "litellm"),
     "test_onnx_models": fetch("onnx") + pull(EMBEDDER, "--engine onnx Xenova/all-MiniLM-L6-v2",
                                              "--engine vllm sentence-transformers/all-mpnet-base-v2",
                                              "--engine vllm cross-encoder/ms-marco-MiniLM-L6-v2"),
     "test_people": fetch("schemathesis"),
-    "test_pulls": [["sh", "-c", "tests/older 0.4.0 || true"]],
+    "test_pulls": [["sh", "-c", f"tests/older {LAST} || true"]],
     "test_sign_in": fetch("glewlwyd"),
     "test_storage_servers": fetch("seaweedfs", "tinyproxy"),
     "test_providers": fetch("kubectl"),
@@ -149,7 +148,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "clang-tidy": lambda shard: [linter("clang-tidy", f"--shard={shard.number}/{shard.count}")],
     # The tests that need the following say what is wrong with them.
     "root of hosts": lambda _: [["sh", "-c", "chaos/fleet prepare || true"]],
-    "older releases": lambda _: [["sh", "-c", "tests/older || true"]],
+    "older releases": lambda _: [["sh", "-c", f"tests/older {release} || true"] for release in (LAST, BELOW_FLOOR, "0.3.0")],  # its vectors
     "last release": lambda _: [["sh", "-c", f"tests/older {LAST} || true"]],
     "root of Debian 13": lambda _: [["sh", "-c", "tests/debian 13 --prepare || true"]],
     "roots of Ubuntu": lambda shard: [["sh", "-c", f"tests/debian {release} --prepare || true"] for release in shard.of(UBUNTU)],

@@ -17,6 +17,15 @@
       changed_when: false
       check_mode: false
 
+    - name: Stop unless the cluster runs the last release or this one
+      ansible.builtin.assert:
+        that: (upgrade_status.stdout | from_json).format_level | default(0, true) >= 7
+        fail_msg: >-
+          Some members run a release before 0.8.0, and a rolling upgrade begins at 0.8.0. Nothing was changed. Upgrade with the package and
+          the collection of 0.8.0 first. Or stop shoal on all hosts, install the new package on each, and run the playbook `site`.
+        quiet: true
+      run_once: true
+
     - name: Put the leader last
       ansible.builtin.group_by:
         key: "{{ 'shoal_leader' if host_member.names.coordinator == (upgrade_status.stdout | from_json).leader else 'shoal_followers' }}"

@@ -136,7 +136,9 @@ static enum status set_labels(struct manage *manage, const struct proto_node_rep
     for (size_t i = 0; i < labels.count; i++) {
         names[i].name = bytes_of_text(labels.list[i]);
     }
-    enum status status = labels_have(&labels, &before) ? STATUS_OK : rolling_confirm_command(manage, PROTO_CMD_NODE_LABELS, &command, "", error);
+    enum status status = labels_have(&labels, &before)
+                             ? STATUS_OK
+                             : rolling_confirm_command(manage, PROTO_CMD_NODE_LABELS, &command, "", error);
     if (status == STATUS_OK) {
         status = manage_propose(manage, PROTO_CMD_NODE_LABELS, &command, error);
     }

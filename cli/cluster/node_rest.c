@@ -286,8 +286,7 @@ static enum status drain(struct manage *manage, struct error *error)
     if (status != STATUS_OK) {
         return status;
     }
-    const bool is_soft =
-        options->deadline == NULL;
+    const bool is_soft = options->deadline == NULL;
     const struct loads loads = is_soft ? (struct loads){0} : look_at_loads(manage);
     const uint64_t begin_us = clock_mono_us();
     status = wish(manage, PROTO_WISH_DRAINING, is_soft, error);

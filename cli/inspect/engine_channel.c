@@ -180,10 +180,9 @@ enum status engine_channel_ask(struct engine_channel *channel, const struct prot
         loop_run(&channel->loop);
     loop_timer_stop(&channel->deadline);
     if (!channel->is_answered)
-        return error_set(
-            error, STATUS_UNREACHABLE,
-            "the replica's engine did not respond within %.1f s: it may be unreachable from here",
-            (double)timeout_ms / 1000);
+        return error_set(error, STATUS_UNREACHABLE,
+                         "the replica's engine did not respond within %.1f s: it may be unreachable from here",
+                         (double)timeout_ms / 1000);
     *out = &channel->answer.any.timeline;
     return STATUS_OK;
 }

@@ -77,7 +77,7 @@ static void show_event(const struct manifest_event *event)
     printf("%" PRIu64 "  %s  %.*s\n", kept->index, time, kept->who.length > 0 ? (int)kept->who.length : 11,
            kept->who.length > 0 ? (const char *)kept->who.data : "the cluster");
     if (reason_of(event).length > 0) {
-        char reason[PLACE_REASON_MAX + 1];
+        char reason[ERROR_TEXT_MAX];
         snprintf(reason, sizeof(reason), "%.*s", (int)reason_of(event).length, (const char *)reason_of(event).data);
         terminal_clean_line(reason);
         printf("  withdrawn: %s\n", reason);

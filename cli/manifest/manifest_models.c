@@ -293,7 +293,8 @@ void manifest_warn_of_paths(const struct manifest_changes *changes, struct forec
             continue;
         }
         const char *its = (const char *)item_of(change)->name.data;
-        const bool is_on_a_node = settings_names_have(forecast->told.held, forecast->told.held_count, bytes_of_text(its));
+        const bool is_on_a_node =
+            settings_names_have(forecast->told.held, forecast->told.held_count, bytes_of_text(its));
         if (is_name(bytes_to_text(path, PATH_BYTES, model->path), &name) && model->files.length == 0) {
             forecast_warn(forecast, "model %s: %s has not been looked up; `shoal apply` will download it", its, path);
         } else if (!file_exists(path) && settings_source(model).length == 0 && !is_on_a_node) {

@@ -222,7 +222,8 @@ void manifest_view_forecast(const struct forecast *forecast, size_t columns, FIL
     }
     table_free(table);
     if (forecast->told.lacks_spare.length > 0) {
-        fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n", cell(forecast->told.lacks_spare, (char[NODES_BYTES]){0}));
+        fprintf(to, "The other nodes would have no spare capacity for the loss of %s\n",
+                cell(forecast->told.lacks_spare, (char[NODES_BYTES]){0}));
     }
     manifest_view_warnings(forecast, to);
 }

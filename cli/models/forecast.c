@@ -61,7 +61,8 @@ static enum status ask(struct manage *manage, const struct bytes *commands, size
                        const struct proto_dry_run **answer, struct error *error)
 {
     const uint64_t begin_us = clock_mono_us();
-    const enum status status = operator_dry_run(manage->channel, commands, count, manage_ms_left(manage), answer, error);
+    const enum status status =
+        operator_dry_run(manage->channel, commands, count, manage_ms_left(manage), answer, error);
     if (*answer != NULL) {
         manage->deadline_us += clock_mono_us() - begin_us; /* a large change takes the time that it takes */
     } else if (status == STATUS_OK) {

@@ -429,8 +429,8 @@ static enum status change_record(struct manage *manage, const struct proto_view_
 }
 
 /* A rollout needs something that differs, and an old version to compare it with. */
-static enum status check_deploy(struct manage *manage, const struct proto_view_model *before,
-                                bool restarts, struct error *error)
+static enum status check_deploy(struct manage *manage, const struct proto_view_model *before, bool restarts,
+                                struct error *error)
 {
     const char *name = manage->words[0];
     const struct proto_status *answer;
@@ -461,8 +461,8 @@ static enum status check_deploy(struct manage *manage, const struct proto_view_m
 }
 
 /* Proposes `after` for the model as it was read: whoever was quicker keeps what is theirs. *giving: to be closed. */
-static enum status propose(struct manage *manage, const struct proto_view_model *before,
-                           struct proto_view_model *after, struct giving **giving, struct error *error)
+static enum status propose(struct manage *manage, const struct proto_view_model *before, struct proto_view_model *after,
+                           struct giving **giving, struct error *error)
 {
     const struct model_command *options = (const void *)manage->options;
     const bool are_listed = before->files.length > 0 && after->files.length > 0;
@@ -487,7 +487,8 @@ static enum status propose(struct manage *manage, const struct proto_view_model 
             setting_copy(&settings[i], &command.model, before);
         }
     }
-    if (status == STATUS_OK && (restarts || (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0)) {
+    if (status == STATUS_OK &&
+        (restarts || (settings_effects(before, after) & (SETTING_SCALE | SETTING_PLACEMENT)) != 0)) {
         status = rolling_confirm_model(manage, &command, error);
     }
     if (status != STATUS_OK) {

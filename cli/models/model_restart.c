@@ -48,8 +48,7 @@ static enum status choose_replica(struct manage *manage, const struct proto_view
     return rolling_confirm_pause(manage, error);
 }
 
-static enum status restart_model(struct manage *manage, struct proto_view_model *model,
-                                 struct error *error)
+static enum status restart_model(struct manage *manage, struct proto_view_model *model, struct error *error)
 {
     const struct restart_options *options = (const void *)manage->options;
     struct proto_cmd_model_restart command = {.name = model->name};

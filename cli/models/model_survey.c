@@ -21,13 +21,7 @@
 #include "proto/servers.h"
 #include "proto/settings.h"
 
-enum {
-    ANSWER_MS = 20000,
-    PAUSE_MS = 100,
-    START_MS = 3000,
-    STALL_MINUTES = 15,
-    ARENA_BYTES = 1 << 20
-};
+enum { ANSWER_MS = 20000, PAUSE_MS = 100, START_MS = 3000, STALL_MINUTES = 15, ARENA_BYTES = 1 << 20 };
 enum { NODES_FOR_URL = 3, NODES_FOR_PATH = 32 }; /* that are tried at most */
 
 struct candidate {

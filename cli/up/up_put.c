@@ -22,7 +22,7 @@ static enum status ask_wanted(struct up *up, const struct proto_wanted **out, st
     return operator_wanted(up->channel, OPERATOR_WITH_KEYS, up_ms_left(up), out, error);
 }
 
-static enum status put_tenant(struct up *up, bool is_new, struct error *error)
+static enum status put_tenant(struct up *up, struct error *error)
 {
     uint8_t secret[32];
     crypto_random(secret, sizeof(secret));
@@ -93,7 +93,7 @@ enum status up_put_access(struct up *up, struct error *error)
     }
     status = put_key(up, error);
     if (status == STATUS_NOT_FOUND) { /* its tenant isn't there (yet) */
-        status = put_tenant(up, is_new, error);
+        status = put_tenant(up, error);
         if (status == STATUS_OK) {
             status = put_key(up, error);
         }

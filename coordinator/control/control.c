@@ -383,7 +383,7 @@ struct control_command *control_add_command(struct control_commands *commands, e
 }
 
 /* With the devices that were heard of, or, of one that was not heard, known. */
-static void propose_node(struct control_commands *commands, const struct fsm *fsm, const struct fsm_node *known,
+static void propose_node(struct control_commands *commands, const struct fsm_node *known,
                          const struct control_node *heard, const struct proto_view_node *node)
 {
     struct control_command *command = control_add_command(commands, PROTO_CMD_NODE);
@@ -400,7 +400,7 @@ static bool is_unfit(const struct fsm_node *known, const struct control_node *he
                                                                              : heard->fitness == PROTO_FITNESS_UNFIT;
 }
 
-static bool node_differs(const struct fsm *fsm, const struct fsm_node *known, const struct control_node *heard)
+static bool node_differs(const struct fsm_node *known, const struct control_node *heard)
 {
     return control_devices_differ(known, heard) || known->state == PROTO_NODE_DOWN ||
            known->incarnation != heard->incarnation || known->cores != heard->cores ||
@@ -421,7 +421,7 @@ static void step_heard(struct control *control, const struct fsm *fsm, uint64_t 
             known == NULL && is_heard && heard->fitness != PROTO_FITNESS_EXAMINING && !heard->seeks_devices && room > 0;
         room -= joins;
         if (joins || (known != NULL && heard->health == HEALTH_UP && control_is_awake(control, known) &&
-                      node_differs(fsm, known, heard))) {
+                      node_differs(known, heard))) {
             const struct proto_view_node node = {
                 .name = bytes_of_text(heard->name),
                 .state = known != NULL && known->drained ? PROTO_NODE_DRAINING : PROTO_NODE_UP,
@@ -432,7 +432,7 @@ static void step_heard(struct control *control, const struct fsm *fsm, uint64_t 
                 .incarnation = heard->incarnation,
                 .unfit = is_unfit(known, heard),
             };
-            propose_node(commands, fsm, known, heard, &node);
+            propose_node(commands, known, heard, &node);
         }
     }
 }
@@ -519,7 +519,7 @@ static void step_health(struct control *control, const struct fsm *fsm, uint64_t
                 .incarnation = known->incarnation,
                 .unfit = known->unfit,
             };
-            propose_node(commands, fsm, known, NULL, &node);
+            propose_node(commands, known, NULL, &node);
         }
     }
     mem_free(nodes);

@@ -53,8 +53,7 @@ static void fill_place(const struct place_action *action, struct control_command
     }
 }
 
-void control_add_placement(const struct fsm *fsm, const struct place_action *action,
-                              struct control_commands *commands)
+void control_add_placement(const struct fsm *fsm, const struct place_action *action, struct control_commands *commands)
 {
     const struct bytes replica = bytes_of_text(action->replica), model = bytes_of_text(action->model);
     switch (action->kind) {

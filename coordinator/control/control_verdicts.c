@@ -256,8 +256,7 @@ static void judge(struct control *control, const struct fsm *fsm, const struct f
         const struct sickness_rule *rule = &sickness_rules[cause];
         const bool is_overruled =
             logged->is_pardoned && (rule->is_found_by_routers || rule->use != SICKNESS_USE_ALWAYS);
-        const bool counts =
-            rule->severity > sickness_rules[worst].severity && !is_overruled;
+        const bool counts = rule->severity > sickness_rules[worst].severity && !is_overruled;
         const char *found = counts ? evidence_for(control, replica, cause, symptoms) : NULL;
         if (found != NULL && (cause == logged->sickness || is_within_cap(fsm, replica, cause, commands))) {
             worst = cause;

@@ -57,8 +57,7 @@ static void look_at_others(const struct control *control, uint64_t now_us, uint6
     for (size_t i = 0; i < control->routers.count; i++) {
         const struct control_router *router = FSM_AT(control->routers, control_router, i);
         if (router->level < level) {
-            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent,
-                false);
+            set(obstacle, "router", router->name, now_us - router->heard_us < IN_CONTACT_US ? too_old : silent, false);
         }
     }
     for (size_t i = 0; i < control->nodes.count; i++) {

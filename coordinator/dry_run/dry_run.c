@@ -35,13 +35,10 @@ void world_warn(struct world *world, const char *format, ...)
 
 struct bytes world_text(struct world *world, const char *text)
 {
-    struct bytes whole = bytes_of_text(text);
-    while (!utf8_valid(whole)) { /* it was cut to fit, in the middle of a character */
-        whole.length--;
-    }
-    const char *copy = arena_strndup(&world->arena, text, whole.length);
+    const size_t length = utf8_valid_prefix(bytes_of_text(text)); /* it may have been cut to fit, within a character */
+    const char *copy = arena_strndup(&world->arena, text, length);
     CHECK(copy != NULL);
-    return bytes_of(copy, whole.length);
+    return bytes_of(copy, length);
 }
 
 void *world_array(struct world *world, size_t count, size_t size)
@@ -112,9 +109,10 @@ static enum status apply_command(struct world *world, struct bytes command, stru
         return error_set(error, STATUS_INVALID, "%s is not an operator command", proto_opcode_name(message.opcode));
     }
     if (world->fsm.level < PROTO_LEVEL && proto_level_of(&message) > world->fsm.level) {
-        return error_set(error, STATUS_UNSUPPORTED,
-                         "these changes need every member to run shoal %s or newer; `shoal status` names one that does not",
-                         proto_level_version(proto_level_of(&message)));
+        return error_set(
+            error, STATUS_UNSUPPORTED,
+            "these changes need every member to run shoal %s or newer; `shoal status` names one that does not",
+            proto_level_version(proto_level_of(&message)));
     }
     const struct fsm_outcome outcome = apply_frame(world, command);
     (void)error_set(error, STATUS_INVALID, "%s", outcome.detail);

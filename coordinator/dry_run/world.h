@@ -7,10 +7,10 @@
 
 struct world {
     const struct fsm *before;
-    struct fsm fsm;         /* the copy */
-    struct control control; /* shares the leader's tables, and must not change them; owns `zones` */
-    uint64_t round;         /* of placement: the world's clock */
-    struct fsm_table dues;  /* when engines have loaded or ended (world_place.c) */
+    struct fsm fsm;           /* the copy */
+    struct control control;   /* shares the leader's tables, and must not change them; owns `zones` */
+    uint64_t round;           /* of placement: the world's clock */
+    struct fsm_table dues;    /* when engines have loaded or ended (world_place.c) */
     struct world_need *needs; /* one for each demand of `control` (world_tenants.c) */
     bool is_quiet;            /* later hours are being tried: what happens on the way is not news */
     struct proto_dry_run answer;
@@ -20,7 +20,7 @@ struct world {
 
 /* dry_run.c */
 void world_warn(struct world *world, const char *format, ...) PRINTF_LIKE(2, 3);
-struct bytes world_text(struct world *world, const char *text); /* a copy that lasts as long as the answer */
+struct bytes world_text(struct world *world, const char *text);    /* a copy that lasts as long as the answer */
 void *world_array(struct world *world, size_t count, size_t size); /* likewise, zeroed */
 struct fsm_outcome world_apply(struct world *world, enum proto_opcode opcode, const void *command);
 

@@ -14,7 +14,7 @@ struct standing {
 
 struct world_need {
     struct standing before, now;
-    size_t looks;  /* since the commands; 0: they have ended the demand */
+    size_t looks; /* since the commands; 0: they have ended the demand */
     bool dropped; /* it loses its last replica with the commands themselves, */
     bool paused;  /* or at any later step */
 };

@@ -16,7 +16,7 @@ enum { COMMANDS_MAX = 128, KEPT_US = 10000000, NODES_HEARD_US = 2000000 };
 struct shell_dry_run {
     struct shell *shell;
     uint64_t channel, run;
-    uint64_t request, asked_us; /* the last question */
+    uint64_t request, asked_us;          /* the last question */
     struct bytes commands[COMMANDS_MAX]; /* owned */
     size_t count, total;
     bool is_running;
@@ -38,8 +38,10 @@ static void forget(struct shell_dry_run **slot)
 
 static void fail(struct shell *shell, uint64_t channel, uint64_t request, enum status status, const char *why)
 {
-    const struct proto_dry_run answer = {
-        .request = request, .is_done = true, .status = bytes_of_text(status_name(status)), .detail = bytes_of_text(why)};
+    const struct proto_dry_run answer = {.request = request,
+                                         .is_done = true,
+                                         .status = bytes_of_text(status_name(status)),
+                                         .detail = bytes_of_text(why)};
     shell_send(shell, channel, PROTO_DRY_RUN, &answer);
 }
 
@@ -134,7 +136,8 @@ static void advance(struct shell *shell, struct shell_dry_run **slot)
     status = status == STATUS_OK ? send_answer(shell, run) : status;
     if (status != STATUS_OK) {
         LOG_E("shell", "dry_run_failed", "status=%s", status_name(status));
-        fail(shell, run->channel, run->request, status, "the leader could not try the changes; `shoal logs` may say why");
+        fail(shell, run->channel, run->request, status,
+             "the leader could not try the changes; `shoal logs` may say why");
     }
     forget(slot);
 }

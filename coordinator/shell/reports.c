@@ -102,7 +102,8 @@ void shell_check_clock(struct shell *shell)
 static void check_floor(struct shell *shell, const struct member *from, const struct proto_peer_report *report)
 {
     struct error error;
-    if (shell->fsm.level < PROTO_LEVEL_FLOOR && proto_check_floor(from->name, report->level, NULL, &error) != STATUS_OK) {
+    if (shell->fsm.level < PROTO_LEVEL_FLOOR &&
+        proto_check_floor(from->name, report->level, NULL, &error) != STATUS_OK) {
         shell_fatal(shell, error.status, error.text);
     }
 }

@@ -679,7 +679,8 @@ static bool must_be_fresh(const struct shell *shell, const struct member *from, 
     }
     return from->role == MEMBER_OPERATOR && message->opcode != PROTO_PROPOSE &&
            message->opcode != PROTO_USAGE_FILE_ASK && message->opcode != PROTO_OFFER &&
-           message->opcode != PROTO_FILE_PART && message->opcode != PROTO_RELAY_ASK && message->opcode != PROTO_DRY_RUN_ASK;
+           message->opcode != PROTO_FILE_PART && message->opcode != PROTO_RELAY_ASK &&
+           message->opcode != PROTO_DRY_RUN_ASK;
 }
 
 void shell_received(void *context, const struct bus_peer *peer, struct bytes frame)

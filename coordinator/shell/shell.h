@@ -147,8 +147,8 @@ struct shell {
     uint64_t purses_complained_us;
     struct shell_issuers *issuers; /* NULL: it has never led a cluster that had one */
     struct alerts alerts;
-    struct shell_post *post;                           /* of an alert, on its way; NULL: none */
-    struct shell_switch *switches[SHELL_SWITCHES_MAX]; /* NULL: free */
+    struct shell_post *post;                            /* of an alert, on its way; NULL: none */
+    struct shell_switch *switches[SHELL_SWITCHES_MAX];  /* NULL: free */
     struct shell_dry_run *dry_runs[SHELL_DRY_RUNS_MAX]; /* NULL: free */
     struct hasher hasher;
     struct peers reports; /* in the order of `peers` */

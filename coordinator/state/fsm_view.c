@@ -397,9 +397,9 @@ enum status fsm_fleet(const struct fsm *fsm, const struct proto_fleet_ask *ask, 
     struct proto_budget_alert *alerts = fsm_view_room(&arena, fsm->alerts.count, sizeof(*alerts));
     fsm_alerts_told(fsm, alerts);
     const struct fsm_revoked_room room = fsm_secrets_room(fsm);
-    struct proto_revoked_secret *revoked =
-        fsm_revoked_told(&fsm->revoked, &room, &arena);
-    const size_t revoked_count = MIN_OF(fsm->revoked.hashes.count, (size_t)CAPACITY_ROTATED); /* all that the field takes */
+    struct proto_revoked_secret *revoked = fsm_revoked_told(&fsm->revoked, &room, &arena);
+    const size_t revoked_count =
+        MIN_OF(fsm->revoked.hashes.count, (size_t)CAPACITY_ROTATED); /* all that the field takes */
     struct proto_fleet fleet = {.request = ask->request,
                                 .incarnation = fsm->incarnation,
                                 .index = fsm->index,

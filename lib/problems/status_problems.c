@@ -14,8 +14,8 @@
 #include "base/utc.h"
 #include "problems/disk_space.h"
 #include "problems/status_models.h"
-#include "proto/levels.h"
 #include "proto/clocks.h"
+#include "proto/levels.h"
 
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
 enum { UNDELIVERED_S = 10, TOKEN_ID_BYTES = 6 };

@@ -7,8 +7,8 @@
 #define SHOAL_ROUTER_BATCHES_STORE_JOB_H
 
 #include "base/list.h"
+#include "router/accounting/maker.h"
 #include "router/batches/objects.h"
-#include "router/fleet/maker.h"
 #include "sched/labels.h"
 
 enum { STORE_TENANT_BYTES = 33, STORE_PIECE_BYTES = 256 << 10, STORE_CLAIMS_MAX = 1024 };

@@ -483,8 +483,7 @@ bool asks_take(struct router *router, struct proto_message *answer, struct arena
     struct ask *ask = NULL;
     LIST_FOR_EACH (node, &router->asks->list) {
         ask = LIST_ENTRY(node, struct ask, node);
-        if (answer->opcode == PROTO_STATUS && ask->question.opcode == PROTO_REQUESTS_ASK &&
-            ask->peers == NULL) {
+        if (answer->opcode == PROTO_STATUS && ask->question.opcode == PROTO_REQUESTS_ASK && ask->peers == NULL) {
             find_peers(router, ask, &any->status);
         }
     }

@@ -127,7 +127,7 @@ struct openai_request {
     int reasoning_format;          /* chat: enum reasoning_format; -1: likewise */
     bool client_specials;          /* the model's entry says so: special tokens in messages are tokens */
     bool text_prompts;             /* likewise: those in a raw prompt are text */
-    bool has_old_model;   /* added below format level 8: calls of an unknown format are still returned as text */
+    bool has_old_model; /* added below format level 8: calls of an unknown format are still returned as text */
     struct bytes model;
     const struct json *other_models; /* names: who may answer instead, the first one first; NULL: nobody */
     struct openai_prompt *prompts;   /* [prompts_count]; a chat has none, and one prompt all the same */

@@ -20,8 +20,8 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "router/accounting/maker.h"
 #include "router/accounting/meter.h"
-#include "router/fleet/maker.h"
 #include "router/openai/answer/dialect.h"
 #include "router/openai/answer/openai_answer.h"
 #include "router/openai/answer/passed_state.h"

@@ -66,7 +66,7 @@ struct working_turn {
 
 /* Without room_told, nobody needs to wait. */
 struct working_set_report {
-    uint64_t room_told; /* 1 + the number of further conversations that fit */
+    uint64_t room_told;                 /* 1 + the number of further conversations that fit */
     uint32_t room_tokens[FAIR_CLASSES]; /* by tier, for a tenant that holds nothing */
     /* A name and a room: of each key that holds several conversations, and of such a tenant for its other keys. If there are more
      * of them, none is told, and a tier's room is what it and the higher tiers leave. */

@@ -141,21 +141,3 @@ def test_under_systemd_the_journal_and_the_operator_both_get_the_output(cluster,
         assert "\n?[2Jlast?words\n" in gone.stdout and gone.stdout.startswith("x" * 999) and "last MiB" in gone.stderr
     silent = logs(dave, "n2", check=False)
     assert silent.returncode == 4 and "n2 is not reporting" in silent.stderr
-
-
-@pytest.mark.long
-def test_members_of_an_older_release_are_named(cluster, dave, tmp_path, tiny_model):
-    older = subprocess.run([ROOT / "tests/older", "0.3.0"], capture_output=True, text=True, check=False)
-    if older.returncode == 77:
-        pytest.skip("this clone lacks that release")
-    old = Cluster(tmp_path / "old", tiny_model, "--nodes", 1, "--coordinators", 1)
-    old.bin = ROOT / older.stdout.strip() / "bin"
-    with node(cluster, tmp_path, "n3", old.bin):
-        mixed = logs(dave)
-        assert "n3 runs shoal 0.3.0 or older" in mixed.stderr and "chat/1" in mixed.stdout
-    try:
-        home = join_operator(old.up(), tmp_path / "home", "dave", "operate")
-        for command in ("logs", "events"):
-            assert "the leader runs shoal 0.3.0 or older" in home.shoal(command, "--timeout", 60, check=False).stderr
-    finally:
-        old.down()

@@ -15,6 +15,7 @@ from tests.e2e.cluster import ROOT, wait_for
 from tests.e2e.conftest import make_model
 from tests.e2e.fleet import Fleet, in_parallel
 from tests.e2e.lab import LabCluster
+from tests.releases import LAST
 
 WORDS = "the small fish swim together in the cold clear water of the bay ".split()
 
@@ -111,7 +112,7 @@ def test_a_prefix_of_128k_tokens_is_pulled_whole(tmp_path):
 @pytest.fixture
 def mixed():
     """A class of fleets whose first engine is of the last release."""
-    built = subprocess.run([ROOT / "tests/older", "0.4.0"], capture_output=True, text=True, check=False)
+    built = subprocess.run([ROOT / "tests/older", LAST], capture_output=True, text=True, check=False)
     if built.returncode == 77:
         pytest.skip("this clone lacks that release")
 

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import openai
@@ -93,4 +94,24 @@ def test_plan_refuses_what_exceeds_a_limit(cluster: Cluster, tmp_path: Path) -> 
     for command in ("plan", "apply"):
         done = cluster.shoal(command, file, "--timeout", 60, check=False)
         assert (done.returncode, done.stdout) == (1, "") and len(done.stderr.splitlines()) == 1
-        assert "a cluster can have at most 4,096 tenants; this file would make 5,0" in done.stderr
+        assert "a cluster can have at most 4,096 tenants. Remove unused ones" in done.stderr
+
+
+def test_a_file_whose_last_transaction_would_fail_changes_nothing(cluster: Cluster, tmp_path: Path, tiny_model: Path) -> None:
+    file = tmp_path / "fleet.json"
+    model = {"path": str(tiny_model), "replicas": 0, "chat_template": "{{ messages }}" + "x" * 60000}
+    file.write_text(json.dumps({"models": {f"m{number}": model for number in range(75)}}))
+    for command in ("plan", "apply"):
+        done = cluster.shoal(command, file, "--timeout", 60, check=False)
+        assert done.returncode == 1 and "chat templates" in done.stderr, done.stderr
+    assert "m0" not in cluster.shoal("model ls").stdout
+
+
+def test_a_schedule_is_checked_for_the_whole_week(cluster: Cluster) -> None:
+    name, schedule = cluster.model_name, "UTC daily 00:00-24:00 1..2; Sat, Sun 08:00-18:00 2"
+    assert "window 2" in cluster.shoal("model set", name, "--replicas", "0..2", "--schedule", schedule).stderr
+    assert "the schedule of" in cluster.shoal("model rest", name, check=False).stderr
+    assert "--schedule ''" in cluster.shoal("model set", name, "--replicas", 1, check=False).stderr
+    in_three_days = (datetime.now(timezone.utc) + timedelta(days=3)).strftime("%a")
+    assert "1 replica of" in cluster.shoal("model set", name, "--schedule", f"UTC {in_three_days} 08:00-09:00 2").stderr
+    assert "its schedule has 2 to 2" in " ".join(cluster.shoal("status", name).stdout.split())

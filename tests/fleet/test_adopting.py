@@ -1,4 +1,4 @@
-"""A cluster of release 0.1.0, run by hand on several machines, is taken over by the playbooks while clients are served."""
+"""A cluster of the last release, run by hand on several machines, is taken over by the playbooks while clients are served."""
 
 import json
 import re
@@ -12,6 +12,7 @@ from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.conftest import slow_model  # noqa: F401
 from tests.fleet.installed import Load, built_release, make_package
 from tests.fleet.machines import Machines
+from tests.releases import LAST
 
 PLACES = {"h1": {"coordinator": "c1", "router": "r1"}, "h2": {"coordinator": "c2", "router": "r2", "worker": "n1"},
           "h3": {"coordinator": "c3", "worker": "n2"}}
@@ -92,7 +93,7 @@ class ByHand(Machines):
 
 @pytest.fixture
 def machines(tmp_path, slow_model):  # noqa: F811
-    older = built_release("0.1.0") / "bin"
+    older = built_release(LAST) / "bin"
     with ByHand.booted(tmp_path, list(PLACES)) as machines:
         machines.take_package(make_package(tmp_path))
         machines.lay(older, make_state(tmp_path, older, slow_model, machines.hosts))

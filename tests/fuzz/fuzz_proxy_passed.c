@@ -68,7 +68,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct proxy_stream stream;
     struct list results;
     struct buf body;
-    extras.body->takes_any_piece = !(data[0] & 8);
     buf_init(&extras.body->bytes, PASSED_BODY_BYTES_MAX);
     buf_append(&extras.body->bytes, data + 1, (size_t)(end - data) - 1);
     buf_init(&body, PASSED_BODY_BYTES_MAX);

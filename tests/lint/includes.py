@@ -81,7 +81,7 @@ LAYERS = {
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),
     "operate": ". cost manifest".split(),
-    "coordinator": "state control accounting".split(),
+    "coordinator": "state control dry_run accounting".split(),
     "coordinator/control": "members .".split(),
     "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request records batches console
         core selection admission streams calls endpoints""".split()],
@@ -97,7 +97,7 @@ MODULES = {
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
     "worker/proxy": """answer last_line pieces peers chat_probes spelling resume target proxy_stream proxy_request tokens passed
         proxy_state proxy_adapters proxy_ranks proxy_costs proxy_decoding proxy_turns proxy sleeper""".split(),
-    "worker/proxy/shell": "foreign_remote foreign_transfer foreign_launch foreign".split(),
+    "worker/proxy/shell": "foreign_remote foreign_transfer foreign_launch foreign_config foreign_state foreign_calls foreign_child foreign_reports foreign".split(),
 }
 FOLDER_FILES_MAX = 48
 ANYTHING = ("tests/", "chaos/")

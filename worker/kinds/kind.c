@@ -109,8 +109,7 @@ bool kind_is_too_old(struct bytes name, struct bytes version, struct error *erro
     (void)settings_cut_build(&name);
     const struct kind *kind = kind_find(name);
     bytes_to_text(text, sizeof(text), version);
-    return kind != NULL && isdigit((unsigned char)text[0]) &&
-           kind_check_version(kind, text, error) != STATUS_OK;
+    return kind != NULL && isdigit((unsigned char)text[0]) && kind_check_version(kind, text, error) != STATUS_OK;
 }
 
 /* ---- command lines ---- */

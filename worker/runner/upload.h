@@ -19,7 +19,7 @@ struct images {
 struct request_body {
     struct buf bytes;
     bool may_restart, may_resume, may_pause; /* as the submit says */
-    struct resume_point point;                                /* from which its answer goes on */
+    struct resume_point point;               /* from which its answer goes on */
 };
 
 /* What a submit brings besides its request. Our own engine has no use for any of it. */

@@ -39,7 +39,7 @@ struct shell_router {
     size_t room_turn; /* so many other routers may take room in the cache before it */
     uint64_t channel;
     char name[65];
-    bool attached;                /* it gets loads and events */
+    bool attached;    /* it gets loads and events */
     bool takes_quiet; /* as in attach */
     bool takes_denials;
     struct quiet quiet;

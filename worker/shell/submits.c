@@ -86,15 +86,14 @@ void *shell_complete_ids(struct shell *shell, struct proto_submit *submit)
 
 static struct fair_claim claim_of(const struct proto_submit *submit)
 {
-    return (struct fair_claim){
-        .tier = submit->tier > 0 ? (enum fair_class)(submit->tier - 1) : FAIR_DEFAULT,
-        .weight = (uint32_t)submit->weight,
-        .tenant = load_u64le(submit->cache_key.data),
-        .key = submit->key,
-        .pauses = submit->pauses && !submit->alone && !submit->scores_prompt,
-        .key_streams = (uint32_t)submit->key_streams,
-        .waited_s = (double)submit->waited_ms / 1e3,
-        .paused_s = (double)submit->paused_ms / 1e3};
+    return (struct fair_claim){.tier = submit->tier > 0 ? (enum fair_class)(submit->tier - 1) : FAIR_DEFAULT,
+                               .weight = (uint32_t)submit->weight,
+                               .tenant = load_u64le(submit->cache_key.data),
+                               .key = submit->key,
+                               .pauses = submit->pauses && !submit->alone && !submit->scores_prompt,
+                               .key_streams = (uint32_t)submit->key_streams,
+                               .waited_s = (double)submit->waited_ms / 1e3,
+                               .paused_s = (double)submit->paused_ms / 1e3};
 }
 
 struct command *shell_command(const struct shell *shell, const struct proto_submit *submit, uint64_t handle)

@@ -84,7 +84,7 @@ def apply(module: AnsibleModule, content: str, options: list[str], index: int) -
         return is_saved and any(row["role"] == "replica" and row["state"] == "starting" for row in status(module)["rows"])
 
     wait = module.params["wait"]
-    detach = ["--detach"] if not wait and "--detach" in ask(module, "apply", "--help")[1] else []  # 0.2.0 never waits
+    detach = [] if wait else ["--detach"]
     code, _, said = module.run_command(["shoal", "apply", *options, *detach, "--yes", "--check-index", str(index),
                                         "--timeout", str(wait or LEADER_S), "-"], data=content, environ_update={"HOME": "/root"})
     if code == NOT_SERVING and wait and is_loading():  # a load shows no progress; by default `apply` allows it the start limit

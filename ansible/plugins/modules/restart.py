@@ -38,7 +38,6 @@ error:
   type: str
 """
 SINGLY_MAX = 10  # a whole model rolls in about as many loads
-RESTART_LEVEL = 3
 
 
 def targets(now: Any, replicas: set[str]) -> list[str]:
@@ -58,9 +57,6 @@ def main() -> None:
         "pause": {"type": "bool", "default": False},
     })
     now = status(module)
-    if (now.get("format_level") or 0) < RESTART_LEVEL:
-        module.warn("replicas keep their server's version until they restart: a trial needs shoal 0.4.0 on all hosts")
-        module.exit_json(changed=False, error="")
     chosen = targets(now, set(module.params["replicas"]))
     for target in chosen:
         code, _, said = module.run_command(["shoal", "model", "restart", target, *["--yes"] * module.params["pause"]],

@@ -25,8 +25,8 @@ struct roster_member {
     uint64_t clock_s, clock_us; /* the wall clock that it last reported, and when */
     uint64_t ephemeral_s;
     uint64_t level_told; /* 1 + the format level that it last reported; 0: it has not */
-    bool is_leaving;    /* a router said so last */
-    uint64_t listed_us; /* when roster_expired first saw it: silence counts from then on */
+    bool is_leaving;     /* a router said so last */
+    uint64_t listed_us;  /* when roster_expired first saw it: silence counts from then on */
 };
 
 struct roster {

@@ -113,16 +113,6 @@ static void test_trouble_has_its_reason_and_changes_have_no_values(void **state)
                         "down: its heartbeats have stopped|lost: node n1 is down|");
 }
 
-static void test_older_levels_get_none(void **state)
-{
-    (void)state;
-    const uint64_t before = epoch();
-    fsm.level = 2;
-    assert_string_equal(place_first(), "");
-    assert_string_equal(crash(epoch(), 1), "");
-    assert_true(epoch() > before && fsm_replica(&fsm, "m/1")->life.restarts == 0);
-}
-
 static void test_they_are_bounded_and_survive_a_snapshot(void **state)
 {
     (void)state;
@@ -156,7 +146,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_restarts_add_up_over_epochs_and_agents, begin, end),
         cmocka_unit_test_setup_teardown(test_a_node_is_drained_by_its_last_replica, begin, end),
         cmocka_unit_test_setup_teardown(test_trouble_has_its_reason_and_changes_have_no_values, begin, end),
-        cmocka_unit_test_setup_teardown(test_older_levels_get_none, begin, end),
         cmocka_unit_test_setup_teardown(test_they_are_bounded_and_survive_a_snapshot, begin, end),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

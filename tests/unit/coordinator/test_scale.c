@@ -84,13 +84,11 @@ static void level_2_keeps_its_maximums_and_texts(void **state)
         place.replica = bytes_of_text(name);
     } while (large_cluster_apply(cluster, PROTO_CMD_PLACE, &place) == STATUS_OK);
     assert_string_equal(cluster->outcome.detail, "no room for m0/3072: there are 3072 already");
-    assert_false(fsm_outgrows(&cluster->fsm, 2));
 
     assert_int_equal(large_cluster_apply(cluster, PROTO_CMD_LEVEL,
                                          &(struct proto_cmd_level){.level = 3, .version = BYTES_LITERAL("0.4.0")}),
                      STATUS_OK);
     assert_int_equal(large_cluster_apply(cluster, PROTO_CMD_PLACE, &place), STATUS_OK);
-    assert_true(fsm_outgrows(&cluster->fsm, 2));
     add_models(cluster, 1);
     assert_string_equal(cluster->outcome.detail, "at most 256 models can share the alias shared");
     large_cluster_free(cluster);

@@ -61,6 +61,8 @@ static void a_fault_names_the_part_that_is_wrong(void **state)
                                            {"UTC mon 08:00-24:01 4", "hours"},
                                            {"UTC mon 08:00-18:00", "range"},
                                            {"UTC mon 08:00-18:00 8..4", "range"},
+                                           {"UTC daily 22:00-06:00 0", "0..1, the model scales to zero"},
+                                           {"UTC daily 22:00-06:00 0..0", "0..1, the model scales to zero"},
                                            {"UTC mon 08:00-18:00 4 tue 08:00-18:00 2", "a ;"}};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct schedule schedule;
@@ -69,6 +71,34 @@ static void a_fault_names_the_part_that_is_wrong(void **state)
             fail_msg("%s: %s", cases[i][0], fault != NULL ? fault : "it was read");
         }
     }
+}
+
+static void days_may_have_blanks_and_capitals(void **state)
+{
+    (void)state;
+    struct schedule schedule;
+    assert_null(schedule_read(BYTES_LITERAL("UTC sat, Sun 08:00-18:00 4..8; Daily 1:00-2:00 1; mon - tue 3:00-4:00 1"),
+                              &schedule));
+    assert_int_equal(schedule.windows[0].days, 0x60);
+    assert_int_equal(schedule.windows[1].days, 0x7f);
+    assert_int_equal(schedule.windows[2].days, 0x03);
+}
+
+static void the_next_change_and_hidden_windows_are_found(void **state)
+{
+    (void)state;
+    struct schedule schedule;
+    struct schedule_range next;
+    uint32_t week_s = 0;
+    size_t behind = 0;
+    assert_null(schedule_read(bytes_of_text(week), &schedule));
+    assert_true(schedule_read_time(BYTES_LITERAL("thu 18:00"), &week_s));
+    assert_int_equal(schedule_next_range(&schedule, (struct schedule_range){0, 10}, week_s, &next), 14 * 3600);
+    assert_int_equal(next.least, 4);
+    assert_int_equal(schedule_find_hidden(&schedule, &behind), schedule.count);
+    assert_null(schedule_read(BYTES_LITERAL("UTC sun 1:00-2:00 1; mon 22:00-06:00 2; tue 5:00-6:00 3"), &schedule));
+    assert_int_equal(schedule_find_hidden(&schedule, &behind), 2);
+    assert_int_equal(behind, 1);
 }
 
 static void a_zone_has_its_summer_time(void **state)
@@ -88,6 +118,8 @@ static void a_zone_has_its_summer_time(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(days_may_have_blanks_and_capitals),
+        cmocka_unit_test(the_next_change_and_hidden_windows_are_found),
         cmocka_unit_test(each_window_has_its_range),
         cmocka_unit_test(replicas_start_early_enough_to_be_ready),
         cmocka_unit_test(a_fault_names_the_part_that_is_wrong),

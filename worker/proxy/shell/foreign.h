@@ -3,7 +3,7 @@
  *   OPENING ──vocabulary──▶ RUNNING ──stop──▶ STOPPING ──it exited──▶ OVER        reports ENDED
  *      └───────────────────────┴──── it exited, hangs or is unusable ──▶ OVER        reports FAILED
  *
- * worker/proxy decides; this file gives it a process, connections and a clock, all on the loop's thread. The
+ * worker/proxy decides; this folder gives it a process, connections and a clock, all on the loop's thread. The
  * server listens on a Unix socket in the job's folder or on loopback with a key, and its output goes to our log.
  *
  * With --url the server is not our child: others run it (foreign_remote), and the engine fails when it can't be reached.
@@ -13,23 +13,9 @@
 #ifndef SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 #define SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 
-#include "net/bus/bus.h"
-#include "worker/proxy/peers.h"
-#include "worker/runner/options.h"
-#include "worker/runner/runner.h"
+#include "worker/proxy/shell/foreign_config.h"
 
 enum { FOREIGN_STALL_S_DEFAULT = 60 };
-
-/* What the program lends to the runner. All of it must outlive runner_join. */
-struct foreign_config {
-    const struct shell_options *options;
-    const enum proto_engine_phase *phase; /* the replica's */
-    const struct kind *kind;
-    struct loop *loop;
-    struct bus *bus;
-    struct loop_wake *wake; /* it is sent when there are reports */
-    struct peers *peers;    /* NULL: no KV transfer */
-};
 
 extern const struct runner_ops foreign_ops;
 

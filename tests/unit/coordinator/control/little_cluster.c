@@ -448,12 +448,3 @@ size_t little_cluster_processes(const struct little_cluster *cluster, const char
     }
     return count;
 }
-
-void little_cluster_set_level(struct little_cluster *cluster, unsigned level)
-{
-    cluster->fsm.level = level;
-    for (size_t i = 0; i < cluster->fsm.models.count; i++) {
-        FSM_AT(cluster->fsm.models, fsm_model, i)->spec->defaults_to_full = level >= 3;
-        FSM_AT(cluster->fsm.models, fsm_model, i)->spec->is_strict = level >= 8;
-    }
-}

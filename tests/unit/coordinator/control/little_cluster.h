@@ -95,8 +95,6 @@ void little_cluster_kill_stage(struct little_cluster *cluster, const char *repli
 void little_cluster_fail_stage(struct little_cluster *cluster, const char *replica, uint64_t stage, const char *why);
 void little_cluster_drain_stage(struct little_cluster *cluster, const char *replica, uint64_t stage);
 void little_cluster_new_leader(struct little_cluster *cluster);
-/* As if it had had this format level when its models were added. */
-void little_cluster_set_level(struct little_cluster *cluster, unsigned level);
 /* How many processes of that replica run, on all nodes together. */
 size_t little_cluster_processes(const struct little_cluster *cluster, const char *replica);
 

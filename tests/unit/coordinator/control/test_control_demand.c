@@ -249,14 +249,11 @@ static void a_rules_replica_ranks_like_the_first_but_not_for_a_batch(void **stat
 static void the_history_has_a_labelled_nodes_removal_and_return(void **state)
 {
     (void)state;
-    for (unsigned level = 2; level <= 3; level++) {
-        const size_t before = cluster.fsm.history_count;
-        cluster.fsm.level = level;
-        APPLY(PROTO_CMD_NODE_REMOVE, proto_cmd_node_remove, .name = bytes_of_text(cluster.nodes[level].name));
-        run(2, NULL);
-        assert_int_equal(cluster.fsm.nodes.count, 4);
-        assert_int_equal(cluster.fsm.history_count - before, level == 3 ? 2 : 0);
-    }
+    const size_t before = cluster.fsm.history_count;
+    APPLY(PROTO_CMD_NODE_REMOVE, proto_cmd_node_remove, .name = bytes_of_text(cluster.nodes[3].name));
+    run(2, NULL);
+    assert_int_equal(cluster.fsm.nodes.count, 4);
+    assert_int_equal(cluster.fsm.history_count - before, 2);
 }
 
 static void disturb(struct rng *rng, const struct idle_model *model)

@@ -11,8 +11,7 @@
 enum { GPUS = 8, N1 = 1, N2 = 2, ALL = 15 };
 
 static struct little_cluster cluster;
-static unsigned walls[2]; /* for each router, a bit for each node that it can't reach */
-static bool has_old_router;
+static unsigned walls[2];                           /* for each router, a bit for each node that it can't reach */
 static struct proto_finding findings[LITTLE_NODES]; /* of r1 */
 static size_t findings_count;
 static bool has_clients; /* for m, at both routers */
@@ -23,14 +22,13 @@ static void report(size_t router)
     struct proto_request_count requests = {
         .model = BYTES_LITERAL("m"), .tenant = BYTES_LITERAL("t"), .status = 200, .count = 1};
     struct proto_router_report told = {.name = bytes_of_text(router == 0 ? "r1" : "r2"),
-                                       .tells_unreached = router == 0 || !has_old_router,
                                        .unreached = ids,
                                        .findings = findings,
                                        .findings_count = router == 0 ? findings_count : 0,
                                        .tells_counts = true,
                                        .counts = &requests,
                                        .counts_count = has_clients};
-    for (size_t i = 0; told.tells_unreached && i < cluster.fsm.replicas.count; i++) {
+    for (size_t i = 0; i < cluster.fsm.replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(cluster.fsm.replicas, fsm_replica, i);
         if (replica->state == PROTO_REPLICA_READY && (walls[router] >> (fsm_replica_node(replica)[1] - '1') & 1) != 0) {
             ids[told.unreached_count++] = health_replica_id(replica->name, replica->epoch);
@@ -71,7 +69,7 @@ static int open_cluster(void **state)
 {
     (void)state;
     walls[0] = walls[1] = 0;
-    has_old_router = has_clients = false;
+    has_clients = false;
     findings_count = 0;
     little_cluster_open(&cluster, LITTLE_NODES);
     cluster.is_idle = true;
@@ -92,9 +90,6 @@ static void a_replica_moves_only_if_no_router_reaches_it(void **state)
     walls[0] = N1;
     assert_int_equal(serving_after(60, "m"), N1);
     walls[1] = N1;
-    has_old_router = true;
-    assert_int_equal(serving_after(60, "m"), N1);
-    has_old_router = false;
     assert_int_equal(serving_after(20, "m"), N2);
     assert_int_equal(cluster.fsm.replicas.count, 1);
     WANT("k", .replicas = 3);
@@ -208,15 +203,11 @@ static void a_dispute_costs_one_more_replica_and_the_sound_one_stays(void **stat
     assert_int_equal(cluster.starts, 3);
 }
 
-static void a_slow_replica_of_two_gets_a_substitute_from_level_6(void **state)
+static void a_slow_replica_of_two_gets_a_substitute(void **state)
 {
     (void)state;
     WANT("m", .replicas = 2);
-    little_cluster_set_level(&cluster, 5);
     find("m/1", SICKNESS_LAGGING, true);
-    assert_int_equal(serving_after(20, "m"), N1 | N2);
-    assert_int_equal(cluster.refused, 0);
-    little_cluster_set_level(&cluster, 6);
     assert_int_equal(serving_after(20, "m") & (N1 | N2), N2);
     assert_int_equal(cluster.starts, 3);
 }
@@ -229,18 +220,6 @@ static void a_readmitted_replica_gets_no_substitute(void **state)
     assert_int_equal(apply(&cluster.fsm, PROTO_CMD_REPLICA_READMIT, &readmit), STATUS_OK);
     find("m/1", SICKNESS_LAGGING, true);
     assert_int_equal(serving_after(20, "m"), N1 | N2);
-}
-
-static void below_level_5_replicas_move_without_verdicts(void **state)
-{
-    (void)state;
-    WANT("m", .replicas = 1);
-    little_cluster_set_level(&cluster, 4);
-    find("m/1", SICKNESS_WRONG, true);
-    assert_int_equal(serving_after(20, "m"), N1);
-    walls[0] = walls[1] = N1;
-    assert_int_equal(serving_after(20, "m"), N2);
-    assert_int_equal(cluster.refused, 0);
 }
 
 static void routers_that_share_no_node_each_get_a_replica(void **state)
@@ -324,9 +303,8 @@ int main(void)
         TEST(only_proven_findings_become_verdicts_and_a_third_may_be_slow),
         TEST(a_verdict_is_renewed_outlasts_its_leader_and_expires_without_routers),
         TEST(a_dispute_costs_one_more_replica_and_the_sound_one_stays),
-        TEST(a_slow_replica_of_two_gets_a_substitute_from_level_6),
+        TEST(a_slow_replica_of_two_gets_a_substitute),
         TEST(a_readmitted_replica_gets_no_substitute),
-        TEST(below_level_5_replicas_move_without_verdicts),
         TEST(routers_that_share_no_node_each_get_a_replica),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

@@ -317,18 +317,6 @@ static void a_roll_is_not_settled_before_the_routers_know_of_its_end(void **stat
     assert_settled_with(model()->version, 1);
 }
 
-static void below_level_2_engines_restart_in_place(void **state)
-{
-    (void)state;
-    open_with(2, 2, SMALL);
-    little_cluster_set_level(&cluster, 1);
-    (void)change(NULL, SMALL);
-    assert_int_equal(run(3 * SECOND), 0);
-    assert_settled_with(0, 2);
-    assert_int_equal(little_cluster_processes(&cluster, "m/1"), 1);
-    assert_int_equal(cluster.refused, 0);
-}
-
 /* It knows only what a snapshot has. */
 static void elect_another_leader(void)
 {
@@ -391,7 +379,6 @@ int main(void)
         cmocka_unit_test_teardown(old_replicas_stay_while_a_stream_needs_them, close_cluster),
         cmocka_unit_test_teardown(no_old_replica_goes_before_the_routers_have_the_tokenizer, close_cluster),
         cmocka_unit_test_teardown(a_roll_is_not_settled_before_the_routers_know_of_its_end, close_cluster),
-        cmocka_unit_test_teardown(below_level_2_engines_restart_in_place, close_cluster),
         cmocka_unit_test(any_changes_under_any_leaders_keep_the_model_served),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;

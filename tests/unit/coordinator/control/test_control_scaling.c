@@ -340,21 +340,6 @@ static void a_snapshot_has_steps_and_sizes(void **state)
     fsm_free(&copy);
 }
 
-static void format_level_1_has_no_range(void **state)
-{
-    (void)state;
-    set_range(0, 0, 0, 0);
-    little_cluster_new_leader(&cluster);
-    little_cluster_set_level(&cluster, 1);
-    const uint64_t commands = cluster.commands;
-    routers[0].prefill = 3;
-    run(15);
-    assert_int_equal(cluster.commands, commands);
-    const struct proto_cmd_model_put ranged = {
-        .model = {.name = BYTES_LITERAL("n"), .path = BYTES_LITERAL("/n"), .replicas = 1, .replicas_max = 2}};
-    assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &ranged), STATUS_UNSUPPORTED);
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_cluster, close_cluster)
 
 static void only_the_streams_of_users_add_replicas(void **state)
@@ -385,7 +370,6 @@ int main(void)
         TEST(an_operators_range_applies_at_once_and_a_fixed_size_stays),
         TEST(roles_grow_apart_within_the_range),
         TEST(a_snapshot_has_steps_and_sizes),
-        TEST(format_level_1_has_no_range),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -151,27 +151,6 @@ static void a_restore_aborts_a_rollout(void **state)
     assert_serves("/models/x.gguf");
 }
 
-static void a_log_of_level_2_has_its_own_outcomes(void **state)
-{
-    open_resting(THIRD, "50%");
-    little_cluster_set_level(&cluster, 2);
-    struct proto_view_model record = with_path("/new");
-    assert_int_equal(put(record), STATUS_BUSY);
-    record.canary = BYTES_LITERAL("");
-    assert_int_equal(put(record), STATUS_OK);
-    assert_false(spec_of(model)->on_trial);
-    assert_serves("/new");
-    record = with_path("/typo");
-    record.price_input = 7;
-    assert_int_equal(put(record), STATUS_OK);
-    assert_serves("/new");
-    assert_int_equal(spec_of(model)->price_input, 0);
-    (void)close_cluster(state);
-    open_canary();
-    little_cluster_set_level(&cluster, 2);
-    assert_int_equal(put(with_path("/models/x.gguf")), STATUS_BUSY);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -182,7 +161,6 @@ int main(void)
         cmocka_unit_test_teardown(a_rollout_whose_old_version_has_no_room_says_so, close_cluster),
         cmocka_unit_test_teardown(asking_for_the_old_version_aborts_and_starts_nothing, close_cluster),
         cmocka_unit_test_teardown(a_restore_aborts_a_rollout, close_cluster),
-        cmocka_unit_test_teardown(a_log_of_level_2_has_its_own_outcomes, close_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

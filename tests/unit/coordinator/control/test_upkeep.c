@@ -127,6 +127,7 @@ static void set_scene(struct scene *scene)
     control_init(&scene->control, &health);
     control_lead(&scene->control, true, 1);
     scene->peers = (struct peers){.count = 3};
+    scene->fsm.level = PROTO_LEVEL_FLOOR;
     assert_int_equal(put_node(&scene->fsm, "n1", PROTO_NODE_UP), STATUS_OK);
     assert_int_equal(put_model(&scene->fsm, "m", "/m", 1), STATUS_OK);
     for (size_t i = 0; i < 3; i++) {
@@ -155,7 +156,7 @@ static unsigned level_of(const struct scene *scene, struct upkeep_obstacle *obst
 #define ASSERT_OBSTACLE(scene, who, passes)                                                                            \
     do {                                                                                                               \
         struct upkeep_obstacle obstacle_;                                                                              \
-        assert_int_equal(level_of(scene, &obstacle_), 0);                                                              \
+        assert_int_equal(level_of(scene, &obstacle_), PROTO_LEVEL_FLOOR);                                              \
         assert_non_null(strstr(obstacle_.text, who));                                                                  \
         assert_int_equal(obstacle_.may_pass, passes);                                                                  \
     } while (0)
@@ -168,7 +169,7 @@ static void test_the_level_waits_for_everybody(void **state)
     set_scene(&scene);
     assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
     assert_string_equal(obstacle.text, "");
-    hear_router(&scene, 0);
+    hear_router(&scene, PROTO_LEVEL_FLOOR);
     ASSERT_OBSTACLE(&scene, "router r1 is too old", false);
     hear_router(&scene, PROTO_LEVEL);
     scene.peers.list[1].heard_us = 1; /* silent, and we lead since long */
@@ -177,7 +178,7 @@ static void test_the_level_waits_for_everybody(void **state)
     ASSERT_OBSTACLE(&scene, "coordinator c2", true);
     hear(&scene.peers, 1, 1, PROTO_LEVEL);
     ASSERT_OBSTACLE(&scene, "node n1", true);
-    hear_node(&scene, 0);
+    hear_node(&scene, PROTO_LEVEL_FLOOR);
     ASSERT_OBSTACLE(&scene, "node n1 is too old", false);
     clear_scene(&scene);
 }
@@ -188,8 +189,9 @@ static void test_the_level_waits_for_an_old_one_that_is_silent(void **state)
     (void)state;
     struct scene scene;
     struct upkeep_obstacle obstacle;
-    const struct proto_router_report router = {.name = BYTES_LITERAL("r2")};
-    const struct proto_heartbeat node = {.node = BYTES_LITERAL("n2"), .incarnation = 1, .sequence = 1};
+    const struct proto_router_report router = {.name = BYTES_LITERAL("r2"), .level = PROTO_LEVEL_FLOOR};
+    const struct proto_heartbeat node = {
+        .node = BYTES_LITERAL("n2"), .incarnation = 1, .sequence = 1, .level = PROTO_LEVEL_FLOOR};
     set_scene(&scene);
     assert_int_equal(control_router_report(&scene.control, &router, 0, 2), STATUS_OK);
     control_heartbeat(&scene.control, &node, "key", 2);
@@ -243,16 +245,13 @@ static void test_keys_expire_by_the_time_given(void **state)
     fsm_free(&fsm);
 }
 
-/* Ten seconds late, and only where the time is known and the log can hold it. */
+/* Ten seconds late, and only where the time is known. */
 static void test_the_hour_is_told_once(void **state)
 {
     (void)state;
     enum { HOUR = 490000, HOUR_S = 3600 };
     struct fsm fsm;
     const struct proto_cmd_hour command = {.hour = HOUR};
-    fsm_init(&fsm);
-    assert_int_equal(upkeep_hour(&fsm, (uint64_t)HOUR * HOUR_S + 10), 0); /* format level 0 */
-    fsm_free(&fsm);
     start(&fsm);
     assert_int_equal(upkeep_hour(&fsm, (uint64_t)48 * HOUR_S), 48); /* midnight is not late */
     assert_int_equal(upkeep_hour(&fsm, 0), 0);                      /* no majority has said its time */
@@ -282,30 +281,20 @@ static void test_only_a_restored_cluster_goes_above_what_it_hears(void **state)
     fsm_free(&fsm);
 }
 
-/* Beside programs of 0.2.0 the cluster has all that 0.2.0 has, and no more. */
-static void test_the_level_rises_as_far_as_the_oldest_program_knows(void **state)
+/* Agents and routers can't hold that back: those below the floor are refused. */
+static void test_old_state_is_first_raised_to_the_floor(void **state)
 {
     (void)state;
     struct scene scene;
     struct upkeep_obstacle obstacle;
     set_scene(&scene);
-    hear_router(&scene, 1);
-    assert_int_equal(level_of(&scene, &obstacle), 1);
-    assert_non_null(strstr(obstacle.text, "router r1 is too old"));
-    scene.fsm.level = 1;
-    hear_router(&scene, PROTO_LEVEL);
+    scene.fsm.level = 3;
     control_forget_node(&scene.control, "n1");
-    hear_node(&scene, 1);
-    assert_int_equal(level_of(&scene, &obstacle), 1);
-    hear_node(&scene, PROTO_LEVEL);
-    hear(&scene.peers, 1, 1, 1);
-    assert_int_equal(level_of(&scene, &obstacle), 1);
-    hear(&scene.peers, 1, 1, PROTO_LEVEL);
-    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL);
+    assert_int_equal(level_of(&scene, &obstacle), PROTO_LEVEL_FLOOR);
     clear_scene(&scene);
 }
 
-static void test_an_old_operator_does_not_drop_settings(void **state)
+static void test_a_command_below_the_floor_is_refused(void **state)
 {
     (void)state;
     struct fsm fsm;
@@ -321,13 +310,12 @@ static void test_an_old_operator_does_not_drop_settings(void **state)
     const struct proto_cmd_apply changes = {.changes = &change, .changes_count = 1};
     assert_int_equal(proto_encode(&all, PROTO_CMD_APPLY, &changes, &error), STATUS_OK);
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
-    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), 0, &error), STATUS_OK);
+    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), PROTO_LEVEL_FLOOR, &error), STATUS_OK);
     put.model.engine = BYTES_LITERAL("vllm");
     assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
     assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), PROTO_LEVEL, &error), STATUS_OK);
-    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&frame), 0, &error), STATUS_INVALID);
-    assert_int_equal(upkeep_check_operator(&fsm, buf_bytes(&all), 0, &error), STATUS_INVALID);
-    assert_non_null(strstr(error.text, "0.3.0"));
+    assert_int_not_equal(upkeep_check_operator(&fsm, buf_bytes(&all), PROTO_LEVEL_FLOOR - 1, &error), STATUS_OK);
+    assert_non_null(strstr(error.text, "0.7.0"));
     buf_free(&frame);
     buf_free(&all);
     fsm_free(&fsm);
@@ -345,8 +333,8 @@ int main(void)
         cmocka_unit_test(test_another_leader_waits_for_a_node_until_it_is_back_or_no_member),
         cmocka_unit_test(test_the_hour_is_told_once),
         cmocka_unit_test(test_only_a_restored_cluster_goes_above_what_it_hears),
-        cmocka_unit_test(test_the_level_rises_as_far_as_the_oldest_program_knows),
-        cmocka_unit_test(test_an_old_operator_does_not_drop_settings),
+        cmocka_unit_test(test_old_state_is_first_raised_to_the_floor),
+        cmocka_unit_test(test_a_command_below_the_floor_is_refused),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

@@ -110,7 +110,7 @@ static void test_a_refused_transaction_leaves_the_keys_as_they_were(void **state
     }
 }
 
-/* Coordinators of 0.2.0 refuse that key, so all must. */
+/* A stored log must have the same outcomes when it is replayed. */
 static void test_level_1_keeps_its_limit(void **state)
 {
     (void)state;
@@ -121,7 +121,7 @@ static void test_level_1_keeps_its_limit(void **state)
     for (size_t i = 0; i <= CAPACITY_KEYS_LEVEL_1; i++) {
         assert_int_equal(add_key(&fsm, i, "a"), i < CAPACITY_KEYS_LEVEL_1 ? STATUS_OK : STATUS_LIMIT);
     }
-    assert_false(fsm_has_pages(&fsm, true));
+    assert_false(fsm_has_pages(&fsm));
     assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 2}), STATUS_OK);
     assert_int_equal(add_key(&fsm, CAPACITY_KEYS_LEVEL_1, "a"), STATUS_OK);
     fsm_free(&fsm);
@@ -136,7 +136,7 @@ static size_t fetch(const struct fsm *fsm, struct view *view, bool loses, enum s
     size_t sent = 0;
     view_pages_tell(&view->pages, indexes, &ask);
     buf_init(&frame, PROTO_FRAME_BYTES_MAX);
-    for (size_t page = 0; page < KEY_PAGES && fsm_has_pages(fsm, true); page++) {
+    for (size_t page = 0; page < KEY_PAGES && fsm_has_pages(fsm); page++) {
         if (fsm_page_is_newer(fsm, page, &ask) && !(sent++ == 0 && loses)) {
             assert_int_equal(fsm_key_pages(fsm, 0, page, page + 1, &frame, NULL), STATUS_OK);
             assert_int_equal(view_offer(view, buf_bytes(&frame), NULL), STATUS_AGAIN);

@@ -81,16 +81,9 @@ static void test_everybody_hears_of_it(void **state)
     struct buf frame;
     struct error error;
     buf_init(&frame, 1 << 20);
-    fsm_init(&fsm);
-    roster_follow(&roster, &fsm);
-    struct proto_message message = ask(answer_assign(&fsm, &roster, "n1", &frame, &error), &frame, &arena);
-    assert_false(message.any.assign.tells_guests); /* agents of then have files of their own */
-    arena_free(&arena);
-    buf_clear(&frame);
-    fsm_free(&fsm);
     start(&fsm);
     roster_follow(&roster, &fsm);
-    message = ask(answer_assign(&fsm, &roster, "n1", &frame, &error), &frame, &arena);
+    struct proto_message message = ask(answer_assign(&fsm, &roster, "n1", &frame, &error), &frame, &arena);
     assert_true(message.any.assign.tells_guests);
     assert_int_equal(message.any.assign.guests_count, 1); /* no node */
     assert_true(bytes_equal(message.any.assign.guests[0].name, BYTES_LITERAL("r1")));

@@ -1,4 +1,4 @@
-/* router/fleet/maker: which of its tenant's files, batches and stored responses a caller sees.
+/* router/accounting/maker: which of its tenant's files, batches and stored responses a caller sees.
  *
  * Each of them names its maker: a person, whichever key or token they used, or else a key, across its rotations.
  *
@@ -8,8 +8,8 @@
  *   any other key                        those of all keys, as in a project of OpenAI's
  *
  * What names no maker, as 0.8.0 stored it, is seen by all of them. Pure. */
-#ifndef SHOAL_ROUTER_FLEET_MAKER_H
-#define SHOAL_ROUTER_FLEET_MAKER_H
+#ifndef SHOAL_ROUTER_ACCOUNTING_MAKER_H
+#define SHOAL_ROUTER_ACCOUNTING_MAKER_H
 
 #include "router/fleet/view.h"
 

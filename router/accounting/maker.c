@@ -1,5 +1,5 @@
 /* maker: see maker.h. */
-#include "router/fleet/maker.h"
+#include "router/accounting/maker.h"
 
 #include "router/accounting/meter.h"
 
