@@ -324,7 +324,7 @@ static void try_week(struct world *world, const unsigned *effects, bool *warned)
             char time[UTC_BYTES];
             char when[64];
             (void)fsm_table_put(&tried, sizes, sizeof(sizes));
-            (void)snprintf(when, sizeof(when), "by the schedules, from %s ", utc_text(world->control.time_s, time));
+            (void)snprintf(when, sizeof(when), "from %s, by the schedules, ", utc_text(world->control.time_s, time));
             world_settle(world);
             warn_of_pending(world, effects, when, warned);
         }

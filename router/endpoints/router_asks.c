@@ -433,7 +433,7 @@ void asks_requests(struct router *router, const struct router_event *event, cons
                    const struct proto_status *status)
 {
     struct ask *ask = begin(router, event, call, PROTO_REQUESTS_ASK);
-    if (ask != NULL) {
+    if (ask != NULL && status->rows_count > 0) { /* or else when the first one arrives */
         find_peers(router, ask, status);
     }
 }

@@ -99,7 +99,7 @@ def test_plan_refuses_what_exceeds_a_limit(cluster: Cluster, tmp_path: Path) -> 
 
 def test_a_file_whose_last_transaction_would_fail_changes_nothing(cluster: Cluster, tmp_path: Path, tiny_model: Path) -> None:
     file = tmp_path / "fleet.json"
-    model = {"path": str(tiny_model), "replicas": 0, "chat_template": "{{ messages }}" + "x" * 60000}
+    model = {"path": str(tiny_model), "chat_template": "{{ messages }}" + "x" * 60000}
     file.write_text(json.dumps({"models": {f"m{number}": model for number in range(75)}}))
     for command in ("plan", "apply"):
         done = cluster.shoal(command, file, "--timeout", 60, check=False)

@@ -75,11 +75,11 @@ struct lab_engine {
     uint64_t fatal_tokens;
     uint64_t conversations_room;
     uint32_t conversations_tenant;
-    uint32_t room_tokens[3], small_tokens; /* without the second, it is of 0.6.0 */
-    uint64_t batch_streams;                /* as its next hello says */
-    struct buf body;                       /* the pieces that have come since the last submit */
-    struct buf frames[2];                  /* of the last two submits, the n-th in [n % 2], */
-    struct buf ask;                        /* and the last stream_ask's */
+    uint32_t room_tokens[3], small_tokens;
+    uint64_t batch_streams; /* as its next hello says */
+    struct buf body;        /* the pieces that have come since the last submit */
+    struct buf frames[2];   /* of the last two submits, the n-th in [n % 2], */
+    struct buf ask;         /* and the last stream_ask's */
     size_t asks;
     size_t images, images_pending; /* in all, and since the last submit: */
     uint32_t image_ids[IMAGES_MAX];

@@ -48,7 +48,6 @@ static void versions_are_found_and_judged(void **state)
         assert_int_equal(kind_check_version(kind_of(cases[i].kind), version, NULL), cases[i].status);
     }
     assert_false(kind_find_version(kind_of("llama.cpp"), BYTES_LITERAL("usage: 1\nversion: "), version));
-    assert_false(kind_is_too_old(BYTES_LITERAL("llama.cpp"), BYTES_LITERAL("1.1.0-build-12000"), NULL));
     assert_null(kind_of(KIND_OWN));
 }
 

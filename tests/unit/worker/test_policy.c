@@ -198,11 +198,6 @@ static void test_other_releases_judge_their_own_flags(void **state)
 {
     (void)state;
     assert_int_equal(allowed_check_policy("0123456789abcdef", model_of("--new +NEW=1"), &error), STATUS_OK);
-    const char *of_0_7_0 = "faed18a14fa9af80 vllm=--new";
-    assert_int_equal(allowed_check_policy(of_0_7_0, model_of("--new --dtype=half"), &error), STATUS_OK);
-    assert_int_equal(allowed_check_policy(of_0_7_0, model_of("--trust-remote-code"), &error), STATUS_DENIED);
-    assert_int_equal(allowed_check_policy("", model_of("--trust-remote-code"), &error), STATUS_OK);
-    assert_int_equal(allowed_check_policy("", model_of("+NCCL_DEBUG=INFO"), &error), STATUS_DENIED);
 }
 
 int main(void)

@@ -260,13 +260,13 @@ static void write_item(struct buf *file, enum limit limit, size_t number)
     if (limit == TENANTS) {
         buf_printf(file, "  t%zu:\n", number);
     } else if (limit == ALERTS) {
-        buf_printf(file, "  t%zu: {alert_url: 'https://hooks.example/%zu'}\n", number, number);
+        buf_printf(file, "  t%zu: {budget: {alert_url: 'https://hooks.example/%zu'}}\n", number, number);
     } else if (limit == ALLOWANCES) {
         buf_printf(file, "  t%zu: {per_model: {m0: {limits: {requests: 5}}}}\n", number);
     } else if (limit == TEXTS) {
-        buf_printf(file, "  m%zu: {path: /m, replicas: 0, chat_template: 'a%0*d'}\n", number, TEMPLATE_BYTES, 0);
+        buf_printf(file, "  m%zu: {path: /m, replicas: 1, chat_template: 'a%0*d'}\n", number, TEMPLATE_BYTES, 0);
     } else if (limit == MODELS || limit == SHARERS) {
-        buf_printf(file, "  m%zu: {path: /m, replicas: 0%s}\n", number,
+        buf_printf(file, "  m%zu: {path: /m, replicas: 1%s}\n", number,
                    limit == SHARERS ? ", aliases: [all], weight: 1" : "");
     } else {
         buf_printf(file, "      - {hash: '%012zx%052d'", number, 0);
@@ -356,22 +356,26 @@ static void test_room_is_checked_for_each_window(void **state)
 {
     (void)state;
     open_cluster(4);
-    ASSERT_HAS(said_of("models: {a: {path: /a, replicas: 0..8, schedule: UTC daily 08:00-18:00 6..8}}", false),
-               "from 2027-01-05 08:00");
-    ASSERT_HAS(said_of("models: {a: {path: /a, replicas: 0..8, schedule: UTC sun 08:00-09:00 6..8}}", false),
-               "2 replicas of a would not fit");
-    assert_string_equal(said_of("models: {a: {path: /a, replicas: 0..4, schedule: UTC daily 08:00-18:00 4},\n"
-                                "  h: {path: /h, replicas: 0..4, schedule: UTC daily 21:00-06:00 4}}",
-                                false),
-                        "");
-    ASSERT_HAS(said_of("models: {a: {path: /a, replicas: 0..4, schedule: UTC daily 08:00-18:00 3},\n"
-                       "  h: {path: /h, replicas: 0..4, schedule: UTC wed 17:00-19:00 3}}",
-                       false),
-               "from 2027-01-06 17:00");
     ASSERT_HAS(
-        said_of("models: {a: {path: /a, replicas: 0..4, schedule: UTC mon-fri 08:00-18:00 2; mon-fri 12:00-14:00 3}}",
+        said_of("models: {a: {path: /a, replicas_min: 0, replicas_max: 8, schedule: UTC daily 08:00-18:00 6..8}}",
                 false),
-        "window 2 of the schedule of a never applies");
+        "from 2027-01-05T08:00");
+    ASSERT_HAS(
+        said_of("models: {a: {path: /a, replicas_min: 0, replicas_max: 8, schedule: UTC sun 08:00-09:00 6..8}}", false),
+        "2 replicas of a would not fit");
+    assert_string_equal(
+        said_of("models: {a: {path: /a, replicas_min: 0, replicas_max: 4, schedule: UTC daily 08:00-18:00 4},\n"
+                "  h: {path: /h, replicas_min: 0, replicas_max: 4, schedule: UTC daily 21:00-06:00 4}}",
+                false),
+        "");
+    ASSERT_HAS(said_of("models: {a: {path: /a, replicas_min: 0, replicas_max: 4, schedule: UTC daily 08:00-18:00 3},\n"
+                       "  h: {path: /h, replicas_min: 0, replicas_max: 4, schedule: UTC wed 17:00-19:00 3}}",
+                       false),
+               "from 2027-01-06T17:00");
+    ASSERT_HAS(said_of("models: {a: {path: /a, replicas_min: 0, replicas_max: 4, schedule: UTC mon-fri 08:00-18:00 2; "
+                       "mon-fri 12:00-14:00 3}}",
+                       false),
+               "window 2 of the schedule of a never applies");
     little_cluster_close(&cluster);
 }
 

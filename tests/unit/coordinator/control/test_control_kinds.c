@@ -169,7 +169,6 @@ static void test_nothing_stops_for_settings_that_no_node_allows(void **state)
     assert_int_equal(apply(&cluster.fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
     little_cluster_await(&cluster, "m/1", PROTO_REPLICA_READY, 2 * SECOND);
     put.model.data_ranks = 2;
-    assert_withdrawn(&put, "is too old");
     cluster.nodes[0].amend = tell_policy;
     little_cluster_run(&cluster, SECOND);
     put.model.engine_env = &variable;

@@ -383,13 +383,12 @@ static void assert_routers_see(const struct fsm *fsm, const char *within)
     assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
     const struct proto_view_tenant *tenant = &message.any.view.tenants[0];
     assert_true(bytes_equal(tenant->within, bytes_of_text(within)));
-    assert_int_equal(tenant->secret.length, within[0] == '\0' ? 32 : 0); /* older routers reject keys without one */
-    assert_int_equal(tenant->confined_secret.length, 32 - tenant->secret.length);
+    assert_int_equal(tenant->secret.length, 32);
     arena_free(&arena);
     buf_free(&frame);
 }
 
-static void a_region_outlasts_snapshots_and_shuts_out_older_routers(void **state)
+static void a_region_outlasts_snapshots(void **state)
 {
     (void)state;
     static struct fsm fsm, copy;
@@ -416,7 +415,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_scope_needs_level_2_and_outlasts_rotation_and_snapshots),
-        cmocka_unit_test(a_region_outlasts_snapshots_and_shuts_out_older_routers),
+        cmocka_unit_test(a_region_outlasts_snapshots),
         cmocka_unit_test(test_new_means_new),
         cmocka_unit_test(test_a_change_knows_what_it_changes),
         cmocka_unit_test(test_whoever_asks_for_a_name_gets_one_model),

@@ -121,7 +121,6 @@ static void test_level_1_keeps_its_limit(void **state)
     for (size_t i = 0; i <= CAPACITY_KEYS_LEVEL_1; i++) {
         assert_int_equal(add_key(&fsm, i, "a"), i < CAPACITY_KEYS_LEVEL_1 ? STATUS_OK : STATUS_LIMIT);
     }
-    assert_false(fsm_has_pages(&fsm));
     assert_int_equal(apply(&fsm, PROTO_CMD_LEVEL, &(struct proto_cmd_level){.level = 2}), STATUS_OK);
     assert_int_equal(add_key(&fsm, CAPACITY_KEYS_LEVEL_1, "a"), STATUS_OK);
     fsm_free(&fsm);

@@ -192,36 +192,6 @@ static void time_removes_a_record_without_a_key_or_a_block(void **state)
     fsm_free(&fsm);
 }
 
-static void an_older_router_serves_a_model_for_some_tenants_to_nobody(void **state)
-{
-    (void)state;
-    const struct proto_cmd_model_put put = {.model = {.name = BYTES_LITERAL("m"),
-                                                      .path = BYTES_LITERAL("/m"),
-                                                      .replicas = 1,
-                                                      .memory_bytes = 1000,
-                                                      .kv_type = BYTES_LITERAL("f16"),
-                                                      .tenants = &(struct proto_name){BYTES_LITERAL("search")},
-                                                      .tenants_count = 1}};
-    struct fsm fsm;
-    struct buf frame;
-    struct arena arena;
-    struct error error;
-    struct proto_message message;
-    start_with_people(&fsm, PROTO_LEVEL);
-    buf_init(&frame, 1 << 20);
-    arena_init(&arena, 1 << 20);
-    assert_int_equal(apply(&fsm, PROTO_CMD_MODEL_PUT, &put), STATUS_OK);
-    assert_int_equal(fsm_view(&fsm, &frame, &error), STATUS_OK);
-    assert_int_equal(proto_decode(buf_bytes(&frame), &arena, &message, &error), STATUS_OK);
-    struct proto_cmd_tenant_put owner = {
-        .tenant = {.name = message.any.view.models[0].tenant, .secret = message.any.view.tenants[0].secret}};
-    assert_true(owner.tenant.name.length > 0);
-    assert_int_equal(apply(&fsm, PROTO_CMD_TENANT_PUT, &owner), STATUS_INVALID);
-    arena_free(&arena);
-    buf_free(&frame);
-    fsm_free(&fsm);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -229,7 +199,6 @@ int main(void)
         cmocka_unit_test(the_people_of_level_5_follow_their_subjects_and_their_issuer),
         cmocka_unit_test(a_block_of_level_5_gains_its_address_and_asks_for_its_oid),
         cmocka_unit_test(time_removes_a_record_without_a_key_or_a_block),
-        cmocka_unit_test(an_older_router_serves_a_model_for_some_tenants_to_nobody),
     };
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }

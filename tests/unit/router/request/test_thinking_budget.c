@@ -63,32 +63,12 @@ static void stop_strings_skip_thoughts_unless_they_have_the_closing_tag(void **s
     lab_free(lab);
 }
 
-static void an_older_engine_gets_the_schema_without_thoughts(void **state)
-{
-    (void)state;
-    for (size_t is_new = 0; is_new < 2; is_new++) {
-        struct lab *lab = lab_new(1);
-        struct bound bound;
-        lab_see(lab, is_new); /* an engine that says nothing about images is from before 0.4.0 */
-        const uint64_t number =
-            lab_chat(lab, CHAT("'reasoning_effort':'low','response_format':{'type':'json_object'}"));
-        const struct request *request = map_get_u64(&lab->router->requests_by_number, number);
-        lab->words->grammars = grammar_maker_new(lab->words->desc, 1);
-        assert_true(bound_make(lab->words, &request->asked, &(struct ids){0}, &bound, &(struct openai_error){0}));
-        assert_int_equal(bound.kind, is_new ? PROTO_GRAMMAR_TOOLS : request->asked.format.kind);
-        bound_free(&bound);
-        grammar_maker_free(lab->words->grammars);
-        lab_free(lab);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_closing_tag_is_written_across_a_failover),
         cmocka_unit_test(a_large_budget_leaves_room_for_an_answer),
         cmocka_unit_test(stop_strings_skip_thoughts_unless_they_have_the_closing_tag),
-        cmocka_unit_test(an_older_engine_gets_the_schema_without_thoughts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

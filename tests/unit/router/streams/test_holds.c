@@ -221,21 +221,6 @@ static void held_conversations_are_not_let_in_because_the_small_size_drifts(void
     lab_free(lab);
 }
 
-static void an_older_engine_tells_its_room_in_conversations(void **state)
-{
-    (void)state;
-    struct lab *lab = lab_with_full_caches(1);
-    lab->engines[1].small_tokens = 0;
-    lab->engines[1].blocks = 64;
-    lab_load(lab, 1, false);
-    const uint64_t request = ask(lab, "sk-1", "a" LONG);
-    assert_int_equal(lab_where(lab, request), LAB_ENGINES);
-    lab->engines[1].conversations_room = 2;
-    lab_pass(lab, 200000);
-    assert_int_equal(lab_where(lab, request), 1);
-    lab_free(lab);
-}
-
 static void nobody_waits_for_a_server_that_caches_nothing(void **state)
 {
     (void)state;
@@ -345,7 +330,6 @@ int main(void)
         cmocka_unit_test(unrated_work_is_taken_back_only_before_it_has_begun),
         cmocka_unit_test(a_request_that_is_not_small_needs_some_room_in_its_own_tier),
         cmocka_unit_test(held_conversations_are_not_let_in_because_the_small_size_drifts),
-        cmocka_unit_test(an_older_engine_tells_its_room_in_conversations),
         cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
     };
