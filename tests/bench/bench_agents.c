@@ -206,7 +206,8 @@ static void add_model(struct fleet *fleet)
                                                       .replicas = REPLICAS,
                                                       .memory_bytes = 40ull << 30}};
     CHECK(proto_encode(&command, PROTO_CMD_MODEL_PUT, &put, &error) == STATUS_OK);
-    const struct proto_propose propose = {.client = 1, .sequence = fleet->proposed + 1, .command = buf_bytes(&command)};
+    const struct proto_propose propose = {
+        .level = PROTO_LEVEL, .client = 1, .sequence = fleet->proposed + 1, .command = buf_bytes(&command)};
     send_message(&fleet->operator, PROTO_PROPOSE, &propose);
     buf_free(&command);
 }

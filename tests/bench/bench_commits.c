@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "net/bus/bus.h"
 #include "operate/asking.h"
+#include "proto/levels.h"
 #include "proto/proto.h"
 #include "tests/bench/trio.h"
 
@@ -94,7 +95,8 @@ static void send_write(size_t number, size_t to)
                                                         .created_s = writer->sequence}};
     buf_init(&command, FRAME_BYTES);
     CHECK(proto_encode(&command, PROTO_CMD_TENANT_PUT, &put, &error) == STATUS_OK);
-    const struct proto_propose propose = {.client = number + 1,
+    const struct proto_propose propose = {.level = PROTO_LEVEL,
+                                          .client = number + 1,
                                           .sequence = writer->sequence,
                                           .command = buf_bytes(&command),
                                           .seen_index = writer->seen_index};

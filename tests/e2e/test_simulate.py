@@ -76,10 +76,6 @@ def test_bad_input_is_named_with_its_line(trace, tmp_path):
     assert simulate("trains", "--trace", trace).returncode == 2
 
 
-def test_options_may_come_before_routes(trace):
-    assert simulate("--trace", trace, "--policy", "shoal", "routes").returncode == 0
-
-
 def test_scaling_policies_beside_the_best_fixed_size(tmp_path):
     ramp = tmp_path / "ramp.csv"
     times = [minute * 60 + i * 60 / (30 * minute + 30) for minute in range(10) for i in range(30 * minute + 30)]

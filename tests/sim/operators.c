@@ -172,7 +172,8 @@ static void begin(struct asker *asker, enum proto_opcode opcode, const void *que
 
 static void propose(struct asker *asker, const struct buf *command)
 {
-    const struct proto_propose question = {.client = asker->client_id,
+    const struct proto_propose question = {.level = PROTO_LEVEL,
+                                           .client = asker->client_id,
                                            .sequence = ++asker->sequence,
                                            .command = buf_bytes(command),
                                            .seen_index = asker->seen_index};

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/check.h"
+#include "proto/levels.h"
 #include "proto/table.h"
 #include "tests/sim/operators.h"
 #include "tests/sim/world.h"
@@ -52,8 +53,11 @@ static bool is_proposal_answered(const uint8_t key[CURVE_KEY_BYTES], enum proto_
     struct error error;
     buf_init(&frame, FRAME_BYTES_MAX);
     assert_int_equal(proto_encode(&frame, opcode, command, &error), STATUS_OK);
-    const struct proto_propose propose = {
-        .client = 1000, .sequence = ++sequence, .command = buf_bytes(&frame), .seen_index = leader->shell->fsm.index};
+    const struct proto_propose propose = {.level = PROTO_LEVEL,
+                                          .client = 1000,
+                                          .sequence = ++sequence,
+                                          .command = buf_bytes(&frame),
+                                          .seen_index = leader->shell->fsm.index};
     const bool answered = is_answered(key, PROTO_PROPOSE, &propose);
     buf_free(&frame);
     return answered;

@@ -79,7 +79,7 @@ static void a_node_that_goes_down_during_its_removal_stays_removed(void **state)
     shell->ticked_us = 0;
     const struct proto_cmd_node_remove dead = {.name = BYTES_LITERAL("n1"), .is_dead = true};
     const struct proto_propose asked = {
-        .client = 1, .sequence = 1, .command = encode(&frame, PROTO_CMD_NODE_REMOVE, &dead)};
+        .level = PROTO_LEVEL, .client = 1, .sequence = 1, .command = encode(&frame, PROTO_CMD_NODE_REMOVE, &dead)};
     assert_int_equal(shell_take_proposal(shell, "ann", 0, &asked), STATUS_OK);
     assert_non_null(fsm_node(&shell->fsm, "n1"));
     shell_control_step(shell);
