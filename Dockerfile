@@ -7,6 +7,10 @@
 ARG BASE=debian:12-slim
 
 FROM debian:12 AS build
+# tools/deps installs GCC and CMake with it.
+COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
+ENV PATH=/source/build/toolchain:$PATH
+RUN apt-get -q update && apt-get -q -y install ca-certificates
 COPY . /source
 RUN cd /source && tools/deps --runtime && apt-get -q -y install --no-install-recommends rpm
 RUN cd /source && cmake --preset release -DSHOAL_TESTS=OFF && cmake --build build/release

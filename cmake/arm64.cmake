@@ -2,7 +2,9 @@
 # The modules for CUDA and UCX need a build on an ARM64 machine, where no toolchain file is used.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)
+set(CMAKE_C_COMPILER clang-22) # Debian's cross GCC is too old for C23
+set(CMAKE_C_COMPILER_TARGET aarch64-linux-gnu)
+set(CMAKE_LINKER_TYPE LLD)
 get_filename_component(CMAKE_SYSROOT ${CMAKE_CURRENT_LIST_DIR}/../build/arm64-root ABSOLUTE)
 if(NOT EXISTS ${CMAKE_SYSROOT}/debian12)
     message(FATAL_ERROR "ARM64's libraries are missing from ${CMAKE_SYSROOT}. Run tools/deps --arm64.")

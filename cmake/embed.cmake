@@ -21,9 +21,10 @@ function(shoal_embed folder name header)
             string(REGEX REPLACE "([:,]) " "\\1" text "${text}")
             string(REGEX REPLACE "([;{}])\n" "\\1" text "${text}")
         endif()
-        string(HEX "${text}" hex)
-        string(REGEX REPLACE "(..)" "0x\\1," bytes "${hex}")
-        string(APPEND files "struct bytes ${name}_file_${type}(void)\n{\n    static const uint8_t file[] = {${bytes}};\n"
+        set(copy ${CMAKE_CURRENT_BINARY_DIR}/${name}.${type})
+        file(WRITE ${copy}.new "${text}")
+        file(COPY_FILE ${copy}.new ${copy} ONLY_IF_DIFFERENT)
+        string(APPEND files "struct bytes ${name}_file_${type}(void)\n{\n    static const uint8_t file[] = {\n#embed \"${name}.${type}\"\n};\n"
             "    return bytes_of(file, sizeof(file));\n}\n")
     endforeach()
     file(CONFIGURE OUTPUT ${name}_files.c CONTENT "#include \"${header}\"\n${files}")

@@ -37,9 +37,6 @@ macro(shoal_pkg var name)
         shoal_pinned(${var} ${name})
     else()
         pkg_check_modules(${var} REQUIRED IMPORTED_TARGET GLOBAL ${name})
-        # CMake 3.25 rearranges -isystem flags only on its first run, so its second would rebuild lib/net and every program.
-        set_target_properties(PkgConfig::${var} PROPERTIES INTERFACE_INCLUDE_DIRECTORIES "$CACHE{${var}_INCLUDE_DIRS}"
-            INTERFACE_COMPILE_OPTIONS "$CACHE{${var}_CFLAGS_OTHER}")
     endif()
 endmacro()
 

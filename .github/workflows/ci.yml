@@ -28,10 +28,11 @@ jobs:
         with:
           fetch-depth: 0 # older releases are built from the history
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
       - name: Test as root, for namespaces and control groups
         run: |
           sudo git config --system --add safe.directory '*'
-          sudo --preserve-env=SHOAL_BASE_COMMIT .ci/run
+          sudo --preserve-env=SHOAL_BASE_COMMIT env "PATH=$PATH" .ci/run
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -8,12 +8,16 @@
 
 enum { SOURCE_BYTES_MAX = 1 << 16 };
 
+static const uint8_t deepseek[] = {
+#embed "templates/deepseek.jinja" suffix(, 0)
+};
+
 static const struct {
     const char *name, *model_type, *version;
     const uint8_t *source;
 } templates[] = {
-    {"deepseek-v3.2", "deepseek_v32", "v3.2", builtin_templates_deepseek},
-    {"deepseek-v4", "deepseek_v4", "v4", builtin_templates_deepseek},
+    {"deepseek-v3.2", "deepseek_v32", "v3.2", deepseek},
+    {"deepseek-v4", "deepseek_v4", "v4", deepseek},
 };
 
 bool builtin_templates_write(struct bytes name, struct buf *out)
@@ -57,5 +61,5 @@ enum status builtin_templates_apply(struct model_desc *desc, struct bytes chosen
 bool builtin_templates_is_used(const struct model_desc *desc)
 {
     return bytes_ends_with(bytes_of(desc->chat_template, desc->chat_template_length),
-                           bytes_of_text((const char *)builtin_templates_deepseek));
+                           bytes_of_text((const char *)deepseek));
 }

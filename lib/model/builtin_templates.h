@@ -14,6 +14,4 @@ bool builtin_templates_write(struct bytes name, struct buf *out);
 MUST_CHECK enum status builtin_templates_apply(struct model_desc *desc, struct bytes chosen, struct error *error);
 bool builtin_templates_is_used(const struct model_desc *desc);
 
-extern const uint8_t builtin_templates_deepseek[]; /* made by the build */
-
 #endif

@@ -70,7 +70,7 @@ def update_copy() -> None:
 def build(target: str) -> Path:
     """With the compiler flags of build/dev, so that ccache has all but the patched files."""
     if not (BUILD / "build.ninja").exists():
-        subprocess.run(["cmake", "--preset", "dev", "--log-level=WARNING", "-DCMAKE_EXE_LINKER_FLAGS=-fuse-ld=lld -s"], cwd=COPY, check=True)
+        subprocess.run(["cmake", "--preset", "dev", "--log-level=WARNING", "-DCMAKE_EXE_LINKER_FLAGS=-s"], cwd=COPY, check=True)
     done = subprocess.run(["ninja", "-C", BUILD, f"-j{len(os.sched_getaffinity(0))}", target], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         sys.exit(done.stdout + done.stderr)

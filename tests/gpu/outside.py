@@ -37,7 +37,7 @@ def fetched(tool: str) -> Path:
 def check_layouts(folder: Path) -> str:
     run("cc", "-c", *INCLUDES, ROOT / "tests/support/device_tensor.c", "-o", folder / "tensor.o")
     run("cc", "-c", "-D_GNU_SOURCE", *INCLUDES, ROOT / "lib/base/check.c", "-o", folder / "check.o")
-    run("c++", "-std=c++17", *INCLUDES, f"-isystem{fetched('nvidia-cutlass')}", ROOT / "tests/gpu/layouts.cpp", folder / "tensor.o",
+    run("c++", "-std=c++23", *INCLUDES, f"-isystem{fetched('nvidia-cutlass')}", ROOT / "tests/gpu/layouts.cpp", folder / "tensor.o",
         folder / "check.o", "-o", folder / "layouts")
     return run(folder / "layouts")
 
@@ -51,7 +51,7 @@ def without_bfi(found: re.Match[str]) -> str:
 
 def kernels_of(source: Path, folder: Path) -> Iterator[tuple[str, str, str]]:
     """Each kernel's name, the struct of its parameters, and its PTX. The flags are those of the module's build."""
-    run(NVCC, "-std=c++17", "-O3", "--fmad=false", "--ftz=true", "-arch=compute_80",
+    run(NVCC, "-std=c++20", "-O3", "--fmad=false", "--ftz=true", "-arch=compute_80",
         *INCLUDES, "-ptx", source, "-o", folder / "all.ptx")
     ptx = re.sub(r"bfi\.b32\s+(\S+), (\S+), (\S+), (\d+), (\d+);", without_bfi, (folder / "all.ptx").read_text())
     head, *entries = re.split(r"(?m)^(?=(?:\.visible )?\.entry )", ptx)

@@ -53,7 +53,7 @@ def new_headers():
 
 
 def clang_tidy(build, path):
-    return output_of(["clang-tidy", "--quiet", "--config-file=" + os.path.join(ROOT, ".clang-tidy"),
+    return output_of(["clang-tidy-22", "--quiet", "--config-file=" + os.path.join(ROOT, ".clang-tidy"),
                       f"--header-filter=^{re.escape(ROOT)}/({new_headers()})$", "-p", build, path,
                       "--extra-arg=-Wno-ignored-optimization-argument"])  # gcc's
 
@@ -62,7 +62,7 @@ def clang_tidy(build, path):
 def settings():
     """clang-tidy's version, and the files that say what it looks for. The list of exempt files only ever shrinks by
     files that are gone, so it changes no verdict."""
-    version = [line for line in output_of(["clang-tidy", "--version"])[1].splitlines() if "version" in line]
+    version = [line for line in output_of(["clang-tidy-22", "--version"])[1].splitlines() if "version" in line]
     texts = [tree.read(ROOT, path) for path in (".clang-tidy", "tests/lint/new_code.py")]
     return "".join(version + texts).encode()
 

@@ -285,9 +285,10 @@ static void a_default_context_is_cut_to_the_device(void **state)
 static void a_step_of_a_wide_pipeline_fits_one_message(void **state)
 {
     (void)state;
-    struct model_desc wide = model->desc;
+    static struct model_desc wide; /* `config` outlives this test */
     struct pipe pipe = {.stages = 2};
     struct engine_sizes sizes;
+    wide = model->desc;
     wide.hidden = 12288;
     config.desc = &wide;
     stand_in->processors = 132;

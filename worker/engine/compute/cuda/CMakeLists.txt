@@ -1,5 +1,5 @@
 # The CUDA module: opened with dlopen, never linked, so that every program runs where no driver is. SHOAL_CUDA follows
-# what is found. Its parts are looked for one by one: Debian 12's FindCUDAToolkit ends the build where it finds CUDA 13.
+# what is found. Its parts are looked for one by one, since NCCL may lie elsewhere than the toolkit.
 set(cuda_places $ENV{CUDA_HOME} $ENV{CUDA_PATH} /usr/local/cuda)
 find_path(SHOAL_CUDA_INCLUDE cuda_runtime_api.h HINTS ${cuda_places} PATH_SUFFIXES include)
 find_path(SHOAL_CUBLAS_INCLUDE cublasLt.h HINTS ${cuda_places} PATH_SUFFIXES include)
@@ -24,6 +24,9 @@ if(NOT SHOAL_CUDA)
     return()
 endif()
 
+# CUDA 13.0 takes no GCC above 15 and nothing newer than C++20, so the kernels' host code gets the system's own compiler.
+find_program(SHOAL_CUDA_HOST_COMPILER NAMES g++-15 g++-14 g++-13 g++-12 g++-11 g++ REQUIRED)
+
 set_source_files_properties(nccl_load.c PROPERTIES
     COMPILE_OPTIONS "-Wno-missing-prototypes") # nccl.h declares functions without any
 add_library(shoal_cuda_objects OBJECT blocks_cuda.c device_cuda.c step_cuda.c exam_nccl.c nccl_load.c peaks.c ranks_nccl.c ranges.c products.c
@@ -44,7 +47,7 @@ function(cuda_module target folder)
         set(object ${own}/kernels_${name}.o)
         add_custom_command(OUTPUT ${object} ${own}/kernels_${name}.txt
             COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/keep_report ${own}/kernels_${name}.txt
-                ${CMAKE_C_COMPILER_LAUNCHER} ${SHOAL_NVCC} -std=c++17 -O3 --fmad=false --ftz=true -Xptxas=-v
+                ${CMAKE_C_COMPILER_LAUNCHER} ${SHOAL_NVCC} -ccbin ${SHOAL_CUDA_HOST_COMPILER} -std=c++20 -O3 --fmad=false --ftz=true -Xptxas=-v
                 "-gencode=arch=compute_80,code=[sm_${codes},compute_80]"
                 -Xcompiler=-fPIC,-fvisibility=hidden,-fno-exceptions,-fno-threadsafe-statics,-fno-strict-aliasing
                 -I${CMAKE_SOURCE_DIR} -I${CMAKE_SOURCE_DIR}/lib

@@ -1,6 +1,6 @@
 /* cuda/device: what the kernels say to the machine that runs them, in words that a GPU and a host both understand.
  *
- * Kernels are written in the common part of C17 and C++, and compiled twice: by nvcc, with the definitions below, and
+ * Kernels are written in the common part of C and C++, and compiled twice: by nvcc, with the definitions below, and
  * by the host's C compiler for tests, which is given a stand-in for them before this file (tests/support/device_host.h:
  * each thread of a block is a fibre there). So the text that runs on GPUs is held against the CPU's kernels on machines
  * without one.
