@@ -15,4 +15,6 @@ argument_specs:
       api_tls_pem:
         type: str
         default: ""
-        description: Certificate chain and private key, as PEM text. With them it serves HTTPS on port 8100; without, HTTP on loopback, or with C(plain-http) at another C(listen).
+        description: >-
+          Certificate chain and private key, as PEM text. With them it serves HTTPS on port 8100; without, HTTP on loopback, or with
+          C(plain-http) at another C(listen).

@@ -160,7 +160,7 @@ static void check_text(struct drawing *it)
 static void every_dialect_writes_whatever_a_model_says(void **state)
 {
     (void)state;
-    enum { PAIRS = TOOLCALL_FORMAT_COUNT * REASONING_FORMAT_COUNT };
+    enum { PAIRS = (int)TOOLCALL_FORMAT_COUNT * (int)REASONING_FORMAT_COUNT };
     const struct bytes names[] = {BYTES_LITERAL("f"), BYTES_LITERAL("g")};
     struct json *schema = NULL, *types = json_new_object();
     assert_int_equal(json_parse(BYTES_LITERAL(SCHEMA), &schema, &(struct error){0}), STATUS_OK);
