@@ -461,7 +461,10 @@ enum status operator_ask(struct operator_channel *channel, enum proto_opcode awa
     }
     const void *answer = &channel->answer.any;
     memcpy(out, &answer, sizeof(answer));
-    return check_floor(&channel->answer, error);
+    const enum status verdict = check_floor(&channel->answer, error);
+    channel->seen_index =
+        verdict == STATUS_OK ? channel->seen_index : 0; /* so a proposal asks, and is refused, again */
+    return verdict;
 }
 
 struct bytes operator_frame(const struct operator_channel *channel)
