@@ -28,7 +28,7 @@ READERS: dict[str, set[str]] = {
     r"tests/bench/.*\.py$": set(),
     r"tests/unit/.*/test_\w+\.c$": UNIT,
     r"tests/fuzz/": {"unit", "asan-unit", "fuzz", "tidy"},
-    r"tests/cluster/": E2E | UNIT | {"new-seeds"},
+    r"tests/cluster/": E2E | UNIT | {"seeds"},
     r"ansible/": E2E | {"fleet"},
 }
 # Parts that run once for a release, whose number is in cmake/, and again only when their own code changes.

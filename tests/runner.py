@@ -342,6 +342,12 @@ def new_seeds(results: Results, shard: Shard) -> None:
     script(results, "new-seeds", "chaos/simulate", "--no-shrink", "--seed", str(first), "--seeds", str(NEW_SEEDS // shard.count))
 
 
+def fixed_seeds(results: Results, shard: Shard) -> None:
+    for row in shard.of([line for line in (ROOT / "tests/cluster/seeds.txt").read_text().splitlines() if not line.startswith("#")]):
+        first, _, last = row.partition("-")
+        script(results, f"seeds:{row}", "chaos/simulate", "--no-shrink", "--seed", first, "--seeds", str(int(last or first) - int(first) + 1))
+
+
 def rdma(results: Results) -> None:
     """The machine's clock leaps while it waits for a file, so pytest can't time the tests."""
     folder = ROOT / "build/release/rdma"
@@ -408,6 +414,7 @@ PARTS = {
     "rdma": Part([RELEASE], lambda results, _: rdma(results)),
     "arm64": Part([RELEASE, "arm64 build"], arm64),
     "simulations": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-L", "long")),
+    "seeds": Part([RELEASE], fixed_seeds),
     "new-seeds": Part([RELEASE], new_seeds),
     "planted": Part([], lambda results, _: script(results, "planted", "tests/cluster/plant.py")),
     "asan-unit": Part(["asan unit build"], lambda results, shard: ctest(results, shard, "asan", "-L", "unit", "-LE", "long|heavy|emulated")),
@@ -444,7 +451,8 @@ EXCERPTS = {
 QUICK = ",".join(DEFAULT)
 # Long parts run in pieces, so that an interruption or a failure loses one piece, and each server must show a result of its own.
 PIECES = {"long-e2e": 3, "fleet": 3, "engines": 4, "conformance": len(SERVERS), "asan-e2e": 2, "ubuntu": len(UBUNTU)}
-EVERYTHING = [f"{name}:{number + 1}/{PIECES[name]}" if name in PIECES else name for name in PARTS for number in range(PIECES.get(name, 1))]
+EVERYTHING = [f"{name}:{number + 1}/{PIECES[name]}" if name in PIECES else name for name in PARTS for number in range(PIECES.get(name, 1))
+              if name != "new-seeds"]  # a search, whose result is chance
 BESIDE_RELEASE = [name for name in EVERYTHING if name.partition(":")[0] in inputs.OWN_CODE]
 OF_RELEASE = [name for name in EVERYTHING if name not in BESIDE_RELEASE]
 # CI runs one of these for each commit, by its hash. None may take more than 8 minutes on two cores, with what it must build.

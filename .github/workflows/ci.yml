@@ -42,7 +42,7 @@ jobs:
       fail-fast: false
       matrix:
         # Not rdma, arm64 and debian13, which take their packages from a Debian host's sources.
-        part: [long-e2e, simulations, new-seeds, planted, unprivileged, asan, tsan, fuzz, tidy, fleet, engines, conformance, differential]
+        part: [long-e2e, simulations, seeds, new-seeds, planted, unprivileged, asan, tsan, fuzz, tidy, fleet, engines, conformance, differential]
     steps:
       - uses: actions/checkout@v4
         with:

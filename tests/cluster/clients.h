@@ -40,6 +40,7 @@ struct tenant {
     bool has_spoiled_lines;
     unsigned deadly_prompts; /* two may get its key blocked */
     uint64_t cornered_us;    /* when a host last killed an engine under its request, and no other had free room */
+    uint64_t stuck_us;       /* likewise on a stuck host, before any server had hung: it counts once one has */
     uint64_t framed_us; /* when sick hosts last killed an engine under its request, and no evidence could clear it */
     uint64_t pinned_tokens; /* of its pinned prompt */
     uint64_t pinned_copies; /* the most that engines held at once, summed over the models */

@@ -230,7 +230,9 @@ static bool was_framed(const struct client_request *request)
 /* A verdict from one node waits for 10 s, in which that node may heal, and holds until the tenant may use a replica elsewhere. */
 static bool is_still_cornered(const struct client_request *request)
 {
-    bool is = request->tenant->cornered_us > (request->call.status == 400 ? 0 : request->receipt.begin_us);
+    const uint64_t hung_us = engines_have_hung() ? request->tenant->stuck_us : 0;
+    bool is =
+        MAX_OF(request->tenant->cornered_us, hung_us) > (request->call.status == 400 ? 0 : request->receipt.begin_us);
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
         if (request->call.status == 400 && replica->state == PROTO_REPLICA_READY &&
             strcmp(replica->model, request->client->model) == 0) {

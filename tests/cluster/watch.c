@@ -303,9 +303,11 @@ static void stream_begins(const struct simulated_stream *stream)
     }
     check_region(stream->text);
     model->stream_us = os.now_us;
-    const bool will_hang = os.current->child != NULL && os.current->host->ailment == OS_STUCK && engines_have_hung();
-    if (os.current->host->kills_engines || will_hang) {
+    const bool is_stuck = os.current->child != NULL && os.current->host->ailment == OS_STUCK;
+    if (os.current->host->kills_engines || (is_stuck && engines_have_hung())) {
         frame(tenant, stream->model);
+    } else if (is_stuck && !placement_exists(tenant->name, stream->model, PLACEMENT_FREE)) {
+        tenant->stuck_us = os.now_us;
     }
     if (stream->kills) {
         clients_count_kill(stream);

@@ -198,7 +198,7 @@ class Choosing(unittest.TestCase):
         for name, taken in shards.items():
             self.assertEqual(sorted(item for shard in taken for item in shard.of("abcdefghijkl")), list("abcdefghijkl"), name)
         self.assertEqual(set(runner.PARTS) - set(shards),
-                         {"new-seeds", "planted", "fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64",
+                         {"seeds", "new-seeds", "planted", "fleet", "debian13", "ubuntu", "engines", "differential", "rdma", "arm64",
                           "gpu-kernels", "yardstick", "tsan-e2e", "docs"})  # too long, or within other parts
 
     def test_the_default_run_has_each_guides_feature(self):
@@ -273,7 +273,7 @@ class Releasing(unittest.TestCase):
 
     def test_a_change_repeats_only_the_parts_that_read_it(self):
         beside, always = {"debian13", "ubuntu", "arm64", "rdma", "planted"}, {"docs", "lint"}
-        own = set(runner.PARTS) - beside
+        own = set(runner.PARTS) - beside - {"new-seeds"}
         self.assertEqual([self.play("--release"), self.play("--all")], [(0, own), (0, beside)])
         self.commit({})
         self.assertEqual(self.play("--all"), (0, set()))
