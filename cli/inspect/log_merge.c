@@ -56,7 +56,7 @@ static uint64_t seek_last_lines(FILE *file, uint64_t lines_max)
         }
         end = begin;
     }
-    rewind(file);
+    (void)fseeko(file, 0, SEEK_SET);
     return size > 0 ? found + 1 : 0;
 }
 

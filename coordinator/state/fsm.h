@@ -515,7 +515,7 @@ static inline const char *fsm_replica_node(const struct fsm_replica *replica)
     return replica->stages[0].node;
 }
 /* Whether a node that was told of its assignments at that index (of this incarnation) needs no others. */
-bool fsm_assign_is_current(const struct fsm *fsm, const char *node, uint64_t incarnation, uint64_t index);
+bool fsm_assign_is_current(const struct fsm *fsm, const char *name, uint64_t incarnation, uint64_t index);
 bool fsm_replica_is_on(const struct fsm_replica *replica, const char *node);
 bool fsm_node_is_empty(const struct fsm *fsm, const char *node); /* no replica has a stage there */
 /* Its power is automatic, and its agent has exited in order, as in a preempted job: it may count as asleep. */
@@ -582,7 +582,7 @@ void fsm_tokens_told(const struct fsm *fsm, struct proto_token *out);
 /* Whether members have joined with the token, and more are expected to. */
 bool fsm_token_is_in_use(const struct fsm_token *token);
 /* Whether cmd_member_put would change who may speak. */
-bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *member);
+bool fsm_wants_member(const struct fsm *fsm, const struct proto_member *from);
 
 /* "admin", "operate" or "read". */
 const char *fsm_access_name(enum proto_access access);

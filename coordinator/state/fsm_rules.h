@@ -113,7 +113,7 @@ struct proto_device *fsm_devices_told(const struct fsm_node *node, struct arena 
 bool fsm_take_devices(struct fsm_node *node, const struct proto_device *from, size_t count); /* true: they differed */
 /* Whether the replica's stage may use these devices of the node. False: refused, since other replicas are in the
  * way. */
-bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *replica,
+bool fsm_node_has_place(const struct fsm *fsm, const struct fsm_node *node, const char *name,
                         const struct fsm_model *model, uint64_t devices, struct fsm_outcome *outcome);
 
 /* fsm_place.c. False, and refused: the replica has another epoch than the proposer saw. */

@@ -363,7 +363,7 @@ static enum status read_field(struct manifest *manifest, struct manifest_item *i
                                                    : read_value(manifest, item, field, value, error);
         }
         const struct manifest_step step = manifest_group_step(group, field->group);
-        if (step.closes == 0 && step.opens > 0 && is_called(value->key, step.names[0])) {
+        if (field->group != NULL && step.closes == 0 && step.opens > 0 && is_called(value->key, step.names[0])) {
             snprintf(inner, sizeof(inner), "%.15s%s%s", group != NULL ? group : "", group != NULL ? "." : "",
                      step.names[0]);
             opens = opens != NULL ? opens : field;

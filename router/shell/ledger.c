@@ -257,7 +257,7 @@ static void open_file(struct ledger *ledger, bool may_go_on)
         status = file_lock(path, &errand->file, &errand->fault);
     }
     if (status == STATUS_OK) {
-        if (map_book(errand->file, path, &book, &is_new, &errand->fault) != STATUS_OK) {
+        if (map_book(errand->file, path, &book, &is_new, &errand->fault) != STATUS_OK || book == NULL) {
             if (is_new) { /* half of it would only fill the disk */
                 (void)unlink(path);
             }

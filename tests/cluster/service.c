@@ -227,12 +227,15 @@ static bool was_framed(const struct client_request *request)
            (request->call.status == 400 || request->receipt.begin_us < framed_us + REPAIR_S * OS_SECOND);
 }
 
+static uint64_t cornered_us(const struct tenant *tenant)
+{
+    return MAX_OF(tenant->cornered_us, engines_have_hung() ? tenant->stuck_us : 0);
+}
+
 /* A verdict from one node waits for 10 s, in which that node may heal, and holds until the tenant may use a replica elsewhere. */
 static bool is_still_cornered(const struct client_request *request)
 {
-    const uint64_t hung_us = engines_have_hung() ? request->tenant->stuck_us : 0;
-    bool is =
-        MAX_OF(request->tenant->cornered_us, hung_us) > (request->call.status == 400 ? 0 : request->receipt.begin_us);
+    bool is = cornered_us(request->tenant) > (request->call.status == 400 ? 0 : request->receipt.begin_us);
     CLUSTER_EACH (fsm_replica, replica, cluster_state()->replicas) {
         if (request->call.status == 400 && replica->state == PROTO_REPLICA_READY &&
             strcmp(replica->model, request->client->model) == 0) {
@@ -282,7 +285,7 @@ void oracles_answered(const struct client_request *request)
     PROMISE("limited", !is_limited || room != LIMITS_FAR, "%s is far from its limits, and %s gives it %u %s", tenant,
             client->router, status, error);
     const bool is_blamed = strstr(error, "request_quarantined") != NULL || strstr(error, "key_blocked") != NULL;
-    const bool is_cornered = client->tenant->cornered_us != 0 && excuse != VERDICT_STRICT;
+    const bool is_cornered = cornered_us(client->tenant) != 0 && excuse != VERDICT_STRICT;
     const bool has_healed = excuse == VERDICT_STRICT && is_still_cornered(request);
     const bool may_be_blamed = strstr(error, "key_blocked") != NULL ? clients_may_be_blocked(client->tenant)
                                                                     : has_healed || was_framed(request);

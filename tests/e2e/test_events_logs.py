@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.cluster import BIN, ROOT, Cluster, wait_for
+from tests.e2e.cluster import BIN, Cluster, wait_for
 from tests.e2e.members import join_operator
 from tests.e2e.services import Service
 

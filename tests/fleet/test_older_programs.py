@@ -155,7 +155,8 @@ def test_a_cluster_below_the_floor_is_told_what_to_do_and_then_works(tmp_path, s
         put_back("shoal-router", "r2")
         put_back("shoal-worker", "n2")
         for member in ("r2", "n2"):
-            wait_for(f"{member} to be named", lambda member=member: f"{member} runs shoal {BELOW_FLOOR}" in cluster.shoal("status").stdout)
+            said = f"{member}: gets no updates, because it runs shoal {BELOW_FLOOR}"
+            wait_for(f"{member} to be named", lambda said=said: said in " ".join(cluster.shoal("status").stdout.split()))
     finally:
         cluster.shoal("down", check=False)
 

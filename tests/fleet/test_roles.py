@@ -91,7 +91,7 @@ def test_engines_and_mpirun_are_reached_by_members_on_the_fabric_alone(machines,
 
 def test_the_servers_ports_are_closed_by_default_and_no_way_in_is(machines):
     lay(machines.file_of("h1", "/"), {"usr/local/bin/vllm": "#!/bin/sh\n", "etc/shoal/.keep": ""})
-    machines.on("h1", "systemd-run", "--service-type=forking", "/usr/sbin/sshd", "-p", "22022", "-o", "PidFile=none")
+    machines.on("h1", "systemd-run", "--service-type=notify", "/usr/sbin/sshd", "-D", "-p", "22022", "-o", "PidFile=none")
     machines.write_inventory({**GROUPS, "workers": ["h1"]}, firewall_enabled=False, firewall_interface="", host_watched=False)
     play_role(machines, "firewall")
     expected = {22: "open", 22022: "open", 7401: "refused", 7500: "refused", 8000: "refused", 7600: "dropped", 22023: "dropped", 45000: "dropped"}

@@ -33,7 +33,7 @@ static bool from_hub(const char *endpoint, const char *rest, struct buf *url)
     const char *name = owner != NULL ? strstr(owner, "--") : NULL;
     const char *snapshots = name != NULL ? strstr(name, "/snapshots/") : NULL;
     const char *commit = snapshots != NULL ? snapshots + 11 : "";
-    if (strspn(commit, "0123456789abcdef") != COMMIT_LENGTH)
+    if (snapshots == NULL || strspn(commit, "0123456789abcdef") != COMMIT_LENGTH)
         return false;
     buf_printf(url, "%s/", endpoint);
     append(url, owner, (size_t)(name - owner));

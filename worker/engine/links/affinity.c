@@ -108,7 +108,7 @@ static bool choose(const struct host *host, const struct affinity_rank *rank, st
     for (unsigned i = 0; i < rank->ranks; i++)
         sharers += i != rank->rank && socket_of(host, rank, i) == socket;
     const unsigned room = (unsigned)CPU_COUNT(&host->sockets[socket]) / sharers;
-    const unsigned share = MAX_OF(MIN_OF(room, rank->cores / rank->ranks), 1U);
+    const unsigned share = MAX_OF(MIN_OF(room, rank->cores / MAX_OF(rank->ranks, 1U)), 1U);
     *out = (struct affinity){socket, rank->threads != 0 ? rank->threads : share, host->sockets[socket]};
     return out->threads <= room;
 }

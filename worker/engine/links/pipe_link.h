@@ -70,7 +70,7 @@ MUST_CHECK enum status pipe_link_join(struct pipe_link *link, const struct pipe_
                                       struct error *error);
 struct pipe *pipe_link_pipe(struct pipe_link *link);
 /* Any thread: how activations go to the next stage. False: there is no fabric, no next stage, or no choice yet. */
-bool pipe_link_path(struct pipe_link *link, struct fabric_path *out);
+bool pipe_link_path(struct pipe_link *self, struct fabric_path *out);
 /* Any thread: we can't go on, and all stages learn why: "stage 1 on HOST: WHY, last heard at step N". */
 void pipe_link_give_up(struct pipe_link *link, const char *why);
 /* Any thread: the pipe has failed, and not because of this stage. */
