@@ -286,7 +286,7 @@ static enum status cut_slice(const struct binder *binder, const struct layout *l
                 return desc_no_memory(binder->error);
         }
     }
-    if (layout->order != EXPANSION || shape->count == 0)
+    if (layout->order != EXPANSION || shape->parts == 0)
         return STATUS_OK;
     if (model_type_block(slice->type) != 1 && slice->type != MODEL_FP8)
         return error_set(

@@ -374,9 +374,9 @@ enum status pipe_link_join(struct pipe_link *self, const struct pipe_link_stage 
 
 enum status pipe_link_open(const struct pipe_link_config *config, struct pipe_link **out, struct error *error)
 {
-    struct pipe_link *self;
+    struct pipe_link *self = NULL;
     enum status status = pipe_link_listen(config, &self, error);
-    if (status != STATUS_OK)
+    if (status != STATUS_OK || self == NULL)
         return status;
     status = pipe_link_join(self, config->addresses, error);
     if (status != STATUS_OK) {

@@ -65,22 +65,22 @@ MUST_CHECK enum status pipe_link_open(const struct pipe_link_config *config, str
 /* The same in two steps: our own port 0 takes a pair of free ones. Nobody else is admitted before the join. */
 MUST_CHECK enum status pipe_link_listen(const struct pipe_link_config *config, struct pipe_link **out,
                                         struct error *error);
-uint16_t pipe_link_port(const struct pipe_link *link);
-MUST_CHECK enum status pipe_link_join(struct pipe_link *link, const struct pipe_link_stage *addresses,
+uint16_t pipe_link_port(const struct pipe_link *self);
+MUST_CHECK enum status pipe_link_join(struct pipe_link *self, const struct pipe_link_stage *addresses,
                                       struct error *error);
 struct pipe *pipe_link_pipe(struct pipe_link *link);
 /* Any thread: how activations go to the next stage. False: there is no fabric, no next stage, or no choice yet. */
 bool pipe_link_path(struct pipe_link *self, struct fabric_path *out);
 /* Any thread: we can't go on, and all stages learn why: "stage 1 on HOST: WHY, last heard at step N". */
-void pipe_link_give_up(struct pipe_link *link, const char *why);
+void pipe_link_give_up(struct pipe_link *self, const char *why);
 /* Any thread: the pipe has failed, and not because of this stage. */
-bool pipe_link_followed(struct pipe_link *link);
+bool pipe_link_followed(struct pipe_link *self);
 /* Another stage's, any thread: to the head, at most PIPE_LINK_REPORT_MAX bytes, which are copied. It arrives, or the
  * pipe fails. */
-void pipe_link_report(struct pipe_link *link, struct bytes report);
+void pipe_link_report(struct pipe_link *self, struct bytes report);
 /* The head's, any thread: the oldest report that nobody took; false: there is none. *data is the caller's. */
-bool pipe_link_take_report(struct pipe_link *link, unsigned *stage, uint8_t **data, size_t *length);
+bool pipe_link_take_report(struct pipe_link *self, unsigned *stage, uint8_t **data, size_t *length);
 /* The head's: lets the other stages end in good order. Everybody's: closes. NULL is fine. */
-void pipe_link_close(struct pipe_link *link);
+void pipe_link_close(struct pipe_link *self);
 
 #endif
