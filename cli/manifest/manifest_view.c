@@ -217,7 +217,7 @@ void manifest_view_forecast(const struct forecast *forecast, size_t columns, FIL
                                      amounts_memory(node->after_bytes, after), amounts_memory(node->memory_bytes, all)};
         table_add(table, cells);
     }
-    if (forecast->told.is_done) {
+    if (forecast->told.nodes_count > 0) {
         table_print_as(table, &look, to);
     }
     table_free(table);

@@ -276,7 +276,7 @@ static void pass_gates(struct world *world)
     if (rollouts->count > 0) {
         world_settle(world);
     }
-    for (size_t i = 0; i < rollouts->count; i++) {
+    for (size_t i = 0; !world->is_late && i < rollouts->count; i++) {
         refuse_without_room(world, FSM_AT(*rollouts, fsm_rollout, i));
     }
     fsm_table_free(rollouts);
@@ -287,7 +287,7 @@ static void pass_gates(struct world *world)
 /* `when`: "" for now. Each model is named once: warned[models]. */
 static void warn_of_pending(struct world *world, const unsigned *effects, const char *when, bool *warned)
 {
-    for (size_t i = 0; i < world->fsm.models.count; i++) {
+    for (size_t i = 0; !world->is_late && i < world->fsm.models.count; i++) {
         const struct fsm_model *model = FSM_AT(world->fsm.models, fsm_model, i);
         const char *reason = "";
         const size_t count = world_pending(world, model, &reason);
@@ -317,7 +317,7 @@ static void try_week(struct world *world, const unsigned *effects, bool *warned)
     const uint64_t end_s = world->control.time_s + SCHEDULE_WEEK_S;
     struct fsm_table tried = {0};
     world->is_quiet = true;
-    while (pass_to_next_edge(world, end_s)) {
+    while (!world->is_late && pass_to_next_edge(world, end_s)) {
         char sizes[FSM_NAME_MAX + 1];
         (void)snprintf(sizes, sizeof(sizes), "%" PRIx64, size_models(world));
         if (fsm_table_find(&tried, sizes) == NULL) {
@@ -360,6 +360,10 @@ static void foresee(struct world *world)
     if ((all_effects & ~(unsigned)SETTING_ROUTING) != 0) {
         try_week(world, effects, warned);
     }
+    if (world->is_late) {
+        world_warn(world, "the leader can take these changes, but they are too many to foresee all placements: "
+                          "for a whole forecast, change fewer models at once");
+    }
 }
 
 static enum status copy_state(struct fsm *to, const struct fsm *from, struct error *error)
@@ -373,14 +377,15 @@ static enum status copy_state(struct fsm *to, const struct fsm *from, struct err
     return status;
 }
 
-enum status dry_run(const struct fsm *fsm, const struct control *control, uint64_t time_s, const struct bytes *commands,
-                    size_t count, struct buf *out)
+enum status dry_run(const struct fsm *fsm, const struct control *control, const struct dry_run_question *question,
+                    struct buf *out)
 {
     struct world *world = mem_new(struct world);
     struct error error = {0};
+    world->question = question;
     world->before = fsm;
     world->control = *control;
-    world->control.time_s = time_s;
+    world->control.time_s = question->time_s;
     world->control.zones_minute = 0;
     /* A model's turn ends in time, so the forecast is that of after it. */
     world->control.zones = world->control.rests = (struct fsm_table){0};
@@ -389,8 +394,8 @@ enum status dry_run(const struct fsm *fsm, const struct control *control, uint64
     buf_init(&world->cuts_off, LINES_BYTES_MAX);
     world_tenants_open(world);
     enum status status = copy_state(&world->fsm, fsm, &error);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = apply_command(world, commands[i], &error);
+    for (size_t i = 0; i < question->count && status == STATUS_OK; i++) {
+        status = apply_command(world, question->commands[i], &error);
     }
     status = status == STATUS_OK ? check_replicas(world, &error) : status;
     if (status == STATUS_OK) {

@@ -10,8 +10,17 @@
 
 #include "coordinator/control/control.h"
 
-/* Appends the frame of a DRY_RUN. `commands` are operators' commands, each one entry of the log. */
-MUST_CHECK enum status dry_run(const struct fsm *fsm, const struct control *control, uint64_t time_s,
-                               const struct bytes *commands, size_t count, struct buf *out);
+struct dry_run_question {
+    const struct bytes *commands; /* of operators, each one entry of the log */
+    size_t count;
+    uint64_t time_s; /* since 1970 */
+    /* Placement is given up once this says so, with a warning; the commands are always tried whole. NULL: never. */
+    bool (*is_late)(const void *context);
+    const void *context;
+};
+
+/* Appends the frame of a DRY_RUN. */
+MUST_CHECK enum status dry_run(const struct fsm *fsm, const struct control *control,
+                               const struct dry_run_question *question, struct buf *out);
 
 #endif

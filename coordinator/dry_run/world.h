@@ -4,8 +4,11 @@
 
 #include "base/map.h"
 #include "coordinator/control/control_question.h"
+#include "coordinator/dry_run/dry_run.h"
 
 struct world {
+    const struct dry_run_question *question;
+    bool is_late; /* placement was given up */
     const struct fsm *before;
     struct fsm fsm;           /* the copy */
     struct control control;   /* shares the leader's tables, and must not change them; owns `zones` */

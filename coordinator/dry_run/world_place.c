@@ -8,6 +8,8 @@
 #include "coordinator/state/fsm_table.h"
 
 enum { END_ROUNDS = 4, LOAD_ROUNDS = 1000, STEPS_MAX = 65536 };
+/* The control loop takes few actions at a time, to keep the log short. Here that would only multiply the rounds of a large fleet. */
+enum { ACTIONS_MAX = CAPACITY_REPLICAS };
 
 /* A replica whose engines load, or end. */
 struct due {
@@ -133,20 +135,22 @@ static bool pass_time(struct world *world, bool has_acted)
 
 void world_settle(struct world *world)
 {
-    struct place_action *actions = mem_new_array(struct place_action, CONTROL_COMMANDS_MAX);
+    struct place_action *actions = mem_alloc_array(ACTIONS_MAX, sizeof(*actions));
     struct control_commands *commands = mem_new(struct control_commands);
     bool goes_on = true;
-    for (size_t step = 0; step < STEPS_MAX && goes_on; step++) {
+    for (size_t step = 0; step < STEPS_MAX && goes_on && !world->is_late; step++) {
         struct control_question question;
         bool has_acted = false;
         ask(world, &question);
         world_tenants_look(world, &question);
-        const size_t count = place_step(&question.input, actions, CONTROL_COMMANDS_MAX);
+        const size_t count = place_step(&question.input, actions, ACTIONS_MAX);
         control_question_free(&question);
         for (size_t i = 0; i < count; i++) {
             has_acted |= act(world, &actions[i], commands);
         }
         goes_on = pass_time(world, has_acted);
+        world->is_late =
+            goes_on && world->question->is_late != NULL && world->question->is_late(world->question->context);
     }
     mem_free(commands);
     mem_free(actions);

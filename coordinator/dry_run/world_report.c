@@ -167,9 +167,11 @@ void world_report(struct world *world)
     const struct fsm *fsm = &world->fsm;
     struct proto_dry_run *answer = &world->answer;
     char lacks_spare[PLACE_REASON_MAX + 1];
-    report_replicas(world);
+    if (!world->is_late) { /* or the tables would show the middle of the change */
+        report_replicas(world);
+    }
     answer->nodes = world_array(world, fsm->nodes.count, sizeof(*answer->nodes));
-    for (size_t i = 0; i < fsm->nodes.count; i++) {
+    for (size_t i = 0; !world->is_late && i < fsm->nodes.count; i++) {
         const struct fsm_node *node = FSM_AT(fsm->nodes, fsm_node, i);
         answer->nodes[answer->nodes_count++] =
             (struct proto_forecast_node){.name = bytes_of_text(node->name),

@@ -5,13 +5,14 @@
  * One runs at a time, in a copy of the process (consensus/freeze.h), so that the leader keeps its heartbeats. Each answer names the
  * command that the leader wants next: after a change of leader, the operator simply begins again. A run that nobody has asked about
  * for a while is forgotten, too. */
+#include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/dry_run/dry_run.h"
 #include "coordinator/shell/shell.h"
 
-enum { COMMANDS_MAX = 128, KEPT_US = 10000000, NODES_HEARD_US = 2000000 };
+enum { COMMANDS_MAX = 128, KEPT_US = 10000000, NODES_HEARD_US = 2000000, FORECAST_US = 15000000 };
 
 struct shell_dry_run {
     struct shell *shell;
@@ -89,11 +90,22 @@ void shell_take_dry_run(struct shell *shell, uint64_t channel, const struct prot
     shell_step_dry_runs(shell);
 }
 
+static bool is_late(const void *deadline_us)
+{
+    return clock_mono_us() > *(const uint64_t *)deadline_us;
+}
+
 static enum status write_answer(void *context, struct buf *out)
 {
     const struct shell_dry_run *run = context;
     struct shell *shell = run->shell;
-    return dry_run(&shell->fsm, &shell->control, shell_time_s(shell), run->commands, run->count, out);
+    const uint64_t deadline_us = clock_mono_us() + FORECAST_US;
+    const struct dry_run_question question = {.commands = run->commands,
+                                              .count = run->count,
+                                              .time_s = shell_time_s(shell),
+                                              .is_late = is_late,
+                                              .context = &deadline_us};
+    return dry_run(&shell->fsm, &shell->control, &question, out);
 }
 
 /* A new leader does not know yet which servers and files the nodes have. */

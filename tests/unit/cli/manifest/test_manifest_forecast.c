@@ -127,6 +127,14 @@ static struct bytes keep(struct plan *plan, struct buf *frame)
     return kept;
 }
 
+static bool has_no_time;
+
+static bool is_late(const void *context)
+{
+    (void)context;
+    return has_no_time;
+}
+
 static void try_parts(struct plan *plan)
 {
     struct buf frame;
@@ -136,8 +144,9 @@ static void try_parts(struct plan *plan)
     buf_init(&frame, PROTO_STATE_BYTES_MAX);
     fsm_hash(&cluster.fsm, before);
     cluster.control.zone_offset = zone_offset;
-    assert_int_equal(dry_run(&cluster.fsm, &cluster.control, MONDAY_20_00_S, plan->parts, plan->count, &frame),
-                     STATUS_OK);
+    const struct dry_run_question question = {
+        .commands = plan->parts, .count = plan->count, .time_s = MONDAY_20_00_S, .is_late = is_late};
+    assert_int_equal(dry_run(&cluster.fsm, &cluster.control, &question, &frame), STATUS_OK);
     assert_int_equal(proto_decode(keep(plan, &frame), &plan->arena, &message, NULL), STATUS_OK);
     fsm_hash(&cluster.fsm, after);
     assert_memory_equal(before, after, sizeof(before));
@@ -390,6 +399,17 @@ static void test_more_replicas_than_a_cluster_holds_are_refused(void **state)
     little_cluster_close(&cluster);
 }
 
+static void test_a_forecast_that_takes_too_long_says_so_and_still_checks_limits(void **state)
+{
+    (void)state;
+    open_cluster(1);
+    has_no_time = true;
+    ASSERT_HAS(said_of("models: {a: {path: /a}}", false), "too many to foresee");
+    ASSERT_HAS(said_of("models: {a: {path: /a, aliases: [b]}, b: {path: /a}}", false), "b is an alias");
+    has_no_time = false;
+    little_cluster_close(&cluster);
+}
+
 static void test_a_tenant_that_would_be_cut_off_is_named(void **state)
 {
     (void)state;
@@ -438,11 +458,13 @@ static void test_what_nodes_lack_of_the_files_is_told(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_replicas_go_where_the_plan_said),
-                                       cmocka_unit_test(test_what_is_planned_as_possible_is_applied_whole),
-                                       cmocka_unit_test(test_room_is_checked_for_each_window),
-                                       cmocka_unit_test(test_more_replicas_than_a_cluster_holds_are_refused),
-                                       cmocka_unit_test(test_a_tenant_that_would_be_cut_off_is_named),
-                                       cmocka_unit_test(test_what_nodes_lack_of_the_files_is_told)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_replicas_go_where_the_plan_said),
+        cmocka_unit_test(test_what_is_planned_as_possible_is_applied_whole),
+        cmocka_unit_test(test_room_is_checked_for_each_window),
+        cmocka_unit_test(test_more_replicas_than_a_cluster_holds_are_refused),
+        cmocka_unit_test(test_a_forecast_that_takes_too_long_says_so_and_still_checks_limits),
+        cmocka_unit_test(test_a_tenant_that_would_be_cut_off_is_named),
+        cmocka_unit_test(test_what_nodes_lack_of_the_files_is_told)};
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
 }
