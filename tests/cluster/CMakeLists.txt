@@ -19,7 +19,7 @@ function(simulate name target)
     add_custom_command(OUTPUT ${name}.o DEPENDS ${parts} COMMAND_EXPAND_LISTS VERBATIM
         COMMAND ${CMAKE_LINKER} -r -o ${name}.o ${parts}
         COMMAND ${CMAKE_OBJCOPY} --redefine-sym main=main_of_${name} --wildcard -R .gnu.*lto_*
-            -G main -G main_of_* -G simulated_* ${ARG_KEEPS} ${name}.o)
+            -G main -G main_of_* -G ___asan_globals_registered -G simulated_* ${ARG_KEEPS} ${name}.o)
     set(programs ${programs} ${CMAKE_CURRENT_BINARY_DIR}/${name}.o PARENT_SCOPE)
 endfunction()
 

@@ -11,7 +11,10 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct link_expect expect = {.token = "0123456789abcdef", .epoch = 5, .payload_max = 100};
+static const struct link_expect expect = {
+    .token = {'0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'},
+    .epoch = 5,
+    .payload_max = 100};
 
 /* Checksums that are right let the fuzzer come past them. */
 static void repair(uint8_t *header, struct bytes payload)

@@ -114,7 +114,7 @@ static void test_ways_are_pruned(void **state)
     buf_append_text(&pattern, ")");
     struct builder *builder = builder_new();
     uint32_t root = regex_build(builder, buf_bytes(&pattern), REGEX_WHOLE, BUILDER_UTF8);
-    struct program *program;
+    struct program *program = NULL;
     struct error error;
     if (root == 0 || program_make(builder, root, NULL, false, &program, &error) != STATUS_OK)
         fail_msg("the pattern isn't made");
