@@ -203,7 +203,7 @@ static const struct row {
     {"request_id rid session_id extra_key custom_labels betas kv_transfer_params ec_transfer_params bootstrap_host bootstrap_port "
      "bootstrap_room routed_dp_rank disagg_prefill_dp_rank stream_interval stream_reasoning mm_payload ", FOR_ALL, harmless, NULL},
     {"access_programs billing_policy diagnostics fallback_credit_token inference_geo server_timeout_minutes speed user_profile_id "
-     "workspace_id ", FOR_ALL, harmless, NULL},
+     "workspace_id storage_routing ", FOR_ALL, harmless, NULL},
     /* They shorten what a model reads, which gets all of it here, or a 400. Claude Code sends the first unasked. */
     {"context_management image ", FOR_ALL, harmless, NULL},
     /* They matter only beside something that is refused, or that no model here does. */
