@@ -6,29 +6,29 @@
 
 #include "tests/support/fake_driver.h"
 
-struct memory {
+struct nvml_memory {
     unsigned long long total, available, used;
 };
 
-struct utilization {
+struct nvml_utilization {
     unsigned gpu, memory;
 };
 
-struct field {
+struct nvml_field {
     unsigned id, scope;
     long long time, latency;
     int type, result;
     unsigned long long value;
 };
 
-struct fabric {
+struct nvml_fabric {
     char cluster[16];
     int result;
     unsigned clique;
     char state;
 };
 
-struct event {
+struct nvml_event {
     void *device;
     unsigned long long type, data;
     unsigned instances[2];
@@ -100,17 +100,17 @@ static unsigned long long booked_gib(const struct device *device)
     return gib;
 }
 
-int nvmlDeviceGetMemoryInfo(void *device, struct memory *memory)
+int nvmlDeviceGetMemoryInfo(void *device, struct nvml_memory *memory)
 {
     const unsigned long long used = (value_of(device, "used_gib") + booked_gib(device)) << 30;
-    *memory = (struct memory){.total = fake_bytes, .available = fake_bytes - used, .used = used};
+    *memory = (struct nvml_memory){.total = fake_bytes, .available = fake_bytes - used, .used = used};
     return value_of(device, "unified") ? NOT_SUPPORTED : 0;
 }
 
-int nvmlDeviceGetUtilizationRates(void *device, struct utilization *utilization)
+int nvmlDeviceGetUtilizationRates(void *device, struct nvml_utilization *utilization)
 {
     (void)device;
-    *utilization = (struct utilization){.gpu = 25, .memory = 10};
+    *utilization = (struct nvml_utilization){.gpu = 25, .memory = 10};
     return 0;
 }
 
@@ -170,16 +170,16 @@ int nvmlDeviceGetRemappedRows(void *device, unsigned *corrected, unsigned *uncor
     return 0;
 }
 
-int nvmlDeviceGetFieldValues(void *device, int count, struct field *fields)
+int nvmlDeviceGetFieldValues(void *device, int count, struct nvml_field *fields)
 {
     fields->value = value_of(device, "action");
     fields->result = fields->id == RECOVERY_ACTION ? 0 : NOT_SUPPORTED;
     return count != 1;
 }
 
-int nvmlDeviceGetGpuFabricInfo(void *device, struct fabric *fabric)
+int nvmlDeviceGetGpuFabricInfo(void *device, struct nvml_fabric *fabric)
 {
-    *fabric = (struct fabric){.result = (int)value_of(device, "fabric"), .state = 3};
+    *fabric = (struct nvml_fabric){.result = (int)value_of(device, "fabric"), .state = 3};
     return 0;
 }
 
@@ -200,14 +200,14 @@ int nvmlDeviceRegisterEvents(void *device, unsigned long long types, void *event
     return events != devices;
 }
 
-int nvmlEventSetWait_v2(void *events, struct event *event, unsigned timeout_ms)
+int nvmlEventSetWait_v2(void *events, struct nvml_event *event, unsigned timeout_ms)
 {
     (void)timeout_ms;
     for (struct device *device = events; device < devices + FAKE_GPUS_MAX; device++) {
         const unsigned before = device->xid;
         device->xid = device->has_events ? value_of(device, "xid") : 0;
         if (device->xid != before && device->xid != 0) {
-            *event = (struct event){.device = device, .type = XID_EVENT, .data = device->xid};
+            *event = (struct nvml_event){.device = device, .type = XID_EVENT, .data = device->xid};
             return 0;
         }
     }
