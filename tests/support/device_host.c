@@ -102,7 +102,11 @@ static void leave(enum fibre_state state)
     ENTERED(fibre->sanitizer);
 }
 
-static void begin(void)
+#ifdef __clang__ /* like a driver, it calls every kernel through one type of pointer */
+[[clang::no_sanitize("function")]]
+#endif
+static void
+begin(void)
 {
 #if defined(__has_feature)
 #if __has_feature(address_sanitizer)
