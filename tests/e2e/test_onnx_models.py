@@ -43,7 +43,7 @@ def add_export(cluster, name, folder, texts):
 
 def test_minilm_gives_the_vectors_of_our_own_encoder(cluster):
     graph = pulled("Xenova/all-MiniLM-L6-v2", "--engine", "onnx")
-    cluster.shoal("model add", graph, "--engine", "onnx", "--name", "minilm", "--timeout", 120)
+    cluster.shoal("model add", graph, "--engine", "onnx", "--engine-arg=--pooling=mean", "--name", "minilm", "--timeout", 120)
     np.testing.assert_allclose(vectors(cluster, "minilm"), vectors(cluster, cluster.model_name), atol=1e-5)
 
 
