@@ -363,6 +363,9 @@ static void foresee(struct world *world)
     if (world->is_late) {
         world_warn(world, "the leader can take these changes, but they are too many to foresee all placements: "
                           "for a whole forecast, change fewer models at once");
+        /* What was not foreseen may be what the command would have asked about. */
+        buf_printf(&world->cuts_off, "%sRequests may wait, or a tenant may lose its last replica.",
+                   world->cuts_off.length > 0 ? "\n" : "");
     }
 }
 

@@ -399,13 +399,17 @@ static void test_more_replicas_than_a_cluster_holds_are_refused(void **state)
     little_cluster_close(&cluster);
 }
 
-static void test_a_forecast_that_takes_too_long_says_so_and_still_checks_limits(void **state)
+static void test_a_forecast_that_takes_too_long_asks_and_still_checks_limits(void **state)
 {
     (void)state;
     open_cluster(1);
     has_no_time = true;
     ASSERT_HAS(said_of("models: {a: {path: /a}}", false), "too many to foresee");
     ASSERT_HAS(said_of("models: {a: {path: /a, aliases: [b]}, b: {path: /a}}", false), "b is an alias");
+    struct plan plan;
+    plan_file(bytes_of_text("models: {a: {path: /a}}"), false, &plan);
+    assert_true(plan.told.cuts_off.length > 0); /* so the command asks */
+    arena_free(&plan.arena);
     has_no_time = false;
     little_cluster_close(&cluster);
 }
@@ -463,7 +467,7 @@ int main(void)
         cmocka_unit_test(test_what_is_planned_as_possible_is_applied_whole),
         cmocka_unit_test(test_room_is_checked_for_each_window),
         cmocka_unit_test(test_more_replicas_than_a_cluster_holds_are_refused),
-        cmocka_unit_test(test_a_forecast_that_takes_too_long_says_so_and_still_checks_limits),
+        cmocka_unit_test(test_a_forecast_that_takes_too_long_asks_and_still_checks_limits),
         cmocka_unit_test(test_a_tenant_that_would_be_cut_off_is_named),
         cmocka_unit_test(test_what_nodes_lack_of_the_files_is_told)};
     return crypto_init() == STATUS_OK ? cmocka_run_group_tests(tests, NULL, NULL) : 1;
