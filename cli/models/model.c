@@ -291,7 +291,7 @@ static int model_add(int argc, char **argv)
         .examples = "  shoal model add qwen3-0.6b --name small --replicas 2\n"
                     "  shoal model add s3://models/tuned-v3 --name tuned\n"
                     "  shoal model add ./support-lora --base small --name support\n"
-                    "  shoal model add Xenova/all-MiniLM-L6-v2 --engine onnx --engine-arg=--pooling=mean\n"
+                    "  shoal model add ./minilm-onnx --engine onnx --engine-arg=--pooling=mean\n"
                     "  shoal model add Qwen/Qwen3-32B --engine vllm -- -tp 2 --served-model-name chat\n"
                     "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
         .entries = entries,
