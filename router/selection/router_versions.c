@@ -296,12 +296,25 @@ bool versions_offer_other_weights(const struct router *router, const struct requ
            (!has_own || prospect_with(router, request, host->weights) == PROSPECT_NOW);
 }
 
+/* Once a trial is over, no replica of another version is started. The former version itself stays for as long as a stream uses it. */
+static bool has_lost_weights(const struct router *router, const struct proto_view_model *current,
+                             const struct request *request)
+{
+    if (current->on_trial || current->weights == request->weights || is_untouched(request)) {
+        return false;
+    }
+    return prospect_with(router, request, request->weights) == PROSPECT_NEVER;
+}
+
 bool versions_follow(const struct router *router, struct stream *stream)
 {
     const struct request *request = stream->request;
     const struct proto_view_model *current = view_model(&router->view, bytes_of_text(request->host));
-    if (current == NULL || versions_find(router, current->name, stream->version) != NULL) {
+    if (current == NULL) {
         return true;
+    }
+    if (versions_find(router, current->name, stream->version) != NULL) {
+        return !has_lost_weights(router, current, request);
     }
     if (current->weights != request->weights) {
         return router_words(router, request->host, request->weights) != NULL;

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/file.h"
+#include "base/format.h"
 #include "base/mem.h"
 #include "cli/common/command.h"
 #include "tests/cluster/oracles.h"
@@ -89,9 +90,28 @@ static struct outcome change(const char *words)
     return outcome;
 }
 
+/* The model that the command gives the path that it has already; NULL: it does not. */
+static const char *model_with_new_files(const char *words)
+{
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        char command[256];
+        (void)format_into(command, sizeof(command), "model set %s --path %.*s", model->name,
+                          (int)model->spec->path.length, (const char *)model->spec->path.data);
+        if (strstr(words, command) == words) {
+            return mem_strdup(model->name);
+        }
+    }
+    return NULL;
+}
+
 void oracles_command(const char *words)
 {
+    const char *replaced = model_with_new_files(words);
     const struct outcome outcome = change(words);
+    const struct fsm_model *model = replaced != NULL ? fsm_model(cluster_state(), replaced) : NULL;
+    if (model != NULL) {
+        engines_note_new_files(model->spec->weights);
+    }
     PROMISE("script", outcome.status != EXIT_USAGE, "shoal %s: %s", words, outcome.err);
 }
 

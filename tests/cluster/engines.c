@@ -31,6 +31,7 @@ struct seen_engine {
 };
 
 static ARRAY(struct seen_engine *) engines;
+static ARRAY(uint64_t) weights_of_new_files;
 
 /* One that has recovered stays out until its next probe. The promise `sick` checks that a verdict is right, and ends. */
 static bool may_be_ejected(const struct seen_engine *engine, const struct fsm_replica *replica,
@@ -149,11 +150,21 @@ uint64_t engines_version(const struct os_process *process)
     return 0;
 }
 
-/* A rollout or a change of --pass keeps the streams of two versions apart, even if their files are the same. */
+void engines_note_new_files(uint64_t weights)
+{
+    *ARRAY_PUSH(&weights_of_new_files) = weights;
+}
+
+/* A rollout, a change of --pass and the operator's word keep the streams of two versions apart, even if their files are the same. */
 static bool can_continue(const struct seen_engine *engine, const struct client_request *request)
 {
     if (request->class_id != engine->is.class_id || request->weights == engine->weights) {
         return request->class_id == engine->is.class_id;
+    }
+    for (size_t i = 0; i < weights_of_new_files.count; i++) {
+        if (weights_of_new_files.items[i] == MAX_OF(request->weights, engine->weights)) {
+            return false;
+        }
     }
     CLUSTER_EACH (seen_engine, other, engines) {
         if (other->has_rollout && other->weights == MAX_OF(request->weights, engine->weights)) {

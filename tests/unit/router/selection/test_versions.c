@@ -178,6 +178,21 @@ static void a_stream_whose_weights_are_gone_fails_as_the_server_s_fault(void **s
     lab_free(lab);
 }
 
+/* The leader keeps a former version for as long as a router says that it is in use. */
+static void a_stream_does_not_wait_for_weights_that_nobody_will_load_again(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_rolling(NEW);
+    const uint64_t request = begin(lab, "");
+    lab->engines[0].is_new = lab->engines[1].is_new = true;
+    lab->engines[0].epoch++;
+    show(lab);
+    lab_pass(lab, SECOND);
+    assert_over(lab, request, 503);
+    assert_true(said(lab, request, "weights of `m` have changed"));
+    lab_free(lab);
+}
+
 static void a_request_without_a_token_moves_to_the_weights_that_are_left(void **state)
 {
     (void)state;
@@ -260,6 +275,7 @@ int main(void)
         cmocka_unit_test(before_its_canary_a_version_gets_nothing_even_if_no_other_serves),
         cmocka_unit_test(a_version_gets_nothing_until_its_tokenizer_is_loaded),
         cmocka_unit_test(a_stream_whose_weights_are_gone_fails_as_the_server_s_fault),
+        cmocka_unit_test(a_stream_does_not_wait_for_weights_that_nobody_will_load_again),
         cmocka_unit_test(a_request_without_a_token_moves_to_the_weights_that_are_left),
         cmocka_unit_test(a_stream_ends_where_a_shorter_context_does),
         cmocka_unit_test(a_stream_avoids_an_engine_that_loaded_other_weights),
