@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import time
 
 import pytest
 
@@ -41,7 +42,9 @@ def fleet(tmp_path, slow_model):
     fleet.stop()
 
 
-def test_a_draining_engines_blocks_are_copied(fleet, expected):
+@pytest.mark.parametrize("late_s", [0, 1.2])
+def test_a_draining_engines_blocks_are_copied(fleet, expected, late_s):
+    """A busy host may stand still before the router has heard of the drain."""
     victim = None
 
     async def drain(_run, _tasks):
@@ -49,7 +52,16 @@ def test_a_draining_engines_blocks_are_copied(fleet, expected):
         begun = lambda n: fleet.of_replica("shoal_replica_own_begun", n) or 0  # noqa: E731
         await until("streams in the middle", lambda: max(begun(0), begun(1)) >= STREAMS // 2)
         victim = max((0, 1), key=begun)
-        fleet.processes[f"e{victim}"].send_signal(signal.SIGTERM)
+        router, engine = fleet.processes["r1"], fleet.processes[f"e{victim}"]
+        router.send_signal(signal.SIGSTOP)
+        engine.send_signal(signal.SIGTERM)
+        await until("the drain", lambda: "state=draining" in (fleet.folder / f"e{victim}.log").read_text())
+        began_s = time.monotonic()
+        await until("the engine's first look at its streams", lambda: time.monotonic() >= began_s + late_s / 20)
+        engine.send_signal(signal.SIGSTOP)  # or the streams would end meanwhile
+        await until("the end of the pause", lambda: time.monotonic() >= began_s + late_s)
+        engine.send_signal(signal.SIGCONT)
+        router.send_signal(signal.SIGCONT)
 
     assert run(Target(fleet), requests(fleet), drain).texts == expected
     wait_for("the drained engine's end", lambda: fleet.processes[f"e{victim}"].poll() == 0)

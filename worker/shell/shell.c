@@ -27,8 +27,7 @@ enum {
     IDLE_LOAD_MS = 1000, /* as often as the bus would beat anyway */
     IDLE_AFTER_US = 2000000,
     DRAIN_MS = 20,            /* how often a draining engine looks whether its streams have moved */
-    DRAIN_US = 1000000,       /* and how long it waits while nothing moves, */
-    DRAIN_MAX_US = 4000000,   /* or at all: the agent kills it after 5 s */
+    DRAIN_US = 4000000,       /* and how long it waits for that: the agent kills it after 5 s */
     PASSED_DRAIN_MS = 120000, /* on top, for passed chats, which can't move */
     STAGE_END_MS = 4500,      /* for the head to end the chain, */
     STAGE_UNREADY_MS = 2000,  /* which serves nobody yet */
@@ -310,16 +309,10 @@ static void on_drain(struct loop_timer *timer)
     const uint64_t now_us = loop_now_us(&shell->loop);
     const bool lends = pulls != NULL && pulls_counters(pulls)->lends > 0;
     const bool busy = shell->streams.count > 0 || lends;
-    const uint64_t seen = shell->streams.count + (pulls != NULL ? pulls_counters(pulls)->lent_blocks << 20 : 0);
     shell->idle_since_us = busy ? now_us : shell->idle_since_us;
-    if (shell->drain_until_us > 1 && seen != shell->drain_seen) {
-        shell->drain_seen = seen;
-        shell->drain_until_us =
-            MIN_OF(now_us + DRAIN_US, shell->drain_begin_us + DRAIN_MAX_US) + 1000 * passed_drain_ms(shell);
-    }
     if (!busy && shell->peers != NULL && shell->drain_until_us > 1 &&
         now_us <
-            MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_MAX_US) + store_lend_us(shell))
+            MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_US) + store_lend_us(shell))
         return;
     if (!busy && now_us - shell->idle_since_us >= (pulls != NULL ? (uint64_t)LEND_US : 0)) {
         stop_runner(shell);

@@ -95,7 +95,6 @@ struct shell {
     uint64_t weights_id;       /* as in hello */
     uint64_t orphans_until_us; /* it keeps streams of a router that went */
     uint64_t drain_until_us;   /* when streams that nobody has moved are cancelled; 0: they were */
-    uint64_t drain_seen;       /* streams, and blocks that were lent, at the last look: they move */
     uint64_t idle_since_us;    /* while it drains: since when it has no stream, and lends nothing */
     struct loop_wake wake;
     struct runner runner;
