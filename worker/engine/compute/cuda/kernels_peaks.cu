@@ -60,6 +60,6 @@ double kernels_peak(cudaStream_t stream, bool integer, size_t blocks, unsigned r
     p.rounds = rounds;
     p.out = out;
     LAUNCH(integer ? integer_peak : float_peak, blocks, 1, 1, KERNELS_PEAK_THREADS, 0, &p, stream);
-    const double steps = (double)blocks * rounds * CHAINS;
-    return integer ? steps * (KERNELS_PEAK_THREADS / 32) * (2.0 * 16 * 8 * 32) : steps * KERNELS_PEAK_THREADS * 2.0;
+    const double steps = (double)blocks * rounds * (int)CHAINS;
+    return integer ? steps * (KERNELS_PEAK_THREADS / 32) * (2.0 * 16 * 8 * 32) : steps * (KERNELS_PEAK_THREADS * 2);
 }
