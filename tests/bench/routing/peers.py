@@ -1,4 +1,4 @@
-"""Puts shoal, Dynamo and SGLang's gateway in front of the same scripted servers (servers.py), and prints what their clients get.
+"""Puts shoal, Dynamo, SMG and vllm-router in front of the same scripted servers (servers.py), and prints what their clients get.
 
 Each run has a network namespace without a route out. Runs mostly wait, so several play at once; `lag_p99_s` in a run's result tells
 how late the host woke its servers. A request that fails has an infinite TTFT. A percentile can differ by half between two runs, so
@@ -22,7 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 MODEL = "https://huggingface.co/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/"
 CHATS, CODE, SYNTHETIC = "mooncake-conversation-first20min.jsonl.gz", "AzureLLMInferenceTrace_code.csv.gz", "mooncake-synthetic.jsonl.gz"
-ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns", "turn_p90")
+ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns", "turn_p90", "late")
 
 
 @dataclass(frozen=True)
@@ -42,6 +42,7 @@ class Setting:
 SETTINGS = {
     "chats-70": Setting(CHATS, 0.525, scale=1, burst_s=0),
     "chats-100": Setting(CHATS, 0.75),
+    "chats-five": Setting(CHATS, 0.9, slowness=(1, 1, 1, 1, 1)),
     "chats-mixed": Setting(CHATS, 0.5, routers=4, events=False, slowness=(1, 1, 2, 2)),
     "code": Setting(CODE, 2, routers=4, slowness=(2, 2, 2, 2), scale=8),
     "agents": Setting(agents=54, slowness=(1, 1, 1), pool=200_000),
@@ -51,12 +52,20 @@ SETTINGS = {
 DYNAMO = {
     "dynamo": "--router-prefill-load-scale 4",
     "dynamo-queue": "--router-prefill-load-scale 4 --router-queue-threshold 4",
+    "dynamo-wspt-1": "--router-prefill-load-scale 4 --router-queue-threshold 1 --router-queue-policy wspt",
+    "dynamo-wspt-4": "--router-prefill-load-scale 4 --router-queue-threshold 4 --router-queue-policy wspt",
     "thunderagent": "--router-policy-config agents.yaml --router-session-affinity-ttl-secs 1800 --router-session-affinity-mode soft",
+}
+# Each one's package has its name. SMG is the successor of SGLang's gateway.
+GATEWAYS = {
+    "smg": "-m smg.launch_router --backend vllm --disable-tokenizer-autoload",
+    "vllm-router": "-m vllm_router.launch_router",
 }
 
 
 def routers_of(setting):
-    return ["shoal", "gateway", "dynamo", "thunderagent" if setting.agents else "dynamo-queue"]
+    tunings = ["dynamo", "thunderagent"] if setting.agents else [name for name in DYNAMO if name != "thunderagent"]
+    return ["shoal", *GATEWAYS, *tunings]
 
 
 def fetch_model(folder):
@@ -77,13 +86,14 @@ def medians(results: list[dict[str, float]]) -> dict[str, float]:
 def measure_all(traces, settings=SETTINGS, routers=None, at_once=6, rounds=ROUNDS):
     """Median figures by setting and router."""
     def play(run):
-        said = subprocess.check_output([ROOT / "tests/isolated", python, "-m", "tests.bench.routing.play", *run, model, traces.resolve(), gateway],
-                                       cwd=ROOT, text=True).splitlines()[-1]
+        said = subprocess.check_output([ROOT / "tests/isolated", pythons["ai-dynamo"], "-m", "tests.bench.routing.play", *run, model, traces.resolve(),
+                                        pythons.get(run[1], "")], cwd=ROOT, text=True).splitlines()[-1]
         print(*run, said, file=sys.stderr, flush=True)
         return json.loads(said)
 
-    python, gateway = (subprocess.check_output([ROOT / "tools/fetch-test-tool", name], text=True).strip() for name in ("ai-dynamo", "sglang-router"))
     runs = [(name, router) for name in settings for router in routers_of(SETTINGS[name]) if not routers or router in routers]
+    pythons = {name: subprocess.check_output([ROOT / "tools/fetch-test-tool", name], text=True).strip()
+               for name in {"ai-dynamo", *(router for _, router in runs if router in GATEWAYS)}}
     print(f"{len(runs) * rounds} runs of about 7 minutes, {at_once} at once", file=sys.stderr, flush=True)
     with tempfile.TemporaryDirectory() as model, ThreadPoolExecutor(at_once) as pool:
         fetch_model(Path(model))
@@ -102,16 +112,16 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("traces", type=Path, help=f"a folder with {CHATS}, {CODE} and {SYNTHETIC}")
     parser.add_argument("--setting", action="append", choices=SETTINGS)
-    parser.add_argument("--router", action="append", choices=["shoal", "gateway", *DYNAMO])
+    parser.add_argument("--router", action="append", choices=["shoal", *GATEWAYS, *DYNAMO])
     parser.add_argument("--at-once", type=int, default=6)
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     options = parser.parse_args()
     results = measure_all(options.traces, options.setting or SETTINGS, options.router, options.at_once, options.rounds)
-    print("| TTFT in seconds: p50, p90, p99 | shoal | Dynamo | SGLang's gateway |\n|---|---|---|---|")
+    print("| TTFT in seconds: p50, p90, p99 | shoal | Dynamo | SMG | vllm-router |\n|---|---|---|---|---|")
     for name in options.setting or SETTINGS:
         cells = [", ".join(f"{best(results, name, routers, figure):.1f}" for figure in ("p50", "p90", "p99")) +
-                 (f"; {best(results, name, routers, 'turns')} turns, p90 {best(results, name, routers, 'turn_p90')} s" if SETTINGS[name].agents else "")
-                 for routers in (["shoal"], DYNAMO, ["gateway"])]
+                 (f"; {best(results, name, routers, 'turns')} turns, {best(results, name, routers, 'late'):.1%} over 5 s" if SETTINGS[name].agents else "")
+                 for routers in (["shoal"], DYNAMO, *([name] for name in GATEWAYS))]
         print("|", " | ".join([name, *cells]), "|")
     for (name, router), result in results.items():
         if result["failed"]:

@@ -25,7 +25,7 @@ from pathlib import Path
 import aiohttp
 import tokenizers
 
-from tests.bench.routing.peers import DYNAMO, SETTINGS
+from tests.bench.routing.peers import DYNAMO, GATEWAYS, SETTINGS
 from tests.bench.routing.servers import BLOCK, SLOTS, STEP_TOKENS, Server, publish_as_vllm, serve_http
 
 ROUTERS_PORT, SERVERS_PORT, METRICS_PORT = 22200, 22300, 22400
@@ -87,10 +87,11 @@ def launch(stack, folder, command):
 
 
 async def start_gateway(stack, folder):
+    os.environ.update(DO_NOT_TRACK="1", HF_HUB_OFFLINE="1", OTEL_SDK_DISABLED="true")
     for number, server in enumerate(servers):
         await serve_http(server, words, None, SERVERS_PORT + number)
     return launch(stack, folder, lambda number: [
-        gateway_python, "-m", "sglang_router.launch_router", "--policy", "cache_aware", "--log-level", "error", "--host", "127.0.0.1",
+        gateway_python, *GATEWAYS[router].split(), "--policy", "cache_aware", "--log-level", "error", "--host", "127.0.0.1",
         "--port", ROUTERS_PORT + number, "--prometheus-host", "127.0.0.1", "--prometheus-port", METRICS_PORT + number,
         "--max-tree-size", 2**26 // setting.scale, "--worker-urls", *(f"http://127.0.0.1:{SERVERS_PORT + at}" for at in range(len(servers)))])
 
@@ -213,7 +214,7 @@ async def main():
     running = asyncio.create_task(run_servers(lags := []))
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=router, ignore_cleanup_errors=True)))
-        ports = await {"shoal": start_shoal, "gateway": start_gateway}.get(router, start_dynamo)(stack, folder)
+        ports = await ({"shoal": start_shoal} | dict.fromkeys(GATEWAYS, start_gateway)).get(router, start_dynamo)(stack, folder)
         client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=aiohttp.ClientTimeout(),
                                        headers={"Authorization": "Bearer sk-test-default"})
         deadline = time.monotonic() + PATIENCE_S
@@ -226,7 +227,7 @@ async def main():
         lags.clear()
         waits = sorted(await (run_agents if setting.agents else replay)(client, itertools.cycle(ports)))
         result.update({f"p{p}": round(waits[len(waits) * p // 100], 2) for p in (50, 90, 99)}, longest=round(waits[-1], 2),
-                      requests=len(waits), failed=waits.count(math.inf), lag_p99_s=round(sorted(lags)[len(lags) * 99 // 100], 2),
+                      late=round(sum(wait > 5 for wait in waits) / len(waits), 3), requests=len(waits), failed=waits.count(math.inf), lag_p99_s=round(sorted(lags)[len(lags) * 99 // 100], 2),
                       cached=round(sum(server.sums["cached"] for server in servers) / sum(server.sums["prompt"] for server in servers), 3))
     print(json.dumps(result), flush=True)
     os._exit(running.done())  # Dynamo's threads would keep the process
