@@ -11,9 +11,8 @@
 #define REFILL_S     15.0  /* over which its freed room goes to others; routers take turns to fill it */
 #define RECENT_S     5.0   /* over which a holder's recent_s fades */
 #define OWED_S       1.0   /* of prompts that a lower tier has had beyond its last one, which it repays */
-#define GIVES_WAY_S  10.0  /* for which a new flex stream lets earlier ones of higher tiers go first */
 
-enum { HEAVY_TIMES = 4, NUMBERS_PER_MS = 4096, PRIORITY_SHIFT = 54 };
+enum { HEAVY_TIMES = 4 };
 
 #define CHILD_OF(at)  LIST_ENTRY(at, struct fair_holder, sibling)
 #define QUEUED_OF(at) LIST_ENTRY(at, struct fair_seat, in_queue)
@@ -116,13 +115,7 @@ bool fair_compete(const struct fair_seat *one, const struct fair_seat *another)
     return fair_is_heavy(fair_side(one, another)) || fair_is_heavy(fair_side(another, one));
 }
 
-int64_t fair_rank(const struct fair *account, const struct fair_claim *claim, uint8_t priority, uint64_t number)
-{
-    const int64_t came_ms = (int64_t)(1e3 * fmax(account->now_s - claim->waited_s, -1e6));
-    return ((int64_t)priority << PRIORITY_SHIFT) + came_ms * NUMBERS_PER_MS + (int64_t)(number % NUMBERS_PER_MS);
-}
-
-static bool ranks_before(const struct fair_seat *first, const struct fair_seat *second)
+bool fair_ranks_before(const struct fair_seat *first, const struct fair_seat *second)
 {
     return first->is_paused != second->is_paused ? first->is_paused : first->rank < second->rank;
 }
@@ -143,7 +136,7 @@ static const struct fair_holder *first_light(const struct fair_holder *tenant, f
     const struct fair_seat *first = NULL;
     LIST_FOR_EACH (node, &tenant->children) {
         const struct fair_seat *seat = first_of_key(CHILD_OF(node), filter, context);
-        if (seat != NULL && !fair_is_heavy(seat->key) && (first == NULL || ranks_before(seat, first))) {
+        if (seat != NULL && !fair_is_heavy(seat->key) && (first == NULL || fair_ranks_before(seat, first))) {
             first = seat;
         }
     }
@@ -264,7 +257,7 @@ void fair_enter(struct fair *account, struct fair_seat *seat)
 static void enqueue(struct fair_seat *seat)
 {
     struct list *at = &seat->key->queue;
-    while (at->prev != &seat->key->queue && ranks_before(seat, QUEUED_OF(at->prev))) {
+    while (at->prev != &seat->key->queue && fair_ranks_before(seat, QUEUED_OF(at->prev))) {
         at = at->prev;
     }
     list_insert_before(at, &seat->in_queue);
@@ -298,6 +291,16 @@ void fair_set(struct fair_seat *seat, enum fair_state state, uint32_t tokens)
     account->urgent = account->urgent == seat && state != FAIR_WAITS ? NULL : account->urgent;
     seat->state = state;
     seat->tokens = tokens;
+}
+
+void fair_set_rank(struct fair_seat *seat, int64_t rank)
+{
+    const bool moves = (seat->state & FAIR_WAITS) != 0 && rank != seat->rank;
+    seat->rank = rank;
+    if (moves) {
+        list_remove(&seat->in_queue);
+        enqueue(seat);
+    }
 }
 
 void fair_note_token(struct fair_seat *seat, uint32_t tokens)
@@ -355,13 +358,6 @@ static double turn_s(const struct fair_holder *holder, const struct fair_seat *s
     return holder->usage_s + held_s / holder->weight + (holder->is_lower ? price_s(holder, seat) : 0);
 }
 
-/* Flex's ninth keeps it from starving. It is no reason to begin before a higher tier that came earlier. */
-static bool gives_way(const struct fair_seat *seat, const struct fair_seat *other)
-{
-    return seat->claim.tier == FAIR_FLEX && other->claim.tier < FAIR_FLEX && !seat->has_begun &&
-           seat->served_s > fmax(other->served_s, seat->account->now_s - GIVES_WAY_S);
-}
-
 static struct fair_seat *next_of(const struct fair_holder *holder, fair_filter *filter, const void *context)
 {
     const struct fair_holder *light = first_light(holder, filter, context);
@@ -372,11 +368,10 @@ static struct fair_seat *next_of(const struct fair_holder *holder, fair_filter *
         const bool competes = child == light || (child->waiting > 0 && fair_is_heavy(child));
         struct fair_seat *seat = competes ? next_of(child, filter, context) : NULL;
         const double at_s = seat != NULL ? turn_s(child, seat) : INFINITY;
-        if (seat == NULL || (best.seat != NULL && gives_way(seat, best.seat))) {
+        if (seat == NULL) {
             continue;
         }
-        if (best.seat == NULL || gives_way(best.seat, seat) || at_s < best.at_s ||
-            (at_s == best.at_s && child->streams < streams)) {
+        if (best.seat == NULL || at_s < best.at_s || (at_s == best.at_s && child->streams < streams)) {
             best = (struct fair_turn){seat, at_s};
             streams = child->streams;
         }
@@ -401,13 +396,17 @@ const struct fair_holder *fair_side(const struct fair_seat *seat, const struct f
     }
 }
 
-bool fair_goes_before(const struct fair_seat *first, const struct fair_seat *second)
+bool fair_goes_before(const struct fair_seat *first, const struct fair_seat *second, double prepaid_s)
 {
     if (first->key == second->key || second == second->account->urgent) {
         return false;
     }
-    return first == first->account->urgent ||
-           turn_s(fair_side(first, second), first) < turn_s(fair_side(second, first), second);
+    if (first == first->account->urgent) {
+        return true;
+    }
+    const struct fair_holder *side = fair_side(second, first);
+    const double prepaid_usage_s = side->weight >= 1 ? prepaid_s / side->weight : 0;
+    return turn_s(fair_side(first, second), first) < turn_s(side, second) - prepaid_usage_s;
 }
 
 double fair_share(const struct fair_seat *seat, const struct fair_seat *other, bool holds)

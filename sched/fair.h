@@ -31,7 +31,7 @@
 #include "base/list.h"
 #include "base/map.h"
 
-enum { FAIR_HIGHER = 8, FAIR_OVERTAKES_S = 15 /* by which a stream may be younger than one that it keeps waiting */ };
+enum { FAIR_HIGHER = 8 };
 
 /* The tiers that a client can have; the lower the sooner. */
 enum fair_class { FAIR_PRIORITY, FAIR_DEFAULT, FAIR_FLEX, FAIR_CLASSES };
@@ -66,7 +66,6 @@ struct fair_holder {
     uint32_t lightest;      /* the fewest streams of any of its keys that waits */
     bool is_even;           /* the keys that have far more streams than that have less than half of all */
     uint32_t light_streams; /* that its light keys hold together */
-    uint64_t oldest_us;     /* set by a router: when a key's oldest stream without a token came; 0: it has none */
     double usage_s;
     double recent_s; /* what it has used in the last seconds, whatever its weight */
     double last_s;   /* that its last prompt added */
@@ -78,6 +77,9 @@ struct fair_seat {
     struct fair_claim claim;
     int64_t rank;  /* among the seats of its key, and of light keys; the lowest goes first */
     double cost_s; /* of its prompt */
+
+    int64_t came_rank; /* sched/waiting: its rank without its prefill, */
+    double left_s;     /* and what is left of that */
 
     struct fair *account; /* NULL: it is in none */
     struct fair_holder *key;
@@ -111,6 +113,7 @@ void fair_pass(struct fair *account, double seconds);
 
 void fair_enter(struct fair *account, struct fair_seat *seat); /* it RESTS */
 void fair_set(struct fair_seat *seat, enum fair_state state, uint32_t tokens);
+void fair_set_rank(struct fair_seat *seat, int64_t rank);
 void fair_note_token(struct fair_seat *seat, uint32_t tokens);  /* it HOLDS, and has so many now */
 void fair_charge(const struct fair_seat *seat, double seconds); /* of computing its prompt */
 void fair_leave(struct fair_seat *seat); /* this and fair_set ignore a seat that is in no account */
@@ -121,10 +124,10 @@ struct fair_seat *fair_next(const struct fair *account, fair_filter *filter, con
 /* Whether the account decides its turns. The light keys of a tenant go by rank among themselves. */
 bool fair_is_heavy(const struct fair_holder *holder);
 bool fair_compete(const struct fair_seat *one, const struct fair_seat *another); /* their sides are not both light */
-/* At a replica: by priority, then by the millisecond in which the stream came to its router, and then by its number. */
-int64_t fair_rank(const struct fair *account, const struct fair_claim *claim, uint8_t priority, uint64_t number);
-/* False for two seats of one key. */
-bool fair_goes_before(const struct fair_seat *first, const struct fair_seat *second);
+bool fair_ranks_before(const struct fair_seat *first,
+                       const struct fair_seat *second); /* of one key, or of light ones */
+/* By their holders' turns, if that of `second` had been charged prepaid_s less. False for two seats of one key. */
+bool fair_goes_before(const struct fair_seat *first, const struct fair_seat *second, double prepaid_s);
 
 /* All waiting seats, in the order in which they would be served if no others came; the caller frees them. */
 struct fair_turn {

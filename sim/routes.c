@@ -168,12 +168,24 @@ static struct route_report report_of(struct sim *sim, struct replica *replica)
         const struct cost_model rated = report.cost;
         report.cost = (struct cost_model){0};
         cost_model_add(&report.cost, &rated, sim->config->misrated);
-        report.intake_tokens += rating_intake(&report.cost, 0) - rating_intake(&rated, 0);
+        report.intake_tokens += rating_intake(&report.cost, 0);
+        report.intake_tokens -= MIN_OF(rating_intake(&rated, 0), report.intake_tokens - 1);
     }
     const double error = replica->rating_error = rating_error(sim, replica);
     for (size_t i = 0; i < sim->config->replicas && !isnan(error); i++)
         sim->result->rating_spread = fmax(sim->result->rating_spread, error / sim->replicas[i].rating_error);
     return report;
+}
+
+static void find_unbegun(const struct sim *sim, const struct replica *replica, size_t router, struct hold_replica *out)
+{
+    out->unbegun_count = 0;
+    LIST_FOR_EACH (node, &replica->sendings) {
+        const struct sending *sending = LIST_ENTRY(node, struct sending, node);
+        if (!sending->is_begun && sending->index % sim->config->routers == router &&
+            out->unbegun_count < COUNT_OF(out->unbegun))
+            out->unbegun[out->unbegun_count++] = (uint32_t)sending->submit;
+    }
 }
 
 static void tell_load(struct sim *sim, size_t number)
@@ -200,6 +212,7 @@ static void tell_load(struct sim *sim, size_t number)
         const uint64_t all = report.queued_tokens + report.streams;
         view->others_tokens = all - MIN_OF(all, view->own_tokens);
         view->hold.working_set = working_set;
+        find_unbegun(sim, replica, i, &view->hold);
         routes_offer(sim, &sim->routers[i], number);
     }
 }

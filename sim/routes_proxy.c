@@ -1,5 +1,8 @@
 /* sim/routes_proxy: a simulated replica as another project's server behind worker/proxy. Its sched/engine/intake gets only what
  * a proxy sees: the prompts that it sends, the ids that come back, and the published length of the server's queue. */
+#include <string.h>
+
+#include "sched/waiting.h"
 #include "sim/routes_state.h"
 
 #define ASK_EVERY_S 0.25
@@ -20,8 +23,11 @@ void routes_proxy_take(struct sim *sim, struct sending *sending)
     struct replica *replica = &sim->replicas[sending->replica];
     find_prefix(sim, sending);
     sending->seat.claim.tenant = sim->requests[sending->index].pending->hold.tenant;
-    sending->seat.rank = (int64_t)sending->index;
-    fair_enter(&replica->account, &sending->seat);
+    sending->seat.claim.waited_s = sim->now_s - sim->requests[sending->index].at_s;
+    fair_pass(&replica->account, sim->now_s - replica->account.now_s);
+    waiting_enter(&replica->account, &sending->seat, 0, sending->index);
+    waiting_set_prefill(&sending->seat,
+                        cost_prefill_s(&replica->cost.model, sending->intake.cached_tokens, sending->intake.tokens));
     fair_set(&sending->seat, FAIR_WAITS, 0);
     routes_proxy_send(sim, replica);
 }
@@ -72,7 +78,7 @@ void routes_proxy_report(struct sim *sim, struct replica *replica, struct route_
         if (sending->intake.state == INTAKE_DECODING) {
             load.running++;
         } else if (!sending->is_cancelled) {
-            intake_count(&replica->intake, &sending->intake, &load);
+            intake_count(&replica->intake, &sending->intake, waiting_passable_share(&sending->seat), &load);
         }
     }
     *report = (struct route_report){.queued_tokens = load.queued_tokens,
@@ -82,4 +88,5 @@ void routes_proxy_report(struct sim *sim, struct replica *replica, struct route_
                                     .decode_kv_tokens = report->decode_kv_tokens,
                                     .intake_tokens = intake_tokens(&replica->intake),
                                     .cost = intake_cost(&replica->intake)};
+    memcpy(report->queued_by_size, load.queued_by_size, sizeof(report->queued_by_size));
 }

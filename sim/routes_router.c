@@ -174,8 +174,9 @@ static void end_prompt(struct sim *sim, struct sending *sending)
     route_load_done(&view_of(sim, sending)->load, sending->submit, sending->uncached_tokens);
 }
 
-void routes_begun(struct sim *sim, const struct sending *sending)
+void routes_begun(struct sim *sim, struct sending *sending)
 {
+    sending->is_begun = true;
     view_of(sim, sending)->begun = MAX_OF(view_of(sim, sending)->begun, sending->submit);
 }
 

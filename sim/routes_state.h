@@ -18,7 +18,7 @@ struct sending {
     uint64_t submit, conversation;
     uint64_t uncached_tokens; /* as the router thought */
     bool is_computed;         /* its prompt, or nobody needs it */
-    bool is_cancelled;
+    bool is_begun, is_cancelled;
     struct fair_seat seat; /* in the proxy */
     struct intake_stream intake;
 };
@@ -85,7 +85,7 @@ void routes_cancel(struct sim *sim, struct sending *sending);
 void routes_end(struct sim *sim, size_t index, double first_s, double last_s);
 
 /* routes_router.c */
-void routes_begun(struct sim *sim, const struct sending *sending);
+void routes_begun(struct sim *sim, struct sending *sending);
 void routes_arrive(struct sim *sim, size_t index);
 void routes_offer(struct sim *sim, struct sim_router *router, size_t replica);
 void routes_tick(struct sim *sim);

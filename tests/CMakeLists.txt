@@ -14,7 +14,7 @@ set(SHOAL_HEAVY_TESTS cli.manifest_forecast coordinator.control coordinator.cont
     sched.batch_tenants sched.place_devices sched.place_labels sim.capacity sim.coordinators text.bpe text.conversation
     text.pretok_fast text.reuse text.template text.toolcall worker.agent_random worker.cuda_kernels worker.cuda_sample
     worker.decoder worker.device worker.device_fast worker.encoder worker.engine worker.kernels worker.kernels_standins
-    worker.kvlayout worker.proxy worker.sampler waiting.rules)
+    worker.kvlayout worker.proxy worker.sampler waiting.benchmark waiting.rules waiting.seeds)
 # Unit tests on an emulated GPU or AVX-512, which take minutes to compile. CI runs them, and a plain tools/test does not.
 set(SHOAL_EMULATED_TESTS "^worker[.](cuda_.*|device|device_blocks|device_fast|ranges|kernels_standins)$")
 

@@ -82,7 +82,7 @@ FLEET = Dashboard("shoal: the fleet", {
         Panel("Pauses per minute", "short", {"pauses": "60 * " + rate("shoal_streams_paused_total")},
               description="Streams that gave their slot on a full replica to another request."),
         Panel("Requests held in routers", "short", {"{{reason}}": "sum by (reason) (shoal_streams_held)"},
-              description="Replicas have enough prompts to compute, or other conversations fill the KV caches."),
+              description="The replicas' batches are full, or other conversations fill the KV caches."),
     ],
     "Coordinators": [
         Panel("Leader", "short", {"{{instance}}": "shoal_raft_leading"}),

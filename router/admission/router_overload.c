@@ -13,12 +13,24 @@
 
 enum { OVERTAKEN_US = 5000000 };
 
+/* Prompts wait at the replicas long before any waits in the router. */
+static bool are_all_busy(const struct router *router, const struct router_model *model)
+{
+    FLEET_FOR_EACH (replica, &router->fleet, model->name) {
+        if (replica_open(replica) && (list_empty(&replica->hold.sent) || hold_is_idle(&replica->hold))) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* The time for which a suspect has a replica to itself says nothing about the model's pace. Nor does a wait for a region or for
  * weights that no replica serves. */
 static void note(const struct router *router, struct router_model *model, size_t waiting)
 {
     model->waiting = waiting;
-    const size_t serving = waiting > model->waiting_unserved ? fleet_serving(&router->fleet, model->name) : 0;
+    const bool somebody_waits = waiting > model->waiting_unserved || are_all_busy(router, model);
+    const size_t serving = somebody_waits ? fleet_serving(&router->fleet, model->name) : 0;
     pace_scale(&model->pace, serving);
     pace_pass(&model->pace, serving > 0 && fleet_suspect(&router->fleet, model->name) == NULL, router->now_us);
 }

@@ -311,12 +311,12 @@ void counts_register(struct router *router)
         .paused = metrics_counter(metrics, "shoal_streams_paused_total",
                                   "pauses of streams that gave their room on a full replica to others", NULL, NULL),
         .held[HOLD_BACKLOG] = metrics_gauge(metrics, "shoal_streams_held",
-                                            "waiting streams that the router holds, by reason: replicas have enough "
-                                            "prompts, or conversations fill the caches",
+                                            "waiting streams that the router holds, by reason: batches are "
+                                            "full, or conversations fill the caches",
                                             "reason", "backlog"),
         .held[HOLD_CACHES] = metrics_gauge(metrics, "shoal_streams_held",
-                                           "waiting streams that the router holds, by reason: replicas have enough "
-                                           "prompts, or conversations fill the caches",
+                                           "waiting streams that the router holds, by reason: batches are "
+                                           "full, or conversations fill the caches",
                                            "reason", "caches"),
         .taken_over =
             metrics_counter(metrics, "shoal_streams_taken_over_total",

@@ -521,6 +521,10 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     replica->hold.batch_streams = load->batch_streams > 0 ? load->batch_streams : replica->batch_streams;
     replica->blocks_total = load->blocks_total;
     replica->blocks_used = load->blocks_used;
+    replica->hold.unbegun_count = MIN_OF(load->submits_waiting_count, COUNT_OF(replica->hold.unbegun));
+    for (size_t i = 0; i < replica->hold.unbegun_count; i++) {
+        replica->hold.unbegun[i] = load->submits_waiting[i];
+    }
     replica->blocks_cached = load->blocks_cached;
     replica->blocks_pulled = load->pulled_blocks;
     replica->blocks_lent = load->lent_blocks;

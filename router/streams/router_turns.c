@@ -99,24 +99,6 @@ static void promote_patient(struct router *router, struct queue *queue)
     }
 }
 
-/* A stream that waits for the caches or for its adapter may be overtaken, and so may one whose client will not wait, or
- * whose prompt takes that long anyway. */
-static void find_oldest(const struct fair *account)
-{
-    LIST_FOR_EACH (node, &account->seats) {
-        LIST_ENTRY(node, struct fair_seat, node)->key->oldest_us = 0;
-    }
-    LIST_FOR_EACH (node, &account->seats) {
-        const struct stream *stream = LIST_ENTRY(node, struct stream, hold.seat.node);
-        const struct hold_stream *hold = &stream->hold;
-        const bool waits =
-            hold->reason == HOLD_BACKLOG || (!list_empty(&hold->node) && hold->least_s < FAIR_OVERTAKES_S);
-        if (waits && hold->seat.key->oldest_us == 0 && !hold->is_impatient && hold->adapter == 0) {
-            hold->seat.key->oldest_us = hold->came_us;
-        }
-    }
-}
-
 /* The account's unit is the time of one replica. */
 void turns_tick(struct router *router, struct queue *queue)
 {
@@ -134,7 +116,6 @@ void turns_tick(struct router *router, struct queue *queue)
     account->slot_share = 1 / MAX_OF(slots, 1.0);
     fair_pass(account, replicas * (double)(router->now_us - queue->ticked_us) / 1e6);
     queue->ticked_us = router->now_us;
-    find_oldest(account);
     if (router->patience.count > 0) {
         promote_patient(router, queue);
     }

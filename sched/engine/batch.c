@@ -7,6 +7,9 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sched/engine/batch_state.h"
+#include "sched/waiting.h"
+
+#define TOKEN_S_UNKNOWN 1e-3 /* before the first plan */
 
 uint32_t batch_blocks_of(uint64_t tokens)
 {
@@ -42,12 +45,11 @@ struct batch *batch_new(const struct batch_config *config)
     }
     batch->events = mem_new_array(struct batch_event, events_max(batch));
     fair_init(&batch->account);
+    batch->step_cost.token_s = TOKEN_S_UNKNOWN;
     batch->account.slot_share = 1.0 / config->slots;
     list_init(&batch->spare);
     list_init(&batch->waiting);
     list_init(&batch->running);
-    for (int size = 0; size < BATCH_SIZES; size++)
-        list_init(&batch->waiting_by_size[size]);
     list_init(&batch->ending);
     list_init(&batch->pulling);
     map_init(&batch->by_handle, config->streams_max);
@@ -93,7 +95,7 @@ void batch_free(struct batch *batch)
 
 static bool goes_before(const struct batch_stream *a, const struct batch_stream *b)
 {
-    return a->seat.rank < b->seat.rank;
+    return a->seat.came_rank < b->seat.came_rank;
 }
 
 double batch_seconds(const struct batch *batch, uint32_t position, uint32_t count)
@@ -119,13 +121,10 @@ uint32_t batch_size_of(uint32_t tokens)
     return size;
 }
 
-static void insert_by_size(struct batch *batch, struct batch_stream *stream)
+void batch_set_prefill(const struct batch *batch, struct batch_stream *stream, uint32_t position)
 {
-    list_remove(&stream->by_size_node);
-    struct list *list = &batch->waiting_by_size[stream->size], *at = list;
-    while (at->prev != list && goes_before(stream, BATCH_STREAM_BY_SIZE(at->prev)))
-        at = at->prev;
-    list_insert_before(at, &stream->by_size_node);
+    const double left_s = batch_seconds(batch, position, stream->known - position);
+    waiting_set_prefill(&stream->seat, batch->config.is_in_order ? 0 : left_s);
 }
 
 void batch_resize(struct batch *batch, struct batch_stream *stream)
@@ -133,15 +132,13 @@ void batch_resize(struct batch *batch, struct batch_stream *stream)
     const uint32_t covered = kv_covered(&batch->kv, (const uint8_t(*)[PREFIX_HASH_BYTES])stream->hashes,
                                         (stream->known - 1) / KV_BLOCK_TOKENS);
     stream->left = stream->known - covered * KV_BLOCK_TOKENS;
-    stream->size = batch_size_of(stream->left);
     stream->seat.cost_s = batch_seconds(batch, stream->known - stream->left, stream->left);
-    insert_by_size(batch, stream);
+    batch_set_prefill(batch, stream, stream->known - stream->left);
 }
 
 void batch_stop_waiting(struct batch *batch, struct batch_stream *stream)
 {
     list_remove(&stream->node);
-    list_remove(&stream->by_size_node);
     batch->waiting_count--;
 }
 
@@ -248,11 +245,8 @@ static void fill_stream(struct batch *batch, struct batch_stream *stream, const 
         .stop_ids_count = request->stop_ids_count,
     };
     list_init(&stream->node);
-    list_init(&stream->by_size_node);
-    stream->seat =
-        (struct fair_seat){.claim = request->claim,
-                           .rank = fair_rank(&batch->account, &request->claim, request->priority, stream->arrival)};
-    fair_enter(&batch->account, &stream->seat);
+    stream->seat = (struct fair_seat){.claim = request->claim};
+    waiting_enter(&batch->account, &stream->seat, request->priority, stream->arrival);
     stream->ids = mem_new_array(uint32_t, total);
     memcpy(stream->ids, request->ids, sizeof(*stream->ids) * request->ids_count);
     stream->table = mem_new_array(uint32_t, batch_blocks_needed(&batch->config.kinds, total, 0)); /* for pulls, too */
@@ -352,7 +346,6 @@ void batch_forget(struct batch *batch, struct batch_stream *stream)
     free_arrays(stream);
     *stream = (struct batch_stream){.state = BATCH_SPARE};
     list_init(&stream->node);
-    list_init(&stream->by_size_node);
     list_push_front(&batch->spare, &stream->node);
 }
 
@@ -539,14 +532,27 @@ const struct kv *batch_kv(const struct batch *batch)
     return &batch->kv;
 }
 
+void batch_load_add_unbegun(struct batch_load *load, uint64_t handle)
+{
+    if (load->unbegun_count < BATCH_UNBEGUN_MAX)
+        load->unbegun[load->unbegun_count++] = handle;
+}
+
+static uint32_t passable_size(const struct batch_stream *stream, uint32_t left)
+{
+    return batch_size_of((uint32_t)(waiting_passable_share(&stream->seat) * left));
+}
+
 /* Each stream knows what it had left to compute on its own; what several want alike is queued once. */
 static void add_waiting(const struct batch *batch, struct batch_load *out)
 {
     uint64_t left = 0, kv_tokens = 0, by_size[BATCH_SIZES] = {0};
     LIST_FOR_EACH (node, &batch->waiting) {
         const struct batch_stream *stream = BATCH_STREAM(node);
+        if (!stream->admitted)
+            batch_load_add_unbegun(out, stream->handle);
         left += stream->left;
-        by_size[stream->size] += stream->left;
+        by_size[passable_size(stream, stream->left)] += stream->left;
         kv_tokens += cost_kv_tokens(stream->known - stream->left, stream->left);
     }
     const double share = left > 0 ? (double)MIN_OF(out->queued_tokens, left) / (double)left : 0;
@@ -576,7 +582,7 @@ void batch_load(const struct batch *batch, struct batch_load *out)
         const uint32_t left = stream->known - stream->computed;
         if (left > 1) {
             out->queued_tokens += left;
-            out->queued_by_size[batch_size_of(left)] += left;
+            out->queued_by_size[passable_size(stream, left)] += left;
             out->queued_kv_tokens += cost_kv_tokens(stream->computed, left);
         } else {
             out->decode_kv_tokens += stream->known;
@@ -613,7 +619,6 @@ static void check_stream(const struct batch *batch, const struct batch_stream *s
     CHECK(stream->state != BATCH_WAITING || (stream->table_count == 0 && stream->planned == 0 && stream->life == 0));
     CHECK(stream->state != BATCH_RUNNING || stream->planned - stream->computed == in_flight_of(batch, stream));
     CHECK(stream->state != BATCH_WAITING || stream->tail_tokens > 0);
-    CHECK((stream->state == BATCH_WAITING) == !list_empty(&stream->by_size_node));
     CHECK(stream->state != BATCH_RUNNING || (stream->computed < stream->known && stream->tail_tokens == 0));
     CHECK(stream->published == stream->computed / KV_BLOCK_TOKENS);
     CHECK(stream->planned <= stream->table_count * KV_BLOCK_TOKENS);

@@ -10,8 +10,7 @@
  * predicted time (sched/cost) and a token count; one block of prefill always fits, so that long decodes cannot starve
  * prompts.
  *
- * Streams are admitted in the order of the batch's account (sched/fair), when they get their first chunk. Shorter prompts share the
- * steps of a long one, so they don't wait for it, and it takes at most twice its time. For a stream that finds no slot or no memory,
+ * Prompts are computed in the order of sched/waiting, and a stream is admitted when it gets its first chunk. For a stream that finds no slot or no memory,
  * another may be paused (sched/engine/pause). The account's clock is the predicted time of the steps.
  *
  * Admission takes the blocks of all ids that are known, and leaves one free when the stream will need more later.
@@ -181,9 +180,8 @@ struct batch_event {
     uint64_t pinned_token_hours; /* and what its tenant owes for them */
 };
 
-/* Prompts are as short as each other when their sizes are equal: the bits of the number of blocks left to compute. So a
- * size is half of the next one, and among equals age decides. */
-enum { BATCH_SIZES = 32 };
+/* Routers hear of the queue by sizes: the bits of a prompt's number of blocks. So each size is twice the one before. */
+enum { BATCH_SIZES = 32, BATCH_UNBEGUN_MAX = 16 };
 uint32_t batch_size_of(uint32_t tokens);
 
 struct batch_load {
@@ -191,12 +189,17 @@ struct batch_load {
     bool is_full;           /* a stream waits for a slot or for memory */
     uint64_t queued_tokens; /* to compute before all streams decode: what is cached, or another computes, left out */
     uint32_t blocks_total, blocks_used, blocks_cached;
-    uint64_t queued_kv_tokens;            /* what attention will read for these, as cost.h counts it */
-    uint64_t decode_kv_tokens;            /* what it reads for one token of each stream that decodes */
-    uint32_t queued_by_size[BATCH_SIZES]; /* the queued tokens, by the size of their prompts */
+    uint64_t queued_kv_tokens; /* what attention will read for these, as cost.h counts it */
+    uint64_t decode_kv_tokens; /* what it reads for one token of each stream that decodes */
+    uint32_t
+        queued_by_size[BATCH_SIZES];     /* the queued tokens, by the size of a new prompt that no longer passes them */
+    uint64_t unbegun[BATCH_UNBEGUN_MAX]; /* the handles of the oldest streams of which nothing is computed yet */
+    uint32_t unbegun_count;
     struct pins_counts pins;
     uint64_t tick_due_s; /* a pin may end then; UINT64_MAX: there is none */
 };
+
+void batch_load_add_unbegun(struct batch_load *load, uint64_t handle); /* if there is room */
 
 struct batch *batch_new(const struct batch_config *config);
 void batch_free(struct batch *batch);

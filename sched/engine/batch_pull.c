@@ -142,7 +142,6 @@ bool batch_pull_ahead(struct batch *batch, uint64_t handle, const uint8_t (*hash
         .hashes_count = count,
         .table = mem_new_array(uint32_t, count + prefix_resume_count(&batch->config.kinds, count))};
     list_init(&stream->node);
-    list_init(&stream->by_size_node);
     begin(batch, stream, hit.blocks + missing, out);
     return true;
 }

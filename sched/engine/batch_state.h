@@ -10,10 +10,8 @@
 enum batch_stream_state { BATCH_SPARE, BATCH_WAITING, BATCH_RUNNING, BATCH_ENDING, BATCH_PULLING };
 
 struct batch_stream {
-    struct list node;         /* in the list of its state */
-    struct list by_size_node; /* WAITING: in waiting_by_size[size] */
-    uint32_t left;            /* WAITING: ids to compute, when that was last looked up, and */
-    uint32_t size;            /* batch_size_of it */
+    struct list node; /* in the list of its state */
+    uint32_t left;    /* WAITING: ids to compute, when that was last looked up */
     uint32_t awaited; /* WAITING: number, from 1, of the block of its chain that another was computing; 0: none */
     uint64_t seen;    /* number of the last plan that has a row of it, or that it waited for another's block in */
     enum batch_stream_state state;
@@ -21,7 +19,6 @@ struct batch_stream {
     uint64_t arrival;
     uint32_t queued_behind;
     struct fair_seat seat;
-    double owed_s;   /* of its prompt: computed, and not yet charged */
     bool is_awaited; /* RUNNING: a higher tier waits for a block of its prompt */
     uint8_t priority;
     bool ignore_eos, apart;
@@ -84,8 +81,7 @@ struct batch {
     struct pins *pins;
     struct batch_stream *streams; /* [streams_max] */
     struct list spare;
-    struct list waiting, running;             /* sorted: important first, then old first */
-    struct list waiting_by_size[BATCH_SIZES]; /* sorted likewise */
+    struct list waiting, running; /* sorted: important first, then old first */
     struct list ending;
     struct list pulling;
     struct map by_handle;
@@ -100,18 +96,16 @@ struct batch {
     uint32_t flights_max, flights_first, flights_count;
     struct batch_plan plan; /* the one that is being made, or was made last */
     uint64_t lives;
-    uint64_t plans;         /* made so far */
-    uint32_t shorter_share; /* tokens that shorter prompts may take before the oldest one has its next turn */
-    bool admitting;         /* while planning: nobody waits for memory */
-    bool prefill_open;      /* while planning: the step's budget is not used up */
+    uint64_t plans;    /* made so far */
+    bool admitting;    /* while planning: nobody waits for memory */
+    bool prefill_open; /* while planning: the step's budget is not used up */
     bool prefill_begun;
     struct batch_event *events;
     size_t events_count;
 };
 
-#define BATCH_STREAM(list_node)         LIST_ENTRY(list_node, struct batch_stream, node)
-#define BATCH_STREAM_BY_SIZE(list_node) LIST_ENTRY(list_node, struct batch_stream, by_size_node)
-#define BATCH_STREAM_AT(its_seat)       CONTAINER_OF(its_seat, struct batch_stream, seat)
+#define BATCH_STREAM(list_node)   LIST_ENTRY(list_node, struct batch_stream, node)
+#define BATCH_STREAM_AT(its_seat) CONTAINER_OF(its_seat, struct batch_stream, seat)
 
 uint32_t batch_blocks_of(uint64_t tokens);
 bool batch_is_prefill(const struct batch_stream *stream);
@@ -123,6 +117,8 @@ void batch_wait(struct batch *batch, struct batch_stream *stream);
 void batch_unqueue(struct batch *batch, struct batch_stream *stream);
 /* What a prompt's `count` ids from `position` on take of the replica. */
 double batch_seconds(const struct batch *batch, uint32_t position, uint32_t count);
+/* The stream has its ids from `position` on left to compute, which gives it its place in the order. */
+void batch_set_prefill(const struct batch *batch, struct batch_stream *stream, uint32_t position);
 /* Looks up how much of the waiting stream others have computed or are computing. */
 void batch_resize(struct batch *batch, struct batch_stream *stream);
 /* The waiting stream is in no list any more. */

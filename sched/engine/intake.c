@@ -36,6 +36,11 @@ static double share_left(const struct intake *intake, const struct intake_stream
     return stream->spent_s > 0 ? fmax(1 - HASTE * stream->spent_s / prompt_s(intake, stream), 0) : 1;
 }
 
+double intake_share_left(const struct intake *intake, const struct intake_stream *stream)
+{
+    return stream->spent_s > 0 ? fmax(1 - stream->spent_s / prompt_s(intake, stream), 0) : 1;
+}
+
 void intake_tick(struct intake *intake, uint64_t now_us)
 {
     const double seconds = (double)(now_us - intake->now_us) / 1e6;
@@ -335,14 +340,17 @@ struct cost_model intake_cost(const struct intake *intake)
     return speed_for_streams(&intake->speed, rating_model(&intake->speed.rating, overdue_times(intake)));
 }
 
-void intake_count(const struct intake *intake, const struct intake_stream *stream, struct batch_load *load)
+void intake_count(const struct intake *intake, const struct intake_stream *stream, double passable_share,
+                  struct batch_load *load)
 {
     const double share = stream->is_deferred ? 0 : share_left(intake, stream);
-    load->queued_tokens += MAX_OF((uint64_t)(share * stream->tokens), (uint64_t)1);
+    const uint32_t tokens = MAX_OF((uint32_t)(share * stream->tokens), 1U);
+    load->queued_tokens += tokens;
+    load->queued_by_size[batch_size_of((uint32_t)(passable_share * tokens))] += tokens;
     load->queued_kv_tokens += (uint64_t)(share * (double)cost_kv_tokens(stream->cached_tokens, stream->tokens));
 }
 
-bool intake_fills_steps(const struct intake *intake)
+static bool fills_steps(const struct intake *intake)
 {
     const struct cost_model cost = rating_model(&intake->speed.rating, 1);
     return intake->prefill_step_tokens > 0 &&
@@ -351,7 +359,7 @@ bool intake_fills_steps(const struct intake *intake)
 
 uint64_t intake_tokens(const struct intake *intake)
 {
-    const uint64_t for_steps = intake_fills_steps(intake) ? FILLED_STEPS * (uint64_t)intake->prefill_step_tokens : 0;
+    const uint64_t for_steps = fills_steps(intake) ? FILLED_STEPS * (uint64_t)intake->prefill_step_tokens : 0;
     const uint64_t for_ranks = (intake->speed.last.ranks - 1) * take_census(intake, intake->now_us).mean_tokens;
     return for_ranks + (intake->is_blocked ? 1 : MAX_OF(allowance(intake), for_steps));
 }

@@ -91,10 +91,11 @@ void intake_published(struct intake *intake, const struct server_load *published
 
 /* The rating; slower, while a sample is long overdue. */
 struct cost_model intake_cost(const struct intake *intake);
-/* Adds what is left of the stream's prompt, sent or not, to queued_tokens and queued_kv_tokens. */
-void intake_count(const struct intake *intake, const struct intake_stream *stream, struct batch_load *load);
-uint64_t intake_tokens(const struct intake *intake);  /* that keep the server busy */
-bool intake_fills_steps(const struct intake *intake); /* that is far more than RATING_INTAKE_S of work */
+double intake_share_left(const struct intake *intake, const struct intake_stream *stream); /* of its prompt */
+/* Adds what is left of the stream's prompt, sent or not, to the load's queue. passable_share is as in sched/waiting. */
+void intake_count(const struct intake *intake, const struct intake_stream *stream, double passable_share,
+                  struct batch_load *load);
+uint64_t intake_tokens(const struct intake *intake); /* that keep the server busy */
 /* It has fewer, without the less important prompts, which one of this priority passes in its queue. */
 bool intake_wants(const struct intake *intake, uint8_t priority);
 /* How many of our streams can run at once now, if its slots or its KV memory are about to run out; otherwise 0. */

@@ -89,8 +89,7 @@ static bool may_pause(const struct fair_seat *holder, const struct fair_seat *wa
     }
     const double since_s = fmax(waiter->served_s, account->freed_s);
     const bool is_due = account->now_s >= since_s + PAUSE_OTHER_S && again_s <= PAUSE_OTHER_S;
-    const bool frees_room = account->now_s < account->freed_s + PAUSE_FREED_S; /* which goes to the waiter anyway */
-    return (is_lent(holder, waiter) ? !frees_room : is_due) && pause_outweighs(holder, waiter, 2);
+    return (is_lent(holder, waiter) || is_due) && pause_outweighs(holder, waiter, 2);
 }
 
 static bool is_paused_first(const struct fair_seat *younger, const struct fair_seat *older)

@@ -1,8 +1,8 @@
 /* sched/engine/pause: which running stream gives its seat back to one that waits at a full replica.
  *
  *   a stream                          is paused                               if without it, its side still holds, by weight
- *   of flex or a batch, for a         after PAUSE_LENT_S, if no room has      as much as the waiter's side
- *     higher tier                     freed for PAUSE_FREED_S
+ *   of flex or a batch, for a         after PAUSE_LENT_S                      as much as the waiter's side
+ *     higher tier
  *   of any other key, in the          if no room has freed for PAUSE_OTHER_S, twice what the waiter's side will
  *     waiter's tier or a lower one    and it can be computed again in that
  *
@@ -22,7 +22,6 @@
 #include "sched/fair.h"
 
 #define PAUSE_LENT_S   0.05
-#define PAUSE_FREED_S  0.3
 #define PAUSE_OTHER_S  2.0
 #define PAUSE_MAX_S    15.0
 #define PAUSE_ACTIVE_S 60.0

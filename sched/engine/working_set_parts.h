@@ -5,7 +5,7 @@
 #include "sched/engine/working_set.h"
 
 #define USABLE_SHARE 0.8 /* of the cache; the rest keeps conversations that pause for longer */
-#define SMALL_TIMES  4.0 /* as large as a small conversation, is the mean one */
+#define SMALL_TIMES  8.0 /* as large as a small conversation, is the mean one */
 
 struct conversation {
     struct fair_seat seat;

@@ -9,19 +9,12 @@
 #include "sched/routing/hold_parts.h"
 
 enum {
-    LOOKS_MAX = 16,    /* in one walk, at streams that stay held */
-    PASSED_MAX = 128,  /* held streams in one walk */
-    PASSING_TIMES = 8, /* as long as its own, a prompt that a stream passes; */
-    PASSING_SIZES = 2, /* at our own engine, in sizes of sched/engine/batch */
+    LOOKS_MAX = 16,   /* in one walk, at streams that stay held */
+    PASSED_MAX = 128, /* held streams in one walk */
     COMING_STRIDE = 256,
     SLOT_WAITERS_LEAST = 2,
     SKIPPED_MAX = 4 /* streams of one adapter at a replica */
 };
-
-static uint32_t size_of(uint64_t tokens)
-{
-    return batch_size_of((uint32_t)MIN_OF(tokens, (uint64_t)UINT32_MAX));
-}
 
 /* ---- backlogs */
 
@@ -42,14 +35,6 @@ static double slot_waiters(const struct hold_replica *replica, const struct hold
     const double slots = (double)MAX_OF(replica->batch_streams, report->decode_streams);
     const double answer_s = stream->answer_tokens * route_step_s(report);
     return answer_s > 0 ? fmax(slots * RATING_INTAKE_S / answer_s, SLOT_WAITERS_LEAST) : INFINITY;
-}
-
-/* A much shorter prompt is not held for a long one. Our own engine computes both side by side, so less will do there. With any
- * shorter one passing, p99 TTFT is up to a third longer. */
-static bool passes(const struct route_report *report, const struct hold_stream *stream, const struct hold_stream *other)
-{
-    return route_is_in_order(report) ? other->tokens > PASSING_TIMES * stream->tokens
-                                     : size_of(other->tokens) >= size_of(stream->tokens) + PASSING_SIZES;
 }
 
 /* A server that has no room for another adapter lets later prompts pass that adapter's. */
@@ -87,53 +72,45 @@ static bool stands_for(const struct hold_replica *replica, const struct hold_str
            (key->parent == stream->seat.key->parent && fair_is_heavy(key) == fair_is_heavy(stream->seat.key));
 }
 
-static bool would_overtake(const struct hold_stream *stream)
+static uint64_t count_own_waiters(const struct hold_replica *replica, const struct hold_stream *stream)
 {
-    const struct fair_holder *key = stream->seat.key;
-    return key != NULL && key->oldest_us != 0 && since_s(key->oldest_us, stream->came_us) > FAIR_OVERTAKES_S;
+    uint64_t own = 0;
+    LIST_FOR_EACH (node, &replica->sent) {
+        own += stands_for(replica, STREAM_OF(node), stream);
+    }
+    return own;
+}
+
+/* Whoever has no stream at a full replica when a slot is freed loses the turn. So beside others a holder needs twice as many. */
+static bool has_enough_waiters(const struct hold_replica *replica, const struct hold_stream *stream)
+{
+    const uint64_t own = count_own_waiters(replica, stream);
+    const bool has_rivals = route_load_streams(replica->load) > replica->load->report.decode_streams + own + 1;
+    return (double)own >= (has_rivals ? 2 : 1) * slot_waiters(replica, stream);
 }
 
 bool hold_has_enough(const struct hold_replica *replica, const struct hold_stream *stream)
 {
-    const struct route_load *load = replica->load;
     if (skips_adapter(replica, stream)) {
         return true;
     }
-    if (load->report.intake_tokens == 0 || hold_is_idle(replica)) {
+    if (replica->load->report.intake_tokens == 0 || hold_is_idle(replica)) {
         return false;
     }
-    if (would_overtake(stream) || hold_would_be_evicted(replica, stream)) {
+    if (hold_would_be_evicted(replica, stream)) {
         return true;
     }
-    uint64_t own_tokens = 0, own_streams = 0;
-    LIST_FOR_EACH (node, &replica->sent) {
-        const struct hold_stream *other = STREAM_OF(node);
-        if (stands_for(replica, other, stream)) {
-            own_tokens += passes(&load->report, stream, other) ? 0 : other->tokens;
-            own_streams++; /* a short prompt needs a slot like any other */
-        }
+    if (!hold_has_slot(replica)) {
+        return has_enough_waiters(replica, stream);
     }
-    /* Beside others it needs a reserve, since whoever has none there loses the turn. */
-    const bool has_rivals = route_load_streams(load) > load->report.decode_streams + own_streams + 1;
-    const double wanted = (1 + has_rivals) * slot_waiters(replica, stream);
-    if (!hold_has_slot(replica) && (double)own_streams >= wanted) {
-        return true;
-    }
-    return MIN_OF(own_tokens, route_load_queued(load)) >= load->report.intake_tokens;
+    return stream->is_impatient && count_own_waiters(replica, stream) >= SLOT_WAITERS_LEAST;
 }
 
-static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned, uint64_t tokens)
+static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned)
 {
-    if (planned->streams == 0) {
-        return;
-    }
     candidate->streams += planned->streams;
     candidate->queued_tokens += planned->tokens;
     candidate->last.queued_kv_tokens += planned->kv_tokens;
-    for (uint32_t size = size_of(tokens - MIN_OF(candidate->cached_tokens, tokens)) + PASSING_SIZES; size < BATCH_SIZES;
-         size++) {
-        candidate->longer_tokens += planned->by_size[size];
-    }
 }
 
 /* An idle replica to take instead of waiting for the best; ROUTE_NONE: waiting is still better. */
@@ -165,18 +142,15 @@ static size_t find_idle(const struct hold_question *question, size_t best)
     return since_s(stream->passed_us, question->now_us) >= PATIENCE_S + PATIENCE_TIMES * first_s ? idle : ROUTE_NONE;
 }
 
-/* A full replica that is as good as the best, but for its queue. That is others', and the stream would have its turn beside them.
- * Once it holds up later streams of its key, the replica need not be full. */
+/* A replica that is as good as the best but for its queue, and that takes the stream now. A later stream would go there otherwise. */
 static size_t find_turn(const struct hold_question *question, size_t best)
 {
     const struct route_candidate *candidates = question->candidates;
-    const bool is_late = since_s(question->stream->came_us, question->now_us) > FAIR_OVERTAKES_S;
-    for (size_t i = 0; i < question->count && (!hold_has_slot(question->replicas[best]) || is_late); i++) {
+    for (size_t i = 0; i < question->count; i++) {
         const bool is_as_good =
             route_kind(&candidates[i], question->need) <= route_kind(&candidates[best], question->need) &&
             candidates[i].cached_tokens >= candidates[best].cached_tokens && !candidates[i].lags;
-        if (is_as_good && (!hold_has_slot(question->replicas[i]) || is_late) &&
-            !hold_has_enough(question->replicas[i], question->stream)) {
+        if (is_as_good && !hold_has_enough(question->replicas[i], question->stream)) {
             return i;
         }
     }
@@ -196,7 +170,7 @@ static void add_own_knowledge(const struct hold_question *question)
     const struct cost_model *fastest = NULL, *slowest = NULL; /* of the ratings that hold */
     for (size_t i = 0; i < question->count; i++) {
         struct route_candidate *it = &question->candidates[i];
-        add_planned(it, &question->replicas[i]->planned, question->need->tokens);
+        add_planned(it, &question->replicas[i]->planned);
         it->overdue_s = hold_overdue_s(question->replicas[i], question->stream, question->now_us);
         if (bias_of(question, i) == HOLD_TRUE) {
             slowest = slowest == NULL || it->last.cost.token_s > slowest->token_s ? &it->last.cost : slowest;
@@ -294,7 +268,6 @@ bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct h
         const uint64_t from = MIN_OF(MAX_OF(stream->cached_tokens, stream->coming_tokens), end), tokens = end - from;
         best->planned.streams++;
         best->planned.tokens += tokens;
-        best->planned.by_size[size_of(stream->tokens)] += tokens;
         best->planned.kv_tokens += cost_kv_tokens(from, tokens);
     }
     walk->looks[stream->reason] += was_due;

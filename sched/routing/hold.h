@@ -1,19 +1,20 @@
 /* sched/routing/hold: whether a new stream goes to its replica now or waits in the router, and when it is taken back.
  *
- * A stream that is still in the router can go to whichever replica is free first, so a wrong rating costs little.
+ * Prompts wait at their replicas (sched/waiting), so most streams go at once. A router holds a stream only where a replica could not begin it
+ * anyway. It can then go to whichever replica is free first.
  *
  *   the stream is       while                                                     at most
- *   held for BACKLOG    its best replica has enough to stay busy, and would also  until it has passed an idle replica for about as
- *                       with this router's prompts of its tenant and tier alone   long as that would have needed
+ *   held for BACKLOG    its best replica has a few of its holder's streams from   until another replica that is as good takes it, or it has
+ *                       this router, and a full batch or no room for its adapter  passed an idle one for as long as that would have needed
  *   held for CACHES     it begins a conversation, is not small, and its key has   as long as the caller allows
  *                       room nowhere (sched/engine/working_set), partly because
  *                       of its own tenant
  *   taken back          it has had no token for far longer than another replica   HOLD_TAKEN_BACK_MAX times
  *                       would need
  *
- * So each router, tenant and tier always has a prompt at a replica, whose account decides between them. So does a key beside a busier one.
- * Unless a replica is idle, a stream does not go there while one of its key that came FAIR_OVERTAKES_S earlier still waits anywhere.
- * The limits in the last column believe the better of the two replicas' ratings, since either may be wrong. A rating that this router's
+ * So each router, tenant and tier always has a stream at a full replica, whose account decides between them. So does a key beside a busier one.
+ * A key whose clients give up is held as if every batch were full, since only the router knows which of its streams are still worth beginning.
+ * The limits in the last column believe the better of the two replicas' ratings, unless a stream has lately confirmed the worse one. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
  * The caller walks its queue in order. Each stream that stays held for BACKLOG counts as queued at its best replica for those behind
@@ -58,14 +59,15 @@ struct hold_stream {
 /* A replica, as one router sees it. */
 struct hold_replica {
     const struct route_load *load;
-    uint64_t batch_streams; /* 0: not known */
+    uint64_t batch_streams;              /* 0: not known */
+    uint32_t unbegun[BATCH_UNBEGUN_MAX]; /* submits_waiting of its last report */
+    size_t unbegun_count;
     struct working_set_report working_set;
     struct list sent;
     uint64_t served_us; /* when the newest stream was sent that has had its first token */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
     struct hold_planned {
         uint64_t streams, tokens, kv_tokens;
-        uint64_t by_size[BATCH_SIZES];
     } planned; /* zero between two walks */
 };
 

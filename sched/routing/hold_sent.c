@@ -3,11 +3,12 @@
 
 #include "sched/routing/hold_parts.h"
 
-#define BEGUN_TIMES     4.0 /* likewise, if work would be thrown away */
-#define UNBEGUN_S       0.5 /* the patience if none would */
-#define BIAS_TIMES      4.0 /* between a rating and what a stream took */
-#define OVERDUE_TIMES   2.0 /* its prediction, */
-#define OVERDUE_LEAST_S 0.5 /* and so much more */
+#define BEGUN_TIMES     4.0  /* likewise, if work would be thrown away */
+#define UNBEGUN_S       0.5  /* the patience if none would */
+#define BIAS_TIMES      4.0  /* between a rating and what a stream took */
+#define CONFIRMED_S     60.0 /* for which one stream confirms a rating */
+#define OVERDUE_TIMES   2.0  /* its prediction, */
+#define OVERDUE_LEAST_S 0.5  /* and so much more */
 
 /* What the replica's rating fails to explain of the wait there. A stream that waits for room for its adapter delays only its like. */
 double hold_overdue_s(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t now_us)
@@ -75,6 +76,23 @@ bool hold_looks_elsewhere(struct hold_stream *stream, uint64_t now_us)
     return true;
 }
 
+static bool is_unbegun(const struct hold_replica *replica, const struct hold_stream *stream)
+{
+    const uint64_t first = replica->load->report.submits_unbegun;
+    for (size_t i = 0; i < replica->unbegun_count; i++) {
+        if (replica->unbegun[i] == (uint32_t)stream->submit) {
+            return true;
+        }
+    }
+    return first != 0 && stream->submit >= first;
+}
+
+/* One of this router's streams has lately taken about as long there as the rating said. */
+static bool is_confirmed(const struct hold_replica *replica, uint64_t now_us)
+{
+    return replica->served_us != 0 && replica->bias == HOLD_TRUE && since_s(replica->served_us, now_us) < CONFIRMED_S;
+}
+
 bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica *here,
                      const struct hold_replica *there, double first_s, uint64_t now_us)
 {
@@ -89,7 +107,7 @@ bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica
     const double late_s = hold_overdue_s(there, stream, now_us);
     /* With nothing before it, it may be pulling its prefix, which is work too. */
     const bool is_first = hold_has_slot(here) && route_load_queued(here->load) <= stream->tokens;
-    if (is_first || report->submits_unbegun == 0 || stream->submit < report->submits_unbegun) {
+    if (is_first || !is_unbegun(here, stream)) {
         if (report->has_all_streams && hold_has_slot(here) &&
             PATIENCE_TIMES * hold_hope(&there->load->report, report) > 1) {
             return false; /* a sound server is working on it */
@@ -101,5 +119,8 @@ bool hold_takes_back(const struct hold_stream *stream, const struct hold_replica
         return true;
     }
     /* The last move believes the ratings, so that it does not end at a replica that really is slow. */
-    return stream->taken_back + 1 < HOLD_TAKEN_BACK_MAX && waited_s >= PATIENCE_S + PATIENCE_TIMES * (hoped_s + late_s);
+    if (stream->taken_back + 1 >= HOLD_TAKEN_BACK_MAX || is_confirmed(there, now_us)) {
+        return false;
+    }
+    return waited_s >= PATIENCE_S + PATIENCE_TIMES * fmax(hoped_s + late_s - stream->least_s, 0);
 }

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 
-enum { SHARE_PLACES = 20, QUICK_OWN_PLACES = 4, SLOW_OWN_PLACES = 16 };
+enum { SHARE_PLACES = 20, QUICK_OWN_PLACES = 4, SLOW_OWN_PLACES = 32 };
 
 void pace_pass(struct pace *pace, bool somebody_waits, uint64_t now_us)
 {

@@ -7,12 +7,12 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "sched/waiting.h"
 
 /* How much later, shorter prompts lengthen a wait: at most by this share for a stream that waits its turn, and by this
  * multiple of their share for one that passes longer prompts itself. Both are fitted to traces
  * (docs/internals/routing.md). */
-#define OVERTAKING_MAX     0.3
-#define OVERTAKING_SHORTER 6
+#define OVERTAKING_MAX 0.3
 
 #define NEARLY_AS_FAST 1.5
 #define RATED_ALIKE    1.3
@@ -141,10 +141,20 @@ double route_slot_wait_s(const struct route_candidate *candidate, const struct r
            (double)slots;
 }
 
+/* What goes before the stream counts in full. Attention grows with the square of a prompt, so most of it belongs to the longer ones. */
+static double queue_score(const struct route_candidate *candidate)
+{
+    const double queued = (double)queued_by_all(candidate);
+    const double before = 1 - (double)candidate->longer_tokens / fmax(queued, 1);
+    const double tokens_s = prompt_token_s(candidate) * queued;
+    const double attention_s = candidate->last.cost.kv_token_s * (double)candidate->last.queued_kv_tokens;
+    const double before_s = tokens_s * before + attention_s * before * before;
+    return before_s + WAITING_PASSED_SHARE * (tokens_s + attention_s - before_s);
+}
+
 double route_score(const struct route_candidate *candidate, const struct route_need *need)
 {
-    const double queued_s = prompt_token_s(candidate) * (double)queued_by_all(candidate) +
-                            candidate->last.cost.kv_token_s * (double)candidate->last.queued_kv_tokens;
+    const double queued_s = queue_score(candidate);
     const double wait_s = queued_s + route_slot_wait_s(candidate, need) + candidate->overdue_s + candidate->load_s;
     const double dearer_s = 2 * (expense(candidate, need) - own_s(candidate, need));
     return wait_s + 3 * own_s(candidate, need) + candidate->answer_s +
@@ -154,6 +164,7 @@ double route_score(const struct route_candidate *candidate, const struct route_n
 void route_look_ahead(struct route_candidate *candidate, const struct route_load *load, uint64_t tokens)
 {
     const uint64_t lacking = tokens - MIN_OF(candidate->cached_tokens, tokens);
+    candidate->last.queued_kv_tokens = route_load_queued_kv(load);
     candidate->longer_tokens = route_load_longer(load, lacking);
     candidate->unseen_tokens = route_load_unseen(load);
     candidate->overtaking = route_load_overtaking(load, lacking);
@@ -168,12 +179,10 @@ double route_predict(const struct route_candidate *candidate, const struct route
     const uint64_t queued = candidate->queued_tokens + candidate->unseen_tokens;
     const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens) +
                              candidate->unseen_tokens / 2;
-    /* It has half of each step, which the others fill, and waits for the one under way. */
-    const uint64_t shared = (2 * (shorter + own) + step_tokens - 1) / step_tokens * step_tokens + step_tokens / 2;
-    /* Either way, in its turn or as a shorter one: about as much comes meanwhile as is computed. */
-    const double in_turn = (double)queued * (1 + MIN_OF(candidate->overtaking, OVERTAKING_MAX));
-    const double as_shorter = (double)shared * (1 + OVERTAKING_SHORTER * candidate->overtaking) - (double)own;
-    const uint64_t before = route_is_in_order(last) ? queued : (uint64_t)MIN_OF(in_turn, as_shorter);
+    /* It passes the longer ones, but for the step under way. Shorter ones that come meanwhile pass it in turn. */
+    const uint64_t under_way = MIN_OF(queued - shorter, step_tokens / 2);
+    const uint64_t before =
+        (uint64_t)((double)shorter * (1 + MIN_OF(candidate->overtaking, OVERTAKING_MAX))) + under_way;
     const uint64_t steps = last->step_tokens > 0 ? (before + own + step_tokens - 1) / step_tokens : 1;
     const double step_s = route_step_s(last);
     const double read = (double)cost_kv_tokens(cached, own) +

@@ -1,11 +1,12 @@
 /* sched/routing/route: which replica a stream goes to.
  *
- *   score = Q + u + 2·price·u + a
+ *   score = Q + 0.3·P + u + 2·price·u + a
  *
  * All are seconds by the replica's rating, attention included. u is what the stream has to compute there: neither cached, nor quicker
- * fetched from another replica (a token that is fetched counts as the part of its time that this takes). Q is what is queued before it,
- * and its wait for a slot. So Q + u is what the stream waits. The third term is what it costs the fleet: time that goes into tokens
- * which another replica has already is taken from those who come next. a is how much longer its expected answer takes there than at
+ * fetched from another replica (a token that is fetched counts as the part of its time that this takes). Q is what would go before it
+ * (sched/waiting), and its wait for a slot. So Q + u is what the stream waits. P is the queued work that it would pass, and so delay. The
+ * fourth term is what it costs the fleet: time that goes into tokens which another replica has already is taken from those who come next.
+ * a is how much longer its expected answer takes there than at
  * the quickest replica. The lowest wins. A price moves the score by ROUTE_PRICE_S at most, or long prompts would queue at cheap
  * replicas for seconds (docs/internals/routing.md).
  *
@@ -93,8 +94,7 @@ size_t route_kind(const struct route_candidate *candidate, const struct route_ne
 double route_slot_wait_s(const struct route_candidate *candidate, const struct route_need *need);
 double route_score(const struct route_candidate *candidate, const struct route_need *need);
 /* Seconds until the stream's first token there: the steps that this takes, each with what the running streams cost,
- * and the prompts before it with its own. Long prompts leave half of each step to shorter ones (sched/engine/batch),
- * also to those that come while it waits. */
+ * and the prompts before it with its own. Shorter prompts go first (sched/waiting), also those that come while it waits. */
 double route_predict(const struct route_candidate *candidate, const struct route_need *need);
 /* The best candidate's index, or ROUTE_NONE when none has the capacity. */
 size_t route_pick(const struct route_candidate *candidates, size_t count, const struct route_need *need);

@@ -87,6 +87,15 @@ uint64_t route_load_queued(const struct route_load *load)
     return load->report.submits_end > 0 ? load->report.queued_tokens + sent : MAX_OF(load->report.queued_tokens, sent);
 }
 
+uint64_t route_load_queued_kv(const struct route_load *load)
+{
+    uint64_t kv_tokens = load->report.queued_kv_tokens;
+    for (size_t i = 0; i < load->sent_count; i++) {
+        kv_tokens += cost_kv_tokens(0, load->sent[i].tokens) / (load->sent[i].merged + 1);
+    }
+    return kv_tokens;
+}
+
 uint64_t route_load_longer(const struct route_load *load, uint64_t tokens)
 {
     const uint32_t size = size_of(tokens);

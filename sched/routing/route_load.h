@@ -20,7 +20,7 @@
 struct route_report {
     uint64_t queued_tokens;               /* prompt tokens that it has yet to compute, those in its cache left out */
     uint64_t queued_kv_tokens;            /* what attention will read for them, as sched/cost counts it */
-    uint32_t queued_by_size[BATCH_SIZES]; /* shorter prompts go first (sched/engine/batch); zeros: not told */
+    uint32_t queued_by_size[BATCH_SIZES]; /* by the size below which a new prompt passes them; zeros: not told */
     uint64_t streams;                     /* in the batch or waiting */
     uint64_t decode_streams;              /* of them, in the batch */
     uint64_t decode_kv_tokens;            /* what one step of these reads */
@@ -58,7 +58,9 @@ void route_load_sent(struct route_load *load, uint64_t submit, uint64_t tokens);
 void route_load_done(struct route_load *load, uint64_t submit, uint64_t tokens);
 /* Prompt tokens that are to be computed before those of a stream that is sent at this moment. */
 uint64_t route_load_queued(const struct route_load *load);
-/* Of these, those of prompts that lack more than `tokens`, which such a stream need not wait for. */
+/* What attention will read for them. Of the submits that no report has counted, only the new tokens are known. */
+uint64_t route_load_queued_kv(const struct route_load *load);
+/* Of the queued tokens, those of prompts that lack more than `tokens`, which such a stream need not wait for. */
 uint64_t route_load_longer(const struct route_load *load, uint64_t tokens);
 /* Of the prompt tokens that will come later, the share in prompts that are two sizes shorter than such a stream's, or
  * more: those go before it, and before its equals in the queue. 0 to 1. */

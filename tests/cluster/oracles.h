@@ -31,7 +31,7 @@ void oracles_check_fills(void); /* after the last calm */
 enum engines_offer { ENGINES_NONE, ENGINES_BUSY, ENGINES_FREE };
 void engines_look(void);
 void engines_note_new_files(uint64_t weights); /* an operator has said that they replace those at the same path */
-bool engines_have_hung(void); /* some server of this history was stuck for half of its stall limit */
+bool engines_have_hung(void);                  /* some server of this history was stuck for half of its stall limit */
 /* The best of that model's, among those that the request's router knows, reaches and may use for it. */
 enum engines_offer engines_offer(const struct client_request *request, const char *model);
 bool engines_have_worked(const char *model, const char *within); /* so lately that a router may still count on one */

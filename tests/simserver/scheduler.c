@@ -8,6 +8,24 @@
 #define RESERVE_LEAST (0.14 * RESERVE_FIRST)
 enum { RESERVE_STEPS = 600, RESERVE_TOKENS_MAX = 4096, RETRACT_STEPS = 20 };
 
+static uint32_t scale_of(const struct request *request)
+{
+    return MAX_OF(request->rank->server->config.prompt_scale, 1U);
+}
+
+/* The KV memory that its first `count` IDs take, in IDs of a prompt. */
+static uint32_t memory_of(const struct request *request, uint32_t count)
+{
+    const uint32_t of_prompt = MIN_OF(count, request->prompt_tokens);
+    return of_prompt + (count - of_prompt) / scale_of(request);
+}
+
+/* Scaled IDs of an answer fill no blocks of their own. */
+static void share(struct request *request, uint32_t count)
+{
+    blocks_share(request, scale_of(request) > 1 ? MIN_OF(count, request->prompt_tokens) : count);
+}
+
 /* ---- the queue */
 
 static bool goes_after(const struct request *one, const struct request *other)
@@ -39,7 +57,7 @@ static void leave(struct request *request)
 void scheduler_remove(struct request *request)
 {
     if (request->rank != NULL) {
-        blocks_share(request, request->computed);
+        share(request, request->computed);
         leave(request);
     }
 }
@@ -108,8 +126,8 @@ static bool plan_running(struct rank *rank, bool decodes, uint32_t *budget)
         struct request *request = request_of(node);
         const bool stands = request->is_decoding && (!decodes || rank->server->faults.stops_decoding);
         request->planned = stands ? 0 : MIN_OF(request_length(request) - request->computed, *budget);
-        *budget -= request->planned;
-        if (!blocks_grow(request, request->computed + request->planned)) {
+        *budget -= request->is_decoding ? request->planned / scale_of(request) : request->planned;
+        if (!blocks_grow(request, memory_of(request, request->computed + request->planned))) {
             return false;
         }
     }
@@ -180,9 +198,9 @@ static void admit(struct rank *rank, struct request *request, struct found found
     request->is_running = request->has_begun = true;
     request->is_deferred = false;
     request->planned = MIN_OF(request_length(request) - request->computed, budget);
-    CHECK(blocks_grow(request, request->computed + request->planned));
+    CHECK(blocks_grow(request, memory_of(request, request->computed + request->planned)));
     /* In vLLM, the next prompt of the same step already finds these blocks. */
-    blocks_share(request, request->computed + (is_sglang(rank->server) ? 0 : request->planned));
+    share(request, request->computed + (is_sglang(rank->server) ? 0 : request->planned));
 }
 
 /* Returns what is left of the budget. Nobody passes a request that lacks memory. */
@@ -219,7 +237,7 @@ static void plan_as_vllm(struct rank *rank)
     const uint64_t preemptions = rank->counted.preemptions;
     const uint32_t budget = plan_or_preempt(rank, true);
     LIST_FOR_EACH (node, &rank->running) {
-        blocks_share(request_of(node), request_of(node)->computed + request_of(node)->planned);
+        share(request_of(node), request_of(node)->computed + request_of(node)->planned);
     }
     if (rank->counted.preemptions == preemptions || rank->running_count == 0) {
         (void)admit_waiting(rank, budget);
@@ -279,7 +297,8 @@ static void begin_step(struct rank *rank, uint64_t seen_us)
     LIST_FOR_EACH (node, &rank->running) {
         const struct request *request = request_of(node);
         const double kv_s = request->is_decoding ? pace->decode_kv_s : pace->prefill_kv_s;
-        seconds += request->planned * (pace->token_s + kv_s * (request->computed + request->planned / 2.0));
+        const double ids = request->is_decoding ? (double)request->planned / scale_of(request) : request->planned;
+        seconds += ids * (pace->token_s + kv_s * (memory_of(request, request->computed) + request->planned / 2.0));
         tokens += request->planned;
     }
     if (tokens > 0) {
@@ -303,7 +322,7 @@ static void complete(struct request *request, struct figures *counted)
         counted->decoded_tokens += request->planned;
     } else {
         counted->computed_tokens += request->planned;
-        blocks_share(request, request->computed);
+        share(request, request->computed);
     }
     request->planned = 0;
     if (request->computed < request_length(request)) {

@@ -54,15 +54,16 @@ struct simserver_config {
     uint32_t slots, step_tokens;       /* of each rank, like the next two */
     uint32_t pool_tokens, host_tokens; /* of KV memory, and of the tier below it */
     uint32_t context_tokens;           /* it is cut to what the pool holds */
-    uint32_t step_adapters;            /* different ones that can run at once; 0: it loads none */
-    uint32_t event_tokens;             /* in each event after the first, unless a request says otherwise; 0 means 1 */
-    uint32_t segment_bytes;            /* that each token adds to a transcription's answer */
-    bool has_events;                   /* it publishes KV events */
-    bool hides_host;                   /* vLLM's tier is a connector that does not publish its size */
-    bool plans_ahead; /* it plans a step while the one before it runs, as the real ones do by default */
-    bool lists_pairs; /* SGLang with EAGLE or MTP: its events have each token beside its successor */
-    bool lacks_flags; /* SGLang without --retraction-policy=priority and --default-priority-value=5 */
-    bool counts_late; /* only the last event of a chat has its usage */
+    uint32_t prompt_scale; /* of tests/bench/routing: an ID of an answer takes one such part of a prompt's; 0 means 1 */
+    uint32_t step_adapters; /* different ones that can run at once; 0: it loads none */
+    uint32_t event_tokens;  /* in each event after the first, unless a request says otherwise; 0 means 1 */
+    uint32_t segment_bytes; /* that each token adds to a transcription's answer */
+    bool has_events;        /* it publishes KV events */
+    bool hides_host;        /* vLLM's tier is a connector that does not publish its size */
+    bool plans_ahead;       /* it plans a step while the one before it runs, as the real ones do by default */
+    bool lists_pairs;       /* SGLang with EAGLE or MTP: its events have each token beside its successor */
+    bool lacks_flags;       /* SGLang without --retraction-policy=priority and --default-priority-value=5 */
+    bool counts_late;       /* only the last event of a chat has its usage */
     struct simserver_pace pace;
     struct simserver_vocab vocab;
     uint64_t weights;

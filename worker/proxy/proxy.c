@@ -507,6 +507,8 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
     fair_pass(&proxy->account, (double)passed_us / 1e6);
     proxy->ends_per_s *= exp(-(double)passed_us / 1e6);
     pause_find_urgent(&proxy->account);
+    proxy_note_progress(proxy);
+    proxy_make_way(proxy);
     for (uint32_t left = proxy->account.all.seats; proxy_make_room(proxy) && left > 0; left--) {
         send_waiting(proxy);
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "sched/waiting.h"
 #include "worker/kinds/policy.h"
 #include "worker/proxy/proxy_ranks.h"
 
@@ -267,22 +268,14 @@ static uint32_t slots_now(const struct proxy *proxy)
     return slots > 0 ? slots + proxy->intake.deferred_streams : 0;
 }
 
-/* Whoever has no prompt here when the server wants one loses the turn. Equals lose alike, but a larger share needs one in reserve. */
-static uint64_t reserve_tokens(const struct proxy *proxy)
+/* A prompt that has made way would lose its progress elsewhere. One that stands in the queue of a full server has none. */
+static void count_prompt(const struct proxy *proxy, const struct entry *entry, struct batch_load *load)
 {
-    const struct fair_claim *first = NULL;
-    bool are_equal = true;
-    uint64_t tokens = 0;
-    if (proxy->account.keys < 2) {
-        return 0;
+    const bool waits = entry->seat.state == FAIR_WAITS || intake_stands(&proxy->intake, &entry->intake);
+    intake_count(&proxy->intake, &entry->intake, waiting_passable_share(&entry->seat), load);
+    if (waits && entry->first_end == 0 && !entry->has_progress) {
+        batch_load_add_unbegun(load, entry->stream.request.stream.handle);
     }
-    LIST_FOR_EACH (node, &proxy->account.seats) {
-        const struct entry *entry = LIST_ENTRY(node, struct entry, seat.node);
-        first = first != NULL ? first : &entry->seat.claim;
-        are_equal &= entry->seat.claim.tier == first->tier && entry->seat.claim.weight == first->weight;
-        tokens += entry->intake.tokens;
-    }
-    return are_equal ? 0 : intake_tokens(&proxy->intake) + tokens / proxy->account.all.seats;
 }
 
 /* Streams and prompts are counted by what was sent and what came back, which is newer than what the server has published. */
@@ -291,20 +284,20 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
     struct batch_load *load = &out->batch;
     const struct speed *speed = &proxy->intake.speed;
     uint64_t blocks = 0;
-    *out = (struct engine_load){
-        .step = proxy->step,
-        .cost = intake_cost(&proxy->intake),
-        .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
-        .slowdown = speed_slowdown(speed),
-        .batch_streams = slots_now(proxy),
-        .slots = proxy_known_slots(proxy),
-        .host_tokens = (uint64_t)((double)proxy->info.pool_tokens * proxy->target->facts.host_pools),
-        .record = rating_record(&speed->rating),
-        .has_all_streams = intake_has_all_streams(&proxy->intake),
-        .has_few_samples = speed_has_few_samples(speed),
-        .fatal_tokens = proxy->fatal_tokens,
-        .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) + reserve_tokens(proxy) : 0,
-        .begun_handle = proxy->begun_handle};
+    *out = (struct engine_load){.step = proxy->step,
+                                .cost = intake_cost(&proxy->intake),
+                                .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
+                                .slowdown = speed_slowdown(speed),
+                                .batch_streams = slots_now(proxy),
+                                .slots = proxy_known_slots(proxy),
+                                .host_tokens =
+                                    (uint64_t)((double)proxy->info.pool_tokens * proxy->target->facts.host_pools),
+                                .record = rating_record(&speed->rating),
+                                .has_all_streams = intake_has_all_streams(&proxy->intake),
+                                .has_few_samples = speed_has_few_samples(speed),
+                                .fatal_tokens = proxy->fatal_tokens,
+                                .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) : 0,
+                                .begun_handle = proxy->begun_handle};
     for (size_t i = 0; i < proxy->adapters.count; i++) {
         out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
     }
@@ -322,11 +315,11 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
         if (decodes) {
             load->decode_kv_tokens += tokens;
         } else {
-            intake_count(&proxy->intake, &entry->intake, load);
+            count_prompt(proxy, entry, load);
         }
     }
     LIST_FOR_EACH (node, &proxy->waiting) {
-        intake_count(&proxy->intake, &entry_of(node)->intake, load);
+        count_prompt(proxy, entry_of(node), load);
     }
     load->running -= MIN_OF(proxy->intake.paused, load->running);
     load->running = proxy->account.is_full && out->batch_streams > 0 ? MIN_OF(load->running, proxy_known_slots(proxy))

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "proto/quotation.h"
+#include "sched/waiting.h"
 
 void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
 {
@@ -10,7 +11,8 @@ void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)
     const size_t cached = mirror_cached_tokens(proxy->mirror, known->cache_key, known->ids, known->ids_count);
     entry->found_tokens = (uint32_t)cached;
     entry->found_us = proxy->now_us;
-    intake_find(&entry->intake, known->ids_count, entry->found_tokens + entry->pulled_tokens);
+    intake_find(&entry->intake, known->ids_count,
+                MAX_OF(entry->found_tokens + entry->pulled_tokens, entry->kept_tokens));
 }
 
 bool proxy_has_kv_events(const struct proxy *proxy)
@@ -73,6 +75,7 @@ void proxy_wait(struct proxy *proxy, struct entry *entry)
     const struct cost_model cost = rating_model(&proxy->intake.speed.rating, 1);
     proxy_guess_prefix(proxy, entry);
     entry->seat.cost_s = cost_prefill_s(&cost, entry->intake.cached_tokens, entry->intake.tokens);
+    waiting_set_prefill(&entry->seat, entry->seat.cost_s);
     fair_set(&entry->seat, FAIR_WAITS, entry->stream.request.stream.ids_count + entry->stream.image_tokens);
     list_push_back(&proxy->waiting, &entry->node);
 }
@@ -88,10 +91,8 @@ void proxy_enqueue(struct proxy *proxy, const struct engine_request *request, co
     proxy->uploads_bytes += extras->bytes;
     entry->stream.data_rank = PROXY_ANY_RANK;
     entry->priority = request->stream.priority;
-    entry->seat = (struct fair_seat){
-        .claim = request->stream.claim,
-        .rank = fair_rank(&proxy->account, &request->stream.claim, entry->priority, request->stream.handle)};
-    fair_enter(&proxy->account, &entry->seat);
+    entry->seat = (struct fair_seat){.claim = request->stream.claim};
+    waiting_enter(&proxy->account, &entry->seat, entry->priority, request->stream.handle);
     proxy_wait(proxy, entry);
     CHECK(map_put_u64(&proxy->by_handle, request->stream.handle, entry) == STATUS_OK);
 }

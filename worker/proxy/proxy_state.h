@@ -68,6 +68,8 @@ struct entry {
     bool had_no_queue;         /* no other prompt was being computed when it was sent */
     bool shares_prompt;        /* with one that was */
     uint32_t pulled_tokens;    /* of its cached ones, those that it is to pull */
+    bool has_progress;         /* its prompt has made way after the server had begun it, */
+    uint32_t kept_tokens;      /* and a server without KV events is thought to have kept so much */
     uint32_t first_end;        /* the number of its ids after the first event that had some; 0: there was none */
     uint64_t batch_tokens;     /* of all streams in the server, when it was sent */
     uint64_t since_us;         /* of its fault, or of its last ids */

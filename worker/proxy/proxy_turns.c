@@ -5,13 +5,15 @@
 
 #include "base/check.h"
 #include "sched/engine/pause.h"
+#include "sched/waiting.h"
 #include "worker/proxy/proxy_adapters.h"
 #include "worker/proxy/proxy_costs.h"
 
 #define STALLED_STEPS_LEAST 3.0
 #define STALLED_STEPS_MOST  30.0 /* a step that is all waste then costs 3 % of the server's time */
 #define STEP_WAIT_S         1.0
-#define LATELY_FULL_S       (2.0 * FAIR_OVERTAKES_S)
+#define LATELY_FULL_S       30.0
+#define ADAPTER_WAIT_S      30.0
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -88,7 +90,7 @@ static bool would_starve_adapter(const struct proxy *proxy, const struct entry *
     LIST_FOR_EACH (node, &proxy->sent) {
         const struct entry *other = entry_of(node);
         if (other->intake.is_deferred && other->seat.claim.tier <= entry->seat.claim.tier &&
-            other->seat.served_s + 2 * FAIR_OVERTAKES_S < entry->seat.served_s) {
+            other->seat.served_s + ADAPTER_WAIT_S < entry->seat.served_s) {
             return memcmp(other->stream.request.adapter, own->adapter, sizeof(own->adapter)) != 0;
         }
     }
@@ -143,23 +145,7 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
 {
     const struct fair_seat *other =
         proxy->account.is_full && proxy->target->facts.slots == 0 ? fair_next(&proxy->account, starts, NULL) : NULL;
-    return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat);
-}
-
-/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance. So does
- * a queue that fills whole steps. A small holder does not wait for all that a large equal has there. */
-static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
-{
-    if (proxy->account.is_full || list_empty(&proxy->intake.prompts)) {
-        return false;
-    }
-    const struct entry *last = LIST_ENTRY(proxy->intake.prompts.prev, struct entry, intake.node);
-    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens ||
-                               intake_fills_steps(&proxy->intake);
-    if (!may_take_long || entry->priority == 0 || last->intake.priority != entry->priority) {
-        return false;
-    }
-    return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
+    return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat, 0);
 }
 
 /* For how long prompts may keep the answers waiting. A step for the answers wastes the part of the batch that is empty. */
@@ -189,7 +175,7 @@ static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
     LIST_FOR_EACH (node, &intake->prompts) {
         const struct intake_stream *prompt = LIST_ENTRY(node, struct intake_stream, node);
         if (prompt->priority <= entry->stream.request.stream.priority) {
-            intake_count(intake, prompt, &ahead);
+            intake_count(intake, prompt, 0, &ahead);
         }
     }
     const double stalled_s = (double)(proxy->now_us - MAX_OF(speed->stepped_us, intake->emptied_us)) / 1e6;
@@ -216,9 +202,6 @@ struct entry *proxy_take_turn(struct proxy *proxy)
     if (entry->stream.extras.beside_tokens > 0 &&
         proxy_batch(proxy, entry).beside > entry->stream.extras.beside_tokens) {
         return NULL;
-    }
-    if (passes_backlog(proxy, entry)) {
-        request->stream.priority = MIN_OF(request->stream.priority, (uint8_t)(entry->priority - 1));
     }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
         return NULL;
@@ -248,6 +231,60 @@ static void take_back(struct proxy *proxy, struct entry *entry)
     entry->stream.request.stream.priority = entry->priority;
     proxy_withdraw(proxy, entry);
     proxy_wait(proxy, entry);
+}
+
+/* Scores and images are computed again in full, and a pull would be lost. */
+static bool can_resume_prompt(const struct entry *entry)
+{
+    const struct proxy_stream *stream = &entry->stream;
+    return entry->first_end == 0 && !stream->request.scores_prompt && !stream->extras.has_media &&
+           stream->source.port == 0;
+}
+
+/* The proxy can follow the progress of only one prompt at a time, and so of no server with several ranks. */
+static bool can_make_way(const struct proxy *proxy)
+{
+    const struct intake *intake = &proxy->intake;
+    if (!proxy->target->caches || proxy->target->embeds || intake->speed.last.ranks > 1) {
+        return false;
+    }
+    return !proxy->account.is_full && !intake->is_full;
+}
+
+static void close_prompt(struct proxy *proxy, struct entry *entry)
+{
+    const double done = 1 - intake_share_left(&proxy->intake, &entry->intake);
+    entry->has_progress |= done > 0;
+    if (!proxy_has_kv_events(proxy)) {
+        entry->kept_tokens = entry->intake.cached_tokens + (uint32_t)(done * entry->intake.tokens);
+    }
+    entry->seat.cost_s = entry->seat.left_s; /* the account gives back only that */
+    take_back(proxy, entry);
+}
+
+void proxy_make_way(struct proxy *proxy)
+{
+    struct entry *next = list_empty(&proxy->waiting) ? NULL : entry_at(fair_next(&proxy->account, can_go, proxy));
+    if (next == NULL || !can_make_way(proxy) || intake_wants(&proxy->intake, next->priority)) {
+        return;
+    }
+    LIST_FOR_EACH (node, &proxy->intake.prompts) {
+        struct entry *entry = LIST_ENTRY(node, struct entry, intake.node);
+        const double left_s = entry->seat.left_s;
+        if (can_resume_prompt(entry) && left_s > RATING_INTAKE_S &&
+            waiting_makes_way(&entry->seat, &next->seat, left_s)) {
+            close_prompt(proxy, entry);
+            proxy->account.urgent = &next->seat;
+        }
+    }
+}
+
+void proxy_note_progress(struct proxy *proxy)
+{
+    LIST_FOR_EACH (node, &proxy->intake.prompts) {
+        struct entry *entry = LIST_ENTRY(node, struct entry, intake.node);
+        waiting_set_prefill(&entry->seat, intake_share_left(&proxy->intake, &entry->intake) * entry->seat.cost_s);
+    }
 }
 
 void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)

@@ -153,9 +153,15 @@ uint64_t shell_host_tokens(const struct shell *shell)
     return shell->load.host_tokens + shell->tier.blocks * KV_BLOCK_TOKENS;
 }
 
-/* A tier holds copies of what the pool has, so the larger of the two counts. */
+/* A weighing visits every conversation. So it waits for a time that grows with their number, and its cost in a second is bounded.
+ * A tier holds copies of what the pool has, so the larger of the two counts. */
 void shell_weigh_conversations(struct shell *shell, uint64_t now_us)
 {
+    enum { US_PER_CONVERSATION = 250 };
+    if (now_us < shell->weigh_us) {
+        return;
+    }
+    shell->weigh_us = now_us + (US_PER_CONVERSATION * shell->working_set.conversations.count);
     const uint64_t cache_tokens = MAX_OF(shell->info.pool_tokens, shell_host_tokens(shell));
     working_set_report(&shell->working_set, cache_tokens, &shell->load.cost, now_us, &shell->working);
 }
@@ -176,6 +182,7 @@ static void begin_stream(struct shell *shell, struct shell_router *router, const
                                     .router = router,
                                     .stream = submit->stream,
                                     .attempt = submit->attempt,
+                                    .submit = router->credits.taken,
                                     .came_us = loop_now_us(&shell->loop),
                                     .alone = submit->alone,
                                     .is_probe = submit->is_probe};
@@ -412,6 +419,19 @@ static uint64_t first_after(const struct shell *shell, const struct shell_router
     return router->credits.taken + 1 - MIN_OF(uncounted, router->credits.taken);
 }
 
+/* Returns how many of the router's submits wait although later ones have begun. */
+static size_t find_passed(const struct shell *shell, const struct shell_router *router,
+                          uint32_t submits[BATCH_UNBEGUN_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < shell->load.batch.unbegun_count; i++) {
+        const struct shell_stream *stream = map_get_u64(&shell->streams, shell->load.batch.unbegun[i]);
+        if (stream != NULL && stream->router == router && stream->handle <= shell->load.begun_handle)
+            submits[count++] = (uint32_t)stream->submit;
+    }
+    return count;
+}
+
 static void send_load(struct shell *shell, struct shell_router *router)
 {
     const struct quiet_load brief = {.step = shell->load.step,
@@ -426,6 +446,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
     const struct pulls *pulls = shell_pulls(shell);
     const bool has_rested = shell->streams.count == 0 && loop_now_us(&shell->loop) >= shell->ended_us + RATING_REST_US;
     const struct cost_model *cost = has_rested ? &shell->load.rested : &shell->load.cost;
+    uint32_t passed[BATCH_UNBEGUN_MAX];
     struct working_set_report working = shell->working;
     working_set_leave_room(&working, router->room_turn);
     const struct proto_load load = {
@@ -455,6 +476,8 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .step_tokens = shell->load.prompt_room,
         .submits_uncounted = first_after(shell, router, shell->load_handle),
         .submits_unbegun = first_after(shell, router, shell->load.begun_handle),
+        .submits_waiting = passed,
+        .submits_waiting_count = find_passed(shell, router, passed),
         .intake_tokens = shell->load.intake_tokens,
         .batch_streams = shell->load.batch.is_full ? shell->load.batch.running : shell->load.batch_streams,
         .has_all_streams = shell->load.has_all_streams,

@@ -311,8 +311,7 @@ static void on_drain(struct loop_timer *timer)
     const bool busy = shell->streams.count > 0 || lends;
     shell->idle_since_us = busy ? now_us : shell->idle_since_us;
     if (!busy && shell->peers != NULL && shell->drain_until_us > 1 &&
-        now_us <
-            MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_US) + store_lend_us(shell))
+        now_us < MIN_OF(shell->idle_since_us + SERVER_LEND_US, shell->drain_begin_us + DRAIN_US) + store_lend_us(shell))
         return;
     if (!busy && now_us - shell->idle_since_us >= (pulls != NULL ? (uint64_t)LEND_US : 0)) {
         stop_runner(shell);

@@ -56,6 +56,7 @@ struct shell_stream {
     uint64_t handle;             /* the engine's name of it */
     struct shell_router *router; /* NULL: its channel has closed, nobody is told any more */
     uint64_t stream, attempt;    /* the router's names of it */
+    uint64_t submit;             /* its number among that router's submits */
     uint64_t came_us;
     uint64_t conversation; /* in the working set */
     bool cancelled;        /* nobody wants it, as far as the loop has heard */
@@ -133,7 +134,8 @@ struct shell {
     struct keep keep;                     /* streams that another router may ask for */
     struct working_set working_set;
     size_t rounds;                     /* of reports to all routers */
-    struct working_set_report working; /* as of the last tick */
+    struct working_set_report working; /* as of the last weighing */
+    uint64_t weigh_us;                 /* when the next one is due */
     uint64_t ended_us;                 /* the last stream */
     uint64_t ready_us;                 /* since when */
     bool has_siblings;                 /* other replicas of the model serve */

@@ -441,6 +441,7 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
                                     .step = it->stands_still ? it->step : ++it->step,
                                     .running = it->running,
                                     .batch_streams = it->slots_now,
+                                    .step_base_s = it->step_base_s,
                                     .step_token_s = 1e-3,
                                     .blocks_total = it->blocks,
                                     .kv_sequence = it->kv_sequence,

@@ -72,6 +72,7 @@ struct lab_engine {
     uint64_t submits_uncounted; /* as its loads say */
     uint64_t idle_ms;           /* likewise */
     uint64_t intake_tokens, queued_tokens, submits_unbegun; /* likewise */
+    double step_base_s;                                     /* likewise */
     uint64_t fatal_tokens;
     uint64_t conversations_room;
     uint32_t conversations_tenant;

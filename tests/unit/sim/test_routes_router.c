@@ -73,7 +73,9 @@ static void saturated_replicas_are_rated_alike_and_kept_busy(void **state)
         make_trace(seed, 8, false);
         const struct sim_result result = play(config, POLICY_SHOAL);
         assert_in_range(100 * result.rating_spread, 100, 150);
-        assert_true(result.span_s <= 1.02 * play(yardstick, POLICY_SOONEST).span_s);
+        /* Long prompts go last, so a replica may just have begun the longest one when the others run out. */
+        const double longest_s = cost_prefill_s(&servers.step, 0, 2000) + (servers.step.base_s * 2000 / 128);
+        assert_true(result.span_s <= play(yardstick, POLICY_SOONEST).span_s + longest_s);
     }
 }
 

@@ -15,6 +15,7 @@
 #define WORK_EXCUSES 1.2
 #define SLOWER_TIMES 1.15
 #define SLOWER_S     0.1
+#define COUNTED_MAX  0.25 /* of waste or regret: even bare servers can tip into evicting everything */
 #define OVERTAKEN_S  30.0 /* beyond that of the direct run */
 
 enum { JUDGED_REQUESTS = 50 };
@@ -174,13 +175,12 @@ static bool is_for_a_gain(const struct load *load, const struct harm *harm, unsi
     return harm->work >= WORK_EXCUSES || gain_of_smaller_s(load, harm, loser) > fmax(-gain_s(harm, loser), 0);
 }
 
-static void note_worse(struct harm *harm, double factor, const char *who, const char *what, bool lets_smaller_gain)
+static void note_worse(struct harm *harm, double factor, const char *who, const char *what)
 {
     if (factor > harm->factors[HARM_WORSE]) {
         harm->factors[HARM_WORSE] = factor;
         harm->who = who;
         harm->what = what;
-        harm->lets_smaller_gain = lets_smaller_gain;
     }
 }
 
@@ -193,14 +193,87 @@ static void judge_kind(const struct load *load, struct harm *harm, unsigned kind
         return;
     }
     const double bound_s = direct->overtaken_s + OVERTAKEN_S + (harm->has_held ? HOLD_CACHES_S : 0);
-    note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken", false);
+    note_worse(harm, shoal->overtaken_s / bound_s, name, "overtaken");
     for (size_t i = 0; i < HARM_TIMES && !is_for_a_gain(load, harm, kind); i++) {
         if (i == HARM_GAP && direct->finished < MIN_OF(direct->requests, (unsigned)JUDGED_REQUESTS)) {
             continue; /* most were given up, and too few answers are left to compare with */
         }
-        note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i],
-                   gain_of_smaller_s(load, harm, kind) > 0);
+        note_worse(harm, shoal->p90_s[i] / (SLOWER_TIMES * direct->p90_s[i] + SLOWER_S), name, time_names[i]);
     }
+}
+
+/* ---- the three means */
+
+/* The kinds that share their keys. */
+struct owner {
+    const struct load_kind *kind; /* any of them; NULL: there is no such owner */
+    unsigned requests, keys;
+    double held_s;                /* of what was short, in the direct run */
+    double finished[2], all_s[2]; /* through shoal, and directly */
+};
+
+static void find_owners(const struct load *load, const struct harm *harm, struct owner owners[LOAD_KINDS_MAX])
+{
+    for (unsigned i = 0; i < load->kinds_count; i++) {
+        const struct harm_got *runs[] = {&harm->shoal[i], &harm->direct[i]};
+        struct owner *owner = &owners[load->kinds[i].owner];
+        owner->kind = &load->kinds[i];
+        owner->requests += harm->direct[i].requests;
+        owner->keys = MAX_OF(MAX_OF(owner->keys, harm->direct[i].keys), 1U);
+        owner->held_s += harm->direct[i].held_s[short_resource(harm)];
+        for (size_t run = 0; run < COUNT_OF(runs); run++) {
+            owner->finished[run] += runs[run]->finished;
+            owner->all_s[run] += runs[run]->mean_s * MAX_OF(runs[run]->finished, 1U);
+        }
+    }
+}
+
+/* It is in the load's highest tier, and neither its tenant nor its keys had more than an equal share of what was short. */
+static bool is_protected(const struct owner owners[LOAD_KINDS_MAX], const struct owner *own)
+{
+    double tier_s = 0;
+    double tenant_s = 0;
+    unsigned tenants = 0; /* a bit for each */
+    unsigned tenant_keys = 0;
+    for (const struct owner *it = owners; it < owners + LOAD_KINDS_MAX; it++) {
+        if (it->kind == NULL || class_of(it->kind) > class_of(own->kind)) {
+            continue;
+        }
+        if (class_of(it->kind) < class_of(own->kind)) {
+            return false;
+        }
+        tier_s += it->held_s;
+        tenants |= 1U << it->kind->tenant;
+        if (it->kind->tenant == own->kind->tenant) {
+            tenant_s += it->held_s;
+            tenant_keys += it->keys;
+        }
+    }
+    const double rounding = 1.001;
+    return tenant_s <= rounding * tier_s / __builtin_popcount(tenants) &&
+           own->held_s / own->keys <= rounding * tenant_s / tenant_keys;
+}
+
+static void score(const struct load *load, struct harm *harm)
+{
+    struct owner owners[LOAD_KINDS_MAX] = {0};
+    double worst = 1;
+    double log_sum = 0;
+    unsigned count = 0;
+    find_owners(load, harm, owners);
+    for (const struct owner *it = owners; it < owners + LOAD_KINDS_MAX; it++) {
+        if (it->requests < JUDGED_REQUESTS || !is_protected(owners, it)) {
+            continue;
+        }
+        const double shoal_s = it->all_s[0] / fmax(it->finished[0], 1) + SLOWER_S;
+        const double direct_s = it->all_s[1] / fmax(it->finished[1], 1) + SLOWER_S;
+        worst = fmax(worst, shoal_s / direct_s);
+        log_sum += log(fmin(fmax(shoal_s / direct_s, 0.5), 2));
+        count++;
+    }
+    harm->waste = fmin(fmax(1 - harm->work, 0), COUNTED_MAX);
+    harm->regret = fmin(worst - 1, COUNTED_MAX);
+    harm->log_time = count > 0 ? log_sum / count : (double)NAN;
 }
 
 struct harm harm_judge(const struct load *load)
@@ -228,22 +301,10 @@ struct harm harm_judge(const struct load *load)
     for (size_t i = 0; i < shoal.requests.count; i++) {
         harm.factors[HARM_BILL] = fmax(harm.factors[HARM_BILL], bill_factor(&shoal.requests.items[i]));
     }
+    score(load, &harm);
     ARRAY_FREE(&shoal.requests);
     ARRAY_FREE(&direct.requests);
     return harm;
-}
-
-bool harm_is_by_shares(struct load load, const struct harm *harm)
-{
-    if (harm->factors[HARM_WORSE] <= 1 || !harm->lets_smaller_gain || load.is_floor) {
-        return false;
-    }
-    for (struct load_kind *kind = load.kinds; kind < load.kinds + load.kinds_count; kind++) {
-        kind->owner = class_of(kind);
-        kind->keys = 1;
-        kind->tenant = 0;
-    }
-    return harm_judge(&load).factors[HARM_WORSE] <= 1;
 }
 
 void harm_print(const struct load *load, const struct harm *harm)
@@ -262,20 +323,4 @@ void harm_print(const struct load *load, const struct harm *harm)
         printf(", mean %.1f/%.1f; %u shed, %u paused, %u overbilled\n", shoal->mean_s, direct->mean_s, shoal->shed,
                shoal->interrupted, shoal->overbilled);
     }
-}
-
-struct load harm_shrink(struct load load, enum harm_rule rule)
-{
-    const double least = (1 + harm_judge(&load).factors[rule]) / 2;
-    for (unsigned way = 0, in_vain = 0; in_vain < LOAD_SHRINKS;) {
-        struct load smaller = load;
-        if (load_shrink(&smaller, way) && harm_judge(&smaller).factors[rule] > least) {
-            load = smaller;
-            in_vain = 0;
-        } else {
-            way = (way + 1) % LOAD_SHRINKS;
-            in_vain++;
-        }
-    }
-    return load;
 }

@@ -29,14 +29,14 @@ struct harm {
     double factors[HARM_RULES]; /* by which each rule's limit is exceeded; up to 1, the rule holds */
     bool has_held;
     const char *who, *what; /* the kind and the figure that decide HARM_WORSE */
-    bool lets_smaller_gain; /* smaller holders of its tier gain at that kind's cost, but fewer seconds than it loses */
+    /* What a load adds to the three means of docs/internals/waiting.md. */
+    double waste;  /* the share of the direct run's work that is lacking */
+    double regret; /* by which the worst protected holder takes longer to finish */
+    double
+        log_time; /* the mean logarithm of those holders' times to finish, over the direct ones; NAN: there are none */
 };
 
 struct harm harm_judge(const struct load *load);
-/* Whether it is the shares of rules.h that break HARM_WORSE: smaller holders gain, and the rule holds if each tier has only one key. */
-bool harm_is_by_shares(struct load load, const struct harm *harm);
 void harm_print(const struct load *load, const struct harm *harm);
-/* The simplest load that load_shrink reaches, and that still exceeds the rule's limit by half as much. */
-struct load harm_shrink(struct load load, enum harm_rule rule);
 
 #endif

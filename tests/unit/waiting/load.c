@@ -75,7 +75,7 @@ static void draw_owner(struct rng *rng, struct load *load, unsigned number)
     }
 }
 
-struct load load_draw(uint64_t seed)
+struct load load_draw_steady(uint64_t seed)
 {
     struct rng rng;
     rng_init(&rng, seed);
@@ -94,84 +94,40 @@ struct load load_draw(uint64_t seed)
     return load;
 }
 
+struct load load_draw(uint64_t seed)
+{
+    struct load load = load_draw_steady(seed);
+    struct rng rng;
+    rng_init(&rng, ~seed);
+    if (rng_below(&rng, 4) == 0) {
+        load.fleet.slow_servers = load.fleet.replicas / 2;
+    }
+    const double capacity = 1 - load.fleet.slow_servers / 2.0 / load.fleet.replicas;
+    for (struct load_kind *kind = load.kinds; kind < load.kinds + load.kinds_count; kind++) {
+        kind->per_s *= capacity;
+        if (rng_below(&rng, 4) == 0) {
+            kind->burst = (unsigned)between(&rng, 1, 1 + 10 * kind->per_s);
+        }
+        if (rng_below(&rng, 4) == 0) {
+            kind->system_tokens = (uint32_t)between(&rng, 32, 256);
+        }
+    }
+    return load;
+}
+
 void load_print(const struct load *load)
 {
     static const char *const tiers[] = {
         [PROTO_TIER_DEFAULT] = "default", [PROTO_TIER_PRIORITY] = "priority", [PROTO_TIER_FLEX] = "flex"};
     const struct world *fleet = &load->fleet;
-    printf("  %.0f s, %u routers, %u %s%s: %u slots, %u + %u tokens, %u adapters in a step\n", load->seconds,
+    printf("  %.0f s, %u routers, %u %s%s (%u slow): %u slots, %u + %u tokens, %u adapters in a step\n", load->seconds,
            fleet->routers, fleet->replicas, fleet->is_attached ? "attached " : "",
-           fleet->server_kind == SIMSERVER_VLLM ? "vLLM" : "SGLang", fleet->slots, fleet->pool_tokens,
-           fleet->host_tokens, fleet->step_adapters);
+           fleet->server_kind == SIMSERVER_VLLM ? "vLLM" : "SGLang", fleet->slow_servers, fleet->slots,
+           fleet->pool_tokens, fleet->host_tokens, fleet->step_adapters);
     for (const struct load_kind *kind = load->kinds; kind < load->kinds + load->kinds_count; kind++) {
-        printf("  %-11s %.3g %s, %u -> %u tokens, %s, tenant %u, %u keys of owner %u\n", kind->name,
-               kind->clients + kind->per_s, kind->clients > 0 ? "clients" : "a second", kind->prompt_tokens,
-               kind->answer_tokens, tiers[kind->tier], kind->tenant, MAX_OF(kind->keys, 1U), kind->owner);
-    }
-}
-
-/* ---- shrinking */
-
-static bool lower(unsigned *value, unsigned to)
-{
-    const bool is_lower = to < *value;
-    *value = MIN_OF(*value, to);
-    return is_lower;
-}
-
-static void scale(struct load_kind *kind, double times)
-{
-    kind->per_s *= times;
-    kind->clients = (unsigned)ceil(kind->clients * times);
-}
-
-static bool shrink_kind(struct load *load, struct load_kind *kind, unsigned way)
-{
-    if (way == 0) {
-        *kind = load->kinds[load->kinds_count - 1];
-        return lower(&load->kinds_count, MAX_OF(load->kinds_count - 1, 1U));
-    }
-    if (way == 1) {
-        return lower(&kind->keys, 1);
-    }
-    if (kind->clients + kind->per_s * load->seconds < 2) {
-        return false;
-    }
-    scale(kind, 0.5);
-    return true;
-}
-
-bool load_shrink(struct load *load, unsigned way)
-{
-    struct world *fleet = &load->fleet;
-    const unsigned half = (fleet->replicas + 1) / 2;
-    const bool was_attached = fleet->is_attached;
-    const bool was_sglang = fleet->server_kind == SIMSERVER_SGLANG;
-    switch (way) {
-    case 0:
-        for (unsigned i = 0; i < load->kinds_count; i++) {
-            scale(&load->kinds[i], (double)half / fleet->replicas);
-        }
-        return lower(&fleet->replicas, half);
-    case 1:
-        return lower(&fleet->routers, 1);
-    case 2:
-        return lower(&fleet->host_tokens, 0);
-    case 3:
-        fleet->is_attached = fleet->hides_slots = false;
-        return was_attached;
-    case 4:
-        fleet->server_kind = SIMSERVER_VLLM;
-        return was_sglang;
-    case LOAD_SHRINKS - 1:
-        if (load->seconds < 100) {
-            return false;
-        }
-        load->seconds /= 2;
-        return true;
-    default:
-        way -= 5;
-        return way % LOAD_KINDS_MAX < load->kinds_count &&
-               shrink_kind(load, &load->kinds[way % LOAD_KINDS_MAX], way / LOAD_KINDS_MAX);
+        printf("  %-11s %.3g %s, bursts of %u, %u + %u -> %u tokens, %s, tenant %u, %u keys of owner %u\n", kind->name,
+               kind->clients + kind->per_s, kind->clients > 0 ? "clients" : "a second", MAX_OF(kind->burst, 1U),
+               kind->system_tokens, kind->prompt_tokens, kind->answer_tokens, tiers[kind->tier], kind->tenant,
+               MAX_OF(kind->keys, 1U), kind->owner);
     }
 }

@@ -14,10 +14,12 @@ struct load_kind {
     uint32_t prompt_tokens, answer_tokens;
     uint32_t turns, turn_tokens; /* of a conversation, and what each later turn adds to the last answer; 0: one turn */
     double pause_s;
-    double patience_s; /* for a first token; 0: no limit */
-    unsigned clients;  /* who begin one conversation after another, */
-    double per_s;      /* or else the rate at which clients come for one */
-    bool is_batch;     /* its clients are the lines that may be open; directly, a script sends them */
+    double patience_s;      /* for a first token; 0: no limit */
+    unsigned clients;       /* who begin one conversation after another, */
+    double per_s;           /* or else the rate at which clients come for one */
+    bool is_batch;          /* its clients are the lines that may be open; directly, a script sends them */
+    unsigned burst;         /* so many clients come at once, at that rate in all; 0 means 1 */
+    uint32_t system_tokens; /* with which all of its conversations begin, before their prompt_tokens */
     unsigned first_adapter, adapters;
     unsigned owner; /* below LOAD_KINDS_MAX; kinds with the same owner share their keys, tenant and tier */
     unsigned keys;  /* 0 means 1 */
@@ -34,11 +36,8 @@ struct load {
     bool is_floor;   /* the bare servers, at the next timing, take the place of shoal */
 };
 
-struct load load_draw(uint64_t seed);
+struct load load_draw_steady(uint64_t seed); /* equal servers, no bursts, and no system prompts */
+struct load load_draw(uint64_t seed);        /* the same load, to which the seed may add those */
 void load_print(const struct load *load);
-
-enum { LOAD_SHRINKS = 6 + 3 * LOAD_KINDS_MAX };
-/* Makes the load simpler in one of those ways. False: that way changes nothing. */
-bool load_shrink(struct load *load, unsigned way);
 
 #endif

@@ -96,7 +96,9 @@ static void note_call(uint64_t number, uint32_t cached_tokens)
     if (request->tokens == 0) {
         /* A prompt that was taken back may find what it has computed itself, which earns no discount. */
         const uint32_t known = MAX_OF(request->prompt_tokens - request->new_tokens, 1U) - 1;
-        request->cached_tokens = MIN_OF(cached_tokens, known - known % PREFIX_BLOCK_TOKENS);
+        /* Without KV events, a closed call is billed by a guess. That may have forgotten a system prompt which few clients use. */
+        const bool may_be_unknown = world.is_attached && known < play.load->kinds[request->kind].system_tokens;
+        request->cached_tokens = may_be_unknown ? 0 : MIN_OF(cached_tokens, known - known % PREFIX_BLOCK_TOKENS);
         request->calls = 0;
     }
     request->calls++;
@@ -141,6 +143,9 @@ static uint32_t write_turn(struct client *client, const struct load_kind *kind)
     if (begins) {
         client->text.count = 0;
         client->turns_left = MAX_OF(kind->turns, 1U);
+        for (uint32_t i = 0; i < kind->system_tokens; i++) {
+            *ARRAY_PUSH(&client->text) = 'Q' + client->kind;
+        }
     }
     if (client->asked == 0 && kind->clients > 0) {
         client->turns_left -= (uint32_t)rng_below(&client->rng, client->turns_left);
@@ -222,8 +227,11 @@ static void act(void)
     size_t kept = 0;
     for (unsigned i = 0; i < play.load->kinds_count && !is_over; i++) {
         while (play.load->kinds[i].per_s > 0 && play.arrival_s[i] <= at_s) {
-            add_client(i);
-            play.arrival_s[i] -= log1p(-rng_unit(&play.arrivals[i])) / play.load->kinds[i].per_s;
+            const unsigned burst = MAX_OF(play.load->kinds[i].burst, 1U);
+            for (unsigned count = 0; count < burst; count++) {
+                add_client(i);
+            }
+            play.arrival_s[i] -= burst * log1p(-rng_unit(&play.arrivals[i])) / play.load->kinds[i].per_s;
         }
     }
     for (size_t i = 0; i < play.present.count; i++) {
@@ -317,7 +325,7 @@ static void play_direct(struct play_run *run, unsigned timing)
 {
     world.is_attached = true; /* nobody reads their events */
     for (unsigned i = 0; i < world.replicas; i++) {
-        play.servers[i] = world_new_server();
+        play.servers[i] = world_new_server(i);
     }
     play_clients(run, true, timing);
     for (unsigned i = 0; i < world.replicas; i++) {

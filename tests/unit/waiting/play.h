@@ -14,7 +14,7 @@ struct play_request {
     double asked_s, first_s, last_s; /* without a token, the last two are when it ended */
     double gap_s;                    /* the longest between two tokens */
     uint32_t prompt_tokens, answer_tokens, tokens;
-    uint32_t new_tokens;    /* of its prompt, beyond its conversation's last turn */
+    uint32_t new_tokens;    /* of its prompt, beyond its conversation's last turn or its system prompt */
     uint32_t timely_tokens; /* that came while clients still asked */
     /* Only through shoal: */
     unsigned calls;         /* that brought tokens; a pause or a move adds one */

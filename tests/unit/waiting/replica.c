@@ -246,7 +246,19 @@ const char *world_replica_name(unsigned number)
     return names[number];
 }
 
-struct simserver *world_new_server(void)
+static void take_benchmark_pace(struct simserver_config *config)
+{
+    const double scale = WORLD_BENCHMARK_SCALE;
+    config->prompt_scale = WORLD_BENCHMARK_SCALE;
+    config->step_tokens = 2048 / WORLD_BENCHMARK_SCALE;
+    config->context_tokens = 2 * WORLD_CONTEXT;
+    config->pace = (struct simserver_pace){.step_s = 10e-3,
+                                           .token_s = 60e-6 * scale,
+                                           .prefill_kv_s = 4e-9 * scale * scale,
+                                           .decode_kv_s = 4e-9 * scale * scale};
+}
+
+struct simserver *world_new_server(unsigned number)
 {
     struct simserver_config config = {.kind = world.server_kind,
                                       .slots = world.slots,
@@ -261,14 +273,21 @@ struct simserver *world_new_server(void)
     for (size_t i = 0; i < SIMSERVER_LETTERS; i++) {
         config.vocab.letters[i] = ANSWER_ID;
     }
-    return simserver_new(&config);
+    if (world.is_benchmark) {
+        take_benchmark_pace(&config);
+    }
+    struct simserver *server = simserver_new(&config);
+    if (number < world.slow_servers) {
+        simserver_set_faults(server, (struct simserver_faults){.slowdown = 2}, world.now_us);
+    }
+    return server;
 }
 
 static void start_proxy(struct world_replica *replica, uint32_t slots)
 {
     static uint32_t probe[] = {0}; /* it has no text, like all that the server tokenizes */
     const char *kind = world.server_kind == SIMSERVER_SGLANG ? "sglang" : "vllm";
-    replica->server = world_new_server();
+    replica->server = world_new_server((unsigned)(replica - replicas));
     replica->target = (struct target){.kind = kind_find(bytes_of_text(kind)),
                                       .desc = lab_desc(),
                                       .caches = true,

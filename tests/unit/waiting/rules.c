@@ -11,6 +11,7 @@ enum { RIVAL, CLAIMANT };
 
 #define SETTLE_S   60.0
 #define MEASURED_S 150.0
+#define ENOUGH     0.75 /* of its share, for a holder that wants more */
 
 static const struct limit {
     const char *name;
@@ -35,9 +36,9 @@ static const struct rivalry {
     bool is_batch;
     double least_share, most_share; /* the rival's */
 } rivalries[] = {
-    {"tiers", PROTO_TIER_FLEX, PROTO_TIER_PRIORITY, 1, false, 0.07, 0.16},
-    {"tenants", PROTO_TIER_DEFAULT, PROTO_TIER_DEFAULT, 1, false, 0.42, 0.58},
-    {"keys", PROTO_TIER_DEFAULT, PROTO_TIER_DEFAULT, 0, false, 0.42, 0.58},
+    {"tiers", PROTO_TIER_FLEX, PROTO_TIER_PRIORITY, 1, false, ENOUGH / 9, 1 - ENOUGH * 8 / 9},
+    {"tenants", PROTO_TIER_DEFAULT, PROTO_TIER_DEFAULT, 1, false, ENOUGH / 2, 1 - ENOUGH / 2},
+    {"keys", PROTO_TIER_DEFAULT, PROTO_TIER_DEFAULT, 0, false, ENOUGH / 2, 1 - ENOUGH / 2},
     {"batches", PROTO_TIER_FLEX, PROTO_TIER_DEFAULT, 1, true, 0, 0.04},
 };
 

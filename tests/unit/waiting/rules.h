@@ -3,7 +3,8 @@
  * In each cell a *rival* fills the fleet. Then a *claimant* sends a request now and then, and at last floods the fleet too. With four
  * routers, the rival uses three of them and the claimant the fourth.
  *
- *   1. Whoever holds least goes next. Two tenants or keys that want more get halves of what is short, flex gets a ninth, and a batch nothing.
+ *   1. Whoever holds least goes next. A holder that wants more gets at least three quarters of its share of what is short. The share is a half
+ *      for two tenants or keys, a ninth for flex, and nothing for a batch.
  *   2. What is lent comes back. The claimant begins within about a second beside flex or a batch, and 2 s later beside an equal. An equal's
  *      stream stands still for 15 s at most, flex goes on finishing answers, and every answer is whole.
  *   3. Nobody waits beside capacity. Clients get at least 95 % of the work that they get if all of them have one key; where caches run out, on the mean.

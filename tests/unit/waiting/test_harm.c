@@ -33,10 +33,23 @@ static void nobody_waits_for_a_cache_in_which_all_turns_hit(void **state)
         const struct load load =
             one_server(agents(11), (struct load_kind){"questions", 600, 10, .per_s = 0.2, .owner = owner});
         const struct harm harm = judge(&load);
-        assert_true(harm.work >= 0.97);
-        for (size_t i = 0; i < 2; i++) {
-            assert_true(harm.shoal[i].longest_s[HARM_TTFT] < harm.direct[i].longest_s[HARM_TTFT] + 2);
+        assert_true(harm.work >= 0.97 && !harm.has_held);
+        for (size_t i = 0; i < 2; i++) { /* a long prompt may wait for shorter ones, for three times its prefill */
+            const double prefill_s = load.kinds[i].prompt_tokens * WORLD_TOKEN_S;
+            assert_true(harm.shoal[i].longest_s[HARM_TTFT] < harm.direct[i].longest_s[HARM_TTFT] + 2 + 3 * prefill_s);
         }
+    }
+}
+
+static void a_long_prompt_makes_way_for_short_ones_of_its_own_key(void **state)
+{
+    (void)state;
+    for (int is_attached = 0; is_attached < 2; is_attached++) {
+        struct load load = one_server((struct load_kind){"documents", 2600, 4, .per_s = 0.2}, chats);
+        load.fleet.is_attached = is_attached;
+        const struct harm harm = judge(&load);
+        assert_true(harm.shoal[1].p90_s[HARM_TTFT] < 0.75 * harm.direct[1].p90_s[HARM_TTFT]);
+        assert_true(harm.shoal[0].mean_s < 1.3 * harm.direct[0].mean_s); /* it has kept what it had computed */
     }
 }
 
@@ -83,7 +96,7 @@ static void a_paused_turn_keeps_its_discount_on_an_attached_server(void **state)
 static void a_turn_that_was_taken_back_and_then_paused_keeps_its_discount(void **state)
 {
     (void)state;
-    const struct load load = load_draw(6266);
+    const struct load load = load_draw_steady(6266);
     const struct harm harm = judge(&load);
     assert_true(harm.shoal[2].interrupted > 10 && harm.shoal[2].overbilled == 0);
     assert_int_equal(harm.shoal[2].underbilled, 0);
@@ -307,12 +320,12 @@ static void misses_after_long_pauses_hold_nobody(void **state)
 static void agents_that_only_just_overflow_the_cache_are_not_held_at_a_loss(void **state)
 {
     (void)state;
-    const struct load load = load_draw(7494);
+    const struct load load = load_draw_steady(7494);
     const struct harm harm = judge(&load);
     assert_true(harm.work >= 0.97 && harm.factors[HARM_WORSE] <= 1);
 }
 
-int main(void)
+int main(int count, char **words)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(adapters_that_fit_into_one_step_go_in_order_of_arrival),
@@ -330,6 +343,7 @@ int main(void)
         cmocka_unit_test(a_batch_alone_is_as_fast_as_a_script),
         cmocka_unit_test(an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle),
         cmocka_unit_test(nobody_waits_for_a_cache_in_which_all_turns_hit),
+        cmocka_unit_test(a_long_prompt_makes_way_for_short_ones_of_its_own_key),
         cmocka_unit_test(agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held),
         cmocka_unit_test(agents_whose_contexts_are_twice_the_cache_get_far_more_turns),
         cmocka_unit_test(a_batch_runs_beside_agents_that_use_half_of_the_cache),
@@ -342,5 +356,6 @@ int main(void)
         cmocka_unit_test(prompts_that_queue_for_a_step_are_not_taken_for_a_lack_of_slots),
         cmocka_unit_test(short_prompts_do_not_take_the_slots_that_long_ones_wait_for),
     };
+    cmocka_set_test_filter(count > 1 ? words[1] : NULL); /* such as "*adapter*" */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

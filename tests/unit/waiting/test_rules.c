@@ -201,7 +201,7 @@ static void under_overload_flex_keeps_its_ninth_and_is_refused_at_once(void **st
     end();
 }
 
-int main(void)
+int main(int count, char **words)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(more_routers_buy_nothing_where_each_has_few_places),
@@ -217,5 +217,6 @@ int main(void)
         cmocka_unit_test(without_a_wait_limit_a_patient_burst_is_served_whole),
         cmocka_unit_test(a_key_whose_clients_give_up_strands_no_patient_one),
     };
+    cmocka_set_test_filter(count > 1 ? words[1] : NULL); /* such as "*adapter*" */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,6 +15,8 @@
 
 enum { WORLD_REPLICAS_MAX = 8, WORLD_ROUTERS_MAX = 4, WORLD_GROUPS = 3, WORLD_CONTEXT = 4096, WORLD_STEP_TOKENS = 512 };
 
+enum { WORLD_BENCHMARK_SCALE = 32 }; /* tokens for which an ID of a prompt stands there */
+
 /* What a group's clients got since world_forget. */
 struct got {
     double prompt_tokens, tokens;
@@ -52,6 +54,8 @@ struct world {
     uint32_t slots, pool_tokens;
     uint32_t host_tokens, step_adapters; /* as in simserver_config */
     bool tells_host;                     /* an attached vLLM publishes the size of that tier, too */
+    unsigned slow_servers;               /* so many of them take twice the time */
+    bool is_benchmark;                   /* they have the pace of tests/bench/routing, and its scale */
     double misrated; /* the first proxy reports prompts so many times as dear as it rates them; 0 means 1 */
     struct proto_view_model model; /* its settings */
     struct proto_view_tenant tenants[WORLD_GROUPS];
@@ -72,7 +76,7 @@ void world_close(void);
 
 /* Between replica.c and the other files. */
 void world_note_call(unsigned router, uint64_t stream_number, uint32_t cached_tokens);
-struct simserver *world_new_server(void);
+struct simserver *world_new_server(unsigned number);
 const char *world_replica_name(unsigned number);
 void world_send_to_router(unsigned router, unsigned replica, struct bytes frame);
 bool world_is_line(uint32_t first_id);

@@ -1,4 +1,4 @@
-/* Promises of holding: a replica gets what keeps it busy, the rest goes to whichever is free first, nobody fails for having waited here
+/* Promises of holding: prompts go at once unless a batch is full, the rest goes to whichever is free first, nobody fails for having waited here
  * instead of there, and only the tenants of running conversations wait for the caches. */
 #include <stdio.h>
 
@@ -41,43 +41,82 @@ static void answer(struct lab *lab, uint64_t request)
     assert_true(said(lab, request, "\"length\""));
 }
 
+/* Answers are slow, so BATCH streams of a holder are enough for an engine. */
+static struct lab *lab_with_slow_answers(size_t engines)
+{
+    struct lab *lab = lab_that_holds(engines);
+    for (size_t i = 0; i < engines; i++) {
+        lab->engines[i].step_base_s = 1;
+        lab_load(lab, i, false);
+    }
+    answer(lab, ask(lab, "sk-1", LONG)); /* which tells the router how long answers are */
+    lab_pass(lab, SECOND_US);
+    return lab;
+}
+
+/* Returns the first of them. */
+static uint64_t fill_batches(struct lab *lab, const char *key, size_t engines)
+{
+    const uint64_t first = ask(lab, key, LONG);
+    for (size_t i = 1; i < engines * BATCH; i++) {
+        assert_int_not_equal(lab_where(lab, ask(lab, key, LONG)), LAB_ENGINES);
+    }
+    return first;
+}
+
+static void prompts_are_not_held_while_the_batch_has_a_slot(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_slow_answers(1);
+    lab->engines[0].slots_now = 4 * BATCH;
+    lab->engines[0].queued_tokens = 100000;
+    lab_load(lab, 0, false);
+    for (int i = 0; i < 4 * BATCH; i++) {
+        assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), 0);
+    }
+    assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
+    lab_free(lab);
+}
+
 static void held_streams_go_in_order_to_the_replica_that_is_free(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(2);
-    const uint64_t stuck = ask(lab, "sk-1", LONG), first = ask(lab, "sk-1", LONG);
+    struct lab *lab = lab_with_slow_answers(2);
+    uint64_t ending = fill_batches(lab, "sk-1", 2);
+    const size_t engine = lab_where(lab, ending);
+    const uint64_t first = ending + (2 * (uint64_t)BATCH);
     for (int i = 0; i < 6; i++) {
         assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
     }
-    for (uint64_t request = first; request <= first + 6; request++) {
-        assert_int_equal(lab_where(lab, request), 1 - lab_where(lab, stuck));
+    for (uint64_t request = first; request < first + 6; request++) {
+        answer(lab, ending);
+        assert_int_equal(lab_where(lab, request), engine);
         assert_int_equal(lab_where(lab, request + 1), LAB_ENGINES);
-        answer(lab, request);
+        ending = request;
     }
     lab_free(lab);
 }
 
-static void another_tenant_and_a_shorter_prompt_are_not_held_behind_long_ones(void **state)
+static void another_tenant_is_not_held_behind_one_that_fills_the_batch(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(1);
-    (void)ask(lab, "sk-1", LONG);
+    struct lab *lab = lab_with_slow_answers(1);
+    (void)fill_batches(lab, "sk-1", 1);
     assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
     assert_int_equal(lab_where(lab, ask(lab, "sk-2", LONG)), 0);
-    assert_int_equal(lab_where(lab, ask(lab, "sk-1", "ab")), 0);
     lab_free(lab);
 }
 
 static void as_many_outlast_the_timeout_as_the_engine_has_places(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(1);
+    struct lab *lab = lab_with_slow_answers(1);
     const uint64_t first = ask(lab, "sk-1", LONG), places = 5 * BATCH - 1; /* the last is left to other tenants */
     for (int i = 0; i < 20; i++) {
         (void)ask(lab, "sk-1", LONG);
     }
     lab_pass(lab, 100 * (uint64_t)SECOND_US);
-    assert_int_equal(lab->engines[0].submits_count, 1);
+    assert_int_equal(lab->engines[0].submits_count, 1 + BATCH);
     assert_int_equal(lab_of(lab, first + places)->status, 503);
     for (uint64_t request = first; request < first + places; request++) {
         assert_true(said(lab, request, ": keep-alive"));
@@ -89,9 +128,10 @@ static void as_many_outlast_the_timeout_as_the_engine_has_places(void **state)
 static void a_held_stream_times_out_once_its_replicas_are_gone(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(1);
-    (void)ask(lab, "sk-1", LONG);
+    struct lab *lab = lab_with_slow_answers(1);
+    (void)fill_batches(lab, "sk-1", 1);
     const uint64_t held = ask(lab, "sk-1", LONG);
+    assert_int_equal(lab_where(lab, held), LAB_ENGINES);
     lab_view(lab, 0, PROTO_REPLICA_READY);
     lab_pass(lab, 31 * (uint64_t)SECOND_US);
     assert_int_equal(lab_of(lab, held)->status, 503);
@@ -206,21 +246,6 @@ static void a_request_that_is_not_small_needs_some_room_in_its_own_tier(void **s
     }
 }
 
-static void held_conversations_are_not_let_in_because_the_small_size_drifts(void **state)
-{
-    (void)state;
-    struct lab *lab = lab_with_full_caches(1);
-    const uint64_t request = ask(lab, "sk-1", "a" LONG);
-    lab->engines[1].small_tokens = sizeof("a" LONG);
-    lab_pass(lab, 200000);
-    assert_int_equal(lab_where(lab, request), LAB_ENGINES);
-    assert_int_equal(lab_where(lab, ask(lab, "sk-1", "b" LONG)), 1);
-    lab->engines[1].small_tokens *= 2;
-    lab_pass(lab, 200000);
-    assert_int_equal(lab_where(lab, request), 1);
-    lab_free(lab);
-}
-
 static void nobody_waits_for_a_server_that_caches_nothing(void **state)
 {
     (void)state;
@@ -242,17 +267,19 @@ static void a_client_with_a_timeout_is_held_for_half_of_it(void **state)
     lab_free(lab);
 }
 
-/* Of three that come while the replica is busy; each is answered. */
+/* Of three that come while the batch is full; each is answered. */
 static bool serves_newest_first(struct lab *lab, const char *key)
 {
-    const uint64_t first = ask(lab, key, LONG);
+    const uint64_t first = fill_batches(lab, key, 1);
+    const uint64_t last = first + BATCH + 2;
     for (int i = 0; i < 3; i++) {
         (void)ask(lab, key, LONG);
     }
     answer(lab, first);
-    const bool does = lab_where(lab, first + 3) == 0;
-    for (uint64_t i = 1; i <= 3; i++) {
-        answer(lab, first + (does ? 4 - i : i));
+    const bool does = lab_where(lab, last) == 0;
+    answer(lab, first + 1);
+    for (uint64_t i = 0; i < 3; i++) {
+        answer(lab, does ? last - i : last - 2 + i);
     }
     return does;
 }
@@ -260,7 +287,7 @@ static bool serves_newest_first(struct lab *lab, const char *key)
 static void only_a_tenant_whose_waiting_clients_leave_gets_its_newest_first(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(1);
+    struct lab *lab = lab_with_slow_answers(1);
     for (int waits = 0; waits < 2; waits++) {
         for (int i = 0; i < 6; i++) {
             const uint64_t request = ask(lab, "sk-1", LONG);
@@ -290,14 +317,30 @@ static void only_a_tenant_whose_waiting_clients_leave_gets_its_newest_first(void
 static void each_tier_has_its_own_prompts_at_a_replica(void **state)
 {
     (void)state;
-    struct lab *lab = lab_that_holds(1);
+    struct lab *lab = lab_with_slow_answers(1);
     lab->tiers[1] = PROTO_TIER_PRIORITY;
     lab_view(lab, 1, PROTO_REPLICA_READY);
-    assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), 0);
+    (void)fill_batches(lab, "sk-1", 1);
     assert_int_equal(lab_where(lab, ask(lab, "sk-1", LONG)), LAB_ENGINES);
-    assert_int_equal(lab_where(lab, ask(lab, "sk-2", LONG)), 0);
+    assert_int_equal(lab_where(lab, fill_batches(lab, "sk-2", 1)), 0);
     assert_int_equal(lab_where(lab, ask(lab, "sk-2", LONG)), LAB_ENGINES);
     lab_free(lab);
+}
+
+static void a_stream_that_later_ones_have_passed_is_taken_to_an_idle_replica(void **state)
+{
+    (void)state;
+    const uint64_t late_us = 50 * (uint64_t)SECOND_US;
+    const struct route_load idle = {.report.cost.token_s = 1e-3};
+    const struct route_load busy = {
+        .report = {.queued_tokens = 1000, .submits_unbegun = 5, .has_all_streams = true, .cost.token_s = 1e-3}};
+    struct hold_replica here = {.load = &busy, .unbegun = {2, 3}, .unbegun_count = 2};
+    struct hold_replica there = {.load = &idle};
+    list_init(&there.sent);
+    for (uint64_t submit = 1; submit <= 5; submit++) {
+        const struct hold_stream stream = {.tokens = 100, .predicted_s = 1, .submit = submit};
+        assert_int_equal(hold_takes_back(&stream, &here, &there, 1, late_us), submit != 1 && submit != 4);
+    }
 }
 
 static void a_sound_server_keeps_the_prompt_that_it_works_on(void **state)
@@ -321,7 +364,9 @@ int main(void)
         cmocka_unit_test(each_tier_has_its_own_prompts_at_a_replica),
         cmocka_unit_test(only_a_tenant_whose_waiting_clients_leave_gets_its_newest_first),
         cmocka_unit_test(held_streams_go_in_order_to_the_replica_that_is_free),
-        cmocka_unit_test(another_tenant_and_a_shorter_prompt_are_not_held_behind_long_ones),
+        cmocka_unit_test(another_tenant_is_not_held_behind_one_that_fills_the_batch),
+        cmocka_unit_test(prompts_are_not_held_while_the_batch_has_a_slot),
+        cmocka_unit_test(a_stream_that_later_ones_have_passed_is_taken_to_an_idle_replica),
         cmocka_unit_test(as_many_outlast_the_timeout_as_the_engine_has_places),
         cmocka_unit_test(a_held_stream_times_out_once_its_replicas_are_gone),
         cmocka_unit_test(a_stream_that_is_not_begun_is_taken_back_soon_and_only_so_often),
@@ -329,7 +374,6 @@ int main(void)
         cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
         cmocka_unit_test(unrated_work_is_taken_back_only_before_it_has_begun),
         cmocka_unit_test(a_request_that_is_not_small_needs_some_room_in_its_own_tier),
-        cmocka_unit_test(held_conversations_are_not_let_in_because_the_small_size_drifts),
         cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
     };

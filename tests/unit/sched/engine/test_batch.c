@@ -377,7 +377,7 @@ static void test_blocks_that_go_are_queued_again(void **state)
     driver_submit(&driver, 1, 1, 160, 2, 0);
     driver_run(&driver, 100);
     driver_submit(&driver, 2, 2, 200, 2, 0); /* takes 13 of 16 blocks, and the one slot */
-    driver_submit(&driver, 3, 1, 160, 2, 0);
+    driver_submit(&driver, 3, 1, 160, 2, 1);
     assert_int_equal(queued_tokens(&driver), 200 + 16);
     driver_step(&driver);
     assert_int_equal(queued_tokens(&driver), 200 - 64 + 160 - 3 * 16);

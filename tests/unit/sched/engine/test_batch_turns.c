@@ -153,7 +153,7 @@ static double long_s(const struct batch_config *config, uint32_t flood)
     return engine.now_s;
 }
 
-static void test_a_flood_of_short_prompts_delays_a_long_one_twofold_at_most(void **state)
+static void test_a_flood_of_short_prompts_delays_a_long_one_by_three_of_its_prefills(void **state)
 {
     (void)state;
     struct batch_config config = serving;
@@ -162,8 +162,8 @@ static void test_a_flood_of_short_prompts_delays_a_long_one_twofold_at_most(void
         config.step_budget_s = budgets_s[i / 2];
         config.plans_max = 1 + i % 2; /* stages */
         const double alone_s = long_s(&config, 0), flood_s = long_s(&config, 30);
-        assert_true(flood_s > 1.3 * alone_s); /* it is a flood */
-        assert_true(flood_s < 2 * alone_s);
+        assert_true(flood_s > 2 * alone_s);   /* it is a flood */
+        assert_true(flood_s < 4.2 * alone_s); /* with its own, and the 30 prompts that are open by then */
     }
 }
 
@@ -247,7 +247,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_short_prompt_does_not_wait_for_a_long_one),
         cmocka_unit_test(test_the_shortest_goes_first),
-        cmocka_unit_test(test_a_flood_of_short_prompts_delays_a_long_one_twofold_at_most),
+        cmocka_unit_test(test_a_flood_of_short_prompts_delays_a_long_one_by_three_of_its_prefills),
         cmocka_unit_test(test_few_prompts_are_half_computed),
         cmocka_unit_test(test_a_more_important_prompt_shares_with_nobody),
         cmocka_unit_test(test_who_is_waited_for_is_as_important),

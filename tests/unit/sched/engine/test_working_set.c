@@ -174,14 +174,14 @@ static void a_conversation_that_began_small_behind_a_shared_prefix_needs_room_to
         working_set_init(&set);
         take_turns(TENANT, 0, 10, 700);
         take_turns(TENANT, 0, 10, 900);
-        assert_in_range(report_after(0).small_tokens, 320, 380);
+        assert_in_range(report_after(0).small_tokens, 160, 190);
         answer_tokens = answers[i];
-        take_turns(TENANT, 10, 1, 300);
+        take_turns(TENANT, 10, 1, 130);
         answer_tokens = 10;
         assert_false(is_surplus(report_after(0), 10));
-        take_turns(TENANT, 10, 1, 400);
+        take_turns(TENANT, 10, 1, 230);
         assert_true(is_surplus(report_after(0), 10));
-        take_turns(TENANT, 10, 1, 500);
+        take_turns(TENANT, 10, 1, 330);
         assert_false(is_surplus(report_after(0), 10));
         working_set_free(&set);
     }

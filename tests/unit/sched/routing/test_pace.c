@@ -102,7 +102,7 @@ static void a_share_falls_quickly_and_does_not_believe_a_bunch(void **state)
     give_one_in(&share, 16, 100);
     give_one_in(&share, 1, 5);
     assert_true(pace_share_passed(&share) > 0.9);
-    give_one_in(&share, 1, 150);
+    give_one_in(&share, 1, 300);
     assert_true(pace_share_passed(&share) < 0.01);
 }
 

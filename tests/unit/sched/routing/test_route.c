@@ -315,11 +315,11 @@ static void a_short_prompt_need_not_wait_for_long_ones(void **state)
     it.queued_tokens = 100000;
     assert_seconds(&it, 102);
     it.longer_tokens = 100000;
-    assert_seconds(&it, 4.25);
-    it.longer_tokens = 99000; /* and one as long as it is */
-    assert_seconds(&it, 6.25);
-    it.queued_tokens = it.longer_tokens = 300; /* the long one is nearly done */
-    assert_seconds(&it, 2.3);
+    assert_seconds(&it, 2.25); /* half of the step under way */
+    it.longer_tokens = 99000;  /* and one as long as it is */
+    assert_seconds(&it, 3.25);
+    it.queued_tokens = it.longer_tokens = 100; /* the long one is nearly done */
+    assert_seconds(&it, 2.1);
 }
 
 static void streams_that_nobody_has_reported_are_waited_for(void **state)
@@ -334,11 +334,11 @@ static void streams_that_nobody_has_reported_are_waited_for(void **state)
     assert_seconds(&it, 2); /* it begins at once */
     it.queued_tokens = 100000;
     assert_seconds(&it, 112);
-    it.overtaking = 1; /* they don't get all of a step */
+    it.overtaking = 1; /* a prompt is not passed for ever */
     assert_seconds(&it, 132);
-    it.longer_tokens = 100000;
+    it.longer_tokens = 96000; /* they come only while it waits for the rest */
     it.overtaking = 0.25;
-    assert_seconds(&it, 4.25 * 2.5);
+    assert_seconds(&it, 2.25 + (4 * 1.25));
 }
 
 /* The first had 400 tokens less by the reports, and has got 200 of this router since. */
