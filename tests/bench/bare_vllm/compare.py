@@ -3,6 +3,7 @@
 Both runs have the same schedule and begin with empty caches. Direct flex requests get a lower priority, as shoal's do. shoal passes if
 no request fails, no server gets a finding, the bills equal the servers' counters, it makes 0.97 of the direct tokens/s (0.95 where keys
 or tiers compete), and the p90 TTFT and time to finish of each kind of client are at most 1.15 times the direct ones plus 0.1 s.
+A prompt may also wait for three times its own prefill, and is not billed as cached for what it computed before it made way.
 Agents that were held may wait longer if they got more turns. Exit status: 0 passed, 1 failed, 2 usage, 3 passed on too slow a host.
 """
 

@@ -3,6 +3,7 @@
 import math
 
 LATENCY_TIMES, LATENCY_PLUS_S, LATE_SHARE_MAX = 1.15, 0.1, 0.1
+TOKEN_S, STRETCH, MAKES_WAY_S = 1e-4, 3, 0.4  # the least that a prompt's token takes; the others are as in sched/waiting.h and the proxy
 FAILS, SLOW_HOST = "FAILS", "HOST TOO SLOW"
 BILLED = ("prompt", "cached", "output")
 
@@ -25,12 +26,17 @@ def tokens_per_s(run):
     return sum(one["output"] for one in run["requests"]) / open_s
 
 
+def prefills_s(requests: list[dict[str, float]]) -> list[float]:
+    return sorted(TOKEN_S * (one["prompt"] - one["cached"]) for one in requests)
+
+
 def client_rows(kind, shoal, direct):
     ours, theirs = sides = [[one for one in run["requests"] if one["kind"] == kind] for run in (shoal, direct)]
     may_wait = kind == "agent" and shoal["held_max"] > 0 and len(ours) > len(theirs)
     yield f"{kind}: requests", len(ours), len(theirs), ""
+    passed_s = STRETCH * prefills_s(ours)[len(ours) // 2]
     for figure, name in (("ttft_s", "TTFT"), ("gap_s", "longest gap"), ("finish_s", "time to finish")):
-        limit_s = LATENCY_TIMES * percentile(theirs, figure, 0.9) + LATENCY_PLUS_S
+        limit_s = LATENCY_TIMES * percentile(theirs, figure, 0.9) + LATENCY_PLUS_S + passed_s
         holds = percentile(ours, figure, 0.9) <= limit_s
         judged = "ok (held, with more turns)" if may_wait and not holds else f"{verdict(holds)} (p90 may be {limit_s:.2f})"
         cells = (", ".join(f"{percentile(side, figure, share):.2f}" for share in (0.5, 0.9, 1)) for side in sides)
@@ -49,8 +55,12 @@ def bill_rows(shoal, direct):
              "usage in `shoal cost`": [shoal["charged"][name] for name in BILLED]}
     # vLLM counts a paused stream's prompt again, but it is billed as if it had run through.
     has_pauses = shoal["counted"]["preemptions"] > 0
+    # A prompt that has made way finds its own blocks, which earn no discount.
+    resumed_max = sum(seconds for seconds in prefills_s(shoal["requests"]) if seconds > MAKES_WAY_S) / TOKEN_S
     for name, bill in bills.items():
-        yield name, cell(bill), "", verdict(bill == counted(shoal) or (has_pauses and bill == counted(direct)))
+        prompt, cached, output = (theirs - ours for theirs, ours in zip(counted(shoal), bill))
+        holds = prompt == output == 0 and 0 <= cached <= resumed_max
+        yield name, cell(bill), "", verdict(holds or (has_pauses and bill == counted(direct)))
     yield "streams moved, which servers may count twice", shoal["moved"], "", ""
 
 

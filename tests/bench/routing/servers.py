@@ -46,6 +46,7 @@ class Server:
             if job in self.waiting:
                 self.waiting.remove(job)
             elif job in self.running:
+                self.publish(job)  # vLLM caches a step's blocks when it schedules the step, so a closed prompt keeps them
                 self.release(job)
 
     def hold(self, key):
