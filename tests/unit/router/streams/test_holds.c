@@ -246,6 +246,21 @@ static void a_request_that_is_not_small_needs_some_room_in_its_own_tier(void **s
     }
 }
 
+static void held_conversations_are_not_let_in_because_the_small_size_drifts(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_with_full_caches(1);
+    const uint64_t request = ask(lab, "sk-1", "a" LONG);
+    lab->engines[1].small_tokens = sizeof("a" LONG);
+    lab_pass(lab, 200000);
+    assert_int_equal(lab_where(lab, request), LAB_ENGINES);
+    assert_int_equal(lab_where(lab, ask(lab, "sk-1", "b" LONG)), 1);
+    lab->engines[1].small_tokens *= 2;
+    lab_pass(lab, 200000);
+    assert_int_equal(lab_where(lab, request), 1);
+    lab_free(lab);
+}
+
 static void nobody_waits_for_a_server_that_caches_nothing(void **state)
 {
     (void)state;
@@ -374,6 +389,7 @@ int main(void)
         cmocka_unit_test(new_conversations_wait_for_room_and_take_it_one_by_one),
         cmocka_unit_test(unrated_work_is_taken_back_only_before_it_has_begun),
         cmocka_unit_test(a_request_that_is_not_small_needs_some_room_in_its_own_tier),
+        cmocka_unit_test(held_conversations_are_not_let_in_because_the_small_size_drifts),
         cmocka_unit_test(nobody_waits_for_a_server_that_caches_nothing),
         cmocka_unit_test(a_client_with_a_timeout_is_held_for_half_of_it),
     };
