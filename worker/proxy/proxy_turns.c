@@ -148,6 +148,21 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
     return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat, 0);
 }
 
+/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance.
+ * A small holder does not wait for all that a large equal has there. */
+static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
+{
+    if (proxy->account.is_full || list_empty(&proxy->intake.prompts)) {
+        return false;
+    }
+    const struct entry *last = LIST_ENTRY(proxy->intake.prompts.prev, struct entry, intake.node);
+    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens;
+    if (!may_take_long || entry->priority == 0 || last->intake.priority != entry->priority) {
+        return false;
+    }
+    return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
+}
+
 /* For how long prompts may keep the answers waiting. A step for the answers wastes the part of the batch that is empty. */
 static double stall_limit_s(const struct proxy *proxy, const struct cost_model *cost)
 {
@@ -202,6 +217,9 @@ struct entry *proxy_take_turn(struct proxy *proxy)
     if (entry->stream.extras.beside_tokens > 0 &&
         proxy_batch(proxy, entry).beside > entry->stream.extras.beside_tokens) {
         return NULL;
+    }
+    if (passes_backlog(proxy, entry)) {
+        request->stream.priority = MIN_OF(request->stream.priority, (uint8_t)(entry->priority - 1));
     }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
         return NULL;

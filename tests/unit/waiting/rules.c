@@ -185,7 +185,9 @@ bool rules_hold(uint64_t number)
     const bool is_lent = rivalry->rival_tier == PROTO_TIER_FLEX;
     /* Another server ends the prompt that it has begun, and one more of an equal. */
     const double prompts = cell.is_proxied ? 2 - is_lent : 0;
-    const double ttft_s = (is_lent ? 1.0 : 3.0) + prompts * limits[cell.resource].prompt_s;
+    /* About a second: the step under way, the one in which it finds no memory, and its own. */
+    const double lent_s = 3 * (WORLD_STEP_S + (WORLD_STEP_TOKENS * WORLD_TOKEN_S));
+    const double ttft_s = (is_lent ? lent_s : 3.0) + prompts * limits[cell.resource].prompt_s;
     /* Streams that outgrow the memory are preempted whoever shares it, and the rival has half as much then. */
     const double gap_s = 15 + 2 * unshared.gap_s;
     printf("%3u %-7s %-7s %-5s %u %-5s: share %.2f, TTFT %5.2f s, gap %4.1f s, work %.2f", (unsigned)number,
