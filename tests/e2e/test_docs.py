@@ -58,7 +58,7 @@ ELSEWHERE = {
     "build/dev/bin/place-check": "tools/test does, among the unit tests",
     "chaos/simulate": "takes minutes; test_simulated_cluster plays fixed seeds",
     "tests/cluster/plant.py": "builds a copy of the tree; the part planted runs it",
-    "build/dev/bin/test_waiting_seeds": "tools/test does, among the unit tests",
+    "build/dev/bin/test_waiting_": "tools/test does, among the unit tests",
     "tests/conformance/compare-with": "needs the real servers; the part conformance plays fewer seeds",
     "tools/test tests/engines/": "needs the real servers; the part engines runs it",
     "chaos/degrade": "takes minutes; test_degrade makes a short run",
