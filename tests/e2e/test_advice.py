@@ -31,7 +31,7 @@ def follow(cluster, command):
     """A rollout has worked once its new version takes traffic."""
     def is_in_canary():
         shown = cluster.shoal("deploy", "status", "-o", "json").stdout
-        return any(rollout["phase"] == "canary" for rollout in json.loads(shown))
+        return any(rollout["phase"] == "canary" and rollout["state"] != "rolled back" for rollout in json.loads(shown))
 
     with in_shell(command, cluster.folder) as process:
         if command.startswith("shoal deploy"):
