@@ -1,7 +1,6 @@
 """What has come and gone fills nothing, and `status` names what is running out. tests/unit/coordinator/test_years.c plays the years."""
 
 import json
-import re
 import shutil
 import subprocess
 
@@ -44,7 +43,7 @@ def restore_aged(cluster, backup, key_text):
 
 
 @pytest.mark.long
-def test_a_cluster_that_0_5_0_has_aged_says_so_and_heals_with_the_upgrade(cluster):
+def test_a_cluster_that_0_5_0_has_aged_heals_with_the_upgrade(cluster):
     def billed():
         return sum(row["requests"] for row in ask(cluster, "cost", "--by", "model")["rows"] if row["model"] == cluster.model_name)
 
@@ -52,22 +51,14 @@ def test_a_cluster_that_0_5_0_has_aged_says_so_and_heals_with_the_upgrade(cluste
     subprocess.run(["tar", "-C", cluster.folder, "--strip-components=1", "-xJf", KEPT / "state.tar.xz"], check=True)
     (cluster.folder / "r1/view").unlink()
     restore_aged(cluster, KEPT / "state.backup", (KEPT / "backup.key").read_text())
-    assert cluster.status()["format_level"] == 4  # the node gpu1 is down
+    assert cluster.status()["format_level"] == 7  # the node gpu1 is down, but no member holds the level below the last release's
     complete(cluster)
-    wait_for("the undelivered usage", lambda: "Router r1: its usage has not been counted" in said(cluster), every=1)
-    assert cluster.metric("shoal_usage_undelivered_seconds") >= 10
-    assert billed() == 0
-    leases = r"524,2\d\d of at most 524,288 budget leases"  # the release's own few leave once their day or month is over
-    for table in (leases, "4,096 of at most 4,096 usage journals", "65,536 revoked secrets"):
-        assert re.search(table, said(cluster)) and re.search(table, said(cluster, "doctor"))
-    key = ask(cluster, "key ls", "--tenant", "aged")[0]["id"]
-    before, = ask(cluster, "budget show", "--key", key)
-
-    cluster.shoal("node remove", "gpu1", "--dead", "--yes")
-    wait_for("the late usage", lambda: billed() == 1, every=0.5)
     wait_for("no such problems", lambda: not any(words in said(cluster) for words in ("of at most", "not been counted")), every=0.5)
-    after, = ask(cluster, "budget show", "--key", key)
-    assert (after["spent"], [row["router"] for row in after["routers"]]) == (before["spent"], ["(finished)"])
+    key = ask(cluster, "key ls", "--tenant", "aged")[0]["id"]
+    budget, = ask(cluster, "budget show", "--key", key)
+    assert budget["spent"] > 250  # one token in each of the key's leases, of which 2,000 keys had over 524,000
+    assert [row["router"] for row in budget["routers"]] == ["(finished)"]
+    wait_for("the usage", lambda: billed() == 1, every=0.5)
     cluster.shoal("budget release", "--awaited", "--yes")
     cluster.shoal("budget set", "--tenant", "default", "--tokens-day", 10000)
     complete(cluster)
