@@ -29,6 +29,16 @@ static bool may_tell(const struct member *from, const struct proto_usage_report 
     return may;
 }
 
+/* The log counts a row from its future in its own hour. After a long stop that hour is old, until the leader has confirmed the time. */
+static bool awaits_hour(const struct shell *shell, const struct proto_usage_report *report)
+{
+    bool is_ahead = false;
+    for (size_t i = 0; i < report->rows_count; i++) {
+        is_ahead |= report->rows[i].hour > shell->fsm.hour + 1;
+    }
+    return shell->fsm.hour == 0 || (is_ahead && shell->control.time_s == 0);
+}
+
 /* A batch that the log can't take now is answered by what it has, and comes again. */
 void shell_take_usage(struct shell *shell, const struct member *from, uint64_t channel,
                       const struct proto_usage_report *report)
@@ -37,7 +47,7 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
         GARBAGE_DROP(GARBAGE_MESSAGE, "shell", "usage_refused", "from=%s reason=not_its_own", from->name);
         return;
     }
-    if (report->number <= fsm_usage_number(&shell->fsm, report->ledger) || shell->fsm.hour == 0) {
+    if (report->number <= fsm_usage_number(&shell->fsm, report->ledger) || awaits_hour(shell, report)) {
         shell_tell_taken(shell, channel, report->ledger);
         return;
     }
