@@ -105,7 +105,7 @@ uint64_t route_load_longer(const struct route_load *load, uint64_t tokens)
     }
     for (size_t i = 0; i < load->sent_count; i++) {
         const uint64_t its = load->sent[i].tokens;
-        longer += size_of(its) > size ? its : 0;
+        longer += size_of(its / (load->sent[i].merged + 1)) > size ? its : 0;
     }
     return MIN_OF(longer, route_load_queued(load));
 }

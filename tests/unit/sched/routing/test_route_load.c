@@ -66,6 +66,7 @@ static void a_burst_is_bounded_and_loses_no_token(void **state)
         sum += i;
     }
     assert_int_equal(load.sent_count, ROUTE_SENT_MAX);
+    assert_int_equal(route_load_longer(&load, 1000), 0); /* or a burst would go to the replica whose report is latest */
     assert_int_equal(route_load_queued(&load), sum);
     for (uint64_t i = 1; i <= 10 * (uint64_t)ROUTE_SENT_MAX; i++) {
         route_load_done(&load, i, i);
