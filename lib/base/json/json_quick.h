@@ -1,7 +1,7 @@
 /* json_quick: reads most JSON many times as fast as jansson, which looks at each byte through several calls.
  *
  * It makes the same tree, and gives up on whatever it isn't sure of: all that is wrong or rare, such as integers of more than
- * 18 digits. json_parse then asks jansson, whose word decides and whose reasons users read. The reader is for json.c alone. */
+ * 18 digits. json_parse then asks jansson, whose word decides and whose reasons users read. The reader is for this folder alone. */
 #ifndef SHOAL_BASE_JSON_JSON_QUICK_H
 #define SHOAL_BASE_JSON_JSON_QUICK_H
 
