@@ -28,7 +28,7 @@ static enum status read_as(const struct form *form, const char *what, const char
     if (text[0] == '-') {
         return error_set(error, STATUS_INVALID, "%s must be %s: 0 or more, not %s", what, form->name, text);
     }
-    if (whole == 0 || fraction[decimals] != '\0' || (text[whole] == '.' && decimals == 0)) {
+    if (whole + decimals == 0 || fraction[decimals] != '\0' || (text[whole] == '.' && decimals == 0)) {
         return error_set(error, STATUS_INVALID, "%s must be %s: digits with a decimal point, not %s", what, form->name,
                          text);
     }

@@ -35,6 +35,7 @@ struct translation {
     struct arena arena;
     struct json *defaults;         /* request fields; NULL: none */
     struct flags_flag host_memory; /* which is translated last; without a row: there is none */
+    bool is_host_memory_off;       /* by a switch in the file, beside which a size means nothing */
     bool is_full;
     struct error *error;
 };
@@ -144,6 +145,17 @@ static enum status take_dropped(struct translation *it, const struct flags_flag 
     return say(it, flag, "dropped: ", flag->row->text);
 }
 
+static enum status take_renamed(struct translation *it, const struct flags_flag *flag)
+{
+    add_argument(it, keep(it, flag->row->text, "=", flag->value));
+    return say(it, flag, "passed on as ", flag->row->text);
+}
+
+static enum status take_usual(struct translation *it, const struct flags_flag *flag)
+{
+    return bytes_is(flag->value, flag->row->text) ? say(it, flag, "dropped: ", "that is the default") : pass(it, flag);
+}
+
 /* ---- the layout -------------------------------------------------------------------------------------------------- */
 
 static enum status read_number(struct translation *it, const struct flags_flag *flag, uint64_t most, uint64_t *out)
@@ -237,6 +249,13 @@ static enum status take_host_memory(struct translation *it, const struct flags_f
                            : size * 1e9 / (1 << 20) * (double)settings_ranks(model);
     if (is_overruled(it, flag, "kv_host_mib")) {
         return STATUS_OK;
+    }
+    if (it->is_host_memory_off || (*end == '\0' && size == 0)) {
+        const bool is_wanted = it->out->is_explicit[row_of("kv_offload")] && model->offloads_kv;
+        model->offloads_kv = is_wanted;
+        model->kv_host_mib = is_wanted || model->transfers_kv ? model->kv_host_mib : 0;
+        it->out->is_set[row_of("kv_host_mib")] = it->out->is_set[row_of("kv_offload")] = true;
+        return say(it, flag, "dropped: ", "the server would have no cache in host memory");
     }
     const bool is_size = *end == '\0' && mib > 0 && mib <= (double)settings[row_of("kv_host_mib")].most;
     if (!is_size || settings_offload_fault(model) != NULL || has_word(it, "lmcache") ||
@@ -450,6 +469,7 @@ static enum status add_entry(struct translation *it, const struct yaml *entry, s
     }
     const bool is_switch = entry->kind == YAML_TEXT && entry->is_plain && entry->text.length > 1 &&
                            value_switch((const char *)entry->text.data, &is_on);
+    it->is_host_memory_off |= !is_on && strcmp(flag.name, "--enable-hierarchical-cache") == 0;
     if (entry->kind == YAML_NULL || (!is_on && !needs_negation(it, &negated))) {
         return say(it, &flag, "dropped from the file: ", "it is false or empty, so the server's default applies");
     }
@@ -541,6 +561,8 @@ static enum status take(struct translation *it, const struct proto_view_model *b
     } fates[FLAGS_FATES] = {
         [FLAGS_PASSED] = {take_passed, true, false},
         [FLAGS_DROPPED] = {take_dropped, false, true},
+        [FLAGS_RENAMED] = {take_renamed, true, false},
+        [FLAGS_USUAL] = {take_usual, true, false},
         [FLAGS_LAYOUT] = {take_layout, true, false},
         [FLAGS_LOCAL_RANKS] = {take_local_ranks, true, false},
         [FLAGS_DP_WITHIN_TP] = {take_dp_within_tp, false, true},

@@ -22,6 +22,8 @@ enum flags_part {
 enum flags_fate {
     FLAGS_PASSED,         /* a setting that overrules it */
     FLAGS_DROPPED,        /* the note */
+    FLAGS_RENAMED,        /* the name that the server has for it now */
+    FLAGS_USUAL,          /* the value that is its default, with which it is dropped; any other is passed on */
     FLAGS_LAYOUT,         /* the setting that takes its number */
     FLAGS_LOCAL_RANKS,    /* none; it has the data-parallel ranks of one node, from which the nodes follow */
     FLAGS_DP_WITHIN_TP,   /* the flag that takes the number of dp instead, whose ranks then need no more GPUs */

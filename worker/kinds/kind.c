@@ -98,6 +98,13 @@ enum status kind_check_version(const struct kind *kind, const char *version, str
     return STATUS_OK;
 }
 
+enum status kind_check_passing_version(const struct kind *kind, const char *version, struct error *error)
+{
+    struct kind lenient = *kind;
+    lenient.version_min = kind->passing_version_min != NULL ? kind->passing_version_min : kind->version_min;
+    return kind_check_version(&lenient, version, error);
+}
+
 bool kind_is_from(const struct kind_launch *launch, const char *version)
 {
     return launch->version != NULL && compare_versions(launch->version, version) >= 0;

@@ -115,6 +115,7 @@ const char *const sglang_allowed_arguments[] = {
     "--load-format=safetensors", "--model-impl=auto", "--model-impl=sglang", "--model-impl=transformers",
     "--retraction-policy=priority", "--tokenizer-mode=auto", "--tokenizer-mode=mistral",
     /* Other keys may open paths or import code. */
+    "--json-model-override-args.max_position_embeddings",
     "--json-model-override-args.rope_parameters", "--json-model-override-args.rope_scaling",
     "--json-model-override-args.text_config.rope_parameters", "--model-loader-extra-config.enable_multithread_load",
     "--model-loader-extra-config.num_threads",
@@ -314,6 +315,8 @@ const struct flags_row sglang_flags[] = {
     {"--context-length", FLAGS_OF_ENGINE, FLAGS_PASSED, "context"},
     {"--max-total-tokens", FLAGS_OF_ENGINE, FLAGS_PASSED, "pool_tokens"},
     {"--hicache-size", FLAGS_OF_ENGINE, FLAGS_HOST_MEMORY, "GB"},
+    {"--cuda-graph-max-bs", FLAGS_OF_ENGINE, FLAGS_RENAMED, "--cuda-graph-max-bs-decode"},
+    {"--mamba-scheduler-strategy", FLAGS_OF_ENGINE, FLAGS_RENAMED, "--mamba-radix-cache-strategy"},
     {"--tp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "tp"},
     {"--pp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "pp"},
     {"--dp-size", FLAGS_OF_ENGINE, FLAGS_LAYOUT, "dp"},

@@ -30,7 +30,7 @@ static void test_prices(void **state)
                {"+1", "digits with"},
                {"0,15", "digits with"},
                {"1.", "digits with"},
-               {".5", "digits with"},
+               {".", "digits with"},
                {"1.2.3", "digits with"},
                {"1e3", "digits with"},
                {" 1", "digits with"},

@@ -73,6 +73,10 @@ static void each_flag_has_its_fate(void **state)
         {"-- --tool-call-parser novel", "shoal has no parser of that name"},
         {"-- --trust_remote_code", "if a node's --engine-allow permits it"},
         {"--engine-arg=--config=/on/node.yaml", "[--config=/on/node.yaml]"},
+        {"--engine sglang -- --cuda-graph-max-bs 64 --mamba-scheduler-strategy extra_buffer",
+         "[--cuda-graph-max-bs-decode=64 --mamba-radix-cache-strategy=extra_buffer]"},
+        {"-- --kv-offloading-backend native --kv-offloading-size 0", "tp=1,pp=1 []"},
+        {"-- --kv-offloading-backend lmcache", "[--kv-offloading-backend=lmcache]"},
         /* Unique prefixes. */
         {"-- --gpu-memory-util=0.9 --tensor_parallel 2", "tp=2,pp=1 [--gpu-memory-utilization=0.9]"},
         {"--engine-arg=--speculative-conf.method=mtp", "[--speculative-config.method=mtp]"},
