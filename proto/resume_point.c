@@ -73,6 +73,10 @@ bool resume_point_is_safe(const struct resume_point *point)
     if (!resume_point_exists(point) || point->tokens < point->ids.count) {
         return false;
     }
-    const uint8_t last = point->tail[point->tail_length - 1];
-    return isalnum(last) || !isascii(last);
+    return resume_point_is_in_word(point->tail[point->tail_length - 1]);
+}
+
+bool resume_point_is_in_word(uint8_t byte)
+{
+    return isalnum(byte) || !isascii(byte);
 }

@@ -35,5 +35,6 @@ enum resume_part resume_point_part(const struct resume_point *point);
 bool resume_point_exists(const struct resume_point *point);
 /* The text ends with a word, where no parser holds anything back. Only there is a healthy stream paused or moved. */
 bool resume_point_is_safe(const struct resume_point *point);
+bool resume_point_is_in_word(uint8_t byte);
 
 #endif

@@ -228,7 +228,7 @@ void shared_leave(struct router *router, struct stream *stream)
     flight->leader = NULL;
     flight->deaths =
         stream->failover.is_exposed && stream->request->streams_count == 1 ? stream->request->failover.deaths : 0;
-    flight->faults = stream->failover.faults;
+    flight->retries_used = stream->failover.used;
     flight->waited_us = stream->queue.waited_us;
     list_remove(&flight->node);
     list_push_back(&router->shared.flights_left, &flight->node);
@@ -240,7 +240,7 @@ static void inherit(const struct router *router, struct stream *stream, const st
     if (flight->deaths > 0) {
         stream_expose(stream, flight->deaths);
     }
-    stream->failover.faults = MAX_OF(stream->failover.faults, flight->faults);
+    stream->failover.used = MAX_OF(stream->failover.used, flight->retries_used);
     stream->queue.waited_us =
         MAX_OF(stream->queue.waited_us, MIN_OF(flight->waited_us, router->now_us - stream->since_us));
 }

@@ -281,6 +281,7 @@ bool targets_can_return(const struct router *router, const struct request *reque
 void targets_return(struct router *router, struct request *request)
 {
     const struct admission before = request->admission;
+    memcpy(request->story.left_fallback, request->model, sizeof(request->story.left_fallback));
     begin_again(router, request);
     request_set_model(request, view_model(&router->view, bytes_of_text(before.own.model)));
     request->answer.model = before.own.called;

@@ -33,8 +33,8 @@ static void go_on(struct router *router, struct request *request, bool has_money
             continue;
         }
         stream->money.is_lacking = false;
-        if (request->is_full && request->path->reserves_ahead) { /* it waits for its client from here on */
-            stream->since_us = router->now_us;
+        request->full_us = router->now_us; /* if it waits for its client, then from here on */
+        if (request->is_full && request->path->reserves_ahead) {
             money_rest(router, stream);
         }
         request->path->flow(router, stream);

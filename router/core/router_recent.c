@@ -121,6 +121,10 @@ static const char *remark_on(const struct request *request, unsigned http_status
         return "A budget ran out during the response.";
     }
     const char *asked = request->admission.instead_of;
+    if (asked[0] == '\0' && request->story.left_fallback[0] != '\0') {
+        (void)format_into(out, REASON_BYTES, "It waited in vain for the fallback `%s`.", request->story.left_fallback);
+        return out;
+    }
     return asked[0] != '\0' && format_into(out, REASON_BYTES, "It fell back from `%s`.", asked) > 0 ? out : NULL;
 }
 

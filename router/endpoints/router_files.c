@@ -279,14 +279,15 @@ static bool read_text(const struct json *root, const char *name, struct bytes *o
 static bool check_choices(const struct json *root, struct openai_error *error)
 {
     static const char *const endpoints[] = {"/v1/chat/completions", "/v1/completions", "/v1/embeddings",
-                                            "/v1/responses"};
+                                            "/v1/responses",        "/v1/rerank",      "/v1/score"};
     bool is_known = false;
     for (size_t i = 0; i < COUNT_OF(endpoints); i++) {
         is_known = is_known || json_is_string(json_get(root, "endpoint"), endpoints[i]);
     }
     if (!is_known) {
-        return openai_fail(error, 400, "invalid_value", "endpoint", "Invalid 'endpoint': expected %s, %s, %s or %s.",
-                           endpoints[0], endpoints[1], endpoints[2], endpoints[3]);
+        return openai_fail(error, 400, "invalid_value", "endpoint",
+                           "Invalid 'endpoint': expected %s, %s, %s, %s, %s or %s.", endpoints[0], endpoints[1],
+                           endpoints[2], endpoints[3], endpoints[4], endpoints[5]);
     }
     return json_is_string(json_get(root, "completion_window"), "24h") ||
            openai_fail(error, 400, "invalid_value", "completion_window",

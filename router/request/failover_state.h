@@ -13,8 +13,6 @@ enum {
     STREAM_SUSPECT_DEATHS = 2,   /* engine deaths with little in between: the next try is alone */
     STREAM_PROGRESS_TOKENS = 16, /* so many new ids on one engine clear a stream of the deaths before; and of the alone
                                     in the submit */
-    STREAM_FAULTS_MAX = 3,
-    STREAM_RESCUES_MAX = 2 /* moves because it crawled, or was dropped */
 };
 
 /* The connection broke under a suspect, which waits until it is known whether the engine died. */
@@ -83,9 +81,9 @@ struct stream_failover {
     uint64_t apart_link;  /* where it should go next, away from those that were harmless; 0: anywhere */
     bool may_be_silent;   /* its server may work for long without a word, as within a tool call */
     size_t reached_ids;   /* the most that it had before it began again */
-    unsigned faults, rescues;
-    uint64_t timed_us;                          /* its pace is measured from then, */
-    size_t timed_ids;                           /* when it had so many ids */
+    unsigned used;        /* of its bound on retries (failover.h) */
+    uint64_t timed_us;    /* its pace is measured from then, */
+    size_t timed_ids;     /* when it had so many ids */
     uint64_t refused_links[STREAM_REFUSED_MAX]; /* since it last ran somewhere */
     size_t refused_count;
 };

@@ -61,6 +61,7 @@ void request_rewind(struct request *request)
     request->adapter = (struct request_adapter){0};
     request->signals = (struct request_signals){.alias = request->signals.alias};
     request->watch = (struct request_watch){0};
+    request->events.is_on = false; /* they derive from its ID, which follows its model and version */
     request->asked.sampling = request->admission.sampling;
     request->asked.tool_format = request->admission.tool_format;
     request->asked.reasoning_format = request->admission.reasoning_format;

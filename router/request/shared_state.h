@@ -26,7 +26,7 @@ struct flight {
     struct stream *leader; /* NULL: it left */
     struct list followers; /* struct stream, by shared.in_flight */
     /* What the last leader went through: a follower would only repeat it. */
-    unsigned deaths, faults;
+    unsigned deaths, retries_used;
     uint64_t waited_us;
 };
 

@@ -28,6 +28,7 @@ struct story {
     uint64_t wait_us; /* and took so long */
     uint64_t gap_us;
     const char *gap_cause;
+    char left_fallback[97]; /* from which it returned to its own model; "": none */
 };
 
 /* What a record's lists point into. */

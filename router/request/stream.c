@@ -596,6 +596,12 @@ struct passed_body *stream_body(const struct stream *stream)
                                   : NULL; /* several prompts have one stream each */
 }
 
+bool stream_may_leave(const struct stream *stream, enum failover_cause cause)
+{
+    const enum failover_step step = failover_decide(stream->abilities, cause, stream->failover.used);
+    return step == FAILOVER_RESTARTS || step == FAILOVER_RESUMES;
+}
+
 bool stream_can(const struct stream *stream, unsigned abilities)
 {
     return (stream->abilities & abilities) != 0;

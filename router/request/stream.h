@@ -28,6 +28,7 @@
 #include "router/openai/answer/openai_logprobs.h"
 #include "router/openai/answer/openai_parts.h"
 #include "router/request/copies_state.h"
+#include "router/request/failover.h"
 #include "router/request/failover_state.h"
 #include "router/request/hedge_state.h"
 #include "router/request/money_state.h"
@@ -47,14 +48,6 @@ enum stream_state {
     STREAM_PARKED, /* the client does not read, or its budget lacks money: no engine works for it */
     STREAM_ENDING, /* a stop string is complete; waits for the engine's last word on what was cached */
     STREAM_FINISHED
-};
-
-/* What may be done with a stream. Admission sets these, and its answer clears them. */
-enum stream_ability {
-    STREAM_RESUME = 1,  /* another replica can go on with its answer */
-    STREAM_PAUSE = 2,   /* that surely changes nothing, so it may also leave a replica that works */
-    STREAM_RESTART = 4, /* its client has nothing of its answer, which can be forgotten */
-    STREAM_HEDGE = 8    /* a second replica may race for its first token */
 };
 
 /* How a model's requests are served: as token IDs (router_tokens.c), or passed to its server (router_passed.h). */
@@ -224,6 +217,8 @@ uint64_t stream_new_tokens(const struct stream *stream);
 uint64_t stream_input_tokens(const struct stream *stream);
 struct passed_body *stream_body(const struct stream *stream);     /* NULL: it is not passed */
 bool stream_can(const struct stream *stream, unsigned abilities); /* any of them */
+/* Whether failover_decide lets it go on elsewhere. */
+bool stream_may_leave(const struct stream *stream, enum failover_cause cause);
 bool stream_is_suspect(const struct stream *stream);
 /* Nothing happens to it any more: it ended, or the request did. */
 bool stream_is_over(const struct stream *stream);

@@ -251,13 +251,14 @@ const struct proto_view_model *versions_draw(const struct router *router, struct
     return drawn.host->weights == base->weights ? base : drawn.host;
 }
 
-/* All of its streams wait for a replica, and its client can't tell which weights it had. */
+/* All of its streams wait for a replica, and its client has nothing but keep-alives. */
 static bool is_untouched(const struct request *request)
 {
-    bool is = request->state == REQUEST_OPEN && request->is_started && !request->working && !request->head_sent &&
+    bool is = request->state == REQUEST_OPEN && request->is_started && !request->working &&
               request_has_client(request) && request->record == NULL && !request->asked.echo;
     for (size_t i = 0; is && i < request->streams_count; i++) {
-        is = request->streams[i]->state <= STREAM_WAITING && stream_new_tokens(request->streams[i]) == 0;
+        const struct stream *stream = request->streams[i];
+        is = stream->state <= STREAM_WAITING && stream_new_tokens(stream) == 0 && !stream->begun;
     }
     return is && openai_request_is_portable(&request->asked);
 }

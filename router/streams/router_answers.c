@@ -18,6 +18,7 @@ void answers_note_progress(struct router *router, struct stream *stream)
     const size_t from = MAX_OF(stream->ids_at_submit, stream->failover.reached_ids);
     if (!stream->failover.harmless && stream->ids.count >= from + STREAM_PROGRESS_TOKENS) {
         stream->failover.harmless = true;
+        stream->failover.used = 0;
         stream->replica->streams_unproven--;
         suspects_clear(router, stream);
         fleet_release(&router->fleet, stream_model(stream), stream);
@@ -109,29 +110,23 @@ void answers_tokens(struct router *router, struct replica *replica, const struct
     }
 }
 
-/* The replica won't go on with it: somebody else. may_recur: the next one may well do the same. */
-static void turn_away(struct router *router, struct stream *stream, const char *why, bool may_recur)
+/* The replica won't go on with it: somebody else. */
+static void turn_away(struct router *router, struct stream *stream, enum failover_cause cause, const char *why,
+                      struct bytes detail)
 {
-    stream->failover.is_retry = may_recur && stream_new_tokens(stream) == 0;
     if (stream->failover.refused_count < STREAM_REFUSED_MAX) {
         stream->failover.refused_links[stream->failover.refused_count++] = stream->replica->link;
     }
     stream->failover.was_refused = true;
     fleet_release(&router->fleet, stream_model(stream), stream);
-    moves_submit_again(router, stream, why);
+    moves_submit_again(router, stream, cause, why, detail);
 }
 
 void answers_fault(struct router *router, struct stream *stream, struct bytes detail)
 {
     checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
-    if (++stream->failover.faults < STREAM_FAULTS_MAX) {
-        turn_away(router, stream, "fault", true);
-        return;
-    }
-    struct openai_error error;
-    openai_fail(&error, 500, "engine_fault", NULL, "The request failed on %u engines: %.*s", stream->failover.faults,
-                (int)MIN_OF(detail.length, 200U), detail.data != NULL ? (const char *)detail.data : "");
-    ends_fail(router, stream, &error);
+    stream->failover.is_retry = stream_new_tokens(stream) == 0;
+    turn_away(router, stream, FAILOVER_FAULT, "fault", detail);
 }
 
 void answers_finished(struct router *router, struct replica *replica, const struct proto_finished *message)
@@ -157,7 +152,8 @@ void answers_finished(struct router *router, struct replica *replica, const stru
     if (stream->state == STREAM_ENDING) {
         ends_finish(router, stream, "stop", stream_new_tokens(stream));
     } else if (message->reason == PROTO_FINISH_CANCELLED) {
-        turn_away(router, stream, "cancelled", false);
+        stream->failover.is_retry = false;
+        turn_away(router, stream, FAILOVER_SENT_AWAY, "cancelled", message->detail);
     } else if (!stream_is_over(stream)) {
         stream->request->path->finish(router, stream, message);
     }
@@ -211,7 +207,8 @@ void answers_refused(struct router *router, struct replica *replica, const struc
     }
     if (message->elsewhere) {
         stream->queue.waited_us += router->now_us - stream->heard_us; /* there, in vain */
-        turn_away(router, stream, "refused", bytes_is(message->status, "full"));
+        stream->failover.is_retry = bytes_is(message->status, "full") && stream_new_tokens(stream) == 0;
+        turn_away(router, stream, FAILOVER_SENT_AWAY, "refused", message->detail);
         return;
     }
     struct openai_error error;

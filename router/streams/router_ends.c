@@ -511,7 +511,7 @@ void ends_tick(struct router *router)
             ends_fail(router, stream, &error);
         } else if (stream->money.is_lacking) {
             continue; /* parking_retry_budgets ends that */
-        } else if (stream->state == STREAM_PARKED && since_us >= router->config.parked_us) {
+        } else if (stream->request->is_full && router->now_us - stream->request->full_us >= router->config.parked_us) {
             actions_open(router->actions, ROUTER_ABORT, stream->request->number);
             ends_abort(router, stream->request);
         } else if (stream->state != STREAM_PARKED) {

@@ -39,19 +39,56 @@ static void log_move(const struct stream *stream, const char *why)
           stream->ids.count, stream->attempt, log_quoted(stream->request->access.id));
 }
 
-static void leave_for(const struct router *router, struct stream *stream, const char *why)
+static void leave_for(const struct router *router, struct stream *stream, enum failover_cause cause, const char *why)
 {
     spans_move(stream->request->spans, stream->choice, why, stream->ids.count, router->now_us);
     story_failed_over(stream, why);
+    stream->failover.used += failover_use(cause);
     stream->failover.resuming = true;
     stream->failover.left_why = why;
 }
 
-void moves_submit_again(struct router *router, struct stream *stream, const char *why)
+void moves_give_up(struct router *router, struct stream *stream, enum failover_cause cause, struct bytes detail)
+{
+    char text[241];
+    struct openai_error error;
+    (void)bytes_to_text(text, sizeof(text), detail.length > 0 ? detail : BYTES_LITERAL("the replica was lost."));
+    if (stream->failover.used + failover_use(cause) < FAILOVER_BOUND) {
+        openai_unavailable(&error, ROUTER_RETRY_AFTER_S,
+                           "The response was interrupted, and a model that is served with --pass can't resume this "
+                           "one. Send the request again. The cause: %s",
+                           text);
+        error.code = "stream_interrupted";
+    } else if (cause == FAILOVER_FAULT) {
+        openai_fail(&error, 500, "engine_fault", NULL, "The request failed on several engines: %s", text);
+    } else {
+        openai_unavailable(&error, ROUTER_RETRY_AFTER_S,
+                           "The request has lost one replica after another, without progress. Send it again.");
+        error.code = "stream_interrupted";
+    }
+    ends_fail(router, stream, &error);
+}
+
+static void retry(struct router *router, struct stream *stream, enum failover_cause cause, const char *why,
+                  struct bytes detail)
+{
+    const bool has_got_on = stream->ids.count > MAX_OF(stream->ids_at_submit, stream->failover.reached_ids);
+    cause = cause == FAILOVER_LOSS && has_got_on ? FAILOVER_SENT_AWAY : cause;
+    if (stream_may_leave(stream, cause)) {
+        leave_for(router, stream, cause, why);
+        queue_enter(router, stream);
+    } else if (!hedges_take_over(router, stream)) {
+        story_failed_over(stream, why);
+        stream_leave_replica(stream);
+        moves_give_up(router, stream, cause, detail);
+    }
+}
+
+void moves_submit_again(struct router *router, struct stream *stream, enum failover_cause cause, const char *why,
+                        struct bytes detail)
 {
     log_move(stream, why);
-    leave_for(router, stream, why);
-    queue_enter(router, stream);
+    retry(router, stream, cause, why, detail);
 }
 
 static void move_to(struct router *router, struct stream *stream, struct replica *to, const struct fleet_choice *choice)
@@ -64,7 +101,7 @@ static void move_to(struct router *router, struct stream *stream, struct replica
 }
 
 /* To another replica at once. False: none takes it now, and it stays where it is. */
-static bool move_on(struct router *router, struct stream *stream, const char *why)
+static bool move_on(struct router *router, struct stream *stream, enum failover_cause cause, const char *why)
 {
     struct fleet_choice choice;
     if (hedges_take_over(router, stream)) {
@@ -75,7 +112,7 @@ static bool move_on(struct router *router, struct stream *stream, const char *wh
         return false;
     }
     log_move(stream, why);
-    leave_for(router, stream, why);
+    leave_for(router, stream, cause, why);
     move_to(router, stream, to, &choice);
     return true;
 }
@@ -175,16 +212,17 @@ static bool has_other_place(const struct router *router, struct stream *stream)
     return stream_prospect(stream, &router->fleet).when == PROSPECT_NOW;
 }
 
-/* may_recover: a suspect that runs there stays, since leaving would be its verdict. */
-static void evacuate(struct router *router, struct replica *replica, const char *why, bool may_recover)
+/* On a doubt, a suspect that runs there stays, since leaving would be its verdict. */
+static void evacuate(struct router *router, struct replica *replica, enum failover_cause cause, const char *why)
 {
+    const bool may_recover = cause == FAILOVER_DOUBT;
     const bool death = is_death(router, replica, why);
     const uint64_t apart = death ? find_apart(router, replica) : 0;
     router->losses++;
     LIST_FOR_EACH (node, &replica->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, on_replica);
-        if (may_recover && (stream->failover.is_alone || !stream_can(stream, STREAM_PAUSE | STREAM_RESTART) ||
-                            !has_other_place(router, stream))) {
+        if (may_recover &&
+            (stream->failover.is_alone || !stream_may_leave(stream, cause) || !has_other_place(router, stream))) {
             continue;
         }
         stream_cancel(stream, router->actions); /* it may only be slow: what it still makes would be dropped */
@@ -203,30 +241,28 @@ static void evacuate(struct router *router, struct replica *replica, const char 
             log_move(stream, why);
         }
         keep_apart(&stream->failover, apart);
-        leave_for(router, stream, why);
         fleet_release(&router->fleet, stream_model(stream), stream);
-        queue_enter(router, stream);
+        retry(router, stream, cause, why, (struct bytes){0});
     }
     replica->deaths += death && replica->streams_count == 0; /* while streams stay, each tick comes here */
 }
 
 void moves_replica_lost(void *context, struct replica *replica, const char *why)
 {
-    evacuate(context, replica, why, false);
+    evacuate(context, replica, FAILOVER_LOSS, why);
 }
 
 /* Its engine may be back in a moment: only to whoever takes it at once. */
 static void leave_silent(struct router *router, struct stream *stream)
 {
-    if (stream_is_suspect(stream) || !stream_can(stream, STREAM_PAUSE | STREAM_RESTART) ||
-        !has_other_place(router, stream)) {
+    if (stream_is_suspect(stream) || !stream_may_leave(stream, FAILOVER_DOUBT) || !has_other_place(router, stream)) {
         return;
     }
     if (!stream_can(stream, STREAM_PAUSE)) {
         stream_cancel(stream, router->actions);
-        moves_submit_again(router, stream, "silent");
+        moves_submit_again(router, stream, FAILOVER_DOUBT, "silent", (struct bytes){0});
     } else {
-        (void)move_on(router, stream, "silent");
+        (void)move_on(router, stream, FAILOVER_DOUBT, "silent");
     }
 }
 
@@ -254,7 +290,7 @@ static void rescue(struct router *router, struct stream *stream)
     struct stream_failover *failover = &stream->failover;
     struct replica *replica = stream->replica;
     const uint64_t since_us = MAX_OF(failover->timed_us, stream->hold.sent_us);
-    if (router->now_us < since_us + PACE_US || failover->rescues >= STREAM_RESCUES_MAX) {
+    if (router->now_us < since_us + PACE_US) {
         return;
     }
     const double ids = (double)(stream->ids.count - MAX_OF(failover->timed_ids, stream->ids_at_submit));
@@ -274,21 +310,18 @@ static void rescue(struct router *router, struct stream *stream)
         checkup_ask(&replica->checkup, stream->heard_us + OVERTAKEN_US); /* whether it hangs, or has dropped this one */
     }
     if (is_dropped) {
-        failover->rescues++;
         checkup_note(&replica->checkup, SYMPTOM_DROPPED, router->now_us);
         stream_cancel(stream, router->actions);
-        moves_submit_again(router, stream, "forgotten");
+        moves_submit_again(router, stream, FAILOVER_DROP, "forgotten", (struct bytes){0});
         return;
     }
     struct fleet_choice choice;
-    struct replica *to = replica->checkup.lags && has_begun && stream_can(stream, STREAM_PAUSE)
-                             ? hedges_pick(router, stream, &choice)
-                             : NULL;
+    const bool may_move = stream_may_leave(stream, FAILOVER_VOLUNTARY) && stream_may_leave(stream, FAILOVER_DOUBT);
+    struct replica *to = replica->checkup.lags && has_begun && may_move ? hedges_pick(router, stream, &choice) : NULL;
     if (to != NULL && hold_is_idle(&to->hold) && submits_may_send(router, stream, to) &&
         crawls(stream, to, choice.first_s, ids, (double)(router->now_us - since_us) / 1e6)) {
-        failover->rescues++;
         log_move(stream, "slow");
-        leave_for(router, stream, "slow");
+        leave_for(router, stream, FAILOVER_DOUBT, "slow");
         move_to(router, stream, to, &choice);
     }
 }
@@ -336,14 +369,14 @@ static void tick_stream(struct router *router, struct stream *stream)
     if (router->now_us - stream->heard_us >= forgotten_after_us(replica) && replica->running == 0 &&
         replica->load_us >= stream->heard_us + FORGOTTEN_US / 2) {
         checkup_note(&replica->checkup, SYMPTOM_FAILURE, router->now_us);
-        moves_submit_again(router, stream, "forgotten");
-    } else if (!stream_can(stream, STREAM_PAUSE)) { /* a drain waits for it */
+        moves_submit_again(router, stream, FAILOVER_DROP, "forgotten", (struct bytes){0});
+    } else if (!stream_may_leave(stream, FAILOVER_VOLUNTARY)) { /* a drain waits for it */
         rescue(router, stream);
     } else if (replica->state == REPLICA_SERVING && (!replica_open(replica) || replica->is_retired) &&
                replica->alone == NULL && has_other_place(router, stream)) {
         if (stream_is_suspect(stream) || copies_ahead(router, stream)) {
             moves_remember_holder(stream); /* it lends until its streams have moved */
-            (void)move_on(router, stream, "draining");
+            (void)move_on(router, stream, FAILOVER_VOLUNTARY, "draining");
         }
     } else if (stream->copies.prefills) {
         (void)copies_ahead(router, stream);
@@ -366,10 +399,11 @@ void moves_tick(struct router *router)
             replica->fatal_tokens = 0;
         }
         if (replica->streams_count > 0 && replica_use(replica) == SICKNESS_USE_NEVER) {
-            evacuate(router, replica, "sick", false);
+            evacuate(router, replica, FAILOVER_LOSS, "sick");
         }
         if (replica->streams_count > 0 && (replica->failed || replica->stalled)) {
-            evacuate(router, replica, replica->failed ? "failed" : "stalled", !replica->failed);
+            evacuate(router, replica, replica->failed ? FAILOVER_LOSS : FAILOVER_DOUBT,
+                     replica->failed ? "failed" : "stalled");
             continue;
         }
         LIST_FOR_EACH (on_replica, &replica->streams) {
@@ -389,7 +423,7 @@ static void leave_outside(struct router *router, struct stream *stream)
         ends_finish(router, stream, "stop", stream_new_tokens(stream));
         return;
     }
-    moves_submit_again(router, stream, "outside");
+    moves_submit_again(router, stream, FAILOVER_SENT_AWAY, "outside", (struct bytes){0});
 }
 
 void moves_follow_view(struct router *router)

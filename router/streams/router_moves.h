@@ -5,7 +5,12 @@
 
 #include "router/core/router_internal.h"
 
-void moves_submit_again(struct router *router, struct stream *stream, const char *why);
+/* It has lost its place on its replica, and waits for another or fails (router/request/failover.h). `why` is a word for logs, and
+ * `detail` is for its client. */
+void moves_submit_again(struct router *router, struct stream *stream, enum failover_cause cause, const char *why,
+                        struct bytes detail);
+/* Ends a stream that can't go on. */
+void moves_give_up(struct router *router, struct stream *stream, enum failover_cause cause, struct bytes detail);
 /* The stream's replica has its blocks, for whoever goes on with it. */
 void moves_remember_holder(struct stream *stream);
 void moves_replica_lost(void *context, struct replica *replica, const char *why);

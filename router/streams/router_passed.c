@@ -137,29 +137,6 @@ static void reject(struct router *router, struct stream *stream, struct bytes wh
     ends_refuse(router, stream->request, &error);
 }
 
-static void interrupt(struct router *router, struct stream *stream, struct bytes why)
-{
-    struct openai_error error;
-    openai_unavailable(
-        &error, ROUTER_RETRY_AFTER_S,
-        "The response was interrupted, and a model that is served with --pass can't resume this one. Send the "
-        "request again. The cause: %.*s",
-        quoted_length(why), why.length > 0 ? (const char *)why.data : "");
-    error.code = "stream_interrupted";
-    ends_fail(router, stream, &error);
-}
-
-/* A server that works has failed at it, and would do so again from the same point. */
-static void fault(struct router *router, struct stream *stream, struct bytes why)
-{
-    if (stream_can(stream, STREAM_RESTART)) {
-        answers_fault(router, stream, why);
-    } else {
-        checkup_note(&stream->replica->checkup, SYMPTOM_FAILURE, router->now_us);
-        interrupt(router, stream, why);
-    }
-}
-
 static bool refused(struct router *router, struct stream *stream, const struct proto_refused *message)
 {
     if (bytes_is(message->status, status_name(PASSED_TOO_LARGE))) {
@@ -168,9 +145,9 @@ static bool refused(struct router *router, struct stream *stream, const struct p
         return answers_fail_if_too_long(router, stream, message->detail);
     } else if (stream_can(stream, STREAM_RESTART)) { /* its server can't resume it */
         stream_body(stream)->may_pause = false;
-        moves_submit_again(router, stream, "refused");
+        moves_submit_again(router, stream, FAILOVER_SENT_AWAY, "refused", message->detail);
     } else {
-        interrupt(router, stream, message->detail);
+        moves_give_up(router, stream, FAILOVER_SENT_AWAY, message->detail);
     }
     return true;
 }
@@ -372,7 +349,7 @@ static void take(struct router *router, struct stream *stream, const struct prot
     const size_t had = stream->ids.count;
     if (!read_piece(router, stream, tokens)) {
         stream_cancel(stream, router->actions);
-        fault(router, stream, BYTES_LITERAL("the server's answer is malformed"));
+        answers_fault(router, stream, BYTES_LITERAL("the server's answer is malformed"));
         return;
     }
     if (stream_is_over(stream)) {
@@ -424,7 +401,8 @@ static void finish(struct router *router, struct stream *stream, const struct pr
     const char *reason = is_at_limit ? "length" : "stop";
     const struct deltas_sink sink = {stream, hold_part};
     if (has_failed || (stream_new_tokens(stream) == 0 && stream->max_tokens > 0)) {
-        fault(router, stream, has_failed ? message->detail : BYTES_LITERAL("the stream ended without an answer"));
+        answers_fault(router, stream,
+                      has_failed ? message->detail : BYTES_LITERAL("the stream ended without an answer"));
         return;
     }
     judge(router, stream, deltas_end(&passed->deltas, is_at_limit || passed->stop.length > 0, &sink));
@@ -520,27 +498,27 @@ static void cut(struct router *router, struct stream *stream, const struct opena
     ends_finish(router, stream, "length", made);
 }
 
-/* Beginning again gives the undisturbed answer in any case, so it comes first. */
 static bool enter(struct router *router, struct stream *stream)
 {
     if (stream_new_tokens(stream) == 0) {
         return true;
     }
+    const enum failover_step step = failover_decide(stream->abilities, FAILOVER_SENT_AWAY, 0);
     stream->failover.timed_ids = 0;
-    if (stream_can(stream, STREAM_RESTART)) {
+    if (step == FAILOVER_RESTARTS) {
         stream->failover.reached_ids = MAX_OF(stream->failover.reached_ids, stream->ids.count);
         begin_answer(stream);
         stream->request->until_us = 0; /* its first token has come in time */
         stream->request->has_wait_limit = false;
         return true;
     }
-    if (stream_can(stream, STREAM_RESUME)) { /* tokens after the point will be made again, and are not paid for */
+    if (step == FAILOVER_RESUMES) { /* tokens after the point will be made again, and are not paid for */
         const size_t kept = MAX_OF(stream->passed.point.tokens, stream->usage.output_counted);
         stream->ids.count = MIN_OF(stream->ids.count, stream->prompt_tokens + kept);
         settle_output(stream);
         return true;
     }
-    interrupt(router, stream, BYTES_LITERAL("the replica was lost."));
+    moves_give_up(router, stream, FAILOVER_SENT_AWAY, (struct bytes){0});
     return false;
 }
 

@@ -200,7 +200,7 @@ static void take(struct router *router, struct stream *stream, const struct prot
         LOG_W("router", "gap", "position=%" PRIu64 " awaited=%zu req=%s", tokens->position, stream->ids.count,
               log_quoted(stream->request->access.id));
         stream_cancel(stream, router->actions);
-        moves_submit_again(router, stream, "gap");
+        moves_submit_again(router, stream, FAILOVER_LOSS, "gap", (struct bytes){0});
         return;
     }
     if (request_takes_parts(stream->request) && (stream->parts.count > 0 || !stream->begun)) {

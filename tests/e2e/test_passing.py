@@ -260,6 +260,18 @@ def test_a_reranker_is_passed_without_being_asked(cluster):
             cluster.post("/score", model="ranker", queries=["a", "b"], documents=["b"])
 
 
+@pytest.mark.parametrize(("url", "body", "member", "score"), [
+    ("/v1/rerank", {"query": "a b", "documents": ["b a"]}, "results", "relevance_score"),
+    ("/v1/score", {"text_1": "a b", "text_2": "b a"}, "data", "score")])
+def test_a_batch_reranks_and_scores(cluster, url, body, member, score):
+    with cluster.serving(cluster.make("ranker", "Qwen3ForSequenceClassification", id2label={0: "yes"})):
+        line = json.dumps({"custom_id": "one", "method": "POST", "url": url, "body": {"model": "ranker", **body}})
+        file = cluster.client.files.create(file=("lines.jsonl", line.encode()), purpose="batch")
+        batch = cluster.client.batches.create(input_file_id=file.id, endpoint=url, completion_window="24h")
+        output = wait_for("its results", lambda: cluster.client.batches.retrieve(batch.id).output_file_id)
+        assert json.loads(cluster.client.files.content(output).text)["response"]["body"][member][0][score] == 2
+
+
 def test_classes_and_embeddings(cluster):
     with cluster.serving(cluster.make("judge", "DistilBertForSequenceClassification")):
         assert cluster.post("/classify", model="judge", input=["a", "b"])["data"][1] == {"index": 1, "label": "B", "probs": [0.25, 0.75], "num_classes": 2}

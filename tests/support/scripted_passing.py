@@ -8,6 +8,7 @@ the count jumps. A file of audio that begins with `N s` has that length. The scr
     tokenizes_no_chat   /tokenize refuses messages
     deltas      with tools, the answer has these deltas, of three tokens each; one that has `error` is sent as it is
     resumes     it tells token IDs, and takes them back
+    specials    a special token comes before each space; streams leave it out, and /detokenize and log-probabilities spell it
     refuses     what the template refuses: late_system, developer, system, repeated_user, variables
 """
 
@@ -17,6 +18,7 @@ import json
 import re
 
 PROBE = b"user:abcdefg"
+SPECIAL = 1
 
 
 def parse(lines, data):
@@ -43,7 +45,7 @@ async def chat(server, body, prompt, context):
 
     def choice(ids):
         text = decoder.decode(b"".join(server.bytes.get(id_, b"") for id_ in ids))
-        scores = {"content": [{"token": text, "logprob": -0.5, "bytes": list(text.encode()), "top_logprobs": []}]}
+        scores = {"content": [{"token": "<|sep|>" if ids == [SPECIAL] else text, "logprob": -0.5, "bytes": list(text.encode()), "top_logprobs": []}]}
         return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None, **({"token_ids": ids} if tells_ids else {})}
 
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
@@ -108,7 +110,7 @@ def of_vllm(server, context):
         return 200, {"results": [{"relevance_score": common}], "data": [{"score": common}], "usage": {"prompt_tokens": len(query + document)}}
 
     def detokenize(body):
-        return 200, {"prompt": b"".join(server.bytes.get(id_, b"") for id_ in body["tokens"]).decode(errors="replace")}
+        return 200, {"prompt": b"".join(b"<|sep|>" if id_ == SPECIAL else server.bytes.get(id_, b"") for id_ in body["tokens"]).decode(errors="replace")}
 
     def tokenize(body):
         if "prompt" not in body and server.script.get("tokenizes_no_chat"):

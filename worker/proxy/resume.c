@@ -11,7 +11,8 @@ enum {
     LAST_TOKENS = 128, /* more than the tail and a group of tokens */
     TEXT_BYTES_MAX = 1 << 20,
     COMPARED_BYTES = 8,
-    CHARACTER_BYTES = 4
+    CHARACTER_BYTES = 4,
+    SPECIAL_BYTES_MAX = 64
 };
 
 #define REPLACEMENT "\xef\xbf\xbd" /* stands for a part of a character */
@@ -94,22 +95,58 @@ void resume_release(struct resume *resume)
 
 /* ---- the place */
 
-static bool has_tail_at(const struct resume_point *point, struct bytes text, size_t end)
+/* A stream leaves out special tokens, such as <|sep|> or [SEP], which /detokenize and log-probabilities spell. Returns the length of
+ * the one that may begin or end the text; 0: there is none. */
+static size_t special_bytes(struct bytes text, bool is_at_end)
 {
-    return end <= text.length && bytes_ends_with(bytes_of(text.data, end), bytes_of(point->tail, point->tail_length));
-}
-
-/* Returns the end of its last occurrence, or 0. A short tail is the whole text, so it does not begin inside a word. */
-static size_t find_tail(const struct resume_point *point, struct bytes text)
-{
-    size_t found = 0;
-    for (size_t at = 0; at + point->tail_length <= text.length; at++) {
-        const bool is_in_word = at > 0 && point->tail_length < sizeof(point->tail) && isalnum(text.data[at - 1]);
-        if (!is_in_word && has_tail_at(point, text, at + point->tail_length)) {
-            found = at + point->tail_length;
+    const char *own = is_at_end ? ">]" : "<[";
+    const char *other = is_at_end ? "<[" : ">]";
+    const char *bracket = text.length > 0 ? memchr(own, text.data[is_at_end ? text.length - 1 : 0], 2) : NULL;
+    for (size_t length = 2; bracket != NULL && length <= MIN_OF(text.length, (size_t)SPECIAL_BYTES_MAX); length++) {
+        if (text.data[is_at_end ? text.length - length : length - 1] == (uint8_t)other[bracket - own]) {
+            return length;
         }
     }
-    return found;
+    return 0;
+}
+
+static bool has_tail_at(const struct resume_point *point, struct bytes text, size_t end)
+{
+    size_t left = point->tail_length;
+    while (left > 0 && end > 0 && end <= text.length) {
+        const size_t special = left < point->tail_length ? special_bytes(bytes_of(text.data, end), true) : 0;
+        if (text.data[end - 1] == point->tail[left - 1]) {
+            left--;
+            end--;
+        } else if (special > 0) {
+            end -= special;
+        } else {
+            return false;
+        }
+    }
+    /* A short tail is the whole text, so it does not begin inside a word. */
+    return left == 0 && (end == 0 || point->tail_length == sizeof(point->tail) || !isalnum(text.data[end - 1]));
+}
+
+/* Returns the end of its last occurrence, or 0. */
+static size_t find_tail(const struct resume_point *point, struct bytes text)
+{
+    size_t end = text.length;
+    while (end > 0 && !has_tail_at(point, text, end)) {
+        end--;
+    }
+    return end;
+}
+
+/* No parser holds anything back after a word. So a stream that was paused there goes on even if its parser has changed earlier text. */
+static bool ends_with_last_word(const struct resume_point *point, struct bytes text)
+{
+    size_t length = 0;
+    while (length < point->tail_length && resume_point_is_in_word(point->tail[point->tail_length - 1 - length])) {
+        length++;
+    }
+    length = MIN_OF(length, (size_t)CHARACTER_BYTES);
+    return length > 0 && bytes_ends_with(text, bytes_of(point->tail + point->tail_length - length, length));
 }
 
 static const char *locate(struct resume *resume, struct bytes text)
@@ -117,7 +154,8 @@ static const char *locate(struct resume *resume, struct bytes text)
     const bool is_first = resume->tail_end == 0;
     resume->tail_end = is_first ? find_tail(&resume->point, text) : resume->tail_end;
     if (resume->tail_end == 0) {
-        return "the end of its text was not found among its tokens";
+        resume->step = RESUME_RENDERING;
+        return ends_with_last_word(&resume->point, text) ? NULL : "the end of its text was not found among its tokens";
     }
     if (has_tail_at(&resume->point, text, resume->tail_end)) {
         resume->kept -= !is_first;
@@ -171,9 +209,27 @@ static void put_back(struct resume *resume, struct bytes text, struct buf *piece
     end_own_choice(resume, piece, from);
 }
 
+/* Takes the special tokens out of the new call's text, unless the stream has them, too. */
+static void drop_specials(struct buf *raw, struct bytes said)
+{
+    size_t kept = 0;
+    for (size_t at = 0; at < raw->length;) {
+        char special[SPECIAL_BYTES_MAX + 1];
+        const size_t length = special_bytes(after(buf_bytes(raw), at), false);
+        if (length > 0 &&
+            !bytes_contains(said, bytes_to_text(special, sizeof(special), bytes_of(raw->data + at, length)))) {
+            at += length;
+        } else {
+            raw->data[kept++] = raw->data[at++];
+        }
+    }
+    raw->length = kept;
+}
+
 /* The output goes on in the same part of the answer. Log-probabilities spell only ASCII reliably. */
 static bool goes_on(struct resume *resume, struct bytes said, size_t tokens)
 {
+    drop_specials(&resume->raw, said);
     const struct bytes raw = buf_bytes(&resume->raw);
     const struct bytes words = bytes_trim_start(said, BYTES_BLANKS);
     const size_t blanks = leading_blanks(raw).length;

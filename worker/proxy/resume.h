@@ -3,7 +3,8 @@
  *   FOLLOWING ──▶ LOCATING ──▶ RENDERING ──▶ READY ──▶ CHECKING ──▶ FOLLOWING
  *
  *   LOCATING    The server detokenizes the last tokens, one fewer each time, until they end where the client's text does. That is always
- *               after a whole character. If it is inside a token, the old parser held back that token's rest.
+ *               after a whole character. If it is inside a token, the old parser held back that token's rest. The search passes over
+ *               special tokens, which a stream leaves out.
  *   RENDERING   A call for one token tells the prompt's IDs.
  *   CHECKING    The chat is repeated with those IDs and the answer's, in a field that is meant for disaggregation. Its parser starts afresh,
  *               so it may drop white space, or take thoughts for text. Its first output is therefore compared with its tokens' own text,

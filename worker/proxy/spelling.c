@@ -3,14 +3,15 @@
 
 #include <string.h>
 
+#include "base/json/span.h"
 #include "proto/passed.h"
 #include "proto/settings.h"
-#include "text/chat/message.h"
 #include "worker/kinds/parts.h"
 #include "worker/proxy/chat_probes.h"
 
 #define VARIABLES "chat_template_kwargs"
 #define EFFORT    "reasoning_effort"
+#define THINKS    "enable_thinking"
 
 /* ---- options */
 
@@ -61,125 +62,192 @@ enum status spelling_check(const struct kind *kind, struct bytes body, struct er
 
 /* ---- messages */
 
-static struct json *with_role(const struct json *message, const char *role)
+/* Before each item or member but its container's first. A string ends with a quote, so a bracket is always the container's. */
+static struct buf *separate(struct buf *out)
 {
-    struct json *copy = message_copy(message, NULL);
-    message_put_text(copy, "role", bytes_of_text(role));
-    return copy;
+    const struct bytes text = buf_bytes(out);
+    const bool is_first = bytes_ends_with(text, BYTES_LITERAL("[")) || bytes_ends_with(text, BYTES_LITERAL("{"));
+    buf_append_text(out, is_first ? "" : ",");
+    return out;
 }
 
-static struct json *with_developers(const struct json *messages, const struct json *positions)
+static bool is_system(struct bytes message)
 {
-    struct json *made = json_new_array();
-    for (size_t i = 0, next = 0; i < json_count(messages); i++) {
-        const bool is_developer = json_integer(json_at(positions, next), -1) == (int64_t)i;
-        json_push(made, is_developer ? with_role(json_at(messages, i), "developer") : json_share(json_at(messages, i)));
-        next += is_developer;
+    return bytes_is(json_span_get(message, "role"), "\"system\"");
+}
+
+static void write_with_role(struct buf *out, struct bytes message, const char *role)
+{
+    buf_append_text(separate(out), "{\"role\":");
+    json_write_text(out, role);
+    for (struct json_span member; json_span_next(&message, &member);) {
+        if (!bytes_is(member.key, "role")) {
+            buf_append_bytes(separate(out), member.whole);
+        }
     }
-    return made;
+    buf_append_u8(out, '}');
 }
 
-static struct json *with_one_system(const struct json *messages, bool joins_all)
+static void write_developers(struct buf *out, struct bytes messages, const struct json *positions)
 {
-    struct json *made = json_new_array();
+    size_t next = 0;
+    struct json_span message;
+    for (int64_t at = 0; json_span_next(&messages, &message); at++) {
+        if (json_integer(json_at(positions, next), -1) == at) {
+            write_with_role(out, message.whole, "developer");
+            next++;
+        } else {
+            buf_append_bytes(separate(out), message.whole);
+        }
+    }
+}
+
+/* It stays escaped. */
+static void add_string(struct buf *text, struct bytes string)
+{
+    if (string.length > 2 && string.data[0] == '"') {
+        buf_append(text, string.data + 1, string.length - 2);
+    }
+}
+
+static void add_content(struct buf *text, struct bytes content)
+{
+    add_string(text, content);
+    struct bytes parts = bytes_starts_with(content, BYTES_LITERAL("[")) ? content : (struct bytes){0};
+    const char *separator = "";
+    for (struct json_span part; json_span_next(&parts, &part); separator = "\\n") {
+        buf_append_text(text, separator);
+        add_string(text, json_span_get(part.whole, "text"));
+    }
+}
+
+/* Joins the system messages at the start, or all of them. Returns how many messages it has looked at. */
+static size_t write_first_system(struct buf *out, struct bytes messages, bool joins_all)
+{
     struct buf text;
-    size_t end = joins_all ? json_count(messages) : 0; /* the system messages before it are joined */
-    while (message_is(json_at(messages, end), "system")) {
-        end++;
-    }
+    size_t count = 0;
     buf_init(&text, PASSED_BODY_BYTES_MAX);
-    for (size_t i = 0; i < end; i++) {
-        if (message_is(json_at(messages, i), "system")) {
-            buf_append_text(&text, text.length > 0 ? "\n\n" : "");
-            message_write_text(&text, json_at(messages, i));
+    for (struct json_span message; json_span_next(&messages, &message); count++) {
+        if (is_system(message.whole)) {
+            buf_append_text(&text, text.length > 0 ? "\\n\\n" : "");
+            add_content(&text, json_span_get(message.whole, "content"));
+        } else if (!joins_all) {
+            break;
         }
     }
     if (text.length > 0) {
-        json_push(made, message_new("system", buf_bytes(&text)));
-    }
-    for (size_t i = 0; i < json_count(messages); i++) {
-        if (!message_is(json_at(messages, i), "system")) {
-            json_push(made, json_share(json_at(messages, i)));
-        } else if (i >= end) {
-            json_push(made, with_role(json_at(messages, i), "user"));
-        }
+        buf_append_text(out, "{\"role\":\"system\",\"content\":\"");
+        buf_append_bytes(out, buf_bytes(&text));
+        buf_append_text(out, "\"}");
     }
     buf_free(&text);
-    return made;
+    return count;
+}
+
+static void write_one_system(struct buf *out, struct bytes messages, bool joins_all)
+{
+    const size_t joined = write_first_system(out, messages, joins_all);
+    struct json_span message;
+    for (size_t at = 0; json_span_next(&messages, &message); at++) {
+        if (!is_system(message.whole)) {
+            buf_append_bytes(separate(out), message.whole);
+        } else if (at >= joined) {
+            write_with_role(out, message.whole, "user");
+        }
+    }
 }
 
 /* ---- the rest */
 
-static bool has_only_switches(const struct json *variables)
+/* The rows of spelling.h that apply to a body. */
+struct edits {
+    const struct json *developers; /* their positions; NULL: none */
+    bool moves_system, joins_all, drops_switches, drops_effort, sets_thinking;
+    bool changes_variables; /* by one of the last three */
+};
+
+static bool has_only_switches(struct bytes variables)
 {
-    struct bytes name;
-    const struct json *value;
-    for (void *at = NULL; json_next(variables, &at, &name, &value);) {
-        if (setting_word_position("enable_thinking|thinking|reasoning_effort", name) < 0) {
+    for (struct json_span variable; json_span_next(&variables, &variable);) {
+        if (setting_word_position(THINKS "|thinking|" EFFORT, variable.key) < 0) {
             return false;
         }
     }
     return true;
 }
 
-/* Takes the chat. */
-static struct json *without_unused_effort(struct json *chat)
+/* Quotes are escaped in a client's text, so that text can't look like the member that is searched for. */
+static struct edits find_edits(const struct json *options, struct bytes rest, struct bytes variables, unsigned lacks)
 {
-    const struct json *variables = json_get(chat, VARIABLES);
-    if (json_bool(json_get(variables, "enable_thinking"), true) || json_is_string(json_get(chat, EFFORT), "none")) {
-        return chat;
-    }
-    struct json *made = message_copy(chat, EFFORT);
-    message_put(made, VARIABLES, message_copy(variables, EFFORT));
-    json_free(chat);
-    return made;
+    const bool may_have_conflict = (lacks & CHAT_UNUSED_EFFORT) && bytes_is(json_span_get(variables, THINKS), "false");
+    return (struct edits){.developers = (lacks & CHAT_DEVELOPER) ? NULL : json_get(options, PASSED_DEVELOPERS),
+                          .moves_system = (lacks & CHAT_LATE_SYSTEM) && bytes_contains(rest, "},{\"role\":\"system\""),
+                          .joins_all = (lacks & CHAT_USER_ANYWHERE) != 0,
+                          .drops_switches =
+                              (lacks & CHAT_VARIABLES) && variables.length > 0 && has_only_switches(variables),
+                          .drops_effort = may_have_conflict && !bytes_is(json_span_get(rest, EFFORT), "\"none\"")};
 }
 
-static void write_rest(const struct json *chat, const struct json *options, bool drops_switches,
-                       struct json_writer *json)
+static void write_variables(struct buf *out, struct bytes variables, const struct edits *edits)
 {
-    struct bytes name;
-    const struct json *value;
-    for (void *at = NULL; json_next(chat, &at, &name, &value);) {
-        const bool is_dropped = drops_switches && bytes_is(name, VARIABLES) && has_only_switches(value);
-        if (!is_dropped && json_get(options, (const char *)name.data) == NULL) {
-            json_write_value(json_add_raw(json, (const char *)name.data), value);
+    if (edits->drops_switches) {
+        return;
+    }
+    buf_append_text(out, ",\"" VARIABLES "\":{");
+    for (struct json_span variable; json_span_next(&variables, &variable);) {
+        const bool is_dropped = (edits->drops_effort && bytes_is(variable.key, EFFORT)) ||
+                                (edits->sets_thinking && bytes_is(variable.key, THINKS));
+        if (!is_dropped) {
+            buf_append_bytes(separate(out), variable.whole);
         }
     }
-    json_end(json);
+    if (edits->sets_thinking) {
+        buf_append_text(separate(out), "\"" THINKS "\":true");
+    }
+    buf_append_u8(out, '}');
 }
 
-/* Quotes are escaped in a client's text, so that text can't look like the members that are searched for. */
+static void write_member(struct buf *out, struct json_span member, const struct edits *edits)
+{
+    if ((edits->changes_variables && bytes_is(member.key, VARIABLES)) ||
+        (edits->drops_effort && bytes_is(member.key, EFFORT))) {
+        return;
+    }
+    if (!bytes_is(member.key, "messages") || (edits->developers == NULL && !edits->moves_system)) {
+        buf_append_bytes(separate(out), member.whole);
+        return;
+    }
+    buf_append_text(out, ",\"messages\":[");
+    if (edits->developers != NULL) {
+        write_developers(out, member.value, edits->developers);
+    } else {
+        write_one_system(out, member.value, edits->joins_all);
+    }
+    buf_append_u8(out, ']');
+}
+
 void spelling_write(const struct kind *kind, unsigned lacks, bool is_in_thoughts, struct bytes body,
                     struct json_writer *json)
 {
     struct bytes rest;
     struct json *options = read_options(body, &rest);
-    struct json *chat = NULL;
-    const struct json *developers = (lacks & CHAT_DEVELOPER) ? NULL : json_get(options, PASSED_DEVELOPERS);
-    const bool moves_system = (lacks & CHAT_LATE_SYSTEM) && bytes_contains(rest, "},{\"role\":\"system\"");
-    const bool drops_switches = (lacks & CHAT_VARIABLES) && bytes_contains(rest, "\"" VARIABLES "\":");
-    const bool drops_effort = (lacks & CHAT_UNUSED_EFFORT) && bytes_contains(rest, "\"enable_thinking\":false");
-    const bool changes = developers != NULL || moves_system || drops_switches || drops_effort || is_in_thoughts;
+    const bool sets_thinking = is_in_thoughts && !(lacks & CHAT_VARIABLES);
+    const bool reads_variables = sets_thinking || (lacks & (CHAT_VARIABLES | CHAT_UNUSED_EFFORT)) != 0;
+    const struct bytes variables = reads_variables ? json_span_get(rest, VARIABLES) : (struct bytes){0};
+    struct edits edits = find_edits(options, rest, variables, lacks);
+    edits.sets_thinking = sets_thinking;
+    edits.changes_variables = edits.drops_switches || edits.drops_effort || sets_thinking;
     (void)write_options(kind, options, json, NULL);
-    if (changes && json_parse(body, &chat, NULL) == STATUS_OK) {
-        const struct json *messages = json_get(chat, "messages");
-        if (developers != NULL) {
-            message_put(chat, "messages", with_developers(messages, developers));
-        } else if (moves_system) {
-            message_put(chat, "messages", with_one_system(messages, lacks & CHAT_USER_ANYWHERE));
+    if (edits.changes_variables) {
+        write_variables(json->out, variables, &edits);
+    }
+    if (edits.changes_variables || edits.developers != NULL || edits.moves_system) {
+        for (struct json_span member; json_span_next(&rest, &member);) {
+            write_member(json->out, member, &edits);
         }
-        chat = drops_effort ? without_unused_effort(chat) : chat;
-        if (is_in_thoughts && !(lacks & CHAT_VARIABLES)) {
-            struct json *variables = message_copy(json_get(chat, VARIABLES), NULL);
-            message_put(variables, "enable_thinking", json_new_bool(true));
-            message_put(chat, VARIABLES, variables);
-        }
-        write_rest(chat, options, drops_switches, json);
     } else {
         buf_append_u8(json->out, ',');
-        buf_append_bytes(json->out, rest);
     }
-    json_free(chat);
+    buf_append_bytes(json->out, rest);
     json_free(options);
 }

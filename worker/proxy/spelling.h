@@ -1,6 +1,7 @@
 /* worker/proxy/spelling: a passed JSON body (proto/passed.h), as this server takes it.
  *
- * The server's kind spells the options. The rest is copied without being parsed, unless a row applies:
+ * The server's kind spells the options. The rest is never parsed, since a tree of 64 MiB would keep the proxy from reporting for seconds.
+ * It is copied, with these changes:
  *
  *   The body has            and the server (chat_probes.h)   Then
  *   developers' messages    takes that role                  they get it back

@@ -321,6 +321,45 @@ static void faults_are_tried_thrice(void **state)
     lab_free(lab);
 }
 
+/* The request itself may be what silences each replica. */
+static void silence_moves_a_stream_thrice_and_leaves_it_a_retry(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(2);
+    const uint64_t request = lab_complete(lab, "abc", "");
+    lab->engines[0].running = lab->engines[1].running = 1;
+    for (int i = 0; i < 10; i++) {
+        lab_pass_silent(lab, 600000, lab_where(lab, request));
+        lab_pass(lab, 200000);
+    }
+    const size_t last = lab_where(lab, request);
+    assert_int_equal(lab_submit_of(lab, last, request)->attempt, 4);
+    lab_finished(lab, last, request, PROTO_FINISH_FAULT, 0);
+    lab_pass(lab, 150000);
+    assert_int_equal(lab_where(lab, request), 1 - last);
+    lab_free(lab);
+}
+
+static void losses_end_a_stream_only_without_progress(void **state)
+{
+    (void)state;
+    struct lab *lab = lab_new(2);
+    const uint64_t request = lab_complete(lab, "abc", "\"max_tokens\":100");
+    lab->engines[0].running = lab->engines[1].running = 1;
+    for (int loss = 0; loss < 60; loss++) {
+        const size_t engine = lab_where(lab, request);
+        assert_false(lab_of(lab, request)->over);
+        if (loss == 11) {
+            lab_tokens(lab, engine, request, 0, "sixteen new ones");
+        }
+        lab_tokens(lab, engine, request, 40, "x"); /* after a gap */
+        lab_pass(lab, 150000);
+    }
+    assert_over(lab, request, 503);
+    assert_true(said(lab, request, "stream_interrupted"));
+    lab_free(lab);
+}
+
 static void draining_moves_streams_and_takes_no_new_ones(void **state)
 {
     (void)state;
@@ -688,6 +727,8 @@ int main(void)
         cmocka_unit_test(refusals_go_elsewhere_or_to_the_client),
         cmocka_unit_test(a_cancel_that_nobody_asked_for_goes_elsewhere),
         cmocka_unit_test(faults_are_tried_thrice),
+        cmocka_unit_test(silence_moves_a_stream_thrice_and_leaves_it_a_retry),
+        cmocka_unit_test(losses_end_a_stream_only_without_progress),
         cmocka_unit_test(draining_moves_streams_and_takes_no_new_ones),
         cmocka_unit_test(a_replaced_replica_is_left_and_attached_anew),
         cmocka_unit_test(a_lost_mark_in_the_view_does_not_cut_a_living_channel),

@@ -261,6 +261,24 @@ static void a_request_returns_from_a_fallback_that_has_died(void **state)
     lab_free(pair.lab);
 }
 
+static void a_keep_alive_binds_no_stream_to_its_fallback(void **state)
+{
+    (void)state;
+    struct pair pair;
+    open_with_fallback(&pair);
+    lab_down(pair.lab, 0);
+    const uint64_t request = ask(&pair, "sk-1", ",\"stream\":true");
+    pair.lab->engines[1].running = 1;
+    lab_pass(pair.lab, 31000000);
+    assert_true(said(pair.lab, request, ": keep-alive"));
+    lab_up(pair.lab, 0);
+    lab_down(pair.lab, 1);
+    lab_pass(pair.lab, 200000);
+    assert_int_equal(pair_answer(&pair, request, "x", PROTO_FINISH_STOP), 0);
+    assert_true(said(pair.lab, request, "\"model\":\"m\"") && !said(pair.lab, request, "\"model\":\"o\""));
+    lab_free(pair.lab);
+}
+
 static void a_fallback_has_only_its_own_defaults(void **state)
 {
     (void)state;
@@ -334,6 +352,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_request_falls_back_whenever_its_wake_is_refused),
         cmocka_unit_test(a_late_request_goes_to_the_fallback_at_its_price),
+        cmocka_unit_test(a_keep_alive_binds_no_stream_to_its_fallback),
         cmocka_unit_test(a_fallback_has_only_its_own_defaults),
         cmocka_unit_test(a_request_returns_from_a_fallback_that_cannot_wake),
         cmocka_unit_test(a_request_returns_from_a_fallback_that_has_died),

@@ -290,6 +290,23 @@ static void an_answer_that_ends_in_the_queue_keeps_its_held_parts(void **state)
     assert_int_equal(conclude(&run), 20);
 }
 
+static void a_client_that_reads_nothing_loses_its_stream_after_a_minute(void **state)
+{
+    (void)state;
+    struct run run = {.choices = 1, .input_tokens = 9, .is_streamed = true, .answers = {{.length = 200}}};
+    begin(&run, 0, 200);
+    serve(&run, 0, 1);
+    lab_client(run.lab, run.request, ROUTER_CLIENT_FULL);
+    for (int second = 0; second < 61; second++) {
+        assert_false(second < 60 && lab_of(run.lab, run.request)->aborted);
+        serve(&run, 0, 1);
+        pass_time(&run, 20);
+    }
+    assert_true(lab_of(run.lab, run.request)->aborted);
+    assert_int_equal(run.lab->engines[lab_where(run.lab, run.request)].cancels, 1);
+    lab_free(run.lab);
+}
+
 static void an_older_proxy_can_check_a_body_with_media(void **state)
 {
     (void)state;
@@ -309,6 +326,7 @@ int main(void)
         cmocka_unit_test(an_answer_that_ends_in_the_queue_keeps_its_held_parts),
         cmocka_unit_test(held_parts_cost_no_more_than_the_resume_point),
         cmocka_unit_test(drawn_chats_keep_their_promises),
+        cmocka_unit_test(a_client_that_reads_nothing_loses_its_stream_after_a_minute),
         cmocka_unit_test(an_older_proxy_can_check_a_body_with_media),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
