@@ -175,6 +175,8 @@ static struct proto_inventory inventory_of(const struct fsm_node *node, const st
                                         .clock_known = heard->clock_known,
                                         .clock_offset_s = heard->clock_offset_s,
                                         .models_free_bytes = heard->models_free_bytes,
+                                        .shm_bytes = heard->shm_bytes,
+                                        .nvlink = bytes_of_text(heard->nvlink),
                                         .dials = bytes_of_text(heard->dials),
                                         .policy = bytes_of_text(heard->policy),
                                         .models = bytes_of(heard->models.ids, heard->models.bytes),

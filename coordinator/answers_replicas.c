@@ -238,6 +238,8 @@ void answers_add_replicas(struct proto_status *status, const struct fsm *fsm, co
             row->slots = head->slots;
             row->prices = head->prices;
             row->pull_trouble = bytes_of_text(head->pull_trouble);
+            row->abilities = head->abilities;
+            row->lacks = head->lacks;
         }
         if (head != NULL && row->has_load && replica->stages_count == 1) { /* otherwise its stages have rows */
             row->fabric = bytes_of_text(head->fabric);

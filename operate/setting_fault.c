@@ -5,6 +5,7 @@
 
 #include "base/input/value.h"
 #include "base/os/zone.h"
+#include "proto/abilities.h"
 #include "proto/schedule.h"
 #include "router/selection/defaults.h"
 #include "sched/engine/pins.h"
@@ -50,6 +51,10 @@ const char *setting_fault(const struct setting *setting, struct bytes text)
         return rollout_read_decimal(text, &number);
     case SETTING_DATE:
         return value_instant((const char *)text.data, &(uint64_t){0}) ? NULL : "is not a date such as 2027-03-01";
+    case SETTING_ABILITY:
+        return setting_word_position(ABILITY_WORDS, text) >= 0
+                   ? NULL
+                   : "must be token-ids, resumption, kv-events, load or host-tier";
     case SETTING_SCHEDULE:
         return schedule_fault(text);
     case SETTING_REQUEST_FIELDS:

@@ -315,6 +315,11 @@ uint64_t settings_kv_host_mib(const struct proto_view_model *model)
     return model->kv_host_mib > 0 ? model->kv_host_mib : SETTING_KV_HOST_MIB;
 }
 
+bool settings_tier_is_in_shm(const struct proto_view_model *model)
+{
+    return bytes_is(model->engine, "vllm");
+}
+
 uint64_t settings_stages(const struct proto_view_model *model)
 {
     return model->nodes > 0 ? model->nodes : MAX_OF(model->stages, (uint64_t)1);

@@ -88,6 +88,7 @@ enum setting_syntax {
     SETTING_SHARES,
     SETTING_DECIMAL,
     SETTING_DATE,
+    SETTING_ABILITY,       /* proto/abilities.h */
     SETTING_SCHEDULE,      /* proto/schedule.h */
     SETTING_CLAIMS,        /* a JSON object of texts */
     SETTING_REQUEST_FIELDS /* a JSON object */
@@ -230,6 +231,7 @@ void settings_imply(struct proto_view_model *model, bool says_replicas);
 uint64_t settings_memory_bytes(const struct proto_view_model *model);
 /* Host memory that each replica needs besides, for its prefix cache; 0: it has none there. */
 uint64_t settings_kv_host_mib(const struct proto_view_model *model);
+bool settings_tier_is_in_shm(const struct proto_view_model *model); /* its server keeps that memory in /dev/shm */
 /* Why it can't have that memory; NULL: it can. */
 const char *settings_offload_fault(const struct proto_view_model *model);
 /* The parts of a replica that are placed on a node each: `nodes`, or else pp. Placement and agents call them stages. */

@@ -73,6 +73,7 @@ static void write_json(struct json_writer *json, const struct proto_node_report 
         json_end(json);
     }
     json_end(json);
+    json_output_if_any(json, "nvlink", node->inventory.nvlink);
     if (node->gpu_trouble.length > 0) {
         json_add_bytes(json, "gpu_trouble", node->gpu_trouble);
     }
@@ -134,6 +135,10 @@ static void add_node(struct table *table, const struct proto_node_report *node, 
         buf_append_text(&labels, i > 0 ? " " : "");
         buf_append_bytes(&labels, node->labels[i].name);
     }
+    if (node->inventory.nvlink.length > 0) { /* the agent's own label */
+        buf_append_text(&labels, labels.length > 0 ? " nvlink=" : "nvlink=");
+        buf_append_bytes(&labels, node->inventory.nvlink);
+    }
     describe_devices(node, devices);
     describe_engines(&node->inventory, &engines);
     const char *power = node->power == PROTO_POWER_AUTO ? "auto" : "manual";
@@ -172,7 +177,7 @@ void node_view_list(const struct proto_nodes *nodes, bool as_json, size_t column
     bool any_labels = false, any_devices = false, any_engines = false, any_power = false;
     for (size_t i = 0; i < nodes->nodes_count; i++) {
         any_power = any_power || nodes->nodes[i].power == PROTO_POWER_AUTO;
-        any_labels = any_labels || nodes->nodes[i].labels_count > 0;
+        any_labels = any_labels || nodes->nodes[i].labels_count + nodes->nodes[i].inventory.nvlink.length > 0;
         any_devices = any_devices || nodes->nodes[i].inventory.devices_count > 0;
         any_engines = any_engines || servers_count(&nodes->nodes[i].inventory) > 0;
     }

@@ -23,6 +23,7 @@
 #include "cli/models/rollout_view.h"
 #include "problems/status_models.h"
 #include "problems/status_problems.h"
+#include "proto/abilities.h"
 
 enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
 
@@ -142,6 +143,15 @@ static void write_life(struct json_writer *json, const struct proto_replica_life
     }
 }
 
+static void write_abilities(struct json_writer *json, const char *key, uint64_t abilities)
+{
+    if (abilities != 0) {
+        buf_append_text(json_add_raw(json, key), "[\"");
+        abilities_write(json->out, abilities, "\", \"");
+        buf_append_text(json->out, "\"]");
+    }
+}
+
 static void write_row(struct json_writer *json, const struct proto_status_row *row)
 {
     json_begin_object(json, NULL);
@@ -158,6 +168,8 @@ static void write_row(struct json_writer *json, const struct proto_status_row *r
         json_add_count(json, "pulled_tokens", row->pulled_tokens);
         json_add_count(json, "pool_tokens", row->pool_tokens);
         json_add_count(json, "host_tokens", row->host_tokens);
+        write_abilities(json, "abilities", row->abilities);
+        write_abilities(json, "lacks", row->lacks);
         json_output_if_any(json, "pull_trouble", row->pull_trouble);
         json_output_if_any(json, "sickness", row->sickness);
     }

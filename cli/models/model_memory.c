@@ -10,6 +10,7 @@
 #include "cli/local/model_facts.h"
 #include "model/desc.h"
 #include "proto/settings.h"
+#include "sched/placement/place.h"
 #include "worker/engine/engine.h"
 
 enum { PATH_BYTES = 4097, STREAMS = 64, STEP_TOKENS = 512 }; /* as engines have them that nobody told otherwise */
@@ -87,13 +88,39 @@ static uint64_t host_bytes_in(const struct proto_fleet *state, const struct prot
     return least[true] > 0 ? least[true] : least[false];
 }
 
+/* The same, as if each node's half were what its /dev/shm can spare. 0: no node tells that. */
+static uint64_t shm_bytes_in(const struct proto_nodes *reports, const struct proto_view_model *model)
+{
+    struct proto_fleet state = {.nodes = mem_new_array(struct proto_view_node, reports->nodes_count),
+                                .nodes_count = reports->nodes_count};
+    for (size_t i = 0; i < reports->nodes_count; i++) {
+        const struct proto_node_report *node = &reports->nodes[i];
+        const uint64_t bytes = node->inventory.shm_bytes;
+        state.nodes[i] = (struct proto_view_node){
+            .memory_bytes = 2 * (bytes - MIN_OF(bytes / 4, (uint64_t)PLACE_SHM_SPARE_GIB << 30)),
+            .labels = node->labels,
+            .labels_count = node->labels_count,
+            .devices = node->inventory.devices,
+            .devices_count = node->inventory.devices_count};
+    }
+    const uint64_t least = host_bytes_in(&state, model);
+    mem_free(state.nodes);
+    return least;
+}
+
 enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
                                    struct error *error)
 {
     enum { TIMEOUT_MS = 10000 };
     const struct proto_fleet *state;
-    const enum status status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
+    const struct proto_nodes *reports;
+    enum status status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
     model->kv_host_mib = status == STATUS_OK ? host_bytes_in(state, model) >> 20 : 0;
+    if (status == STATUS_OK && settings_tier_is_in_shm(model)) {
+        status = OPERATOR_ASK(channel, NULL, TIMEOUT_MS, &reports, error);
+        const uint64_t shm_mib = status == STATUS_OK ? shm_bytes_in(reports, model) >> 20 : 0;
+        model->kv_host_mib = shm_mib > 0 ? MIN_OF(model->kv_host_mib, shm_mib) : model->kv_host_mib;
+    }
     if (status == STATUS_OK && model->kv_host_mib == 0) {
         return error_set(error, STATUS_NOT_FOUND,
                          "--kv-host-memory auto needs a node that can run the model; give a size");

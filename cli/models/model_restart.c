@@ -10,6 +10,7 @@
 #include "cli/common/command.h"
 #include "cli/models/rolling.h"
 #include "cli/models/served.h"
+#include "proto/abilities.h"
 #include "proto/policy.h"
 
 struct restart_options {
@@ -17,9 +18,39 @@ struct restart_options {
     bool detach;
 };
 
+/* Of the replica that is replaced alone, and of its model. */
+struct before {
+    uint64_t abilities;
+    size_t worse; /* siblings that lack some of those */
+};
+
+static bool is_worse(const struct proto_status_row *row, const struct proto_view_model *model, uint64_t abilities)
+{
+    return bytes_equal(row->model, model->name) && abilities_lost(model, abilities, row->lacks) != 0;
+}
+
+/* A substitute has no trial, so a loss shows only when it serves. The failure still stops whoever restarts one after the other. */
+static enum status check_substitute(struct manage *manage, const struct proto_view_model *model,
+                                    const struct before *before, struct error *error)
+{
+    const struct proto_status *answer;
+    const enum status status = manage_status(manage, &answer, error);
+    size_t worse = 0;
+    for (size_t i = 0; status == STATUS_OK && i < answer->rows_count; i++) {
+        const struct proto_status_row *row = &answer->rows[i];
+        if (is_worse(row, model, before->abilities) && ++worse > before->worse) {
+            char loss[ERROR_TEXT_MAX];
+            abilities_explain_loss(model, abilities_lost(model, before->abilities, row->lacks), row->reason, loss,
+                                   sizeof(loss));
+            return error_set(error, STATUS_CONFLICT, "the substitute of %s serves, but %s", manage->words[0], loss);
+        }
+    }
+    return status;
+}
+
 /* A model's only replica restarts as the whole model does, which can start the new one on the same node. */
 static enum status choose_replica(struct manage *manage, const struct proto_view_model *model, struct bytes *replica,
-                                  struct error *error)
+                                  struct before *before, struct error *error)
 {
     const char *name = manage->words[0];
     const struct proto_status *answer;
@@ -41,6 +72,10 @@ static enum status choose_replica(struct manage *manage, const struct proto_view
         return STATUS_OK;
     }
     *replica = bytes_of_text(name);
+    before->abilities = row->abilities;
+    for (size_t i = 0; i < answer->rows_count; i++) {
+        before->worse += is_worse(&answer->rows[i], model, row->abilities);
+    }
     if (!row->has_load || state.ready + state.outdated > 1) {
         return STATUS_OK;
     }
@@ -52,8 +87,10 @@ static enum status restart_model(struct manage *manage, struct proto_view_model 
 {
     const struct restart_options *options = (const void *)manage->options;
     struct proto_cmd_model_restart command = {.name = model->name};
-    enum status status =
-        bytes_is(model->name, manage->words[0]) ? STATUS_OK : choose_replica(manage, model, &command.replica, error);
+    struct before before = {0};
+    enum status status = bytes_is(model->name, manage->words[0])
+                             ? STATUS_OK
+                             : choose_replica(manage, model, &command.replica, &before, error);
     if (status == STATUS_OK && command.replica.length == 0 && !model->on_trial && model->rest != PROTO_REST_RESTING) {
         status = rolling_confirm_command(manage, PROTO_CMD_MODEL_RESTART, &command, "", error);
     }
@@ -65,7 +102,8 @@ static enum status restart_model(struct manage *manage, struct proto_view_model 
     rolling_add(&rolling, model->name, settings_scale(model) ? settings_replicas_floor(model) : model->replicas);
     status = rolling_wait(manage, &rolling, NULL, options->detach, error);
     rolling_free(&rolling);
-    return status;
+    const bool can_compare = status == STATUS_OK && before.abilities != 0 && !options->detach;
+    return can_compare ? check_substitute(manage, model, &before, error) : status;
 }
 
 static enum status restart(struct manage *manage, struct error *error)

@@ -45,7 +45,7 @@ struct preflight_facts {
     double dot_ops_per_s;    /* 8-bit multiply-adds × 2, weights in the cache */
     double cores_share;      /* of the usable cores' time that measuring them got; 0: unknown */
     bool only_node;          /* it is asked whether it may be a worker node; no coordinator shall run there */
-    bool nvidia_driver;
+    bool has_gpu_driver;
     bool lacks_uvm; /* there are GPUs, but this user can't open /dev/nvidia-uvm, without which CUDA does not start */
     struct gpu_survey gpus;
     struct preflight_trial nccl; /* where there are GPUs: they were tried together */

@@ -148,7 +148,7 @@ static void add_not_needed(struct report *report)
 
 static void judge_gpus(struct report *report, const struct preflight_facts *facts)
 {
-    if (!facts->nvidia_driver) {
+    if (!facts->has_gpu_driver) {
         add(report, "gpu", PREFLIGHT_OK, "none");
         return;
     }
@@ -164,7 +164,7 @@ static void judge_gpus(struct report *report, const struct preflight_facts *fact
     }
     if (gpus->count == 0) {
         advise(add(report, "gpu", PREFLIGHT_WARN, "driver %s, no device", gpus->version),
-               "the driver sees no GPU: nvidia-smi, dmesg");
+               "the driver sees no GPU: %s, dmesg", gpus->is_amd ? "amd-smi" : "nvidia-smi");
         return;
     }
     for (unsigned i = 0; i < gpus->count; i++) {
@@ -172,7 +172,10 @@ static void judge_gpus(struct report *report, const struct preflight_facts *fact
         if (gpu->fault[0] != '\0')
             advise(
                 add(report, "gpu", level, "GPU %u: %s%s%s", i, gpu->fault, gpu->uuid[0] != '\0' ? ", " : "", gpu->uuid),
-                PREFLIGHT_RESET_GPU);
+                "%s", gpus->is_amd ? "see dmesg; reset the GPU with amd-smi, or replace it" : PREFLIGHT_RESET_GPU);
+        else if (gpus->is_amd)
+            add(report, "gpu", PREFLIGHT_OK, "%s, %.0f GiB, %.0f GiB in use, %s", gpu->name,
+                (double)gpu->memory_bytes / GIB, (double)gpu->memory_used_bytes / GIB, gpu->uuid);
         else
             add(report, "gpu", PREFLIGHT_OK, "%s, %.0f GiB, driver %s, PCIe %u x%u, %u NVLinks, %.0f GiB in use, %s",
                 gpu->name, (double)gpu->memory_bytes / GIB, gpus->version, gpu->pcie_generation, gpu->pcie_width,

@@ -15,6 +15,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "base/os/gpu.h"
+#include "base/os/gpu_vendor.h"
 #include "cli/preflight/preflight.h"
 #include "net/loop.h"
 #include "net/proc.h"
@@ -82,9 +83,14 @@ static void *ask_driver(void *context)
     struct gpu_visible first;
     struct error error;
     unsigned count;
-    gpu_look(&driver, survey);
+    const struct gpu_vendor *vendor = gpu_vendor_of("cuda");
+    vendor->look(&driver, survey);
+    if (survey->error.status == STATUS_NOT_FOUND) {
+        vendor = gpu_vendor_of("rocm");
+        vendor->look(&driver, survey);
+    }
     gpu_driver_close(driver);
-    if (survey->error.status != STATUS_IO && gpu_list_visible(&first, 1, &count, &error) == STATUS_IO)
+    if (survey->error.status != STATUS_IO && vendor->list_visible(&first, 1, &count, &error) == STATUS_IO)
         survey->error = error;
     return NULL;
 }
@@ -103,7 +109,7 @@ static void look_for_gpus(struct preflight_facts *facts)
     } else {
         (void)error_set(&facts->gpus.error, STATUS_IO, GPU_DRIVER_HANGS);
     }
-    facts->nvidia_driver = facts->gpus.error.status != STATUS_NOT_FOUND;
+    facts->has_gpu_driver = facts->gpus.error.status != STATUS_NOT_FOUND;
 }
 
 static void try_nccl(struct preflight_facts *facts, const char *scratch)
@@ -129,8 +135,8 @@ static bool lacks_uvm(void)
 void preflight_programs(struct preflight_facts *facts)
 {
     look_for_gpus(facts);
-    if (facts->gpus.count == 0 || facts->gpus.error.status != STATUS_OK)
-        return;
+    if (facts->gpus.count == 0 || facts->gpus.error.status != STATUS_OK || facts->gpus.is_amd)
+        return; /* the rest is about CUDA */
     char *scratch = file_join(facts->state_folder, "preflight.output");
     try_nccl(facts, scratch);
     facts->lacks_uvm = lacks_uvm();

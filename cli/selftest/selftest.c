@@ -19,6 +19,7 @@
 #include "base/file.h"
 #include "base/input/input.h"
 #include "base/mem.h"
+#include "base/os/gpu_vendor.h"
 #include "base/os/progress.h"
 #include "base/os/terminal.h"
 #include "cli/client/manage.h"
@@ -53,7 +54,7 @@ struct results {
 static const struct opts_entry entries[] = {
     ENTRY("model", 'm', TEXT, model, NULL, NULL, "MODEL", "A chat model, as for shoal up (default: the demo model)"),
     ENTRY("engine", 0, TEXT, engine, "shoal", SETTING_ENGINES, "KIND", "Inference server that runs it, such as vllm"),
-    ENTRY("device", 0, TEXT, device, "cpu", "cpu|cuda|cuda-fast", "WHAT", "Compute device: cpu, cuda or cuda-fast"),
+    ENTRY("device", 0, TEXT, device, "cpu", GPU_DEVICE_WORDS, "WHAT", "Compute device: cpu, cuda, cuda-fast or rocm"),
     ENTRY("nodes", 0, TEXT, nodes, "1", NULL, "N", "Nodes, each with a replica and its own GPUs; with 2, a stream must fail over"),
     ENTRY("layout", 0, TEXT, layout, NULL, NULL, "tp=N,pp=N,dp=N", "Ranks and stages of a replica"),
     ENTRY("context", 0, TEXT, context, NULL, NULL, "N", "Maximum context length, of 1024 tokens or more (default: the model's own)"),

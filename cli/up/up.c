@@ -13,6 +13,7 @@
 #include "base/crypto.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/gpu_vendor.h"
 #include "base/os/module.h"
 #include "cli/common/command.h"
 #include "cli/inspect/show.h"
@@ -279,8 +280,8 @@ static const struct opts_entry entries[] = {
     {"plain-http", 0, OPTS_FLAG, offsetof(struct up_options, plain_http), NULL, 0, 0, NULL, NULL, ADDRESS_PLAIN_HELP},
     {"tier-mib", 0, OPTS_INT, offsetof(struct up_options, tier_mib), NULL, 0, 1e9, NULL, "MIB",
      "KV offload tier on disk per engine, for blocks evicted from the pool (default 0: none)"},
-    {"device", 0, OPTS_TEXT, offsetof(struct up_options, device), NULL, 0, 0, "cpu|cuda|cuda-fast", "WHAT",
-     "Compute device, cpu, cuda or cuda-fast; each rank gets its own GPU (default cpu)"},
+    {"device", 0, OPTS_TEXT, offsetof(struct up_options, device), NULL, 0, 0, GPU_DEVICE_WORDS, "WHAT",
+     "Compute device, cpu, cuda, cuda-fast or rocm; each rank gets its own GPU (default cpu)"},
     {"fabric", 0, OPTS_TEXT, offsetof(struct up_options, fabric), NULL, 0, 0, "tcp|ucx", "WHAT",
      "How activations and KV blocks travel between nodes: tcp, or ucx for RDMA (default tcp)"},
     {"fabric-devices", 0, OPTS_TEXT, offsetof(struct up_options, fabric_devices), NULL, 0, 0, NULL, "NAMES",

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/os/gpu.h"
+#include "base/os/gpu_vendor.h"
 #include "base/os/host_memory.h"
 #include "cli/local/model_facts.h"
 #include "cli/local/reviewing.h"
@@ -51,9 +52,10 @@ static enum status count_devices(const struct home_up *asked, int64_t needed, un
     const struct device_ops *device;
     uint64_t free_bytes, total_bytes;
     enum status status = device_find(asked->device, 0, &device, count, error);
-    if (status != STATUS_OK && asked->engine[0] != '\0') {
+    const struct gpu_vendor *vendor = gpu_vendor_of(asked->device);
+    if (status != STATUS_OK && (asked->engine[0] != '\0' || !vendor->runs_own_engine)) {
         struct gpu_visible list[DEVICES_MAX];
-        status = gpu_list_visible(list, DEVICES_MAX, count, error);
+        status = vendor->list_visible(list, DEVICES_MAX, count, error);
         return status == STATUS_OK && *count < needed
                    ? error_set(error, STATUS_NOT_FOUND, "this machine has only %u", *count)
                    : status;

@@ -7,11 +7,13 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/os/gpu_vendor.h"
 #include "cli/local/pull.h"
 #include "cli/models/model_files.h"
 #include "cli/up/up.h"
 #include "fabric/fabric.h"
 #include "proto/passed.h"
+#include "proto/settings.h"
 #include "sched/labels.h"
 #include "worker/kinds/policy.h"
 
@@ -338,11 +340,11 @@ enum status up_take_shape(struct up *up, struct error *error)
         return error->status;
     }
     if (options->device != NULL) {
-        const bool is_cuda = strcmp(options->device, "cuda") == 0 || strcmp(options->device, "cuda-fast") == 0;
-        if (!is_cuda && strcmp(options->device, "cpu") != 0) {
-            return error_set(error, STATUS_INVALID, "--device must be cpu, cuda or cuda-fast");
+        const int position = setting_word_position(GPU_DEVICE_WORDS, bytes_of_text(options->device));
+        if (position < 0) {
+            return error_set(error, STATUS_INVALID, "--device must be cpu, cuda, cuda-fast or rocm");
         }
-        snprintf(asked->device, sizeof(asked->device), "%s", is_cuda ? options->device : "");
+        snprintf(asked->device, sizeof(asked->device), "%s", position > 0 ? options->device : "");
     }
     enum status status = up_take_certificate(up, error);
     if (status == STATUS_OK) {

@@ -123,6 +123,8 @@ static void take_engine(struct control_engine *engine, const struct proto_engine
     FSM_SET(engine->kernels, report->kernels);
     FSM_SET(engine->fabric, report->fabric);
     FSM_SET(engine->pull_trouble, report->pull_trouble);
+    engine->abilities = report->abilities;
+    engine->lacks = report->lacks;
     FSM_SET(engine->listed_name, report->listed_name);
     engine->warm_tokens = report->warm_tokens;
     engine->host_tokens = report->host_tokens;
@@ -205,6 +207,18 @@ static bool take_kinds(struct control_node *node, const struct proto_inventory *
     return differ;
 }
 
+/* True: they have changed. */
+static bool take_shm_and_nvlink(struct control_node *node, const struct proto_inventory *inventory)
+{
+    const bool seeks = inventory->seeks_devices || inventory->driver_fault.length > 0;
+    const bool differ = node->shm_bytes != inventory->shm_bytes || node->seeks_nvlink != seeks ||
+                        !bytes_is(inventory->nvlink, node->nvlink);
+    node->shm_bytes = inventory->shm_bytes;
+    node->seeks_nvlink = seeks;
+    FSM_SET(node->nvlink, inventory->nvlink);
+    return differ;
+}
+
 static void take_inventory(struct control_node *node, const struct proto_inventory *inventory)
 {
     node->cores = inventory->cores;
@@ -284,7 +298,9 @@ void control_heartbeat(struct control *control, const struct proto_heartbeat *he
     take_inventory(node, &heartbeat->inventory);
     control_warm_take(node, heartbeat);
     control_take_adapters(&node->adapters, heartbeat);
-    if (take_kinds(node, &heartbeat->inventory)) { /* placement may decide otherwise in the same state */
+    const bool has_other_kinds = take_kinds(node, &heartbeat->inventory);
+    if (take_shm_and_nvlink(node, &heartbeat->inventory) ||
+        has_other_kinds) { /* placement may decide otherwise in the same state */
         control->placed_index = control->idle_index = 0;
     }
     node->gives_files = heartbeat->giver.link.length > 0;

@@ -62,6 +62,7 @@ struct control_engine {
     uint64_t pulled_tokens, warm_tokens, host_tokens, slots;
     struct proto_work_terms prices, work;
     double work_s;
+    uint64_t abilities, lacks; /* enum proto_ability */
     char pull_trouble[241];
     char listed_name[256];
     char reason[481];
@@ -158,8 +159,11 @@ struct control_node {
     struct control_kind kinds[PLACE_KINDS_MAX];
     size_t kinds_count;
     char dials[SERVER_PATTERNS_BYTES_MAX + 1]; /* servers that it may attach to */
-    char policy[ALLOWED_POLICY_BYTES];         /* what models may pass to its servers */
-    struct control_check *checks;              /* the last that it told */
+    uint64_t shm_bytes;
+    char nvlink[49];
+    bool seeks_nvlink;                 /* its driver has not answered */
+    char policy[ALLOWED_POLICY_BYTES]; /* what models may pass to its servers */
+    struct control_check *checks;      /* the last that it told */
     size_t checks_count;
     uint64_t sequence;   /* of the last heartbeat */
     uint64_t stops_in_s; /* its agent is about to exit; 0: it is not */
@@ -242,6 +246,7 @@ struct control_trial {
     char name[FSM_NAME_MAX + 1]; /* of the model */
     uint64_t version, failing_us;
     char failure[PLACE_REASON_MAX + 1];
+    uint64_t old_version, old_abilities;     /* what all replicas of that version had */
     uint64_t retried_version;                /* it has failed a gate, and got a second try: */
     char signal[33], node[FSM_NAME_MAX + 1]; /* why and where it failed */
 };

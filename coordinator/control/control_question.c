@@ -186,6 +186,8 @@ static struct place_model model_of(const struct fsm_model *model, bool is_former
     out.kind = (const char *)spec->engine.data;
     out.build = (const char *)spec->engine_build.data;
     out.spread = (const char *)spec->spread.data;
+    out.together = (const char *)spec->together.data;
+    out.shm_bytes = settings_tier_is_in_shm(spec) ? settings_kv_host_mib(spec) << 20 : 0;
     out.on = &model->on;
     out.on_trial = spec->on_trial && !settings_are_of_adapter(spec);       /* no replica decides an adapter's trial */
     if (spec->keep_warm_s != 0 && out.memory_bytes < model->files_bytes) { /* the weights' copy stays after a wake */
@@ -224,6 +226,8 @@ void control_question_fill(struct control_question *question, const struct contr
                                 .deadline_is_soft = node->deadline_is_soft,
                                 .is_over = node->drain_end_s != 0 && control->time_s >= node->drain_end_s,
                                 .memory_bytes = place_share(node->memory_bytes),
+                                .shm_bytes = heard[i] != NULL ? heard[i]->shm_bytes : 0,
+                                .nvlink = heard[i] != NULL && !heard[i]->seeks_nvlink ? heard[i]->nvlink : NULL,
                                 .cores = (uint32_t)node->cores,
                                 .labels = &node->labels,
                                 .fault = heard[i] != NULL ? heard[i]->fault : PLACE_SOUND,

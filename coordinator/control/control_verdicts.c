@@ -111,7 +111,7 @@ static void note_cut_off(struct control *control, const struct fsm *fsm, const s
             (void)format_into(evidence, sizeof(evidence), "router %s can't reach it, and has clients for it",
                               router->name);
             note(control,
-                 &(struct proto_finding){bytes_of_text(replica->name), replica->epoch, SICKNESS_CUT_OFF, false,
+                 &(struct proto_finding){bytes_of_text(replica->name), replica->epoch, SICKNESS_CUT_OFF, true,
                                          bytes_of_text(evidence)},
                  control->stepped_us);
         }
@@ -198,6 +198,23 @@ static void forget_decided_dispute(struct control *control, const struct fsm *fs
     }
 }
 
+static bool has_lasted(const struct symptom *symptom, uint64_t now_us)
+{
+    return now_us < symptom->until_us && symptom->until_us >= symptom->since_us + REPORTED_US + CONTROL_UNREACHABLE_US;
+}
+
+/* The verdict ends only after REPORTED_US without a miss. Its first evidence has expired by then, so a new verdict needs new evidence. */
+static void uphold_cut_off(struct control *control, const struct fsm_replica *replica)
+{
+    if (replica->verdict.sickness == SICKNESS_CUT_OFF && is_missed(control, replica, NULL)) {
+        const struct proto_finding finding = {.replica = bytes_of_text(replica->name),
+                                              .epoch = replica->epoch,
+                                              .sickness = SICKNESS_CUT_OFF,
+                                              .is_proven = true};
+        note(control, &finding, control->stepped_us);
+    }
+}
+
 /* The evidence for that cause; NULL: there is none. A verdict needs less to stand than to be given. */
 static const char *evidence_for(const struct control *control, const struct fsm_replica *replica,
                                 enum sickness sickness, const struct symptom *symptoms)
@@ -217,9 +234,7 @@ static const char *evidence_for(const struct control *control, const struct fsm_
                    ? "no router reaches it"
                    : NULL;
     case SICKNESS_CUT_OFF:
-        return (stands ||
-                (now_us < own->until_us && own->until_us >= own->since_us + REPORTED_US + CONTROL_UNREACHABLE_US)) &&
-                       is_missed(control, replica, NULL)
+        return (stands ? now_us < own->upheld_until_us : has_lasted(own, now_us) && is_missed(control, replica, NULL))
                    ? own->evidence
                    : NULL;
     case SICKNESS_WORSE:
@@ -299,6 +314,7 @@ void control_step_verdicts(struct control *control, const struct fsm *fsm, struc
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         if (!FSM_AT(fsm->replicas, fsm_replica, i)->leaving) {
             forget_decided_dispute(control, fsm, fsm->replicas.items[i]);
+            uphold_cut_off(control, fsm->replicas.items[i]);
             judge(control, fsm, fsm->replicas.items[i], is_informed, commands);
         }
     }

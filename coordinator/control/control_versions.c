@@ -9,6 +9,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
+#include "proto/abilities.h"
 #include "proto/settings.h"
 
 enum {
@@ -158,6 +159,46 @@ static uint64_t patience_us(const struct control *control, const struct fsm *fsm
     return !fails ? 0 : may_move ? MOVING_US : FAILING_US;
 }
 
+/* What all ready replicas of the version have. It is kept, since they may have to stop before the first new one starts. */
+static void note_abilities(struct control *control, const struct fsm *fsm, const struct proto_view_model *former)
+{
+    const char *name = (const char *)former->name.data;
+    const struct fsm_table replicas = fsm_replicas_of(fsm, name);
+    const struct proto_view_model *current = fsm_model(fsm, name)->spec;
+    uint64_t common = UINT64_MAX;
+    for (size_t i = 0; current->on_trial && current->fallback == former->version && i < replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(replicas, fsm_replica, i);
+        const bool counts = replica->version == former->version && replica->state == PROTO_REPLICA_READY;
+        const struct control_engine *head = counts ? control_engine(control, replica, 0) : NULL;
+        common &= head != NULL && (head->abilities | head->lacks) != 0 ? head->abilities : UINT64_MAX;
+    }
+    if (common != UINT64_MAX) {
+        struct control_trial *trial = fsm_table_put(&control->trials, name, sizeof(*trial));
+        trial->old_version = former->version;
+        trial->old_abilities = common;
+    }
+}
+
+/* Why a replica on trial is worse than those that it would replace; NULL: it is not. */
+static const char *find_loss(struct control *control, const struct fsm_replica *replica,
+                             const struct proto_view_model *model)
+{
+    struct control_trial *trial = fsm_table_find(&control->trials, replica->model);
+    const struct control_engine *head =
+        replica->state == PROTO_REPLICA_READY ? control_engine(control, replica, 0) : NULL;
+    if (trial == NULL || head == NULL || trial->old_version != model->fallback) {
+        return NULL;
+    }
+    const uint64_t lost = abilities_lost(model, trial->old_abilities, head->lacks);
+    if (lost == 0) {
+        return NULL;
+    }
+    const size_t used = (size_t)snprintf(trial->failure, sizeof(trial->failure), "its first replica ");
+    abilities_explain_loss(model, lost, bytes_of_text(head->reason), trial->failure + used,
+                           sizeof(trial->failure) - used);
+    return trial->failure;
+}
+
 /* A replica that is started again and again is not failing at every moment, so the time runs from its first failure. */
 static const char *find_failure(struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
                                 struct objection objection, const struct control_fit *fit, uint64_t now_us)
@@ -211,6 +252,7 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
     }
     for (size_t i = 0; i < fsm->formers.count; i++) {
         formers[i].is_unused = is_unused(control, fsm, FSM_AT(fsm->formers, fsm_model, i), now_us);
+        note_abilities(control, fsm, FSM_AT(fsm->formers, fsm_model, i)->spec);
     }
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
@@ -222,10 +264,13 @@ bool control_versions_ask(struct control *control, const struct fsm *fsm, uint64
             const struct proto_view_model *model = fsm_model(fsm, replica->model)->spec;
             const struct objection objection = find_objection(control, model, model->version, now_us);
             const struct control_fit fit = control_adapters_fit(control, fsm, replica);
-            replicas[i].serves = control_is_warm(control, replica, now_us) && objection.router == NULL && !fit.is_open;
             const struct fsm_rollout *rollout = fsm_rollout_of_trial(fsm, model);
             const bool is_untried = model->on_trial && (rollout == NULL || rollout->state.at == 0);
-            replicas[i].failure = is_untried ? find_failure(control, fsm, replica, objection, &fit, now_us) : NULL;
+            const char *loss = is_untried ? find_loss(control, replica, model) : NULL;
+            const bool is_held_up = objection.router != NULL || fit.is_open || loss != NULL;
+            replicas[i].serves = control_is_warm(control, replica, now_us) && !is_held_up;
+            replicas[i].failure =
+                is_untried && loss == NULL ? find_failure(control, fsm, replica, objection, &fit, now_us) : loss;
             is_due = is_due || (replica->state == PROTO_REPLICA_READY && !replicas[i].serves && !replicas[i].is_out);
         }
     }

@@ -29,8 +29,11 @@ enum {
     PLACE_DEVICES_MAX = 16,
     PLACE_KINDS_MAX = 16, /* with named builds, as KIND@BUILD */
     PLACE_RULES_MAX = 64,
-    PLACE_KIND_BYTES = 42
+    PLACE_KIND_BYTES = 42,
+    PLACE_SHM_SPARE_GIB = 4 /* of /dev/shm, for the buffers between a server's processes */
 };
+
+#define PLACE_NVLINK "nvlink"
 
 /* "900 MiB" or "11.8 GiB". Round needs up and room down, so that the two never look equal. */
 const char *place_memory_text(uint64_t bytes, bool rounds_up, char out[24]);
@@ -52,6 +55,7 @@ struct place_marks {
     uint64_t occupied;                 /* they hold most of it: it is only for models whose size is known */
     uint64_t warm;                     /* a warm server sleeps there, which a start might end */
     uint32_t kinds[PLACE_DEVICES_MAX]; /* not bits: equal for devices of one kind */
+    bool are_foreign;                  /* they are of a maker that only other servers support */
 };
 
 /* Marks device `index`, and returns its device_bytes. */
@@ -78,6 +82,8 @@ struct place_node {
     bool deadline_is_soft;
     bool is_over;                 /* the drain's deadline has passed */
     uint64_t memory_bytes;        /* that replicas may take in all */
+    uint64_t shm_bytes;           /* of /dev/shm; 0: not known */
+    const char *nvlink;           /* the domain that its GPUs share with other nodes; "": none; NULL: not known */
     uint32_t cores;               /* that engines may use */
     const struct labels *labels;  /* NULL: none */
     uint32_t copies;              /* replicas of one model that it may run; 0: one, or as many as its devices hold */
@@ -152,6 +158,8 @@ struct place_model {
     uint32_t stages;         /* 0 means 1 */
     const struct labels *on; /* that its nodes must have; NULL: none */
     const char *spread;      /* key of a label: replicas differ in it as far as they can; NULL or "": none */
+    const char *together;    /* likewise: all nodes of a replica have one value of it. Agents supply PLACE_NVLINK */
+    uint64_t shm_bytes;      /* of host_bytes, those in /dev/shm */
     const uint8_t *files;    /* enum place_files for each of the nodes; NULL: they are everywhere, or nobody knows */
     const uint64_t *warm;    /* for each of the nodes, its warm servers' devices, or 1 without any; NULL: it has none */
     bool keeps_room;         /* for the loss of any one node */

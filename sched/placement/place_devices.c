@@ -7,12 +7,14 @@
  *
  * A stage's devices are of one kind, unless its node has too few of every kind. So are those of all stages, if enough are free. */
 #include "base/hash.h"
+#include "base/os/gpu_amd.h"
 #include "sched/placement/place_run.h"
 
 uint64_t place_mark_device(struct place_marks *marks, size_t index, struct bytes kind, uint64_t memory_bytes,
                            uint64_t foreign_bytes, bool is_out, bool is_held)
 {
     marks->kinds[index] = (uint32_t)hash_xx64(kind.data, kind.length, 0);
+    marks->are_foreign |= bytes_starts_with(kind, BYTES_LITERAL(GPU_AMD_KIND));
     marks->out |= (uint64_t)is_out << index;
     marks->held |= (uint64_t)is_held << index;
     marks->crowded |= (uint64_t)(foreign_bytes > 0) << index;

@@ -42,6 +42,7 @@ void place_locate(const struct place_run *run, struct place_seen *seen)
         seen->is_on_bad_device |= !node->down && (node->marks.out & replica->devices[i]) != 0;
         seen->is_on_blamed_node |= node->fault >= PLACE_WAS_UNREACHABLE;
         seen->must_go |= node->drains || !place_has_labels(node, seen->model) || seen->is_on_bad_device;
+        seen->must_go |= !place_are_together(place_find_node(run, replica->nodes[0]), node, seen->model);
         if (node->drains) {
             seen->drain.is_on = true;
             seen->drain.accepts_loss |= node->accepts_loss;

@@ -8,6 +8,7 @@
 /* Why nodes were passed over. */
 struct place_lacks {
     const struct place_node *refuser; /* the first that has the engine, but refuses the flags */
+    const struct place_node *cramped; /* the first whose /dev/shm is too small */
     size_t usable, taken, full, unlabelled, unequipped, engaged, held;
     uint64_t largest_free;
     unsigned devices; /* the most that a node with enough memory has free */
@@ -27,7 +28,10 @@ static const char *build_of(const struct place_model *model)
 
 static bool has_program(const struct place_node *node, const struct place_model *model)
 {
-    bool has = node->is_unheard || model->kind == NULL || model->kind[0] == '\0';
+    if (model->kind == NULL || model->kind[0] == '\0') {
+        return !node->marks.are_foreign;
+    }
+    bool has = node->is_unheard;
     for (size_t i = 0; !has && i < PLACE_KINDS_MAX && node->kinds[i] != NULL; i++) {
         const char *name = node->kinds[i], *end = name + strcspn(name, "@");
         has = bytes_is(bytes_of(name, (size_t)(end - name)), model->kind) &&
@@ -228,12 +232,25 @@ static bool is_refuge(const struct place_run *run, const struct place_model *mod
     return model == pool->model && !has_crashing && pool->sick <= pool->wanted;
 }
 
+/* Servers on different makers' GPUs can't form one replica. */
+static bool may_join(const struct place_run *run, uint32_t node)
+{
+    const struct place_search *search = &run->search;
+    if (search->first != NULL && search->first->marks.are_foreign != run->input->nodes[node].marks.are_foreign) {
+        return false;
+    }
+    return search->group == 0 || search->group == run->uses[node].group;
+}
+
 /* Whether the node can take a stage, and with which devices; if not, `lacks` counts why. */
 static bool judge_node(const struct place_run *run, const struct place_model *model, uint32_t i, uint64_t *devices,
                        struct place_lacks *lacks)
 {
     const struct place_node *node = &run->input->nodes[i];
     if (!node->usable || node->down || (run->search.retried != NULL && !is_worth_retry(run, i))) {
+        return false;
+    }
+    if (!may_join(run, i)) {
         return false;
     }
     if (run->search.flees && !is_refuge(run, model, i)) {
@@ -265,6 +282,10 @@ static bool judge_node(const struct place_run *run, const struct place_model *mo
     const uint64_t free_bytes = place_free_bytes(run, i);
     lacks->largest_free = MAX_OF(lacks->largest_free, free_bytes);
     if (free_bytes < place_stage_bytes(model)) {
+        return false;
+    }
+    if (model->shm_bytes > 0 && node->shm_bytes > 0 && run->uses[i].shm_bytes + model->shm_bytes >= node->shm_bytes) {
+        lacks->cramped = lacks->cramped != NULL ? lacks->cramped : node;
         return false;
     }
     const bool needs_devices = node->devices_count > 0 && !run->search.is_attached;
@@ -318,7 +339,9 @@ static bool choose_held(struct place_run *run, const struct place_model *model, 
 
 static void say_engine(const struct place_model *model, const char *which, char *reason)
 {
-    if (build_of(model)[0] != '\0') {
+    if (model->kind == NULL || model->kind[0] == '\0') {
+        snprintf(reason, PLACE_REASON_MAX + 1, "shoal's own engine does not run on AMD's GPUs; use --engine vllm");
+    } else if (build_of(model)[0] != '\0') {
         snprintf(reason, PLACE_REASON_MAX + 1,
                  "no %snode has the engine %s@%s; give the agent --engine-path %s@%s=PROGRAM", which, model->kind,
                  model->build, model->kind, model->build);
@@ -351,6 +374,18 @@ const char *place_memory_text(uint64_t bytes, bool rounds_up, char out[24])
     return out;
 }
 
+static void say_shm(const struct place_run *run, const struct place_model *model, const struct place_node *node,
+                    char *reason)
+{
+    const uint64_t needed = run->uses[place_position(run, node)].shm_bytes + model->shm_bytes;
+    snprintf(reason, PLACE_REASON_MAX + 1,
+             "its KV cache in host memory needs %s in /dev/shm, which has %s for all replicas on %s; lower "
+             "--kv-host-memory, or run `mount -o remount,size=%lluG /dev/shm` there",
+             place_memory_text(model->shm_bytes, true, (char[24]){0}),
+             place_memory_text(node->shm_bytes, false, (char[24]){0}), node->name,
+             (unsigned long long)(needed >> 30) + PLACE_SHM_SPARE_GIB + 1);
+}
+
 static void say_why(const struct place_run *run, const struct place_model *model, uint32_t stage,
                     const struct place_lacks *lacks, char *reason)
 {
@@ -380,6 +415,8 @@ static void say_why(const struct place_run *run, const struct place_model *model
     } else if (lacks->taken + lacks->full == lacks->usable) {
         snprintf(reason, PLACE_REASON_MAX + 1, "every free node runs %d replicas already; add a node",
                  PLACE_NODE_REPLICAS_MAX);
+    } else if (lacks->cramped != NULL) {
+        say_shm(run, model, lacks->cramped, reason);
     } else if (lacks->engaged > 0) {
         const uint64_t bytes = place_least_bytes(run, NULL, model);
         snprintf(reason, PLACE_REASON_MAX + 1,
@@ -400,6 +437,7 @@ static void take_room(struct place_run *run, const struct place_spot *spot, cons
 {
     struct place_use *use = &run->uses[spot->node];
     use->bytes += place_stage_bytes(model);
+    use->shm_bytes += model->shm_bytes;
     use->cores += place_ranks(model);
     place_use_devices(use, spot->devices, model, true);
     use->slots++;
@@ -409,6 +447,7 @@ static void give_room(struct place_run *run, const struct place_spot *spot, cons
 {
     struct place_use *use = &run->uses[spot->node];
     use->bytes -= place_stage_bytes(model);
+    use->shm_bytes -= model->shm_bytes;
     use->cores -= place_ranks(model);
     place_use_devices(use, spot->devices, model, false);
     use->slots--;
@@ -484,25 +523,24 @@ static const uint32_t *choose_kind(struct place_run *run, const struct place_mod
     return NULL;
 }
 
-bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
-                  char *reason)
+bool place_choose_stages(struct place_run *run, const struct place_model *model, bool may_clear,
+                         struct place_spot spots[PLACE_STAGES_MAX], char *reason)
 {
     const uint32_t stages = MIN_OF(place_stages(model), (uint32_t)PLACE_STAGES_MAX);
     uint32_t placed = 0;
-    place_mark_nodes(run, model);
-    count_alike(run, model);
     run->lacks_held = false;
     run->search.kind = choose_kind(run, model, stages);
     while (placed < stages) {
         struct place_lacks lacks;
         if (!choose_node(run, model, &spots[placed], &lacks) &&
-            !(place_yield_clear(run, model) && choose_node(run, model, &spots[placed], &lacks)) &&
-            !(lacks.out > 0 && choose_held(run, model, &spots[placed]))) {
+            !(may_clear && place_yield_clear(run, model) && choose_node(run, model, &spots[placed], &lacks)) &&
+            !(may_clear && lacks.out > 0 && choose_held(run, model, &spots[placed]))) {
             say_why(run, model, placed, &lacks, reason);
             place_yield_explain(run, model, reason);
             run->lacks_held = lacks.held > 0;
             break;
         }
+        run->search.first = &run->input->nodes[spots[0].node];
         run->uses[spots[placed].node].in_chain = true;
         take_room(run, &spots[placed++], model);
     }
@@ -513,6 +551,16 @@ bool place_choose(struct place_run *run, const struct place_model *model, struct
         }
     }
     run->search.kind = NULL;
+    run->search.first = NULL;
     group_spots(spots, placed);
     return placed == stages;
+}
+
+bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
+                  char *reason)
+{
+    place_mark_nodes(run, model);
+    count_alike(run, model);
+    return place_stages(model) > 1 ? place_together(run, model, spots, reason)
+                                   : place_choose_stages(run, model, true, spots, reason);
 }

@@ -9,7 +9,7 @@
 
 /* What placed stages take of a node, this call's included. */
 struct place_use {
-    uint64_t bytes;
+    uint64_t bytes, shm_bytes;
     uint64_t cores;
     uint64_t devices;                   /* that are taken whole: a bit for each */
     uint64_t shares[PLACE_DEVICES_MAX]; /* bytes of each that is shared */
@@ -23,6 +23,7 @@ struct place_use {
     uint32_t copies, stay; /* its replicas on this node, and those of them that stay */
     const char *value;     /* of the label that it is spread by */
     uint32_t alike;        /* replicas of it on nodes with that value */
+    uint32_t group; /* 1 + the first node with its value of the label that the stages stay within; 0: it has none */
 };
 
 /* The best first. */
@@ -143,8 +144,10 @@ struct place_search {
     enum place_claim claim;     /* none: no other model gives way to it */
     enum place_roll rolls;
     bool flees, is_attached;
-    bool takes_held;      /* devices that are held out */
-    const uint32_t *kind; /* of the devices of all stages; NULL: any */
+    bool takes_held;                /* devices that are held out */
+    const uint32_t *kind;           /* of the devices of all stages; NULL: any */
+    uint32_t group;                 /* of the nodes of all stages; 0: any */
+    const struct place_node *first; /* of the stages that have been chosen; NULL: none has */
     struct server_url server;
     const struct place_replica *retried; /* it is moved after failed starts */
 };
@@ -333,6 +336,16 @@ bool place_fits(const struct place_run *run, const struct place_model *model, ui
 /* Places for all stages, whose room is then taken; false with the reason, and nothing taken. */
 bool place_choose(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
                   char *reason);
+/* A step of that, within search.group. may_clear: other replicas may give way, and devices that are held out may be taken. */
+bool place_choose_stages(struct place_run *run, const struct place_model *model, bool may_clear,
+                         struct place_spot spots[PLACE_STAGES_MAX], char *reason);
+
+/* place_together.c */
+/* As place_choose, for a replica of several stages. */
+bool place_together(struct place_run *run, const struct place_model *model, struct place_spot spots[PLACE_STAGES_MAX],
+                    char *reason);
+/* Whether one replica may have stages on both nodes. `one` may be NULL. */
+bool place_are_together(const struct place_node *one, const struct place_node *other, const struct place_model *model);
 
 /* place_yield.c */
 void place_count(struct place_run *run, const struct place_seen *seen,

@@ -99,7 +99,8 @@ CLIENT = contextvars.ContextVar("the reader and the header lines of the request 
 ZMQ_PUB, ZMQ_ROUTER, ZMQ_SNDMORE = 1, 6, 2
 PROGRAMS = {"vllm": "vllm", "llama.cpp": "llama-server", "sglang": "sglang", "tensorrt-llm": "trtllm-serve",
             "completions": "shoal-completions-server"}
-FAULTS = {"cut": b'data: {"tok', "malformed": b"data: {nonsense}\n\n", "endless": b"data: " + b"x" * 4096}
+FAULTS = {"cut": b'data: {"tok', "malformed": b"data: {nonsense}\n\n", "endless": b"data: " + b"x" * 4096,
+          "abort": b'data: {"choices": [{"delta": {}, "finish_reason": "abort"}]}\n\ndata: [DONE]\n\n'}
 
 
 def install(folder, kind):
@@ -208,10 +209,13 @@ class Server:
         return self.script_of(self.folder)
 
     def recite(self, prompt, biases, images):
-        said = b"".join(self.bytes.get(id_, b"?") for id_ in prompt)
+        said = b"".join(self.bytes.get(id_, b"?") for id_ in prompt if id_ != scripted_passing.SPECIAL or not self.script.get("specials"))
         at = len(said) - said.rindex(b"~") if b"~" in said else 0
         replies = (reply.encode() for cue, reply in self.script.get("replies", {}).items() if cue.encode() in said)
-        yield from (self.ids[byte] for byte in next(replies, recital(images).encode()[at:]))
+        for number, byte in enumerate(next(replies, recital(images).encode()[at:])):
+            if byte == ord(" ") and self.script.get("specials") and (number > 0 or prompt[-1] != scripted_passing.SPECIAL):
+                yield scripted_passing.SPECIAL
+            yield self.ids[byte]
         while True:
             yield EOS if biases.get(EOS, 0) > -100 else self.ids[ord(".")]
 

@@ -113,7 +113,7 @@ static void take_memory(struct gpu_row *row, uint64_t used_bytes)
 static void take_fault(struct gpu_row *row, size_t number, const struct gpu_survey *survey, unsigned smi_number)
 {
     const char *fault = survey->list[smi_number].fault;
-    if (fault[0] != '\0' && number != smi_number) {
+    if (fault[0] != '\0' && number != smi_number && !survey->is_amd) {
         (void)format_into(row->fault, sizeof(row->fault), "nvidia-smi's GPU %u: %s", smi_number, fault);
     } else {
         memcpy(row->fault, fault, sizeof(row->fault));

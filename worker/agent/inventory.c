@@ -4,6 +4,7 @@
 #include <hwloc.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #include "base/os/cgroup.h"
 #include "base/os/host_memory.h"
@@ -49,6 +50,8 @@ void inventory_read_memory(struct inventory *inventory)
     host_memory_read("", &memory);
     inventory->memory_bytes = memory.total;
     inventory->memory_free_bytes = memory.available;
+    struct statvfs shm;
+    inventory->shm_bytes = statvfs("/dev/shm", &shm) == 0 ? (uint64_t)shm.f_blocks * shm.f_frsize : 0;
 }
 
 void inventory_read(struct inventory *inventory)

@@ -11,11 +11,12 @@ struct inventory {
     uint64_t cores;
     uint64_t memory_bytes;
     uint64_t memory_free_bytes;
+    uint64_t shm_bytes; /* the size of /dev/shm; 0: not known */
     char cpu[129];
     char cpu_path[17]; /* the best kernels that this CPU can run: base/os/instructions.h */
 };
 
 void inventory_read(struct inventory *inventory);
-void inventory_read_memory(struct inventory *inventory); /* memory_bytes and memory_free_bytes only */
+void inventory_read_memory(struct inventory *inventory); /* only the sizes in bytes */
 
 #endif

@@ -56,6 +56,9 @@ enum kind_feature {
 
 /* ---- starting a server ---- */
 
+/* For a server's own limits on its start, so that only --start-limit ends one. That can change while the server loads. */
+enum { KIND_START_S_MAX = 86400 };
+
 /* For KIND_PULLS. It listens at the launch's own_host. */
 struct kind_transfer {
     uint16_t port, ports; /* where siblings ask: the first, and how many; 0: it is off */
@@ -215,6 +218,7 @@ struct kind {
     const char *version_argument;         /* makes it print what kind_find_version reads; NULL: it has none */
     const char *version_prefix;           /* what stands before the version in that output, at the start of a line */
     const char *version_min;              /* the oldest that the row was written for; NULL: any */
+    const char *passing_version_min;      /* an older one whose passed requests keep tenants apart; NULL: none does */
     const char *version_unnumbered;       /* at most this is what a build without the project's history calls itself */
     const char *const *allowed_arguments; /* rules of allowed.h that nodes have by default; ends with NULL */
     const char *const *spellings;  /* pairs of a flag and its usual name, then NULL. NULL: even underscores stay */
@@ -272,6 +276,8 @@ const struct kind *kind_at(size_t index);        /* NULL after the last */
 bool kind_find_version(const struct kind *kind, struct bytes output, char version[KIND_VERSION_MAX]);
 /* STATUS_UNSUPPORTED: it is older than version_min, or is not a version. Unnumbered builds pass. */
 MUST_CHECK enum status kind_check_version(const struct kind *kind, const char *version, struct error *error);
+/* Likewise for a server that gets only passed requests, and that others have started. */
+MUST_CHECK enum status kind_check_passing_version(const struct kind *kind, const char *version, struct error *error);
 /* Whether the launch's server is known to be of that version or a later one. */
 bool kind_is_from(const struct kind_launch *launch, const char *version);
 /* For placement: whether a node's server is known to be too old. `error` may be NULL. */

@@ -81,6 +81,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     kind_words_split(environment, PARTS_NO_TELEMETRY);
     /* After a failed step it would hold its streams open for 5 to 65 s, to collect stack traces and core dumps. */
     kind_words_split(environment, "SGLANG_PYSPY_DUMP_BEFORE_CRASH=0 SGLANG_CUDA_COREDUMP_BEFORE_CRASH=0");
+    kind_words_add(environment, "SGLANG_WARMUP_TIMEOUT=%d", KIND_START_S_MAX);
     parts_add_host(launch, "SGLANG_HOST_IP", environment);
     add_rendezvous(launch, environment);
     kind_words_add(arguments, "%s", launch->program);

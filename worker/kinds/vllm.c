@@ -86,6 +86,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
 {
     kind_words_split(environment, "VLLM_NO_USAGE_STATS=1 " PARTS_NO_TELEMETRY);
     kind_words_add(environment, "VLLM_USE_RUST_FRONTEND=0"); /* that front end lacks routes that we use */
+    kind_words_add(environment, "VLLM_ENGINE_READY_TIMEOUT_S=%d", KIND_START_S_MAX);
     parts_add_host(launch, "VLLM_HOST_IP", environment);
     kind_words_add(arguments, "%s", launch->program);
     kind_words_add(arguments, "serve");
@@ -271,6 +272,7 @@ const struct kind kind_vllm = {
     .version_argument = "--version",
     .version_prefix = "",
     .version_min = "0.35.0",
+    .passing_version_min = "0.25.0", /* no probe shows whether it heeds cache_salt, so its source was read */
     .version_unnumbered = "0.1",
     .allowed_arguments = vllm_allowed_arguments,
     .flags = vllm_flags,
@@ -287,7 +289,7 @@ const struct kind kind_vllm = {
     .scores_id = "token_id",
     .fallback = &kind_completions,
     .fallback_advice = "used as 'completions'; vLLM 0.35.0 or later with --enable-scale-out would add schemas, forced "
-                       "tool calls and logprobs",
+                       "tool calls, logprobs, tiers, images, adapters, and routing by its load and ranks",
     .command = command,
     .is_text_only = is_text_only,
     .read_lost_peer = parts_read_lost_peer,

@@ -640,30 +640,6 @@ bool proxy_stands_still(const struct proxy *proxy)
     return proxy_is_busy(proxy) && stalled_us >= STANDS_STILL_US;
 }
 
-void proxy_write_warning(const struct proxy *proxy, struct device_warning *out)
-{
-    const struct kind_facts *facts = &proxy->target->facts;
-    const struct chat_probes *probes = &proxy->target->probes;
-    const bool is_attached = proxy->config.is_attached;
-    const bool is_refused = strstr(probes->why_no_resume, RESUME_IDS_IGNORED) != NULL; /* the operator can mend that */
-    if (proxy->events_fault.status != STATUS_OK) {
-        device_warn(out, "shoal guesses what it has cached, since its KV events can't be read: %s",
-                    proxy->events_fault.text);
-    } else if (is_attached && facts->harm_to_others != NULL) {
-        device_warn(out, "%s%s", proxy->intake.speed.is_shared ? "" : "note: ", facts->harm_to_others);
-    } else if (probes->resumes == 0 && probes->why_no_resume[0] != '\0') {
-        device_warn(out, "%sits chats can't fail over or pause%s: %s", is_refused ? "" : "note: ",
-                    is_refused ? "; start vLLM 0.36 or later with --enable-prompt-token-ids" : "",
-                    probes->why_no_resume);
-    } else if (proxy->load_fault.status != STATUS_OK) {
-        device_warn(out, "%sshoal guesses its load: %s", proxy->target->lacks_load ? "note: " : "",
-                    proxy->load_fault.text);
-    } else if (!is_attached && !proxy->config.lacks_events && facts->block_tokens % KV_BLOCK_TOKENS != 0) {
-        device_warn(out, "note: shoal guesses what it has cached, since its page size of %u is not a multiple of %d",
-                    facts->block_tokens, KV_BLOCK_TOKENS);
-    }
-}
-
 bool proxy_next_action(struct proxy *proxy, struct proxy_action *out)
 {
     if (proxy->actions_taken == proxy->actions.count) {

@@ -44,8 +44,6 @@ void proxy_stop(struct proxy *proxy); /* the last event: it drops all streams, a
 bool proxy_next_action(struct proxy *proxy, struct proxy_action *out);
 bool proxy_is_busy(const struct proxy *proxy);      /* it has calls by whose progress the server is judged */
 bool proxy_stands_still(const struct proxy *proxy); /* it, or one of its ranks, has work and does not get on */
-/* Adds what `status` should say of a server that works, if anything. */
-void proxy_write_warning(const struct proxy *proxy, struct device_warning *out);
 /* The oldest result, until proxy_result_free; NULL: none. */
 struct proxy_result *proxy_result(const struct proxy *proxy);
 size_t proxy_results_before_error(const struct proxy *proxy, size_t count_max);

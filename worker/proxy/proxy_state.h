@@ -29,6 +29,7 @@ struct proxy_config {
     uint64_t stall_us;
     uint64_t start_limit_us; /* for which it may compile without progress */
     bool lacks_events;       /* it was started without KV events */
+    bool has_host_tier;      /* it was started with host memory for its prefix cache */
     uint32_t data_ranks;     /* each has a pool of the size that the server tells; 0 means 1 */
     uint32_t streams;        /* that all ranks run at once, by the server's flag or by assumption */
     bool is_attached;        /* somebody else started the server: it sends no KV events, and may lack our flags */

@@ -83,7 +83,7 @@ static bool could_pass_chats(const struct target *target)
 {
     const struct kind *kind = target->kind;
     return !target->embeds && setting_word_position(passed_rows[PASSED_CHAT].engines, bytes_of_text(kind->name)) >= 0 &&
-           kind_check_version(kind, target->facts.version, NULL) == STATUS_OK;
+           kind_check_passing_version(kind, target->facts.version, NULL) == STATUS_OK;
 }
 
 bool target_fall_back(struct target *target)
@@ -98,6 +98,7 @@ bool target_fall_back(struct target *target)
                           ? "; for chats, so would `shoal model set --pass chat`, with the server as it is"
                           : "");
     target->advice = target->advice_text;
+    target->has_fallen_back = true;
     target->kind = next;
     target->caches = target->shares_cache || (next->features & KIND_CACHE_SALT);
     target->facts = (struct kind_facts){0};
@@ -152,8 +153,10 @@ static enum status hear_json(struct target *target, enum target_question questio
     const struct kind *kind = target->kind;
     if (question == TARGET_ABOUT) {
         const enum status status = kind->read_about(answer, &target->facts, error);
-        const bool is_usable = status == STATUS_OK || (status == STATUS_UNSUPPORTED && target->task != PASSED_NONE);
-        return is_usable ? kind_check_version(kind, target->facts.version, error) : status;
+        if (target->task != PASSED_NONE && (status == STATUS_OK || status == STATUS_UNSUPPORTED)) {
+            return kind_check_passing_version(kind, target->facts.version, error);
+        }
+        return status == STATUS_OK ? kind_check_version(kind, target->facts.version, error) : status;
     }
     if (kind->read_tokenize != NULL) {
         kind->read_tokenize(answer, &target->facts);

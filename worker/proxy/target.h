@@ -38,7 +38,8 @@ struct target {
     const char *advice;        /* what an attached server lacks, and how to start it instead; NULL: nothing */
     char served_name[256];     /* of the model, at an attached server; "": the first that it lists */
     char listed_name[256]; /* under which that server has listed the model, also to earlier engines; "": not known */
-    bool could_pass_chats; /* it has fallen back, and with --pass chat it would not have */
+    bool has_fallen_back;  /* to another kind, */
+    bool could_pass_chats; /* and with --pass chat it would not have */
     char advice_text[ERROR_TEXT_MAX];
 };
 

@@ -67,7 +67,6 @@ struct report {
     uint16_t link_port;             /* READY: where siblings come for blocks; 0: nowhere */
     uint64_t features;              /* READY: bits of enum proto_feature that depend on its server */
     uint64_t lacks;                 /* READY: likewise, those that it can't do */
-    const char *advice;             /* READY: what the operator should change; NULL: nothing */
     uint32_t slots;                 /* READY: streams that can run at once; 0: as many as it was told */
     struct engine_load load;        /* READY, STEP */
     struct tier_use tier;           /* likewise */

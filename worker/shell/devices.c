@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/json/writer.h"
-#include "base/os/gpu.h"
+#include "base/os/gpu_vendor.h"
 #include "worker/engine/compute/device.h"
 
 enum { DEVICES_MAX = 64, TEXT_MAX = 64 << 10 };
@@ -25,12 +25,13 @@ static unsigned ask_module(struct gpu_visible list[DEVICES_MAX])
     return count;
 }
 
-int devices_write(const char *path)
+int devices_write(const char *path, const char *device)
 {
     struct gpu_visible list[DEVICES_MAX] = {0};
     struct error error = {0};
     unsigned count = 0;
-    if (gpu_list_visible(list, DEVICES_MAX, &count, &error) == STATUS_UNSUPPORTED) {
+    const struct gpu_vendor *vendor = gpu_vendor_of(device);
+    if (vendor->list_visible(list, DEVICES_MAX, &count, &error) == STATUS_UNSUPPORTED && vendor->runs_own_engine) {
         count = ask_module(list);
     }
     struct buf text;

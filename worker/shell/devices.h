@@ -5,6 +5,6 @@
 
 /* Writes JSON: {"error", "devices": [{"kind", "uuid", "memory_bytes"}, ...]}, in CUDA's order. A device that can't be used has no
  * memory, and the error says why there is no device. Returns the exit status. */
-int devices_write(const char *path);
+int devices_write(const char *path, const char *device);
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/options/opts.h"
 #include "base/os/dumps.h"
+#include "base/os/gpu_vendor.h"
 #include "base/os/log_queue.h"
 #include "base/os/terminal.h"
 #include "net/service.h"
@@ -195,6 +196,8 @@ static enum status check(const struct shell_options *options, unsigned *rank, st
         return error_set(error, STATUS_INVALID, "--data-ranks must divide --ranks, and needs --engine vllm or sglang");
     if (is_foreign(options))
         return check_foreign(options, error);
+    if (!gpu_vendor_of(options->device)->runs_own_engine)
+        return error_set(error, STATUS_INVALID, "--device rocm needs --engine vllm, sglang or llama.cpp");
     if (options->engine_program != NULL || options->engine_args.count + options->engine_env.count > 0 ||
         options->url != NULL)
         return error_set(error, STATUS_INVALID,
@@ -223,8 +226,8 @@ int main(int argc, char **argv)
     terminal_fill_standard();
     dumps_forbid();
     service_ignore_hangup();
-    if (argc == 3 && strcmp(argv[1], "devices") == 0)
-        return devices_write(argv[2]);
+    if ((argc == 3 || argc == 4) && strcmp(argv[1], "devices") == 0)
+        return devices_write(argv[2], argv[3]);
     if (!opts_take(&options_table, "shoal-engine", argc, argv, &options, NULL, NULL, &exit_code))
         return exit_code;
     if (check(&options, &rank, &error) != STATUS_OK ||

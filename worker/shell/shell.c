@@ -153,9 +153,9 @@ static void report_state(struct shell *shell)
     if (shell->phase == PROTO_ENGINE_READY)
         write_pull_trouble(shell, trouble);
     const bool warns = shell->phase == PROTO_ENGINE_READY && shell->reason[0] == '\0';
-    struct device_warning warning = shell->info.warning;
-    if (shell->foreign != NULL)
-        foreign_write_warning(shell->foreign, &warning);
+    struct proxy_abilities found = {.warning = shell->info.warning};
+    if (shell->foreign != NULL && shell->phase == PROTO_ENGINE_READY)
+        found = foreign_abilities(shell->foreign);
     uint32_t garbage[GARBAGE_KINDS];
     for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
         garbage[kind] = (uint32_t)(garbage_total(kind) - shell->garbage_told[kind]);
@@ -199,7 +199,9 @@ static void report_state(struct shell *shell)
                    .input_tokens = shell->done.input_tokens,
                    .output_tokens = shell->done.output_tokens,
                    .kernels = bytes_of_text(shell->info.cpu_path),
-                   .reason = bytes_of_text(warns ? warning.text : shell->reason),
+                   .reason = bytes_of_text(warns ? found.warning.text : shell->reason),
+                   .abilities = found.has,
+                   .lacks = found.lacks,
                    .fault = shell->fault,
                    .step = shell->load.step,
                    .link = bytes_of_text(shell_link(shell, link, sizeof(link)))},
@@ -455,8 +457,6 @@ static void agent_received(void *context, struct bytes frame)
 
 static void become_ready(struct shell *shell, const struct report *report)
 {
-    if (report->advice != NULL)
-        snprintf(shell->reason, sizeof(shell->reason), "%s", report->advice);
     shell->features = report->features;
     shell->lacks = report->lacks;
     shell->info = report->info;

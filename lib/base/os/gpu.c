@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/crypto.h"
 #include "base/mem.h"
 
 enum {
@@ -195,6 +196,18 @@ static void meet(const struct gpu_driver *driver, void *device, struct gpu *gpu)
     }
 }
 
+/* GPUs reach each other if they agree in both the cluster and the clique. Those of a single host have no cluster. */
+static void read_domain(const struct gpu_driver *driver, void *device, struct gpu *gpu)
+{
+    static const unsigned char none[UUID_RAW_BYTES];
+    struct nvml_fabric fabric = {0};
+    if (driver->fabric != NULL && driver->fabric(device, &fabric) == 0 && fabric.state == FABRIC_COMPLETED &&
+        fabric.result == 0 && memcmp(fabric.cluster, none, sizeof(none)) != 0) {
+        crypto_hex(gpu->domain, fabric.cluster, sizeof(fabric.cluster));
+        snprintf(gpu->domain + 2 * UUID_RAW_BYTES, sizeof(gpu->domain) - 2 * UUID_RAW_BYTES, ".%u", fabric.clique);
+    }
+}
+
 static void find_fault(const struct gpu_driver *driver, void *device, struct gpu *gpu)
 {
     unsigned rows[2], pending = 0, failed = 0;
@@ -242,6 +255,7 @@ static void read_gpu(struct gpu_driver *driver, unsigned index, struct gpu *gpu)
         gpu->celsius = driver->temperature(device, TEMPERATURE_OF_THE_GPU, &celsius) == 0 ? celsius : 0;
         gpu->watts = driver->power(device, &milliwatts) == 0 ? milliwatts / 1e3 : 0;
         gpu->ecc_errors = driver->ecc(device, ECC_UNCORRECTED, ECC_VOLATILE, &errors) == 0 ? errors : 0;
+        read_domain(driver, device, gpu);
         find_fault(driver, device, gpu);
     }
 }

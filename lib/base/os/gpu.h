@@ -9,9 +9,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/status.h"
 
-enum { GPUS_MAX = 16, GPU_UUID_BYTES = 41, GPU_FAULT_BYTES = 64, GPU_HUNG_S = 30 };
+enum { GPUS_MAX = 16, GPU_UUID_BYTES = 41, GPU_FAULT_BYTES = 64, GPU_DOMAIN_BYTES = 48, GPU_HUNG_S = 30 };
 
 #define GPU_DRIVER_HANGS "NVIDIA's driver does not respond; see dmesg, and reboot the host"
 
@@ -28,7 +29,8 @@ struct gpu {
     double busy; /* share of the last moments in which it computed: 0 to 1 */
     double celsius, watts;
     unsigned pcie_generation, pcie_width;
-    unsigned nvlinks; /* active */
+    unsigned nvlinks;              /* active */
+    char domain[GPU_DOMAIN_BYTES]; /* of NVLink, where that spans hosts */
 };
 
 struct gpu_survey {
@@ -37,6 +39,7 @@ struct gpu_survey {
     char version[96];
     unsigned count;
     struct gpu list[GPUS_MAX]; /* in the order of nvidia-smi */
+    bool is_amd;               /* for messages, which name the maker's tools */
 };
 
 /* Brings the survey up to date. It is zeroed and *driver is NULL at first; the driver is opened as soon as it works. */

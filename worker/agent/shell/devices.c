@@ -21,8 +21,19 @@ enum { ANSWER_MAX = 64 << 10, PATIENCE_US = 2 * GPU_HUNG_S * 1000000, SOON_US = 
 
 static const char *visible(void)
 {
-    const char *text = getenv("CUDA_VISIBLE_DEVICES");
-    return text != NULL ? text : "all";
+    static const char *const names[] = {"CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"};
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        if (getenv(names[i]) != NULL) {
+            return getenv(names[i]);
+        }
+    }
+    return "all";
+}
+
+const char *shell_device_name(const struct shell *shell)
+{
+    static const char *const names[] = {"cpu", "cuda", "cuda-fast", "rocm"}; /* GPU_DEVICE_WORDS */
+    return names[shell->options.device];
 }
 
 /* NULL: it is absent or damaged. */
@@ -132,6 +143,7 @@ static void take_health(struct shell *shell)
         devices->looks = looks;
         devices->busy = 0;
     }
+    memcpy(devices->nvlink, survey.list[0].domain, sizeof(devices->nvlink));
     const char *fault = survey.error.status == STATUS_IO ? survey.error.text : devices->list_fault;
     if (fault[0] != '\0' && strcmp(fault, devices->fault) != 0) {
         LOG_W("agent", "devices_unknown", "detail=%s", log_quoted(fault));
@@ -169,7 +181,7 @@ static void seek(struct shell *shell)
     char path[64], *log = file_join(shell->options.state, "devices.log");
     devices->file = memfd_create("shoal-devices", MFD_CLOEXEC);
     snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int)getpid(), devices->file);
-    const char *const argv[] = {shell->options.engine, "devices", path, NULL};
+    const char *const argv[] = {shell->options.engine, "devices", path, shell_device_name(shell), NULL};
     const struct proc_config config = {.argv = argv, .log_path = log_is_journal() ? NULL : log};
     (void)unlink(log); /* only the last run is kept */
     devices->proc = (struct proc){.context = shell, .exited = found};
@@ -259,6 +271,7 @@ void shell_devices_tell(const struct shell *shell, struct proto_device *list, st
     inventory->device_loads = loads;
     inventory->device_loads_count = devices->fault[0] == '\0' ? count_own(shell) : 0;
     inventory->devices_count = MAX_OF(count_own(shell), (size_t)devices->is_listed);
+    inventory->nvlink = bytes_of_text(devices->nvlink);
     inventory->seeks_devices = shell->agent.seeks_devices;
     inventory->driver_fault = bytes_of_text(devices->fault);
     inventory->fitness = devices->fault[0] != '\0' ? PROTO_FITNESS_UNFIT : inventory->fitness;

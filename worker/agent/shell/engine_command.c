@@ -64,8 +64,7 @@ static void name_devices(const struct shell *shell, const struct agent_job *runn
     const uint64_t own = agent_job_devices(&shell->agent, running);
     uint64_t total_bytes = 0;
     command->env[0] = gpu_table_visible(table, own, command->visible) ? command->visible : NULL;
-    size_t used = (size_t)snprintf(command->device, sizeof(command->device), "%s",
-                                   shell->options.device == SHELL_DEVICE_CUDA_FAST ? "cuda-fast" : "cuda");
+    size_t used = (size_t)snprintf(command->device, sizeof(command->device), "%s", shell_device_name(shell));
     for (unsigned i = 0, rank = 0; i < GPU_TABLE_MAX && used < sizeof(command->device); i++) {
         if ((own >> i & 1) != 0) {
             used += (size_t)snprintf(command->device + used, sizeof(command->device) - used, "%c%u",
@@ -199,7 +198,6 @@ static const char *value_of(const struct buf *words, const char *flag, const cha
 
 const char *engine_command_outdated(const struct shell *shell, const struct buf *words)
 {
-    static const char *const devices[] = {"cpu", "cuda", "cuda-fast"};
     const struct shell_options *options = &shell->options;
     const char *url = value_of(words, "--url", NULL), *device = value_of(words, "--device", "cpu");
     const char *key_file = url != NULL ? policy_key_file(&options->engine_keys, url) : NULL;
@@ -228,5 +226,5 @@ const char *engine_command_outdated(const struct shell *shell, const struct buf 
     if (url != NULL) {
         return policy_may_dial(&options->engine_dials, url) ? NULL : "--engine-dial";
     }
-    return bytes_is(bytes_of(device, strcspn(device, ":")), devices[options->device]) ? NULL : "--device";
+    return bytes_is(bytes_of(device, strcspn(device, ":")), shell_device_name(shell)) ? NULL : "--device";
 }

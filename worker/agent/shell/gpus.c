@@ -14,6 +14,7 @@
 enum { LOOK_EVERY_S = 1, OPEN_EVERY_S = 10, END_WITHIN_S = 1 };
 
 struct gpus {
+    const struct gpu_vendor *vendor;
     pthread_t thread;
     pthread_mutex_t lock; /* of what follows */
     pthread_cond_t changed;
@@ -40,7 +41,7 @@ static void *watch(void *context)
     while (!gpus->stop) {
         gpus->asked_us = clock_mono_us();
         (void)pthread_mutex_unlock(&gpus->lock);
-        gpu_look(&driver, &survey);
+        gpus->vendor->look(&driver, &survey);
         const struct timespec next =
             in_seconds(CLOCK_MONOTONIC, survey.error.status == STATUS_OK ? LOOK_EVERY_S : OPEN_EVERY_S);
         (void)pthread_mutex_lock(&gpus->lock);
@@ -57,9 +58,10 @@ static void *watch(void *context)
     return NULL;
 }
 
-struct gpus *gpus_watch(void)
+struct gpus *gpus_watch(const struct gpu_vendor *vendor)
 {
     struct gpus *gpus = mem_new(struct gpus);
+    gpus->vendor = vendor;
     (void)pthread_mutex_init(&gpus->lock, NULL);
     pthread_condattr_t monotonic;
     (void)pthread_condattr_init(&monotonic);

@@ -6,11 +6,11 @@
 #define SHOAL_WORKER_AGENT_SHELL_GPUS_H
 
 #include "base/metrics/metrics.h"
-#include "base/os/gpu.h"
+#include "base/os/gpu_vendor.h"
 
 struct gpus;
 
-struct gpus *gpus_watch(void);
+struct gpus *gpus_watch(const struct gpu_vendor *vendor);
 /* Copies the last answers, and returns how many looks have ended. While one hangs, the error is IO and no GPU responds. */
 uint64_t gpus_read(struct gpus *gpus, struct gpu_survey *out);
 /* Has it look at once. Returns the number of looks from which on the answers are newer than this call. */

@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "base/options/opts.h"
 #include "base/os/dumps.h"
+#include "base/os/gpu_vendor.h"
 #include "base/os/log_queue.h"
 #include "base/os/module.h"
 #include "base/os/terminal.h"
@@ -76,8 +77,9 @@ static const struct opts_entry entries[] = {
      "CPU cores for engines; 0: all that this process may use"},
     {"memory-mib", 0, OPTS_INT, offsetof(struct shell_options, memory_mib), "0", 0, 1e9, NULL, "MIB",
      "Memory available to engines; 0: the machine's"},
-    {"device", 0, OPTS_CHOICE, offsetof(struct shell_options, device), "cpu", 0, 0, "cpu|cuda|cuda-fast", "WHAT",
-     "Compute device; each rank gets its own GPU. cuda-fast uses tensor cores, cuda matches the CPU bit for bit"},
+    {"device", 0, OPTS_CHOICE, offsetof(struct shell_options, device), "cpu", 0, 0, GPU_DEVICE_WORDS, "WHAT",
+     "Compute device; each rank gets its own GPU. cuda-fast uses tensor cores, cuda matches the CPU bit for bit, "
+     "and rocm is for other servers on AMD's GPUs"},
     {"device-first", 0, OPTS_INT, offsetof(struct shell_options, device_first), "0", 0, 65535, NULL, "N",
      "First GPU that this node may use; it also uses the following ones"},
     {"devices", 0, OPTS_INT, offsetof(struct shell_options, devices), "0", 0, 16, NULL, "N",

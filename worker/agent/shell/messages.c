@@ -242,6 +242,7 @@ void shell_send_heartbeat(struct shell *shell)
         .cores = shell->agent.config.cores,
         .memory_bytes = shell->agent.config.memory_bytes,
         .memory_free_bytes = shell->inventory.memory_free_bytes,
+        .shm_bytes = shell->inventory.shm_bytes,
         .cpu = bytes_of_text(shell->inventory.cpu),
         .cpu_path = bytes_of_text(shell->inventory.cpu_path),
         .version = bytes_of_text(SHOAL_VERSION),

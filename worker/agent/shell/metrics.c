@@ -126,6 +126,8 @@ void shell_open_metrics(struct shell *shell)
                                              .is_refused = &shell->refused};
         shell->scrape = scrape_open(&shell->loop, &config);
         shell->server_metrics = shell->scrape != NULL ? server_metrics_open(shell) : NULL;
-        shell->gpus = shell->scrape != NULL || shell->agent.config.on_devices ? gpus_watch() : NULL;
+        shell->gpus = shell->scrape != NULL || shell->agent.config.on_devices
+                          ? gpus_watch(gpu_vendor_of(shell_device_name(shell)))
+                          : NULL;
     }
 }

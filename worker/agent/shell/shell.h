@@ -41,7 +41,6 @@ enum {
     SHELL_TERM_STOP = 1,
     SHELL_TERM_DRAIN = 2,
     SHELL_DEVICE_CPU = 0,
-    SHELL_DEVICE_CUDA_FAST = 2,
     SHELL_DEVICES_MAX = 16,
     SHELL_KINDS_MAX = 8 + POLICY_BUILDS_MAX,
     SHELL_SURVEYS_MAX = 8,
@@ -140,7 +139,8 @@ struct shell_devices {
     bool is_listed;    /* by this agent: `table` is more than what the last one saved */
     unsigned failures; /* listings in a row, and why the last one failed */
     char list_fault[201];
-    char fault[201];        /* of the driver, by CUDA or NVML; "": it works */
+    char fault[201]; /* of the driver, by CUDA or NVML; "": it works */
+    char nvlink[GPU_DOMAIN_BYTES];
     uint64_t looks, busy;   /* of NVML that were taken; the GPUs that engines have used since */
     uint64_t failed_starts; /* of all engines, at the last listing */
     struct gpu_table table;
@@ -288,6 +288,7 @@ void shell_end_leftovers(struct shell *shell);
 void shell_poll_adopted(struct shell *shell);
 
 /* devices.c: which devices the engines compute on: listed by a child, and watched through gpus.h. */
+const char *shell_device_name(const struct shell *shell); /* as in --device */
 void shell_seek_devices(struct shell *shell);
 void shell_devices_tick(struct shell *shell);
 void shell_devices_end(struct shell *shell);

@@ -72,6 +72,7 @@ static void start_proxy(struct foreign *foreign)
                                          .start_limit_us = (uint64_t)options->start_limit_s * 1000000,
                                          .is_attached = foreign_is_attached(foreign),
                                          .lacks_events = !kind_words_have(&foreign->launch.arguments, KIND_EVENTS_FLAG),
+                                         .has_host_tier = options->kv_host_mib + options->kv_offload_mib > 0,
                                          .data_ranks = (uint32_t)options->data_ranks,
                                          .streams = (uint32_t)options->streams});
     foreign_follow_kv_events(foreign);
@@ -266,11 +267,9 @@ void foreign_meet(struct foreign *foreign, const char *host, uint16_t port)
     start_if_due(foreign);
 }
 
-void foreign_write_warning(const struct foreign *foreign, struct device_warning *out)
+struct proxy_abilities foreign_abilities(const struct foreign *foreign)
 {
-    if (foreign->proxy != NULL) {
-        proxy_write_warning(foreign->proxy, out);
-    }
+    return foreign->proxy != NULL ? proxy_abilities(foreign->proxy) : (struct proxy_abilities){0};
 }
 
 const char *foreign_listed_name(const struct foreign *foreign)

@@ -13,6 +13,7 @@
 #ifndef SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 #define SHOAL_WORKER_PROXY_SHELL_FOREIGN_H
 
+#include "worker/proxy/proxy_abilities.h"
 #include "worker/proxy/shell/foreign_config.h"
 
 enum { FOREIGN_STALL_S_DEFAULT = 60 };
@@ -23,7 +24,7 @@ extern const struct runner_ops foreign_ops;
 struct foreign *foreign_start(const struct foreign_config *config, uint16_t *link_port);
 /* All stages have announced their links, and this is the first stage's. */
 void foreign_meet(struct foreign *foreign, const char *host, uint16_t port);
-void foreign_write_warning(const struct foreign *foreign, struct device_warning *out); /* as proxy_write_warning */
-const char *foreign_listed_name(const struct foreign *foreign);                        /* as in engine_report */
+struct proxy_abilities foreign_abilities(const struct foreign *foreign);
+const char *foreign_listed_name(const struct foreign *foreign); /* as in engine_report */
 
 #endif

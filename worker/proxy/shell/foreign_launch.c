@@ -1,6 +1,7 @@
 /* worker/proxy/shell/foreign_launch.c: see foreign_launch.h. */
 #include "worker/proxy/shell/foreign_launch.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -15,7 +16,7 @@
 #include "base/json/writer.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/os/gpu.h"
+#include "base/os/gpu_vendor.h"
 #include "net/interface.h"
 #include "net/port.h"
 #include "proto/settings.h"
@@ -119,16 +120,16 @@ static bool add_device(struct buf *devices, unsigned long number)
     return *visible != '\0';
 }
 
-/* "cuda", "cuda:N" (and those after it, one for each rank) or "cuda:N,M"; "cuda-fast" is the same to a server. */
+/* "cuda", "cuda:N" (and those after it, one for each rank) or "cuda:N,M"; likewise "cuda-fast" and "rocm". */
 static bool read_devices(const char *device, unsigned ranks, struct buf *devices)
 {
-    const char *name = bytes_starts_with(bytes_of_text(device), BYTES_LITERAL("cuda-fast")) ? "cuda-fast" : "cuda";
+    const size_t length = strcspn(device, ":");
     unsigned long number = 0;
     unsigned count = 0;
-    if (strncmp(device, name, strlen(name)) != 0 || (device[strlen(name)] != ':' && device[strlen(name)] != '\0')) {
+    if (setting_word_position(GPU_DEVICE_WORDS, bytes_of(device, length)) <= 0) {
         return false;
     }
-    for (const char *at = strcmp(device, name) == 0 ? ":0" : device + strlen(name); *at != '\0'; count++) {
+    for (const char *at = device[length] == '\0' ? ":0" : device + length; *at != '\0'; count++) {
         char *end;
         number = strtoul(at + 1, &end, 10);
         if (end == at + 1 || (*end != ',' && *end != '\0') || number > DEVICE_MAX || !add_device(devices, number)) {
@@ -144,13 +145,37 @@ static bool read_devices(const char *device, unsigned ranks, struct buf *devices
     return count == 1 || count == ranks;
 }
 
-/* Without --device the server sees no GPU: placement may have given them to others. */
+/* Puts their present numbers in place of UUIDs. False: one is lost. */
+static bool number_devices(const struct gpu_vendor *vendor, struct buf *devices)
+{
+    char *named = mem_strdup(buf_text(devices));
+    long index = 0;
+    buf_clear(devices);
+    for (char *rest = named, *item; index >= 0 && (item = strsep(&rest, ",")) != NULL;) {
+        index = isdigit((unsigned char)item[0]) ? strtol(item, NULL, 10) : vendor->index_of(bytes_of_text(item));
+        buf_printf(devices, "%s%ld", devices->length > 0 ? "," : "", index);
+    }
+    mem_free(named);
+    return index >= 0;
+}
+
+/* Without --device the server sees no GPU: placement may have given them to others. To ROCm, an empty list would mean all. */
 static enum status show_devices(struct foreign_launch *launch, const struct shell_options *options, struct error *error)
 {
+    const struct gpu_vendor *vendor = gpu_vendor_of(options->device);
     struct buf devices;
     buf_init(&devices, DEVICES_BYTES_MAX);
-    const bool is_valid = options->device == NULL || read_devices(options->device, (unsigned)options->ranks, &devices);
-    kind_words_add(&launch->environment, "CUDA_VISIBLE_DEVICES=%s", buf_text(&devices));
+    bool is_valid = options->device == NULL || read_devices(options->device, (unsigned)options->ranks, &devices);
+    is_valid = is_valid && (vendor->index_of == NULL || number_devices(vendor, &devices));
+    for (const char *const *variable = vendor->variables; *variable != NULL; variable++) {
+        kind_words_add(&launch->environment, "%s=%s", *variable, buf_text(&devices));
+    }
+    if (vendor->removed != NULL) {
+        kind_words_add(&launch->environment, "%s", vendor->removed);
+    }
+    if (options->device == NULL && file_exists("/dev/kfd")) {
+        kind_words_add(&launch->environment, "ROCR_VISIBLE_DEVICES=-1");
+    }
     buf_free(&devices);
     return is_valid ? STATUS_OK
                     : error_set(error, STATUS_INVALID, "--device %s doesn't name a visible device for each of %d ranks",
@@ -167,7 +192,7 @@ static uint64_t gpu_free_mib(const struct shell_options *options)
     buf_init(&devices, DEVICES_BYTES_MAX);
     if (options->gpu_memory_mib > 0 && options->device != NULL &&
         read_devices(options->device, (unsigned)options->ranks, &devices)) {
-        gpu_look(&driver, &survey);
+        gpu_vendor_of(options->device)->look(&driver, &survey);
         gpu_driver_close(driver);
     }
     for (const struct gpu *gpu = survey.list; gpu < survey.list + survey.count; gpu++) {
@@ -250,7 +275,8 @@ static void add_environment(struct foreign_launch *launch, const struct shell_op
 
 static uint64_t hash_settings(const struct shell_options *options)
 {
-    const int64_t layout[] = {options->ranks, options->stages, options->device != NULL};
+    const int64_t maker = gpu_vendor_of(options->device) == gpu_vendor_of(NULL) ? 1 : 2; /* they round differently */
+    const int64_t layout[] = {options->ranks, options->stages, options->device != NULL ? maker : 0};
     uint64_t hash = hash_xx64(layout, sizeof(layout), (uint64_t)options->data_ranks - 1);
     for (size_t i = 0; i < options->engine_env.count; i++) {
         hash = hash_xx64(options->engine_env.items[i], strlen(options->engine_env.items[i]), hash);

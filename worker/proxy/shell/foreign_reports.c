@@ -20,7 +20,6 @@ static struct report *report_ready(struct foreign *foreign)
           resumes[foreign->target.probes.resumes]);
     if (foreign->target.advice != NULL) {
         LOG_W("engine", "server_limited", "detail=%s", log_quoted(foreign->target.advice));
-        report->advice = foreign->target.advice;
     }
     foreign->ticks = 0;
     foreign->last_line = (struct last_line){0}; /* it has got over whatever it complained of */

@@ -8,6 +8,13 @@
   loop: "{{ worker_key_files | list }}"
   no_log: true
 
+- name: Let it use AMD's GPUs
+  ansible.builtin.user:
+    name: shoal
+    groups: [render, video]
+    append: true
+  when: worker_options.device | default('') == 'rocm'
+
 - name: Run the worker
   ansible.builtin.include_role:
     name: shoal.fleet.host

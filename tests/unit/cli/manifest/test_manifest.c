@@ -364,6 +364,7 @@ static void change_setting(size_t row, struct proto_view_model *model)
              : setting->syntax == SETTING_REQUEST_FIELDS ? "{\"top_k\": %zu}"
              : setting->syntax == SETTING_LABEL          ? "key=%zu"
              : setting->syntax == SETTING_SCHEDULE       ? "UTC mon 00:00-01:%02zu 1000"
+             : setting->syntax == SETTING_ABILITY        ? "load"
              : setting->syntax == SETTING_DATE           ? "2%03zu-01-01"
                                                          : "/text%zu",
              row);

@@ -76,7 +76,7 @@ static void each_limit_is_judged(void **state)
     snprintf(slow_cpu.cpu_path, sizeof(slow_cpu.cpu_path), "c");
     snprintf(no_huge.transparent_huge_pages, sizeof(no_huge.transparent_huge_pages), "never");
     snprintf(bad_disk.disk_error, sizeof(bad_disk.disk_error), "read-only");
-    silent.nvidia_driver = true;
+    silent.has_gpu_driver = true;
     struct preflight_facts without_uvm = silent;
     without_uvm.gpus.count = 1;
     without_uvm.lacks_uvm = true;

@@ -1,6 +1,7 @@
 /* Promises of the proxy before the simulated vLLM and SGLang, whose habits differ: data-parallel ranks, counts, events and flags. */
 #include "tests/simserver/simserver.h"
 #include "tests/unit/worker/proxy/proxy_checks.h"
+#include "worker/proxy/proxy_abilities.h"
 #include "worker/proxy/sleeper.h"
 
 #define SECONDS(count) ((uint64_t)((count)*1e6))
@@ -151,8 +152,7 @@ static void ask_as_another_client(uint32_t count, uint32_t max_tokens)
 static const char *warning(void)
 {
     static struct device_warning said;
-    said = (struct device_warning){0};
-    proxy_write_warning(run.proxy, &said);
+    said = proxy_abilities(run.proxy).warning;
     return said.text;
 }
 
@@ -351,7 +351,7 @@ static void a_load_that_cannot_be_read_shows(void **state)
     lab_start(&lab, 2);
     lab_end(&lab, lab.call, 404, BYTES_LITERAL("{}"));
     lab_start(&lab, 1);
-    proxy_write_warning(lab.proxy, &said);
+    said = proxy_abilities(lab.proxy).warning;
     assert_true(bytes_starts_with(bytes_of_text(said.text), BYTES_LITERAL("note: shoal guesses its load: ")));
     assert_has(said.text, "/v1/loads");
     lab_close(&lab);
