@@ -80,6 +80,8 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
     has_hung |= now.stuck_us > now.stall_us / 2;
     PROMISE("sick", now.stuck_us <= STUCK_STALLS * now.stall_us + LATELY_US,
             "the server of %s has long made only first tokens, and still runs", now.replica);
+    PROMISE("sick", now.hung_us <= STUCK_STALLS * now.stall_us + LATELY_US,
+            "a rank of %s has long hung with streams, and its server still runs", now.replica);
     const struct fsm_replica *replica = fsm_replica(state, now.replica);
     const struct fsm_model *model = fsm_model(state, now.model);
     const bool is_placed = replica != NULL && replica->epoch == now.epoch;

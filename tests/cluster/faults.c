@@ -70,7 +70,7 @@ void faults_look(void)
     EACH_MACHINE (machine) {
         machine->isolated_us = !commits || faults_is_lost(machine) ? os.now_us : machine->isolated_us;
         machine->informed_us = faults_is_in_contact(machine) ? os.now_us - NEWS_US : machine->informed_us;
-        machine->ailed_us = machine->host.ailment != OS_WELL ? os.now_us : machine->ailed_us;
+        machine->ailed_us = machine->host.ailment != OS_WELL || machine->host.chokes ? os.now_us : machine->ailed_us;
         faults.skewed_us = machine->role != MEMBER_NODE && day_of(machine->host.wall_ahead_us) != day_of(0)
                                ? os.now_us
                                : faults.skewed_us;
@@ -144,10 +144,17 @@ static bool strike_processes(struct machine *machine, const char *verb)
         void (*to_program)(struct os_process *), (*to_engines)(struct os_process *);
         bool restarts;
     } rows[] = {
-        {"kill", os_kill, os_kill, false},     {"mute", os_kill, NULL, false},
-        {"crash", NULL, os_kill, false},       {"restart", os_kill, NULL, true},
-        {"reboot", os_kill, os_kill, true},    {"pause", pause_process, pause_process, false},
-        {"stall", NULL, pause_process, false}, {"lose-rank", NULL, simulated_lose_rank, false},
+        {"kill", os_kill, os_kill, false},
+        {"mute", os_kill, NULL, false},
+        {"crash", NULL, os_kill, false},
+        {"restart", os_kill, NULL, true},
+        {"reboot", os_kill, os_kill, true},
+        {"pause", pause_process, pause_process, false},
+        {"stall", NULL, pause_process, false},
+        {"lose-rank", NULL, simulated_lose_rank, false},
+        {"abort", NULL, simulated_abort, false},
+        {"hang-rank", NULL, simulated_hang_rank, false},
+        {"disconnect", NULL, simulated_disconnect, false},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         if (strcmp(rows[i].verb, verb) != 0) {
@@ -179,6 +186,8 @@ static bool strike_host(struct machine *machine, struct bytes verb, const char *
         host->walled_routers |= detail[0] == '\0' ? ~0U : strcmp(detail, "r1") == 0 ? 1U << 1 : 1U << 2;
     } else if (bytes_is(verb, "plague")) {
         host->kills_engines = true;
+    } else if (bytes_is(verb, "choke")) {
+        host->chokes = true;
     } else if (bytes_is(verb, "ail")) {
         host->ailment = ailment_of(detail);
     } else if (bytes_is(verb, "break")) {
@@ -202,6 +211,8 @@ static bool strike_quietly(struct machine *machine, struct bytes verb, const cha
         machine->host.sick_gpus |= gpu_of(detail);
     } else if (bytes_is(verb, "weak")) {
         machine->host.weakness = (unsigned)number_of(detail) - 1;
+    } else if (bytes_is(verb, "withhold")) {
+        machine->host.withholds_usage = true;
     } else if (bytes_is(verb, "hang")) {
         machine->host.driver_hangs = true;
     } else if (bytes_is(verb, "abandon")) {
@@ -268,7 +279,7 @@ void faults_heal(void)
             cluster_start_program(machine);
         }
         if (was_lost || was.wall_ahead_us != 0 || was.broken_gpus != 0 || was.walled_routers != 0 ||
-            was.kills_engines || was.ailment != OS_WELL) {
+            was.kills_engines || was.chokes || was.ailment != OS_WELL) {
             note_strike(machine);
         }
     }

@@ -150,6 +150,12 @@ static const struct feature servers = {
      "shoal model set {chat|$M} {--kv-host-memory 1MiB|--kv-host-memory 8MiB|--kv-offload off} --detach",
      "ail $N {stuck|forgetful};+{5|60};heal", "client $T chat $R 1000 hasty;ail {n1|$N} stuck;+45;heal;client $T chat $R 2000 plain"}};
 
+/* In three of eleven seeds that have other servers. None of seeds.txt is among them, so those keep their histories. */
+static const struct feature calls = {
+    "client shop chat r1 5000 long",
+    {"{abort|disconnect} $N", "{abort n1;abort n2;abort n3;abort n4|disconnect n1;disconnect n2;+1;abort n1;abort n2}", "hang-rank $N",
+     "{choke $N|choke n1;choke n2;choke n3;choke n4|withhold $N};+{5|30};heal"}};
+
 /* In every seventh seed. */
 static const struct feature warm = {
     "shoal model set night --replicas 0..1 --idle 5s --keep-warm 1h --timeout 10;client clinic night r1 20000 plain;"
@@ -206,6 +212,7 @@ static bool write_setting(const struct setting *setting, char *out, size_t size)
     static const char *const by_syntax[] = {[SETTING_NAME] = "{$O|}",
                                             [SETTING_LABEL] = "{region=eu|region=us|}",
                                             [SETTING_LABEL_KEY] = "{region|}",
+                                            [SETTING_ABILITY] = "{load|}",
                                             [SETTING_SHARE] = "{10%|50%}",
                                             [SETTING_SHARE_OR_NONE] = "{0%|10%|50%}",
                                             [SETTING_SHARES] = "{50%|10%,50%|}",
@@ -352,6 +359,9 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     }
     if (passes) {
         add_feature(&generator, &passed);
+    }
+    if ((has_servers || sleeps || passes) && seed > 2000 && (seed % 11 == 0 || seed % 11 == 3 || seed % 11 == 6)) {
+        add_feature(&generator, &calls);
     }
     generator.now_s = GAP_S_MAX;
     /* Many steps come close together, and a few long after the last. */

@@ -215,11 +215,16 @@ static void stream_goes_on(const char *text)
     }
 }
 
+static bool follows_a_kill(void)
+{
+    return clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
+}
+
 /* A host kills an engine under the tenant's request. With other trouble, that may be all the evidence of a deadly one. */
 static void frame(struct tenant *tenant, const char *model)
 {
     tenant->cornered_us = placement_exists(tenant->name, model, PLACEMENT_FREE) ? tenant->cornered_us : os.now_us;
-    bool is_framed = clients.killed_us != 0 && os.now_us < clients.killed_us + ORACLES_SETTLE_US;
+    bool is_framed = follows_a_kill();
     EACH_MACHINE (machine) {
         is_framed |= &machine->host != os.current->host && !faults_is_fit(machine);
     }
@@ -304,7 +309,7 @@ static void stream_begins(const struct simulated_stream *stream)
     check_region(stream->text);
     model->stream_us = os.now_us;
     const bool is_stuck = os.current->child != NULL && os.current->host->ailment == OS_STUCK;
-    if (os.current->host->kills_engines || (is_stuck && engines_have_hung())) {
+    if (os.current->host->kills_engines || (is_stuck && (engines_have_hung() || follows_a_kill()))) {
         frame(tenant, stream->model);
     } else if (is_stuck && !placement_exists(tenant->name, stream->model, PLACEMENT_FREE)) {
         tenant->stuck_us = os.now_us;

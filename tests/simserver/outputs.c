@@ -58,6 +58,16 @@ void outputs_refuse(struct simserver *server, const struct request *request, uns
     outputs_end(server, request->call, is_event ? 200 : status);
 }
 
+void outputs_abort(struct simserver *server, const struct request *request)
+{
+    buf_append_text(&server->text,
+                    is_sglang(server) && request->form == FORM_IDS
+                        ? "data: {\"output_ids\":[],\"meta_info\":{\"finish_reason\":{\"type\":\"abort\"}}}"
+                        : "data: {\"choices\":[{\"delta\":{},\"token_ids\":[],\"finish_reason\":\"abort\"}]}");
+    buf_append_text(&server->text, "\n\ndata: [DONE]\n\n");
+    outputs_end(server, request->call, 200);
+}
+
 /* ---- the model */
 
 static uint32_t id_of_letter(const struct simserver *server, const struct request *request, uint32_t letter)
@@ -366,7 +376,9 @@ void outputs_add_token(struct simserver *server, struct request *request)
                                                    .status = 200,
                                                    .tokens = tokens,
                                                    .cached_tokens = request->cached_tokens});
-    if (request->finish == NULL) {
+    const bool stays_open =
+        server->faults.withholds_usage && request->form == FORM_IDS && request->is_streamed && !is_sglang(server);
+    if (request->finish == NULL || stays_open) {
         return;
     }
     if (request->form != FORM_DIRECT && request->is_streamed) {

@@ -209,6 +209,8 @@ struct simserver_totals simserver_totals(const struct simserver *server)
     EACH_RANK (rank, server) {
         totals.running += rank->running_count;
         totals.waiting += rank->waiting_count;
+        totals.hung +=
+            (server->faults.hung_ranks >> (rank - server->ranks) & 1) * (rank->running_count + rank->waiting_count);
         totals.free_tokens += blocks_available(rank) * BLOCK_TOKENS;
         totals.lacks_memory |= rank->lacks_memory && rank->waiting_count > 0;
         totals.computed_tokens += rank->counted.computed_tokens;
@@ -244,6 +246,20 @@ void simserver_fail(struct simserver *server, uint64_t now_us)
         fail_all(server, &rank->waiting);
     }
     outputs_send(server, (struct simserver_output){.kind = SIMSERVER_EXIT});
+}
+
+void simserver_abort(struct simserver *server, uint64_t now_us)
+{
+    advance(server, now_us);
+    EACH_RANK (rank, server) {
+        LIST_FOR_EACH (node, &rank->running) {
+            if (request_of(node)->is_streamed) {
+                outputs_abort(server, request_of(node));
+                scheduler_remove(request_of(node));
+            }
+        }
+    }
+    start_ranks(server);
 }
 
 void simserver_lose_rank(struct simserver *server, uint32_t rank, uint64_t now_us)

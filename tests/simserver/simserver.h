@@ -74,10 +74,11 @@ struct simserver_config {
 };
 
 struct simserver_faults {
-    double slowdown;     /* steps take so many times as long; 0 means 1 */
-    uint32_t hung_ranks; /* a bit for each that makes no steps; it still gets requests, and its last figures stay */
-    bool stops_decoding; /* requests get their first token, and then keep their slots without another */
-    bool wakes_damaged;  /* after the next wake, all answers loop */
+    double slowdown;      /* steps take so many times as long; 0 means 1 */
+    uint32_t hung_ranks;  /* a bit for each that makes no steps; it still gets requests, and its last figures stay */
+    bool stops_decoding;  /* requests get their first token, and then keep their slots without another */
+    bool withholds_usage; /* vLLM's answer with IDs stays open after its last one, and its usage never comes */
+    bool wakes_damaged;   /* after the next wake, all answers loop */
 };
 
 enum simserver_output_kind { SIMSERVER_PART, SIMSERVER_END, SIMSERVER_KV_EVENTS, SIMSERVER_EXIT };
@@ -94,6 +95,7 @@ struct simserver_output {
 /* What is really so, over all ranks. */
 struct simserver_totals {
     uint32_t running, waiting, free_tokens;
+    uint32_t hung; /* of those requests, the ones at a rank that hangs */
     uint64_t computed_tokens, preemptions;
     double busy_s;
     bool lacks_memory; /* a request waits at some rank, because its KV memory is full */
@@ -121,6 +123,8 @@ struct simserver_totals simserver_totals(const struct simserver *server);
 
 void simserver_set_faults(struct simserver *server, struct simserver_faults faults, uint64_t now_us);
 void simserver_fail(struct simserver *server, uint64_t now_us); /* all requests get an error, and it exits */
+void simserver_abort(struct simserver *server,
+                     uint64_t now_us); /* all streams end with the reason "abort", and it goes on */
 /* The rank's process dies. vLLM then fails. SGLang does not notice, so the rank hangs for good. */
 void simserver_lose_rank(struct simserver *server, uint32_t rank, uint64_t now_us);
 

@@ -154,6 +154,7 @@ void blocks_publish(struct rank *rank);
 const char *outputs_text_of(uint32_t id, char letter[2]); /* of an ID in a chat's answer */
 void outputs_begin(const struct simserver *server, struct request *request);
 void outputs_add_token(struct simserver *server, struct request *request);
+void outputs_abort(struct simserver *server, const struct request *request);
 void outputs_refuse(struct simserver *server, const struct request *request, unsigned status, const char *message);
 /* These two send what was appended to the server's `text`. */
 void outputs_end(struct simserver *server, uint64_t call, unsigned status);

@@ -14,7 +14,9 @@
 #include "base/os/blocking.h"
 #include "tests/cluster/machine/os.h"
 #include "tests/cluster/machine/wrap.h"
+#include "tests/cluster/retries.h"
 #include "tests/cluster/verdict.h"
+#include "worker/proxy/proxy_state.h"
 
 enum { DESCRIPTORS_MAX = 1 << 14, CORES = 2 };
 
@@ -221,13 +223,17 @@ void calls_forget(const struct os_process *process)
 
 WRAP(void, log_event, enum log_level level, const char *room, const char *event, const char *format, ...)
 {
-    if (level == LOG_ERROR || ((os.is_loud || os.never != NULL) && level != LOG_DEBUG)) {
+    const bool is_retry = strcmp(event, "resubmit") == 0;
+    if (level == LOG_ERROR || is_retry || ((os.is_loud || os.never != NULL) && level != LOG_DEBUG)) {
         char text[1024];
         va_list args;
         va_start(args, format);
         (void)vsnprintf(text, sizeof(text), format, args);
         va_end(args);
         os_log("%s %s %s", room, event, text);
+        if (is_retry) {
+            retries_note(text);
+        }
         PROMISE("alive", strstr(event, "unencodable") == NULL, "%s can't encode a message: %s", room, text);
         PROMISE("expected", os.never == NULL || strstr(text, os.never) == NULL, "%s logs %s %s", room, event, text);
     }
@@ -243,11 +249,20 @@ WRAP(void, log_queue_start, void)
 {
 }
 
+static void check_cancel(void *subject, uint64_t closed_before)
+{
+    PROMISE("cancelled", os.current->closed_calls > closed_before, "a server on %s still computes a cancelled stream",
+            os.current->host->name);
+}
+
 /* The proxy also closes calls to pause streams. This tells those from the ones that a router takes away. */
-struct proxy;
 WRAP(void, proxy_cancel, struct proxy *proxy, uint64_t handle, uint64_t now_us)
 {
-    os.current->cancelled_us = now_us;
+    const struct entry *entry = map_get_u64(&proxy->by_handle, handle);
+    if (entry != NULL && entry->call != 0) {
+        os_after(os.current, 0, check_cancel, NULL, os.current->closed_calls);
+    }
+    os.current->cancelled_us = os.now_us;
     __real_proxy_cancel(proxy, handle, now_us);
 }
 

@@ -38,7 +38,9 @@ struct os_host {
     enum os_ailment ailment;
     unsigned weakness; /* of its hardware: how many steps each takes in addition */
     bool driver_hangs;
-    bool kills_engines;      /* at their first request */
+    bool chokes;          /* each client's prompt keeps a proxy's loop busy for longer than routers await its report */
+    bool withholds_usage; /* as in simserver_faults */
+    bool kills_engines;   /* at their first request */
     unsigned walled_routers; /* bit N: router rN can't reach its engines */
 };
 
@@ -60,6 +62,7 @@ struct os_process {
     void *shell;           /* the struct shell of its program, once that has started */
     struct child *child;   /* the server of an engine; NULL: none */
     uint64_t cancelled_us; /* when its proxy was last told to cancel a stream */
+    uint64_t closed_calls; /* to its server */
 };
 
 struct os {

@@ -52,11 +52,16 @@ struct simulated_engine {
     bool is_asleep;
     uint64_t full_us;     /* when it last had no room for another stream */
     uint64_t free_tokens; /* of its KV memory */
+    uint64_t hung_us;     /* for how long a hung rank of its server has had streams, in all */
     uint64_t stuck_us,
         stall_us; /* for how long its server has had streams and made only first tokens; its stall limit */
 };
 bool simulated_engine(const struct os_process *process,
-                      struct simulated_engine *out);  /* false: it has not begun to load */
-void simulated_lose_rank(struct os_process *process); /* of its server, if it has one */
+                      struct simulated_engine *out); /* false: it has not begun to load */
+/* These strike its server, if it has one. */
+void simulated_lose_rank(struct os_process *process);
+void simulated_hang_rank(struct os_process *process);
+void simulated_abort(struct os_process *process);      /* its answers */
+void simulated_disconnect(struct os_process *process); /* their connections */
 
 #endif

@@ -1,7 +1,9 @@
 /* router: see programs.h. In place of router/shell's HTTP connections: a body comes whole, and a client reads at once. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/format.h"
 #include "base/mem.h"
 #include "router/shell/shell.h"
 #include "tests/cluster/machine/programs.h"
@@ -25,13 +27,15 @@ static void tell(uint64_t number, enum router_event_kind kind)
     if (call == NULL) {
         return;
     }
+    char id[32];
+    (void)format_into(id, sizeof(id), "simulated-%d-%" PRIu64, os.current->pid, number);
     const struct api_http http = {.method = bytes_of_text(call->method),
                                   .target = bytes_of_text(call->target),
                                   .content_type = bytes_of_text(call->content_type),
                                   .authorization = bytes_of_text(call->authorization),
                                   .body = kind == ROUTER_REQUEST ? buf_bytes(&call->body) : (struct bytes){0},
                                   .body_length = call->body.length,
-                                  .request_id = BYTES_LITERAL("simulated"),
+                                  .request_id = bytes_of_text(id),
                                   .head_us = os.now_us,
                                   .head_wall_us = clock_wall_us()};
     struct router_event event = {.kind = kind, .target = number, .http = &http, .wall_s = clock_wall_us() / OS_SECOND};

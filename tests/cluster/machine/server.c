@@ -15,6 +15,7 @@
 #include "worker/shell/shell.h"
 
 enum { HOP_US = 200, EXIT_US = 100000, SEGMENT_BYTES = 2000, DAMAGED_WAKES = 8 /* one in so many */ };
+enum { CHOKE_US = 700000 };
 
 struct http1_pooled {
     struct list node;
@@ -36,7 +37,7 @@ struct child {
     uint32_t slots;
     bool is_over, has_exited; /* the first: it will never work again */
     bool has_zombie;
-    uint64_t looked_us, full_us, stuck_us;
+    uint64_t looked_us, full_us, stuck_us, hung_us;
 };
 
 void server_describe(const struct child *child, struct simulated_engine *engine)
@@ -44,6 +45,7 @@ void server_describe(const struct child *child, struct simulated_engine *engine)
     engine->works &= !child->is_over;
     engine->full_us = child->full_us;
     engine->stuck_us = child->stuck_us;
+    engine->hung_us = child->hung_us;
 }
 
 /* ---- the server's outputs */
@@ -119,9 +121,12 @@ static void attend(struct child *child)
     const uint32_t running = totals.running;
     child->faults.slowdown = os.current->host->ailment == OS_SLOW ? SLOW_TIMES : 1;
     child->faults.stops_decoding = os.current->host->ailment == OS_STUCK;
+    child->faults.withholds_usage = os.current->host->withholds_usage;
     simserver_set_faults(child->server, child->faults, os.now_us);
     const bool is_stuck = child->faults.stops_decoding && running > 0 && shell->phase != PROTO_ENGINE_LOADING;
-    child->stuck_us = is_stuck ? child->stuck_us + MIN_OF(os.now_us - child->looked_us, OS_SECOND) : 0;
+    const uint64_t passed_us = MIN_OF(os.now_us - child->looked_us, OS_SECOND);
+    child->stuck_us = is_stuck ? child->stuck_us + passed_us : 0;
+    child->hung_us += totals.hung > 0 && shell->phase == PROTO_ENGINE_READY ? passed_us : 0;
     child->looked_us = os.now_us;
     /* The proxy counts one prompt of each rank as running, also if that waits for memory. */
     if (running + 1 >= child->slots || shell->load.batch.waiting > 0 || totals.lacks_memory) {
@@ -183,6 +188,54 @@ void simulated_lose_rank(struct os_process *process)
     }
 }
 
+static void hang_rank(void *subject, uint64_t value)
+{
+    struct child *child = subject;
+    if (child->server != NULL && ((const struct shell *)os.current->shell)->phase == PROTO_ENGINE_READY) {
+        child->is_over = true;
+        child->faults.hung_ranks |= 1;
+        attend(child);
+    }
+}
+
+static void abort_answers(void *subject, uint64_t value)
+{
+    struct child *child = subject;
+    if (child->server != NULL && ((const struct shell *)os.current->shell)->phase == PROTO_ENGINE_READY) {
+        simserver_abort(child->server, os.now_us);
+        attend(child);
+    }
+}
+
+static void disconnect(void *subject, uint64_t value)
+{
+    struct child *child = subject;
+    LIST_FOR_EACH (node, &child->calls) {
+        const struct http1_pooled *call = LIST_ENTRY(node, struct http1_pooled, node);
+        if (call->token_us != 0) {
+            os_after(os.current, os_below(HOP_US), break_call, child, call->number);
+        }
+    }
+}
+
+static void strike(struct os_process *process, os_event *fault)
+{
+    if (process->child != NULL) {
+        os_after(process, 0, fault, process->child, 0);
+    }
+}
+
+/* clang-format off */
+void simulated_hang_rank(struct os_process *process) { strike(process, hang_rank); }
+void simulated_abort(struct os_process *process) { strike(process, abort_answers); }
+void simulated_disconnect(struct os_process *process) { strike(process, disconnect); }
+/* clang-format on */
+
+static void end_choke(void *process, uint64_t value)
+{
+    os_continue(process);
+}
+
 static void die(struct child *child, const char *how)
 {
     child->is_over = true;
@@ -230,6 +283,10 @@ static enum simserver_flaw begin_stream(void *context, const struct simserver_pr
     if (death != NULL) {
         die(child, death);
         return SIMSERVER_FORGOTTEN;
+    }
+    if (os.current->host->chokes && strstr(call->text, "[user ") != NULL && !os.current->is_paused) {
+        os.current->is_paused = true;
+        os_after(NULL, CHOKE_US, end_choke, os.current, 0);
     }
     if (flaw == SIMSERVER_EMPTY || flaw == SIMSERVER_LOOPS) {
         simulated_stream_is_spoiled(call->text);
@@ -356,6 +413,7 @@ void http1_pool_close(struct http1_pooled *pooled)
     if (pooled->token_us != 0 && os.current->cancelled_us == os.now_us) {
         simulated_stream_is_cancelled(pooled->text, pooled->prompt_tokens, pooled->token_us);
     }
+    os.current->closed_calls++;
     if (child->server != NULL) {
         simserver_close(child->server, pooled->number, os.now_us);
         attend(child);
