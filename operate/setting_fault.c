@@ -5,7 +5,7 @@
 
 #include "base/input/value.h"
 #include "base/os/zone.h"
-#include "proto/abilities.h"
+#include "proto/foreign/abilities.h"
 #include "proto/schedule.h"
 #include "router/selection/defaults.h"
 #include "sched/engine/pins.h"

@@ -88,7 +88,7 @@ enum setting_syntax {
     SETTING_SHARES,
     SETTING_DECIMAL,
     SETTING_DATE,
-    SETTING_ABILITY,       /* proto/abilities.h */
+    SETTING_ABILITY,       /* proto/foreign/abilities.h */
     SETTING_SCHEDULE,      /* proto/schedule.h */
     SETTING_CLAIMS,        /* a JSON object of texts */
     SETTING_REQUEST_FIELDS /* a JSON object */

@@ -28,7 +28,7 @@ workers:
     gpu[01:50]:
   vars:
     worker_options: {device: cuda}
-    engine_versions: {vllm: 0.35.0}
+    engine_versions: {vllm: 0.36.0}
     # From NVIDIA's apt repository, which the hosts have to know. This vLLM needs CUDA 13, and that needs driver 580.
     gpu_prerequisites: ["linux-headers-{{ ansible_facts.kernel }}", nvidia-driver-pinning-580]
     gpu_driver: nvidia-open # Blackwell runs only with the open kernel module

@@ -4,7 +4,7 @@
 #include <fnmatch.h>
 
 #include "base/input/value.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 
 /* Whether a quote opens the value of a secret, as in a server's print of its settings: 's3_secret': ' or hf_token=". */
 static bool opens_secret(struct bytes before)

@@ -23,7 +23,7 @@
 #include "cli/models/rollout_view.h"
 #include "problems/status_models.h"
 #include "problems/status_problems.h"
-#include "proto/abilities.h"
+#include "proto/foreign/abilities.h"
 
 enum { OUTPUT_TABLE, OUTPUT_JSON, OUTPUT_WIDE };
 

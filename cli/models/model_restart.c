@@ -10,7 +10,7 @@
 #include "cli/common/command.h"
 #include "cli/models/rolling.h"
 #include "cli/models/served.h"
-#include "proto/abilities.h"
+#include "proto/foreign/abilities.h"
 #include "proto/policy.h"
 
 struct restart_options {

@@ -9,7 +9,7 @@
 #include "coordinator/control/control.h"
 #include "coordinator/control/control_reachable.h"
 #include "coordinator/state/fsm_table.h"
-#include "proto/abilities.h"
+#include "proto/foreign/abilities.h"
 #include "proto/settings.h"
 
 enum {

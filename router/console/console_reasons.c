@@ -4,7 +4,7 @@
 #include <ctype.h>
 
 #include "base/check.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 
 enum { SECRET_BYTES_MIN = 8, REASON_BYTES_MAX = 4096 };
 

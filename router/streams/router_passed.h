@@ -8,7 +8,7 @@
  * and are paid for by the least that they can be. The server's count settles the rest.
  *
  * Until something is delivered, a stream that loses its replica forgets its answer and begins again. After that it goes on from its
- * resume point (proto/resume_point.h), or fails if it has none. */
+ * resume point (proto/foreign/resume_point.h), or fails if it has none. */
 #ifndef SHOAL_ROUTER_STREAMS_ROUTER_PASSED_H
 #define SHOAL_ROUTER_STREAMS_ROUTER_PASSED_H
 

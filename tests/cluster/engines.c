@@ -284,7 +284,8 @@ static bool was_reached(const char *replica, uint64_t since_us)
 {
     bool was = false;
     CLUSTER_EACH (seen_engine, engine, engines) {
-        was |= engine->reached_us >= since_us && strcmp(engine->is.replica, replica) == 0;
+        const bool is_within_limit = engine->is.hung_us > 0 && engine->is.hung_us <= engine->is.stall_us + LATELY_US;
+        was |= (engine->reached_us >= since_us || is_within_limit) && strcmp(engine->is.replica, replica) == 0;
     }
     return was;
 }

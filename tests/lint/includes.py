@@ -76,7 +76,7 @@ LAYERS = {
     "model": ". vocabulary formats".split(),
     "hub": ". local".split(),
     "grammar": "automaton syntax schema".split(),
-    "proto": ". exchange tool".split(),
+    "proto": ". exchange foreign tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
     "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),

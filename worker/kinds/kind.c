@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/input/value.h"
 #include "base/mem.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 #include "proto/settings.h"
 #include "worker/kinds/parts.h"
 

@@ -76,6 +76,24 @@ static void add_rendezvous(const struct kind_launch *launch, struct kind_words *
     kind_words_add(environment, "MASTER_PORT=%u", launch->port); /* on CPUs, these two name its shared memory */
 }
 
+static void add_layout(const struct kind_launch *launch, struct kind_words *arguments)
+{
+    kind_words_add(arguments, "--tp-size=%u", launch->ranks);
+    if (launch->data_ranks > 1) {
+        kind_words_add(arguments, "--dp-size=%u", launch->data_ranks);
+    }
+    if (launch->stages > 1) {
+        kind_words_add(arguments, "--pp-size=%u", launch->stages);
+    }
+    if (launch->nodes > 1) {
+        kind_words_add(arguments, "--nnodes=%u", launch->nodes);
+        kind_words_add(arguments, "--node-rank=%u", launch->node_rank);
+        kind_words_add(arguments,
+                       strchr(launch->leader_host, ':') ? "--dist-init-addr=[%s]:%u" : "--dist-init-addr=%s:%u",
+                       launch->leader_host, launch->leader_port);
+    }
+}
+
 static void command(const struct kind_launch *launch, struct kind_words *arguments, struct kind_words *environment)
 {
     kind_words_split(environment, PARTS_NO_TELEMETRY);
@@ -91,20 +109,7 @@ static void command(const struct kind_launch *launch, struct kind_words *argumen
     kind_words_add(arguments, "%s", launch->settings_path);
     kind_words_split(arguments, "--log-level-http=warning --host=127.0.0.1");
     kind_words_add(arguments, "--port=%u", launch->port);
-    kind_words_add(arguments, "--tp-size=%u", launch->ranks);
-    if (launch->data_ranks > 1) {
-        kind_words_add(arguments, "--dp-size=%u", launch->data_ranks);
-    }
-    if (launch->stages > 1) {
-        kind_words_add(arguments, "--pp-size=%u", launch->stages);
-    }
-    if (launch->nodes > 1) {
-        kind_words_add(arguments, "--nnodes=%u", launch->nodes);
-        kind_words_add(arguments, "--node-rank=%u", launch->node_rank);
-        kind_words_add(arguments,
-                       strchr(launch->leader_host, ':') ? "--dist-init-addr=[%s]:%u" : "--dist-init-addr=%s:%u",
-                       launch->leader_host, launch->leader_port);
-    }
+    add_layout(launch, arguments);
     if (launch->context_tokens > 0) {
         kind_words_add(arguments, "--context-length=%" PRIu32, launch->context_tokens);
     }

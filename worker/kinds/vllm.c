@@ -271,7 +271,7 @@ const struct kind kind_vllm = {
     .program = "vllm",
     .version_argument = "--version",
     .version_prefix = "",
-    .version_min = "0.35.0",
+    .version_min = "0.34.0",
     .passing_version_min = "0.25.0", /* no probe shows whether it heeds cache_salt, so its source was read */
     .version_unnumbered = "0.1",
     .allowed_arguments = vllm_allowed_arguments,
@@ -288,7 +288,7 @@ const struct kind kind_vllm = {
     .token_close = ")",
     .scores_id = "token_id",
     .fallback = &kind_completions,
-    .fallback_advice = "used as 'completions'; vLLM 0.35.0 or later with --enable-scale-out would add schemas, forced "
+    .fallback_advice = "used as 'completions'; vLLM 0.34.0 or later with --enable-scale-out would add schemas, forced "
                        "tool calls, logprobs, tiers, images, adapters, and routing by its load and ranks",
     .command = command,
     .is_text_only = is_text_only,

@@ -74,6 +74,11 @@ const char *const vllm_allowed_arguments[] = {
     "--spec-method", "--spec-tokens", "--specialize-active-lora", "--stream-interval", "--swa-bounded-replay",
     "--ubatch-size", "--use-fp64-gumbel", "--use-replayssm", "--use-tqdm-on-load", "--uvicorn-log-level",
     "--video-pruning-method", "--video-pruning-rate", "--watermark", "-O0", "-O1", "-O2", "-O3",
+    /* From 0.36. */
+    "--all2all-timeout-seconds", "--disable-prefill-hold", "--enable-prefill-hold", "--no-enable-prefill-hold",
+    "--no-release-weight-page-cache", "--prefill-hold-max-wait", "--prefill-hold-ttft-weight", "--release-weight-page-cache",
+    "VLLM_CUDAGRAPH_WARMUP_ONCE_PER_REGIME", "VLLM_KIMI_K3_HYBRID_EP_MOE", "VLLM_KIMI_K3_LOW_LATENCY_DECODE",
+    "VLLM_ROCM_VIT_FP8_PAD_HEAD_DIM",
     /* Other values name a class or a path, use the network, log prompts or undo what shoal needs. */
     "--config-format=auto", "--config-format=hf", "--config-format=mistral", "--convert=auto", "--convert=classify",
     "--convert=embed", "--distributed-executor-backend=mp", "--generation-config=vllm", "--load-format=auto",
@@ -195,7 +200,7 @@ const struct flags_row vllm_flags[] = {
     {"--data-parallel-* --dp-supervisor-* --node-rank --master-addr --master-port --headless", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_NODES},
     {"--model --download-dir --hf-token", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_MODEL},
     {"--revision --tokenizer-revision", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_REVISION},
-    {"--enable-scale-out --enable-prompt-tokens-details --disable-uvicorn-access-log", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_ALWAYS},
+    {"--enable-scale-out --enable-prompt-tokens-details --enable-prompt-token-ids --disable-uvicorn-access-log", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_ALWAYS},
     {"--disable-log-stats", FLAGS_OF_ENGINE, FLAGS_DROPPED, "shoal needs the server's metrics"},
     {"--disable-log-requests --swap-space --guided-decoding-backend --enable-reasoning --task", FLAGS_OF_ENGINE, FLAGS_DROPPED, FLAGS_NOTE_GONE},
     {"--chat-template", FLAGS_OF_CHATS, FLAGS_TEMPLATE, NULL},
@@ -215,7 +220,7 @@ const struct flags_row vllm_flags[] = {
      "--enable-tokenizer-info-endpoint --max-tokenize-tokens --max-logprobs", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_TEXT},
     {"--host --port --uds --grpc* --ssl-* --enable-ssl-refresh --root-path --allow-credentials --allowed-origins --allowed-methods "
      "--allowed-headers --enable-request-id-headers --disable-fastapi-docs --enable-offline-docs --h11-* --sse-keep-alive-interval "
-     "--enable-server-load-tracking --disable-access-log-for-endpoints", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_HTTP},
+     "--enable-server-load-tracking --disable-access-log-for-endpoints --endpoint-plugin-stop-timeout", FLAGS_OF_API, FLAGS_DROPPED, FLAGS_NOTE_HTTP},
     {0},
 };
 /* clang-format on */

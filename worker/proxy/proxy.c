@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/crypto.h"
 #include "base/mem.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 #include "sched/engine/pause.h"
 #include "worker/proxy/passed.h"
 #include "worker/proxy/proxy_decoding.h"

@@ -1,4 +1,4 @@
-/* worker/proxy/proxy_abilities: the list of what a server was found to have or to lack (proto/abilities.h), with the reasons. Pure. */
+/* worker/proxy/proxy_abilities: the list of what a server was found to have or to lack (proto/foreign/abilities.h), with the reasons. Pure. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_ABILITIES_H
 #define SHOAL_WORKER_PROXY_PROXY_ABILITIES_H
 

@@ -2,7 +2,7 @@
 #include "worker/proxy/proxy_state.h"
 
 #include "base/mem.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 #include "sched/waiting.h"
 
 void proxy_guess_prefix(struct proxy *proxy, struct entry *entry)

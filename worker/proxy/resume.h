@@ -1,4 +1,4 @@
-/* worker/proxy/resume: lets a passed chat go on in a new call, from its resume point (proto/resume_point.h). Only vLLM can do that.
+/* worker/proxy/resume: lets a passed chat go on in a new call, from its resume point (proto/foreign/resume_point.h). Only vLLM can do that.
  *
  *   FOLLOWING ──▶ LOCATING ──▶ RENDERING ──▶ READY ──▶ CHECKING ──▶ FOLLOWING
  *
@@ -15,7 +15,7 @@
 #define SHOAL_WORKER_PROXY_RESUME_H
 
 #include "base/json/writer.h"
-#include "proto/resume_point.h"
+#include "proto/foreign/resume_point.h"
 
 #define RESUME_LOCATE_PATH "/detokenize"
 #define RESUME_IDS_IGNORED "the server does not take a prompt's tokens"

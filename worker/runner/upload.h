@@ -2,9 +2,9 @@
 #ifndef SHOAL_WORKER_RUNNER_UPLOAD_H
 #define SHOAL_WORKER_RUNNER_UPLOAD_H
 
+#include "proto/foreign/resume_point.h"
 #include "proto/image.h"
 #include "proto/proto.h"
-#include "proto/resume_point.h"
 #include "worker/kinds/kind.h"
 
 struct images {

@@ -139,6 +139,13 @@ static void write_pull_trouble(struct shell *shell, char trouble[PEERS_TROUBLE_B
     }
 }
 
+static struct proxy_abilities findings_of(const struct shell *shell)
+{
+    if (shell->foreign != NULL && shell->phase == PROTO_ENGINE_READY)
+        return foreign_abilities(shell->foreign);
+    return (struct proxy_abilities){.warning = shell->info.warning};
+}
+
 static void report_state(struct shell *shell)
 {
     if (shell->agent == NULL || !bus_client_connected(shell->agent))
@@ -153,9 +160,7 @@ static void report_state(struct shell *shell)
     if (shell->phase == PROTO_ENGINE_READY)
         write_pull_trouble(shell, trouble);
     const bool warns = shell->phase == PROTO_ENGINE_READY && shell->reason[0] == '\0';
-    struct proxy_abilities found = {.warning = shell->info.warning};
-    if (shell->foreign != NULL && shell->phase == PROTO_ENGINE_READY)
-        found = foreign_abilities(shell->foreign);
+    const struct proxy_abilities found = findings_of(shell);
     uint32_t garbage[GARBAGE_KINDS];
     for (enum garbage_kind kind = 0; kind < GARBAGE_KINDS; kind++)
         garbage[kind] = (uint32_t)(garbage_total(kind) - shell->garbage_told[kind]);

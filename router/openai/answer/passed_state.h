@@ -3,7 +3,7 @@
 #define SHOAL_ROUTER_OPENAI_ANSWER_PASSED_STATE_H
 
 #include "base/array.h"
-#include "proto/resume_point.h"
+#include "proto/foreign/resume_point.h"
 #include "router/openai/answer/deltas.h"
 #include "router/openai/passed/passed_body.h"
 

@@ -224,7 +224,8 @@ void calls_forget(const struct os_process *process)
 WRAP(void, log_event, enum log_level level, const char *room, const char *event, const char *format, ...)
 {
     const bool is_retry = strcmp(event, "resubmit") == 0;
-    if (level == LOG_ERROR || is_retry || ((os.is_loud || os.never != NULL) && level != LOG_DEBUG)) {
+    const bool is_failure = strcmp(event, "request_failed") == 0;
+    if (level == LOG_ERROR || is_retry || is_failure || ((os.is_loud || os.never != NULL) && level != LOG_DEBUG)) {
         char text[1024];
         va_list args;
         va_start(args, format);
@@ -233,6 +234,8 @@ WRAP(void, log_event, enum log_level level, const char *room, const char *event,
         os_log("%s %s %s", room, event, text);
         if (is_retry) {
             retries_note(text);
+        } else if (is_failure) {
+            retries_note_failure(text);
         }
         PROMISE("alive", strstr(event, "unencodable") == NULL, "%s can't encode a message: %s", room, text);
         PROMISE("expected", os.never == NULL || strstr(text, os.never) == NULL, "%s logs %s %s", room, event, text);

@@ -1,4 +1,4 @@
-"""For tests only: lets the CUDA wheel of vLLM 0.35.0 serve a small model on a CPU.
+"""For tests only: lets the CUDA wheel of vLLM serve a small model on a CPU.
 
 Server, scheduler, prefix cache, events, grammars and processes stay vLLM's own. What its compiled
 CPU library would do (attention, a batch's bookkeeping, the draw) is done here with plain torch.

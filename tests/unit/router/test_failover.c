@@ -328,6 +328,7 @@ static void silence_moves_a_stream_thrice_and_leaves_it_a_retry(void **state)
     struct lab *lab = lab_new(2);
     const uint64_t request = lab_complete(lab, "abc", "");
     lab->engines[0].running = lab->engines[1].running = 1;
+    lab_tokens(lab, lab_where(lab, request), request, 0, "1"); /* one that has not begun would also be taken back */
     for (int i = 0; i < 10; i++) {
         lab_pass_silent(lab, 600000, lab_where(lab, request));
         lab_pass(lab, 200000);

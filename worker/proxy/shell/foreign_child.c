@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/os/log_queue.h"
 #include "net/child.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 #include "worker/kinds/allowed.h"
 #include "worker/proxy/shell/foreign_state.h"
 

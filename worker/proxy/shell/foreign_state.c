@@ -2,7 +2,7 @@
 #include <signal.h>
 
 #include "net/child.h"
-#include "proto/quotation.h"
+#include "proto/foreign/quotation.h"
 #include "worker/proxy/shell/foreign_state.h"
 
 /* A reason in `shoal status` names the server or the stage that it is about. */

@@ -235,6 +235,13 @@ static void routers_that_share_no_node_each_get_a_replica(void **state)
     walls[1] = ALL & ~N1;
     assert_int_equal(serving_after(300, "m"), N1 | N2);
     assert_int_equal(cluster.starts, 2);
+    for (int flicker = 0; flicker < 5; flicker++) { /* a moment of reach does not end the verdict */
+        walls[0] = 0;
+        (void)serving_after(2, "m");
+        walls[0] = N1;
+        assert_int_equal(serving_after(20, "m"), N1 | N2);
+    }
+    assert_int_equal(cluster.starts, 2);
     walls[0] = walls[1] = 0;
     assert_int_equal(__builtin_popcount(serving_after(20, "m")), 1);
 }
@@ -273,7 +280,7 @@ static void a_host_on_which_nothing_starts_is_left_and_keeps_its_gpus(void **sta
 static void add_old_server(struct proto_heartbeat *heartbeat)
 {
     static struct proto_engine_kind kind;
-    kind = (struct proto_engine_kind){.name = BYTES_LITERAL("vllm"), .version = BYTES_LITERAL("0.34.0")};
+    kind = (struct proto_engine_kind){.name = BYTES_LITERAL("vllm"), .version = BYTES_LITERAL("0.33.0")};
     heartbeat->inventory.kinds = &kind;
     heartbeat->inventory.kinds_count = 1;
 }

@@ -204,7 +204,7 @@ static void a_new_generation_ends_blocks_and_responses_and_old_replicas_add_none
     lab_free(lab);
 }
 
-static void a_stream_that_its_server_keeps_dropping_moves_twice(void **state)
+static void a_stream_that_its_server_keeps_dropping_fails_in_the_end(void **state)
 {
     (void)state;
     struct lab *lab = lab_new(1);
@@ -214,11 +214,12 @@ static void a_stream_that_its_server_keeps_dropping_moves_twice(void **state)
     lab_down(lab, 0);
     lab_up(lab, 0);
     const uint64_t request = lab_complete(lab, "abc", "\"stream\":true");
-    for (int i = 0; i < 30; i++) {
+    for (int i = 0; i < 100 && !lab_of(lab, request)->over; i++) {
         lab_pass(lab, 2000000);
         assert_non_null(answer_greedily(lab));
     }
-    assert_int_equal(lab_submit_of(lab, 0, request)->attempt, 3);
+    assert_true(lab_of(lab, request)->over);
+    assert_int_equal(lab_submit_of(lab, 0, request)->attempt, 12);
     lab_free(lab);
 }
 
@@ -274,7 +275,7 @@ int main(void)
         cmocka_unit_test(the_leaders_verdict_holds_until_a_probe_or_an_operator_ends_it),
         cmocka_unit_test(probes_are_no_demand_and_can_be_switched_off),
         cmocka_unit_test(a_new_generation_ends_blocks_and_responses_and_old_replicas_add_none),
-        cmocka_unit_test(a_stream_that_its_server_keeps_dropping_moves_twice),
+        cmocka_unit_test(a_stream_that_its_server_keeps_dropping_fails_in_the_end),
         cmocka_unit_test(a_probe_that_its_server_has_dropped_is_cancelled),
         cmocka_unit_test(servers_get_half_the_batch_that_they_have_twice_died_of)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -497,7 +497,7 @@ static void an_unusable_server_is_refused_at_the_start(void **state)
         unsigned good, status;
         const char *answer, *reason;
     } cases[] = {
-        {0, 200, "{\"version\":\"0.9.2\"}", "vllm 0.9.2 is too old; install 0.35.0 or later"},
+        {0, 200, "{\"version\":\"0.9.2\"}", "vllm 0.9.2 is too old; install 0.34.0 or later"},
         {0, 200, "{\"version\":\"next\"}", "unknown version 'next'"},
         {0, 404, "", "may be of an unknown version; its answer to /version can't be used: it has status 404"},
         {1, 200, "{\"tokens\":[1098],\"max_model_len\":9}", "another vocabulary"},

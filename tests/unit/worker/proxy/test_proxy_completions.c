@@ -77,7 +77,7 @@ static void an_attached_server_without_our_flags_is_used_as_completions(void **s
         const char *answer, *advice; /* NULL: it is refused */
     } cases[] = {
         {"vllm", 3, 403, "{\"error\":{\"code\":403,\"message\":\"disabled\"}}", "--enable-scale-out"},
-        {"vllm", 0, 200, "{\"version\":\"0.9.2\"}", "0.35.0 or later"},
+        {"vllm", 0, 200, "{\"version\":\"0.9.2\"}", "0.34.0 or later"},
         {"sglang", 0, 200, "{\"version\":\"1.0.1\",\"max_req_input_len\":99}", "--incremental-streaming-output"},
         {"llama.cpp", 0, 404, "", "b9222 or later"},
         {"vllm", 0, 401, "", NULL},

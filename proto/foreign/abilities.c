@@ -1,5 +1,5 @@
-/* proto/abilities.c: see abilities.h. */
-#include "proto/abilities.h"
+/* proto/foreign/abilities.c: see abilities.h. */
+#include "proto/foreign/abilities.h"
 
 #include "base/check.h"
 #include "base/format.h"

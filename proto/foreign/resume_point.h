@@ -1,10 +1,10 @@
-/* proto/resume_point: where a passed chat's answer (proto/passed.h) could go on in another call or at another replica.
+/* proto/foreign/resume_point: where a passed chat's answer (proto/passed.h) could go on in another call or at another replica.
  *
  * A server that can resume sends its token IDs with each choice. Its parser may hold some of their text back, such as the newline that
  * could end the thoughts. So the point also has the last bytes that did come, by which the next proxy finds the exact place. Routers and
  * proxies each follow the same choices. The proxy begins each call with a choice of its own, which has the two members below. Pure. */
-#ifndef SHOAL_PROTO_RESUME_POINT_H
-#define SHOAL_PROTO_RESUME_POINT_H
+#ifndef SHOAL_PROTO_FOREIGN_RESUME_POINT_H
+#define SHOAL_PROTO_FOREIGN_RESUME_POINT_H
 
 #include "base/array.h"
 #include "base/json/json.h"

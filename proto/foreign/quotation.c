@@ -1,5 +1,5 @@
-/* proto/quotation.c: see quotation.h. */
-#include "proto/quotation.h"
+/* proto/foreign/quotation.c: see quotation.h. */
+#include "proto/foreign/quotation.h"
 
 #include "base/input/value.h"
 #include "proto/settings.h"

@@ -1,9 +1,9 @@
-/* proto/quotation: the words of another inference server inside a reason or a line of the log.
+/* proto/foreign/quotation: the words of another inference server inside a reason or a line of the log.
  *
  * A server may print prompts and its environment, so bug reports and the web console leave its words out. A quotation runs from
  * its introduction to the end of the text. Stored reasons use the same introductions, so never reword one. Pure. */
-#ifndef SHOAL_PROTO_QUOTATION_H
-#define SHOAL_PROTO_QUOTATION_H
+#ifndef SHOAL_PROTO_FOREIGN_QUOTATION_H
+#define SHOAL_PROTO_FOREIGN_QUOTATION_H
 
 #include "base/bytes.h"
 

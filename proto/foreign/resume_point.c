@@ -1,5 +1,5 @@
-/* proto/resume_point.c: see resume_point.h. */
-#include "proto/resume_point.h"
+/* proto/foreign/resume_point.c: see resume_point.h. */
+#include "proto/foreign/resume_point.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -1,10 +1,10 @@
-/* proto/abilities: what a replica's probes have found out about its server.
+/* proto/foreign/abilities: what a replica's probes have found out about its server.
  *
  * A replica has an ability, or lacks it although its settings call for it, or has no use for it. For example, only a passed chat needs
  * `resumption`. So a change of settings loses nothing by itself: a loss is what an old replica has and a new one lacks. Replicas of
  * shoal's own engine and of 0.8.0 tell of none. Pure. */
-#ifndef SHOAL_PROTO_ABILITIES_H
-#define SHOAL_PROTO_ABILITIES_H
+#ifndef SHOAL_PROTO_FOREIGN_ABILITIES_H
+#define SHOAL_PROTO_FOREIGN_ABILITIES_H
 
 #include "base/buf.h"
 #include "proto/proto.h"
