@@ -390,7 +390,7 @@ static bool tick_engine(const struct agent *agent, struct agent_engine *engine, 
     case AGENT_LIVE:
         if (stale && engine->wanted && engine->running.stages > 1) {
             fence(engine, now_us, actions); /* its chain starts anew: there is nobody left to serve with */
-        } else if (stale) {
+        } else if (stale && !agent_neighbor_loads(agent, engine)) {
             (agent_warm_may_sleep(agent, engine) ? suspend : stop)(engine, now_us, actions);
         } else if (engine->report.state == PROTO_ENGINE_FAILED) {
             fence(engine, now_us, actions); /* it has said why; should it not end by itself, it ends now */

@@ -364,6 +364,8 @@ enum agent_room agent_look_for_room(const struct agent *agent, const struct agen
 /* The same for its devices; in agent_devices.c. */
 enum agent_room agent_look_for_devices(const struct agent *agent, const struct agent_engine *engine, char *why,
                                        size_t why_size);
+/* Another server loads on one of its GPUs, and would size its cache wrongly if this one freed its memory now. */
+bool agent_neighbor_loads(const struct agent *agent, const struct agent_engine *engine);
 void agent_wait_for_room(struct agent_engine *engine, uint64_t now_us);
 bool agent_loads_alike(const struct agent_job *a, const struct agent_job *b);
 bool agent_has_other_files(const struct agent_job *a, const struct agent_job *b);

@@ -92,6 +92,20 @@ enum agent_room agent_look_for_devices(const struct agent *agent, const struct a
     return room;
 }
 
+bool agent_neighbor_loads(const struct agent *agent, const struct agent_engine *engine)
+{
+    const uint64_t devices = engine->running.devices != 0 ? agent_job_devices(agent, &engine->running) : 0;
+    for (size_t i = 0; i < agent->engines_count; i++) {
+        const struct agent_engine *other = agent->engines[i];
+        const bool has_begun = other->phase == AGENT_STARTING || other->phase == AGENT_LIVE;
+        const bool loads = has_begun && other->wanted && other->ready_us == 0 && agent_job_is_foreign(&other->running);
+        if (other != engine && loads && (agent_job_devices(agent, &other->running) & devices) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 unsigned agent_failed_starts(const struct agent_engine *engine, bool has_ended)
 {
     if (engine->pid == 0 || agent_is_waking(engine)) {

@@ -107,8 +107,8 @@ static const char *fault_of(const struct agent *agent, const struct agent_engine
     if (keeps_too_much(agent, engine)) {
         return "it keeps too much GPU memory in its sleep";
     }
-    return !engine->wanted && passed_us / 1000000 >= engine->running.keep_warm_s ? "its --keep-warm time is over"
-                                                                                 : NULL;
+    const bool has_expired = !engine->wanted && passed_us / 1000000 >= engine->running.keep_warm_s;
+    return has_expired && !agent_neighbor_loads(agent, engine) ? "its --keep-warm time is over" : NULL;
 }
 
 void agent_warm_end(struct agent *agent, uint32_t pid, const char *why, uint64_t now_us, struct agent_actions *actions)

@@ -674,12 +674,38 @@ static void test_an_engine_on_others_cores_or_devices_is_outdated(void **state)
     agent_free(&agent);
 }
 
+static void test_a_server_stays_on_a_shared_gpu_until_its_neighbor_has_loaded(void **state)
+{
+    (void)state;
+    struct agent agent;
+    struct agent_actions actions;
+    struct agent_config on_devices = config;
+    on_devices.on_devices = true;
+    agent_init(&agent, &on_devices);
+    struct proto_assignment list[] = {assignment("a/1", 3), assignment("b/1", 4)};
+    for (size_t i = 0; i < 2; i++) {
+        list[i].devices = list[i].ranks = 1;
+        list[i].gpu_memory_mib = 8192;
+        list[i].engine = BYTES_LITERAL("vllm");
+        assert_int_equal(assign_list(&agent, 5 + i, list, i + 1, SECOND, &actions), STATUS_OK);
+        agent_started(&agent, agent.engines[i], 100 + (int)i, 1000, SECOND, &actions);
+        report(&agent, agent.engines[i], i == 0 ? PROTO_ENGINE_READY : PROTO_ENGINE_LOADING, SECOND);
+    }
+    assert_int_equal(assign_list(&agent, 7, list + 1, 1, SECOND, &actions), STATUS_OK);
+    assert_int_equal(count_of(&actions, AGENT_STOP), 0);
+    report(&agent, agent.engines[1], PROTO_ENGINE_READY, 2 * SECOND);
+    actions = ticked(&agent, 2 * SECOND);
+    assert_int_equal(count_of(&actions, AGENT_STOP), 1);
+    agent_free(&agent);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_engine_on_others_cores_or_devices_is_outdated),
         cmocka_unit_test(test_assignment_starts_an_engine_after_persisting),
         cmocka_unit_test(test_cores_are_dealt),
+        cmocka_unit_test(test_a_server_stays_on_a_shared_gpu_until_its_neighbor_has_loaded),
         cmocka_unit_test(test_devices_are_dealt),
         cmocka_unit_test(test_given_devices_are_waited_for),
         cmocka_unit_test(test_new_epoch_fences_before_it_starts),
