@@ -485,5 +485,8 @@ def test_a_woken_server_must_answer_a_request_of_its_task_as_before(cluster, tas
     with cluster.serving(cluster.model, "--name", task, "--pass", task, "--replicas=0..1", "--keep-warm=1h"):
         answer, pids = ask(), rest()
         assert (ask(), rest()) == (answer, pids)
-        cluster.script(waking="damaged")
+        cluster.script(today="Friday")  # the chat template prints it, which changes the answers
+        answer = ask()
+        assert rest() == pids
+        cluster.script(today="Friday", waking="damaged")
         assert ask() == answer and rest() != pids

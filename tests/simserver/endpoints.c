@@ -306,6 +306,17 @@ static bool chat(const struct asked *asked)
     return is_set(asked->json, "stream") ? read_common(asked) : refuse(asked, 400, "only streamed chats are simulated");
 }
 
+/* Only a sleeper's probe asks for this, and takes its answer in a chat's form, too. */
+static bool complete(const struct asked *asked)
+{
+    asked->request->form = FORM_CHAT;
+    asked->request->max_tokens = count_of(asked->json, "max_tokens", 0);
+    *ARRAY_PUSH(&asked->request->ids) = ID_WORDS;
+    render(asked->request, json_get(asked->json, "prompt"));
+    *ARRAY_PUSH(&asked->request->ids) = ID_ASSISTANT;
+    return read_common(asked);
+}
+
 static struct bytes after(struct bytes text, const char *mark)
 {
     const uint8_t *found = memmem(text.data, text.length, mark, strlen(mark));
@@ -338,6 +349,7 @@ static const struct endpoint {
     {{"/metrics", ""}, tell_metrics},
     {{"", "/v1/loads"}, tell_loads},
     {{"/v1/chat/completions", "/v1/chat/completions"}, chat},
+    {{"/v1/completions", "/v1/completions"}, complete},
     {{"/v1/audio/transcriptions", "/v1/audio/transcriptions"}, transcribe},
     {{"/version", ""}, tell_version},
     {{"", "/server_info"}, tell_info},

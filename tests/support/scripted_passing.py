@@ -44,7 +44,7 @@ async def chat(server, body, prompt, context):
                 "usage": {"prompt_tokens": len(prompt), "completion_tokens": made}}
 
     def choice(ids):
-        text = decoder.decode(b"".join(server.bytes.get(id_, b"") for id_ in ids))
+        text = decoder.decode(b"".join(server.bytes.get(id_, b"") for id_ in ids)) + server.script.get("today", "")
         scores = {"content": [{"token": "<|sep|>" if ids == [SPECIAL] else text, "logprob": -0.5, "bytes": list(text.encode()), "top_logprobs": []}]}
         return {"delta": {"content": text}, "logprobs": scores if body.get("logprobs") else None, **({"token_ids": ids} if tells_ids else {})}
 

@@ -321,16 +321,20 @@ class Server:
     def check_completion(self, body):
         if unknown := sorted(set(body) - set(self.known_fields or body)):
             return 422, {"detail": [{"type": "extra_forbidden", "loc": ["body", unknown[0]]}]}
-        if body["model"] != self.name and not isinstance(self, TensorRt):
+        if body.get("model", self.name) != self.name and not isinstance(self, TensorRt):
             return 404, {"error": {"message": f"The model {body['model']} does not exist.", "code": 404}}
         return 200, self.completion(body)
 
     async def completion(self, body):
         prompt = self.tokenize(body["prompt"]) if isinstance(body["prompt"], str) else body["prompt"]
         decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        made = 0
         async for id_, reason in self.sample(**{**body, "prompt": prompt}):
+            made += 1
             ids = {"token_ids": [id_]} if self.tells_ids and body.get("return_token_ids") else {}
             yield {"choices": [{"text": decoder.decode(self.bytes.get(id_, b"")), "finish_reason": reason, **ids}]}
+        if isinstance(body["prompt"], str) and body.get("stream_options", {}).get("continuous_usage_stats"):
+            yield {"choices": [], "usage": {"prompt_tokens": len(prompt), "completion_tokens": made}}
         yield b"[DONE]"
 
     def next_fault(self, body):

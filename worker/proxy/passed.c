@@ -72,6 +72,19 @@ static void write_silence(struct buf *body)
     buf_append_text(body, "\r\n--shoal--\r\n");
 }
 
+static bool is_completion(const struct proxy_stream *stream)
+{
+    return stream->target->task == PASSED_CHAT && stream->extras.is_untemplated;
+}
+
+static const char *path_of(const struct proxy_stream *stream)
+{
+    if (stream->resume.step == RESUME_LOCATING) {
+        return RESUME_LOCATE_PATH;
+    }
+    return is_completion(stream) ? "/v1/completions" : passed_rows[stream->target->task].path;
+}
+
 static void write_own(const struct proxy_stream *stream, struct buf *body)
 {
     static const char *const members[PASSED_TASKS] = {
@@ -82,6 +95,9 @@ static void write_own(const struct proxy_stream *stream, struct buf *body)
     };
     if (stream->target->task == PASSED_TRANSCRIPTION) {
         write_silence(body);
+    } else if (is_completion(stream)) {
+        buf_printf(body, "{\"temperature\":0,\n\"max_tokens\":%u,\"prompt\":\"Fish swim in\"}",
+                   stream->request.stream.max_tokens);
     } else if (stream->target->task == PASSED_CHAT) {
         buf_append_text(body, chat_probes_body(&stream->target->probes));
     } else {
@@ -205,8 +221,7 @@ static enum proxy_next passed_call(struct proxy_stream *stream, const char *cach
     buf_init(&stream->piece, PASSED_PIECE_BYTES_MAX);
     stream->end = KIND_GOES_ON;
     stream->calls++;
-    stream->call = (struct proxy_call){.path = stream->resume.step == RESUME_LOCATING ? RESUME_LOCATE_PATH
-                                                                                      : passed_rows[target->task].path,
+    stream->call = (struct proxy_call){.path = path_of(stream),
                                        .from = request->stream.ids_count,
                                        .max_tokens = request->stream.max_tokens,
                                        .tries_limit = asked.max_tokens > 0 && extras->body != NULL};

@@ -52,7 +52,7 @@ static void probe(struct sleeper *sleeper, enum sleeper_phase phase, uint64_t no
     sleeper->answer_tokens = 0;
     sleeper->gist = (struct passed_gist){0};
     enter(sleeper, phase, now_us);
-    proxy_submit(sleeper->proxy, &request, &(struct request_extras){0}, now_us);
+    proxy_submit(sleeper->proxy, &request, &(struct request_extras){.is_untemplated = true}, now_us);
 }
 
 /* An answer has a vector, ids or a gist. What it lacks is zero both times. */

@@ -32,6 +32,7 @@ struct request_extras {
     uint32_t held_tokens;
     uint64_t beside_tokens; /* as in the submit */
     bool takes_groups;      /* likewise */
+    bool is_untemplated;    /* a probe that must have the same prompt on any day; a chat template may print the date */
 };
 void request_extras_free(const struct request_extras *extras); /* the images and the body */
 
