@@ -127,6 +127,7 @@ struct kind_facts {
     struct server_load load;                /* unknown before each read_load */
     uint64_t pulled_tokens;                 /* since its start */
     char image_marker[64];                  /* for KIND_IMAGE_MARKERS; "": it takes no images */
+    bool lacks_prefix_cache;                /* it says that its own is off */
     const char *harm_to_others;             /* that our requests do to its other clients, and the cure; NULL: none */
 };
 

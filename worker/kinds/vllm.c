@@ -180,6 +180,7 @@ static enum status read_load(struct bytes metrics, struct kind_facts *facts, str
     }
     load->of[SERVER_COMPUTED_TOKENS] = load->of[SERVER_PROMPT_TOKENS] - load->of[SERVER_COMPUTED_TOKENS];
     facts->pool_tokens = parts_read_label(metrics, "vllm:cache_config_info", "kv_cache_size_tokens");
+    facts->lacks_prefix_cache = bytes_contains(metrics, "enable_prefix_caching=\"False\"");
     const uint64_t host_tokens = parts_read_label(metrics, "vllm:kv_offload_config_info", "cpu_kv_cache_size_tokens");
     facts->host_pools = facts->pool_tokens > 0 ? (double)host_tokens / (double)facts->pool_tokens : 0;
     const double pulled = parts_read_labelled(metrics, "vllm:prompt_tokens_cached_by_source_total", "source=\"p2p\"");
