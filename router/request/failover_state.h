@@ -20,7 +20,8 @@ struct failover_inquiry {
     uint64_t until_us; /* 0: there is none */
     char replica[129];
     uint64_t epoch, incarnation, breaks;
-    bool was_isolated;
+    uint64_t verdicts; /* of the quarantine, at the break */
+    bool was_isolated, had_tokens;
 };
 
 struct failover_loss {
