@@ -42,7 +42,7 @@ static enum status check_substitute(struct manage *manage, const struct proto_vi
             char loss[ERROR_TEXT_MAX];
             abilities_explain_loss(model, abilities_lost(model, before->abilities, row->lacks), row->reason, loss,
                                    sizeof(loss));
-            return error_set(error, STATUS_CONFLICT, "the substitute of %s serves, but %s", manage->words[0], loss);
+            return error_set(error, STATUS_UNSUPPORTED, "the substitute of %s serves, but %s", manage->words[0], loss);
         }
     }
     return status;
