@@ -97,8 +97,8 @@ static void guess_cached(struct proxy *proxy, const struct proxy_stream *stream,
     } else { /* vLLM tells the size of its host tier only after its first step */
         mirror_limit_guesses(proxy->mirror, proxy_cache_tokens(proxy) / KV_BLOCK_TOKENS);
     }
-    const bool caches = proxy->target->caches && !proxy->target->facts.lacks_prefix_cache && !proxy->target->embeds;
-    if (caches && (!proxy_has_kv_events(proxy) || stream->extras.bytes > 0) && known->handle != CANARY) {
+    if (proxy->target->caches && (!proxy_has_kv_events(proxy) || stream->extras.bytes > 0) && !proxy->target->embeds &&
+        known->handle != CANARY) {
         mirror_guess(proxy->mirror, known->cache_key, known->ids, known->ids_count - 1, stream->image_tokens,
                      stream->data_rank != PROXY_ANY_RANK ? 1ULL << stream->data_rank : 0);
     }

@@ -172,7 +172,9 @@ enum status target_hear(struct target *target, enum target_question question, st
 {
     if (question == TARGET_LOAD) {
         target->facts.load = server_load_unknown();
-        return target->kind->read_load(body, &target->facts, error);
+        const enum status status = target->kind->read_load(body, &target->facts, error);
+        target->caches &= !target->facts.lacks_prefix_cache;
+        return status;
     }
     struct json *answer;
     if (json_parse(body, &answer, error) != STATUS_OK) {
