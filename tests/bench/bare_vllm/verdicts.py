@@ -59,7 +59,8 @@ def bill_rows(shoal, direct):
     resumed_max = sum(seconds for seconds in prefills_s(shoal["requests"]) if seconds > MAKES_WAY_S) / TOKEN_S
     for name, bill in bills.items():
         prompt, cached, output = (theirs - ours for theirs, ours in zip(counted(shoal), bill))
-        holds = prompt == output == 0 and 0 <= cached <= resumed_max
+        # SGLang counts what a stream wrote before a pause as the next call's prompt, and not as output.
+        holds = prompt == -output >= 0 and 0 <= cached <= resumed_max
         yield name, cell(bill), "", verdict(holds or (has_pauses and bill == counted(direct)))
     yield "streams moved, which servers may count twice", shoal["moved"], "", ""
 
