@@ -109,6 +109,7 @@ void intake_ids(struct intake *intake, struct intake_stream *stream, uint32_t po
         stream->state = INTAKE_DECODING;
         stream->step = intake->step;
         intake->prompted_us = now_us;
+        intake->has_ended_prompt = true;
         intake->passed_us = MAX_OF(intake->passed_us, stream->sent_us);
         end_prompt(intake, stream);
         intake->emptied_us = list_empty(&intake->prompts) ? now_us : intake->emptied_us;
@@ -197,19 +198,19 @@ static struct census take_census(const struct intake *intake, uint64_t asked_us)
 }
 
 /* The open prompts that the server's counts must include. One that lacks those which it computes can only be held to the prompts that
- * are long overdue, and only while it computes none. */
+ * are long overdue, and that it is not computing: it computes none, or has just finished a later one. */
 static uint32_t countable_prompts(const struct intake *intake, const struct server_load *load, struct census prompts)
 {
     uint32_t overdue = 0;
     if (!load->lacks_open_prompts) {
         return prompts.old;
     }
-    if (load->of[SERVER_COMPUTED_TOKENS] > intake->speed.last.of[SERVER_COMPUTED_TOKENS]) {
-        return 0;
-    }
+    const bool computes = load->of[SERVER_COMPUTED_TOKENS] > intake->speed.last.of[SERVER_COMPUTED_TOKENS];
     LIST_FOR_EACH (node, &intake->prompts) {
-        const double open_s = (double)(intake->now_us - STREAM_OF(node)->sent_us) / 1e6;
-        overdue += open_s > OVERDUE_S + OVERDUE_TIMES * prompt_s(intake, STREAM_OF(node));
+        const struct intake_stream *stream = STREAM_OF(node);
+        const double open_s = (double)(intake->now_us - stream->sent_us) / 1e6;
+        const bool is_passed = intake->has_ended_prompt && intake->passed_us > stream->sent_us;
+        overdue += (!computes || is_passed) && open_s > OVERDUE_S + OVERDUE_TIMES * prompt_s(intake, stream);
     }
     return overdue;
 }
@@ -303,6 +304,7 @@ void intake_published(struct intake *intake, const struct server_load *published
     if (has_stepped || intake->streams == 0 || load->of[SERVER_RUNNING] == 0) {
         count_requests(intake, load, prompts);
         intake->left_streams = 0;
+        intake->has_ended_prompt = false;
     }
     if (has_stepped || intake->streams == 0) {
         size_allowance(intake, load, prompts, asked_us);

@@ -60,7 +60,7 @@ struct intake {
     uint32_t capped_looks; /* at which requests waited while just so many ran, less those at which fewer did */
     bool is_most_all;      /* that is not by chance, so those are its slots */
     /* Since the last look: */
-    bool was_used_up;
+    bool was_used_up, has_ended_prompt;
     uint32_t left_streams;
     /* At the last look: */
     uint32_t surplus;     /* requests beyond ours, */

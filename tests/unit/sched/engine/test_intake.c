@@ -173,6 +173,27 @@ static void a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_dec
     }
 }
 
+static void a_forgotten_prompt_is_missed_although_later_ones_keep_the_server_computing(void **state)
+{
+    (void)state;
+    struct server_load load = server_load_unknown();
+    open_server(1);
+    intake_sent(&server.intake, &server.streams[0], server.now_us);
+    load.lacks_open_prompts = true;
+    load.of[SERVER_RUNNING] = load.of[SERVER_WAITING] = 0;
+    for (unsigned look = 0; look < 60; look++) {
+        intake_find(&server.streams[1], TOKENS, 0);
+        intake_sent(&server.intake, &server.streams[1], server.now_us += 500000);
+        intake_ids(&server.intake, &server.streams[1], TOKENS, 1, server.now_us += 100000);
+        intake_left(&server.intake, &server.streams[1], server.now_us);
+        load.of[SERVER_COMPUTED_TOKENS] = look * TOKENS;
+        intake_tick(&server.intake, server.now_us += 400000);
+        intake_published(&server.intake, &load, true, server.now_us);
+        assert_true(look > 2 || intake_has_all_streams(&server.intake));
+    }
+    assert_false(intake_has_all_streams(&server.intake));
+}
+
 static void short_prompts_fill_the_steps_of_a_server_that_gives_prompts_steps_of_their_own(void **state)
 {
     (void)state;
@@ -197,6 +218,7 @@ int main(void)
         cmocka_unit_test(a_server_that_finishes_nothing_is_rated_slow_meanwhile),
         cmocka_unit_test(a_server_whose_queue_stands_wants_nothing_however_short_the_prompts),
         cmocka_unit_test(a_queue_at_a_server_that_decodes_last_shows_it_full_only_once_it_decodes),
+        cmocka_unit_test(a_forgotten_prompt_is_missed_although_later_ones_keep_the_server_computing),
         cmocka_unit_test(short_prompts_fill_the_steps_of_a_server_that_gives_prompts_steps_of_their_own),
         cmocka_unit_test(a_server_gets_what_keeps_all_its_lanes_busy),
         cmocka_unit_test(a_grammar_or_an_image_does_not_make_other_prompts_look_slow),
