@@ -74,7 +74,7 @@ void actions_ask_leader(struct router_actions *actions, enum proto_opcode opcode
 void actions_send(struct router_actions *actions, uint64_t link, enum proto_opcode opcode, const void *message)
 {
     CHECK(opcode == PROTO_ATTACH || opcode == PROTO_CANCEL || opcode == PROTO_KV_SNAPSHOT_ASK ||
-          opcode == PROTO_DENIALS);
+          opcode == PROTO_DENIALS || opcode == PROTO_RECEIPT);
     actions_send_any(actions, link, opcode, message);
 }
 

@@ -171,6 +171,7 @@ static void attach(struct fleet *fleet, struct replica *replica, uint64_t now_us
                                          .incarnation = fleet->config.incarnation,
                                          .denials = fleet->view_place,
                                          .takes_idle = true,
+                                         .sends_receipts = true,
                                          .takes_quiet = fleet->by_name.count >= fleet->config.quiet_from};
     replica->asked_us = now_us;
     replica->submits = replica->image_bytes = 0;
@@ -538,6 +539,9 @@ void fleet_load(struct fleet *fleet, struct replica *replica, const struct proto
     replica->failed = load->failed;
     replica->slowdown_percent = load->slowdown_percent;
     replica->isolated = load->isolated;
+    if (load->asks_receipt != 0) {
+        actions_send(actions, replica->link, PROTO_RECEIPT, &(struct proto_receipt){.number = load->asks_receipt});
+    }
     replica->abandoned = load->step == replica->step ? replica->abandoned : 0;
     replica->submits_end = load->submits_end;
     replica->image_bytes = load->submits_uncounted > replica->image_submit ? 0 : replica->image_bytes;

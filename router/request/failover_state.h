@@ -20,8 +20,7 @@ struct failover_inquiry {
     uint64_t until_us; /* 0: there is none */
     char replica[129];
     uint64_t epoch, incarnation, breaks;
-    uint64_t verdicts; /* of the quarantine, at the break */
-    bool was_isolated, had_tokens;
+    bool was_isolated;
 };
 
 struct failover_loss {

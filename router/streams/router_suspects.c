@@ -10,7 +10,6 @@
 enum {
     DOUBTS_MAX = 3, /* its submit itself may be what kills */
     INQUIRY_US = 10000000,
-    EXCHANGE_US = 2000000, /* another router's verdict arrives within this time */
     VERDICT_US = 10000000, /* the leader places a substitute after three crashes, well within this time */
 };
 
@@ -216,9 +215,7 @@ void suspects_count_death(struct router *router, struct stream *stream, bool hed
                                                       .epoch = replica->epoch,
                                                       .incarnation = replica->incarnation,
                                                       .breaks = replica->breaks,
-                                                      .verdicts = router->quarantine.verdicts,
-                                                      .was_isolated = is_isolated(stream),
-                                                      .had_tokens = stream->ids.count > stream->ids_at_submit};
+                                                      .was_isolated = is_isolated(stream)};
         memcpy(failover->inquiry.replica, replica->name, sizeof(replica->name));
     } else if (is_on_trial && is_isolated(stream)) {
         accuse(router, stream->request);
@@ -244,12 +241,7 @@ static void inquire(struct router *router, struct request *request)
     inquiry->until_us = 0;
     /* After a second break, the engine may have died of another request. */
     const bool is_guilty = has_died && inquiry->was_isolated && replica->breaks == inquiry->breaks;
-    if (is_guilty && inquiry->had_tokens) {
-        /* The tokens that cleared it may have been on their way, while another router's suspect killed the engine. */
-        request->failover.doubts = DOUBTS_MAX;
-        request->failover.verdicts = inquiry->verdicts;
-        request->failover.verdict_us = router->now_us + EXCHANGE_US;
-    } else if (is_guilty) {
+    if (is_guilty) {
         accuse(router, request);
     } else if (!is_excused) {
         doubt(router, &request->failover);

@@ -287,6 +287,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         LOG_I("engine", "router_attached", "router=%s channel=%" PRIu64, router->name, router->channel);
     router->attached = true;
     router->takes_quiet = attach->takes_quiet;
+    router->sends_receipts = attach->sends_receipts;
     router->takes_denials = attach->denials.incarnation != 0;
     quiet_note_use(&router->quiet, loop_now_us(&shell->loop));
     (void)shell_tell(shell, router, PROTO_HELLO, &hello);
@@ -340,6 +341,9 @@ void shell_router_received(void *context, const struct bus_peer *peer, struct by
             break;
         case PROTO_CANCEL:
             take_cancel(shell, router, &message.any.cancel);
+            break;
+        case PROTO_RECEIPT:
+            gate_take_receipt(shell, message.any.receipt.number);
             break;
         case PROTO_KV_FETCH:
             quiet_note_use(&router->quiet, loop_now_us(&shell->loop));
@@ -468,6 +472,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .draining = shell->phase != PROTO_ENGINE_READY,
         .failed = shell->phase == PROTO_ENGINE_FAILED,
         .isolated = gate_isolated(shell, router),
+        .asks_receipt = router->channel == shell->asked_channel ? shell->alone : 0,
         .pulled_blocks = shell_pulled_tokens(shell) / KV_BLOCK_TOKENS,
         .lent_blocks = pulls != NULL ? pulls_counters(pulls)->lent_blocks : 0,
         .submits_end = credits_tell(&router->credits),

@@ -5,13 +5,21 @@
  * whichever router sent it: an engine that dies in that time takes nobody new with it. What was promised a place before
  * waits here.
  *
- * A death under a suspect quarantines it, so it must be the only possible cause. It starts when every stream before it has made a
- * token, and a moment after its router was told so: a crash would lose a message that is still queued. For the same reason,
- * the others start a moment after the token that clears it. */
+ * A death under a suspect quarantines it, so its router must blame it only while it is the one possible cause.
+ *
+ *   - It starts when every stream before it has made a token, and a moment after its router was told so. If a crash loses that
+ *     message, the router only tries it again. So it does if a cancelled stream may have hung the engine, since it is not told then.
+ *   - The others start when its router has confirmed that it has the tokens that clear it. Without that receipt, they start when
+ *     the router must have heard nothing for so long that it blames the node. */
 #include "base/mem.h"
 #include "worker/shell/shell.h"
 
-enum { ALONE_TOKENS = 16, ANNOUNCE_MS = 20 };
+enum {
+    ALONE_TOKENS = 16,
+    ANNOUNCE_MS = 20,
+    ASK_MS = 100,
+    RECEIPT_MS = 3500 /* beyond NODE_LOST_US of router_moves.c */
+};
 
 enum status gate_pass(struct shell *shell, struct shell_stream *stream, struct command *command)
 {
@@ -35,7 +43,7 @@ enum status gate_pass(struct shell *shell, struct shell_stream *stream, struct c
 static void release(struct shell *shell)
 {
     loop_timer_stop(&shell->gate_timer);
-    shell->alone = 0;
+    shell->alone = shell->asked_channel = 0;
     for (struct list *node; shell->alone == 0 && (node = list_first(&shell->held)) != NULL;) {
         struct error error = {0};
         list_remove(node);
@@ -56,7 +64,9 @@ void gate_on_timer(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
     struct shell_stream *stream = map_get_u64(&shell->streams, shell->alone);
-    if (stream == NULL || stream->is_announced || stream->cancelled || shell->phase != PROTO_ENGINE_READY) {
+    if (shell->asked_channel != 0 && ++shell->asks <= RECEIPT_MS / ASK_MS && shell->phase == PROTO_ENGINE_READY) {
+        shell_send_loads(shell);
+    } else if (stream == NULL || stream->is_announced || stream->cancelled || shell->phase != PROTO_ENGINE_READY) {
         release(shell);
     } else if (all_have_begun(shell)) {
         stream->is_announced = true;
@@ -64,16 +74,31 @@ void gate_on_timer(struct loop_timer *timer)
     }
 }
 
+void gate_take_receipt(struct shell *shell, uint64_t number)
+{
+    if (shell->asked_channel != 0 && number == shell->alone)
+        release(shell);
+}
+
 uint64_t gate_isolated(const struct shell *shell, const struct shell_router *router)
 {
     const struct shell_stream *stream = shell->alone != 0 ? map_get_u64(&shell->streams, shell->alone) : NULL;
-    return stream != NULL && stream->is_announced && stream->router == router ? 2 + stream->stream : 1;
+    const bool is_on_trial = stream != NULL && stream->is_announced && shell->asked_channel == 0 && !shell->may_hang;
+    return is_on_trial && stream->router == router ? 2 + stream->stream : 1;
 }
 
 void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_over)
 {
-    if (shell->alone == stream->handle && (is_over || stream->made == ALONE_TOKENS))
+    shell->may_hang = is_over && (shell->may_hang || (stream->cancelled && stream->has_passed));
+    if (shell->alone != stream->handle || shell->asked_channel != 0 || !(is_over || stream->made == ALONE_TOKENS))
+        return;
+    if (stream->has_passed && stream->router != NULL && stream->router->sends_receipts) {
+        shell->asked_channel = stream->router->channel;
+        shell->asks = 0;
+        loop_timer_start(&shell->gate_timer, 1, ASK_MS);
+    } else {
         loop_timer_start(&shell->gate_timer, ANNOUNCE_MS, 0);
+    }
 }
 
 void gate_forget(struct shell *shell)

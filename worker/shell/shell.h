@@ -41,7 +41,7 @@ struct shell_router {
     char name[65];
     bool attached;    /* it gets loads and events */
     bool takes_quiet; /* as in attach */
-    bool takes_denials;
+    bool takes_denials, sends_receipts;
     struct quiet quiet;
     uint64_t kv_sequence;
     struct credits_router credits;
@@ -140,6 +140,9 @@ struct shell {
     uint64_t ready_us;                 /* since when */
     bool has_siblings;                 /* other replicas of the model serve */
     uint64_t alone;                    /* handle of the suspect that runs; 0: none */
+    uint64_t asked_channel;            /* its turn is over, and a receipt from this router opens the gate; 0: none */
+    unsigned asks;                     /* for that receipt, so far */
+    bool may_hang;                     /* a stream was cancelled after the last token, and may have hung the engine */
     struct list held;                  /* submits that wait for its end */
     const struct model_desc *desc;     /* the engine's, like the next; NULL until ready */
     struct grammar_maker *grammars;
@@ -200,6 +203,7 @@ MUST_CHECK enum status gate_pass(struct shell *shell, struct shell_stream *strea
 /* It made a token, or is over. */
 void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_over);
 void gate_on_timer(struct loop_timer *timer);
+void gate_take_receipt(struct shell *shell, uint64_t number);
 uint64_t gate_isolated(const struct shell *shell, const struct shell_router *router); /* as in load */
 void gate_forget(struct shell *shell);
 
