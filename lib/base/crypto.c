@@ -87,6 +87,22 @@ void crypto_sha256_final(struct crypto_sha256 *sha, uint8_t out[32])
     CHECK(SHA256_Final(out, (SHA256_CTX *)(void *)sha->opaque) == 1);
 }
 
+void crypto_sha1_init(struct crypto_sha1 *sha)
+{
+    static_assert(sizeof(SHA_CTX) <= sizeof(*sha));
+    CHECK(SHA1_Init((SHA_CTX *)(void *)sha->opaque) == 1);
+}
+
+void crypto_sha1_update(struct crypto_sha1 *sha, const void *data, size_t length)
+{
+    CHECK(SHA1_Update((SHA_CTX *)(void *)sha->opaque, data, length) == 1);
+}
+
+void crypto_sha1_final(struct crypto_sha1 *sha, uint8_t out[20])
+{
+    CHECK(SHA1_Final(out, (SHA_CTX *)(void *)sha->opaque) == 1);
+}
+
 bool crypto_equal(const void *a, const void *b, size_t length)
 {
     return sodium_memcmp(a, b, length) == 0;

@@ -37,6 +37,13 @@ struct crypto_sha256 {
 void crypto_sha256_init(struct crypto_sha256 *sha);
 void crypto_sha256_update(struct crypto_sha256 *sha, const void *data, size_t length);
 void crypto_sha256_final(struct crypto_sha256 *sha, uint8_t out[32]);
+/* SHA-1, only where others' formats have it: git's objects, and the WebSocket handshake. */
+struct crypto_sha1 {
+    _Alignas(16) uint8_t opaque[96];
+};
+void crypto_sha1_init(struct crypto_sha1 *sha);
+void crypto_sha1_update(struct crypto_sha1 *sha, const void *data, size_t length);
+void crypto_sha1_final(struct crypto_sha1 *sha, uint8_t out[20]);
 bool crypto_equal(const void *a, const void *b, size_t length); /* constant time */
 void crypto_wipe(void *data, size_t length);
 void crypto_hex(char *out, const void *data, size_t length); /* out: 2 * length + 1 bytes */

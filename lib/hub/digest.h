@@ -15,21 +15,11 @@
 enum hub_digest_kind { HUB_DIGEST_NONE, HUB_DIGEST_SHA256, HUB_DIGEST_SHA1 };
 enum { HUB_DIGEST_TEXT_MAX = 65 };
 
-struct hub_sha1 {
-    uint32_t state[5];
-    uint64_t length;
-    uint8_t block[64];
-};
-
 struct hub_digest {
     enum hub_digest_kind kind;
     struct crypto_sha256 sha256;
-    struct hub_sha1 git, plain;
+    struct crypto_sha1 git, plain;
 };
-
-void hub_sha1_init(struct hub_sha1 *sha);
-void hub_sha1_update(struct hub_sha1 *sha, const void *data, size_t length);
-void hub_sha1_final(struct hub_sha1 *sha, uint8_t out[20]);
 
 void hub_sha256_text(struct bytes data, char out[HUB_DIGEST_TEXT_MAX]);
 /* HMAC-SHA-256 (RFC 2104). `out` may be the key. */

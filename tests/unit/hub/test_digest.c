@@ -41,22 +41,22 @@ static void pieces(void **state)
     uint8_t data[200], whole[20], parts[20];
     memset(data, 'a', sizeof data);
     for (size_t length = 0; length <= sizeof data; length++) {
-        struct hub_sha1 sha;
-        hub_sha1_init(&sha);
-        hub_sha1_update(&sha, data, length);
-        hub_sha1_final(&sha, whole);
-        hub_sha1_init(&sha);
+        struct crypto_sha1 sha;
+        crypto_sha1_init(&sha);
+        crypto_sha1_update(&sha, data, length);
+        crypto_sha1_final(&sha, whole);
+        crypto_sha1_init(&sha);
         for (size_t i = 0; i < length; i++)
-            hub_sha1_update(&sha, data + i, 1);
-        hub_sha1_final(&sha, parts);
+            crypto_sha1_update(&sha, data + i, 1);
+        crypto_sha1_final(&sha, parts);
         assert_memory_equal(whole, parts, 20);
     }
     static const uint8_t of_56[] = {0xc2, 0xdb, 0x33, 0x0f, 0x60, 0x83, 0x85, 0x4c, 0x99, 0xd4,
                                     0xb5, 0xbf, 0xb6, 0xe8, 0xf2, 0x9f, 0x20, 0x1b, 0xe6, 0x99};
-    struct hub_sha1 sha;
-    hub_sha1_init(&sha);
-    hub_sha1_update(&sha, data, 56);
-    hub_sha1_final(&sha, whole);
+    struct crypto_sha1 sha;
+    crypto_sha1_init(&sha);
+    crypto_sha1_update(&sha, data, 56);
+    crypto_sha1_final(&sha, whole);
     assert_memory_equal(whole, of_56, 20);
 }
 
