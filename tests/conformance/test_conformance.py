@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import anthropic
+import openai
 import pytest
 
 from tests.conformance.answers import Endpoint
@@ -59,8 +60,20 @@ def test_drawn_requests_conform_on_llama_server(tmp_path):
         assert_conforms(server, tmp_path / "state", range(FIRST_SEED, FIRST_SEED + 100))
 
 
+@pytest.mark.parametrize("gathers", [False, True])
+def test_a_late_system_message_stays_behind_the_earlier_turns(server, tmp_path, gathers):
+    turn = "<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n"
+    loops = ("messages if m.role == 'system'", "messages if m.role != 'system'") if gathers else ("messages",)
+    server.switch(QWEN, "".join(f"{{% for m in {loop} %}}{turn}{{% endfor %}}" for loop in loops) + "<|im_start|>assistant\n")
+    with Front(tmp_path / "state", server.model, server.kind, server.port).running() as front:
+        dictate_turn(server)
+        messages = [{"role": role, "content": text} for role, text in (("user", "Case 1."), ("assistant", "Yes."), ("system", "Hurry."), ("user", "Well?"))]
+        openai.OpenAI(base_url=front.url, api_key=front.api_key, max_retries=0).chat.completions.create(model=front.model_name, messages=messages)
+    assert f"Yes.<|im_end|>\n<|im_start|>{'user' if gathers else 'system'}\nHurry." in server.heard(1)["prompt"]
+
+
 def test_codex_completes_a_turn_with_two_calls(request, server, qwen, tmp_path):
-    codex = fetched_tool("codex")
+    codex = fetched_tool("openai-codex-cli-bin")
     if ran_without_network(request, tmp_path):
         return
 

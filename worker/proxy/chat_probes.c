@@ -19,6 +19,9 @@ enum { LONG_TEXT_TOKENS_MIN = 64 };
     "{" options "\n" members "\"messages\":[" earlier "{\"role\":\"user\",\"content\":\"a b c d e f g\"}]}"
 #define SYSTEM SAYS("system", "a")
 #define TURN   SAYS("user", "a") SAYS("assistant", "a")
+#define LONG_TURN SAYS("user", TWICE(LONG_TEXT)) SAYS("assistant", "a")
+/* For a template that gathers system messages at the front, this is the probe before it again, which the server has cached. */
+#define REORDERED SYSTEM LONG_TURN SAYS("system", "b")
 #define EFFORT "\"reasoning_effort\":\"low\","
 #define SWITCH "\"chat_template_kwargs\":{\"enable_thinking\":false},"
 #define THINKING(is) "\"chat_template_kwargs\":{\"thinking\":" is ",\"enable_thinking\":" is "},"
@@ -36,6 +39,8 @@ static const struct probe {
     {CHAT_UNUSED_EFFORT, NULL, CHAT("", EFFORT "\"chat_template_kwargs\":{" EFFORT "\"enable_thinking\":false},", "")},
     {CHAT_DEVELOPER, NULL, CHAT("", "", SYSTEM TURN SYSTEM SAYS("developer", LONG_TEXT))},
     {CHAT_LATE_SYSTEM, NULL, CHAT("", "", SYSTEM SYSTEM TURN SAYS("system", LONG_TEXT))},
+    {CHAT_LATE_SYSTEM, NULL, CHAT("", "", SYSTEM SAYS("system", "b") LONG_TURN)},
+    {CHAT_LATE_SYSTEM, NULL, CHAT("", "", REORDERED)},
     {CHAT_USER_ANYWHERE, NULL, CHAT("", "", SYSTEM SAYS("user", "a") RESULT SAYS("user", LONG_TEXT))},
     {CHAT_RESUMED, NULL, CHAT("", THINKING("true"), "")},
     {CHAT_RESUMED, NULL, CHAT("", THINKING("false"), "")},
@@ -85,6 +90,9 @@ bool chat_probes_next(struct chat_probes *probes, unsigned cut_part, const struc
         note_failure(probes, probe, error);
     } else if (is_short && strstr(probe->body, LONG_TEXT) != NULL) {
         probes->lacks |= probe->form;
+    } else if (strstr(probe->body, REORDERED) != NULL &&
+               probes->cached_tokens + 2 * LONG_TEXT_TOKENS_MIN > probes->input_tokens) {
+        probes->lacks |= CHAT_LATE_SYSTEM | CHAT_DEVELOPER;
     }
     if (error != NULL && error->status != STATUS_FULL && chat_probes_cuts(probes)) {
         (void)format_into(probes->why_no_resume, sizeof(probes->why_no_resume), "%s", error->text);

@@ -14,7 +14,7 @@
 enum chat_form {
     CHAT_VARIABLES = 1,      /* chat_template_kwargs */
     CHAT_DEVELOPER = 2,      /* the role `developer`, anywhere, and beside later system messages */
-    CHAT_LATE_SYSTEM = 4,    /* a system message after another message */
+    CHAT_LATE_SYSTEM = 4,    /* a system message after another message, shown in its place */
     CHAT_USER_ANYWHERE = 8,  /* a user's message after a tool's result, or after another of the user's */
     CHAT_UNUSED_EFFORT = 16, /* a reasoning effort while thinking is off */
     CHAT_RESUMED = 32        /* an answer that is cut after its first output, and goes on in another call: resume.h */
@@ -29,6 +29,7 @@ struct chat_probes {
     unsigned resumes;            /* enum resume_part: where a probe was cut and went on rightly, */
     unsigned misreads;           /* and where one did not, which rules that part out */
     uint32_t input_tokens;       /* the server's count for that probe, which the caller sets */
+    uint32_t cached_tokens;      /* of those, likewise; 0 unless the server has told */
     uint32_t plain_tokens;       /* and for a short chat */
     bool counts_late;            /* a probe or a later chat had output before any count */
     char why_no_resume[200];     /* the last failure of a probe that was cut; "": none has failed */

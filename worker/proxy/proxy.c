@@ -366,6 +366,7 @@ static void take_chat_probe(struct proxy *proxy, const struct proxy_result *resu
     const unsigned features = proxy->target->kind->features;
     probes->lacks |=
         ((features & KIND_RESUMES) ? 0U : CHAT_RESUMED) | ((features & KIND_DEVELOPERS) ? 0U : CHAT_DEVELOPER);
+    probes->cached_tokens = result->event.is_cached_unseen ? 0 : result->event.cached_tokens;
     if (result->event.kind != BATCH_FINISHED) {
         probes->input_tokens = result->piece.input_tokens;
     } else if (chat_probes_next(probes, result->cut_part, result->error)) {

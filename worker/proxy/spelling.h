@@ -5,7 +5,7 @@
  *
  *   The body has            and the server (chat_probes.h)   Then
  *   developers' messages    takes that role                  they get it back
- *   later system messages   refuses or drops them            they become the user's, which keeps the prompt's beginning cached
+ *   later system messages   refuses, drops or moves them     they become the user's, which keeps the prompt's beginning cached
  *                           also wants strict turns          they join the first system message, as those at the start always do
  *   switches for thinking   takes no template variables      they are left out
  *   an effort, no thinking  calls that a conflict            the effort is left out

@@ -297,6 +297,25 @@ static bool passes(const struct conversation_fit *fit, unsigned adaptations, con
     return is_whole;
 }
 
+/* A template may show a late system message before the earlier turns, so that each new one changes the whole prompt. */
+static bool gathers_system(const struct conversation_fit *fit)
+{
+    const struct sample sample = sample_of("suasu");
+    const struct template_context context = {.root = sample.outline.context,
+                                             .bos_token = "",
+                                             .eos_token = "",
+                                             .add_generation_prompt = true,
+                                             .fit_content = true};
+    struct template_result result;
+    const bool is_rendered = render_adapted(fit, fit->rungs[0], &context, &result, &(struct error){0}) == STATUS_OK;
+    const char *late = is_rendered ? strstr(buf_text(&result.text), MARKER "3x") : NULL;
+    const bool gathers = late != NULL && strstr(late, MARKER "2x") != NULL;
+    template_result_free(&result);
+    json_free(sample.context);
+    json_free(sample.outline.context);
+    return gathers;
+}
+
 enum {
     TIDY = ADAPT_SHORT_IDS - 1, /* these suit every template, so no probe asks for them */
     SLIGHT = (ADAPT_TEXT_APART - 1) | ADAPT_EMPTY_TOOLS,
@@ -339,6 +358,7 @@ void conversation_probe(struct conversation_fit *fit, const struct template *tem
         fit->format = writes_calls ? format : TOOLCALL_HERMES;
         fit->rungs[0] = writes_calls ? ADAPT_TOOLS_AS_TEXT : ALL_AS_TEXT;
     }
+    fit->rungs[0] |= gathers_system(fit) ? ADAPT_LATE_SYSTEM : 0U;
     struct sample samples[COUNT_OF(shapes)];
     for (size_t i = 0; i < COUNT_OF(shapes); i++)
         samples[i] = sample_of(shapes[i]);

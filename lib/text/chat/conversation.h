@@ -7,7 +7,7 @@
  *   as it is ─▶ the slight ones that it needs ─▶ all that it needs ─▶ … ─▶ one message of the user's
  *
  * conversation_render takes the first rung on which the template shows everything, so what a template takes as it is
- * stays exactly as the reference renders it. That is judged on an outline: the same conversation with a numbered marker
+ * stays exactly as the reference renders it, unless the template would move a late system message to the front. That is judged on an outline: the same conversation with a numbered marker
  * for each text. Thus it doesn't matter how a template trims or escapes texts, and the check costs little however long
  * they are. Earlier thoughts don't count, since templates drop them on purpose. Pure; the fit is immutable. */
 #ifndef SHOAL_TEXT_CHAT_CONVERSATION_H

@@ -1,5 +1,5 @@
 /* Promises: a conversation that the APIs allow renders with every template and loses none of its texts; one that a
- * template takes as it is, is not changed. With templates of our own, and the publishers' where they are at hand. */
+ * template takes as it is, is not changed; a turn changes nothing before the last one. With templates of our own, and the publishers' where they are at hand. */
 #include <glob.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/file.h"
 #include "base/format.h"
+#include "base/mem.h"
 #include "base/rng.h"
 #include "tests/support/shared_data.h"
 #include "text/chat/adapt.h"
@@ -228,6 +229,41 @@ static struct template *open_template(const char *path, struct conversation_fit 
     return template;
 }
 
+/* So many turns, with a reminder of the system's after each question. */
+static char *render_turns(const struct conversation_fit *fit, size_t turns)
+{
+    struct buf chat;
+    buf_init(&chat, 1 << 20);
+    buf_append_text(&chat, "{\"messages\":[{\"role\":\"system\",\"content\":\"Be brief.\"}");
+    for (size_t i = 0; i < turns; i++) {
+        if (i > 0)
+            buf_printf(&chat, ",{\"role\":\"assistant\",\"content\":\"answer%zu\"}", i - 1);
+        buf_printf(&chat,
+                   ",{\"role\":\"user\",\"content\":\"question%zu\"},{\"role\":\"system\",\"content\":\"reminder%zu\"}",
+                   i, i);
+    }
+    buf_append_text(&chat, "]}");
+    struct json *root = parsed(buf_text(&chat));
+    const struct template_context context = {root, "<s>", "</s>", NULL, true, false, .fit_content = true};
+    struct template_result result;
+    assert_int_equal(conversation_render(fit, &context, &result, &(struct error){0}), STATUS_OK);
+    char *prompt = mem_strdup(buf_text(&result.text));
+    template_result_free(&result);
+    json_free(root);
+    buf_free(&chat);
+    return prompt;
+}
+
+static void check_prefix(const char *path, const struct conversation_fit *fit)
+{
+    char *third = render_turns(fit, 3), *fourth = render_turns(fit, 4);
+    const char *kept = strstr(third, "answer1");
+    if (strncmp(third, fourth, (size_t)(kept - third)) != 0)
+        fail_msg("%s changes more than the last turn, from\n%s\nto\n%s", path, third, fourth);
+    mem_free(third);
+    mem_free(fourth);
+}
+
 /* SHOAL_TEST_ROUNDS sets how many conversations each template gets. */
 static void check_templates(const char *pattern, size_t count_min)
 {
@@ -243,6 +279,7 @@ static void check_templates(const char *pattern, size_t count_min)
         rng_init(&rng, i + 1);
         for (size_t round = 0; round < rounds; round++)
             check_chat(found.gl_pathv[i], &fit, &rng);
+        check_prefix(found.gl_pathv[i], &fit);
         template_free(template);
     }
     globfree(&found);
