@@ -16,7 +16,7 @@ struct equal_options {
 static const struct opts_entry ENTRIES[] = {
     {"device", 0, OPTS_TEXT, offsetof(struct equal_options, device), "cuda", 0, 0, NULL, "NAME", "cuda, or cuda:N"},
     {"quick", 0, OPTS_FLAG, offsetof(struct equal_options, quick), NULL, 0, 0, NULL, NULL,
-     "one type and the smallest sizes only"},
+     "two types and the smallest sizes only"},
 };
 static const struct opts OPTS = {.usage = "gpu_equal [options]",
                                  .summary = "Compares a device's numbers with the CPU's, bit for bit.",
@@ -86,7 +86,10 @@ static void compare(struct side sides[2], uint32_t first, uint32_t streams, uint
 static struct count run_type(const char *name, enum model_type type, enum decoder_kv_type kv_type, bool quick)
 {
     const enum model_type types[8] = {type, type, type, type, type, type, type, type};
-    struct random_model *model = random_model_new(11, types, false, false);
+    const bool has_wide_blocks = model_type_block(type) > 32; /* then attention's output must fill one, too */
+    struct random_model *model =
+        has_wide_blocks ? random_model_sized(11, types, false, false, (struct random_sizes){256, 512, 8, 4, 32})
+                        : random_model_new(11, types, false, false);
     struct side sides[2] = {open_side(&model->desc, NULL, kv_type), open_side(&model->desc, name, kv_type)};
     struct count count = {0};
     uint32_t ids[PROMPT_MAX + STREAMS_MAX];
@@ -114,9 +117,10 @@ int main(int argc, char **argv)
     int exit_code;
     if (!opts_take(&OPTS, "gpu_equal", argc, argv, &options, &positional, &positional_count, &exit_code))
         return exit_code;
-    for (int type = 0; types_run_on_devices((enum model_type)type); type++) {
-        for (int kv_type = 0; kv_type < (int)COUNT_OF(kv_names); kv_type++) {
-            if (options.quick && (type != MODEL_Q8_0 || kv_type != DECODER_KV_F16))
+    for (int type = 0; type < MODEL_TYPE_COUNT; type++) {
+        for (int kv_type = 0; types_run_on_devices((enum model_type)type) && kv_type < (int)COUNT_OF(kv_names);
+             kv_type++) {
+            if (options.quick && ((type != MODEL_Q8_0 && type != MODEL_Q6_K) || kv_type != DECODER_KV_F16))
                 continue;
             const struct count count =
                 run_type(options.device, (enum model_type)type, (enum decoder_kv_type)kv_type, options.quick);
