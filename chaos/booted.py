@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = ("systemd", "systemd-sysv", "systemd-timesyncd", "dbus", "iproute2", "nftables", "procps", "openssh-server",
             "python3", "python3-apt", "ca-certificates", "tzdata")
 LINKED = ("libbsd0", "libcjose0", "libedit2", "libhttp-parser2.9", "libhwloc15", "libjansson4", "libsodium23", "libudev1",
-          "libuv1", "libxxhash0", "libyaml-0-2", "libzmq5")
+          "libuv1", "libwslay1", "libxxhash0", "libyaml-0-2", "libzmq5")
 LOADED = ("libcurl4",)  # at run time: if it were installed, no test would see that the package forgot it
 FOR_IMAGES = ("bubblewrap", "skopeo", "umoci")
 REPOSITORY = "var/local/offered"

@@ -577,7 +577,7 @@ static void tell_answer(struct router *router, const struct router_event *event,
         const bool is_quiet = call->is_probe && last->http_status == 200; /* a console asks every two seconds */
         access_begin(&access, event->http, is_quiet ? NULL : call->caller.key);
         access_tell_answer(&access, last->http_status);
-        if (!call->is_probe) {
+        if (!call->is_probe && last->http_status != 101) { /* a WebSocket's turns count instead */
             counts_call(router, "", last->http_status);
             recent_call(router, event, call, last->http_status);
         }

@@ -117,7 +117,7 @@ EMBEDDER = "sentence-transformers/all-MiniLM-L6-v2"
 # By file, so that a slice fetches only what its own tests use.
 LONG_TESTS_NEED = {
     "test_bench": fetch("k6", "locust"),
-    "test_codex": fetch("codex"),
+    "test_coding_agents": fetch("openai-codex-cli-bin", "claude-agent-sdk"),
     "test_kserve": fetch("tritonclient", "kserve", "litellm"),
     "test_onnx_models": fetch("onnx") + pull(EMBEDDER, "--engine onnx Xenova/all-MiniLM-L6-v2",
                                              "--engine vllm sentence-transformers/all-mpnet-base-v2",
@@ -158,7 +158,7 @@ JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {
     "tools of long tests": lambda shard: [command for file in shard.of(files_of("tests/e2e"))
                                           for command in LONG_TESTS_NEED.get(Path(file).stem, [])],
     "real servers": lambda _: [["sh", "-c", "tools/fetch-engine llama.cpp; tools/fetch-engine vllm || true"]],
-    "servers to conform to": lambda shard: [*(["sh", "-c", f"tools/fetch-engine {kind} || true"] for kind in shard.of(SERVERS)), *fetch("codex", "trl")],
+    "servers to conform to": lambda shard: [*(["sh", "-c", f"tools/fetch-engine {kind} || true"] for kind in shard.of(SERVERS)), *fetch("openai-codex-cli-bin", "trl")],
     "transformers": lambda _: [["sh", "-c", "tools/fetch-engine transformers || true"]],
 }
 

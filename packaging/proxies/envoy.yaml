@@ -15,6 +15,8 @@ static_resources:
                 request_headers_timeout: 10s
                 # A response that is not streamed is silent until its last token, and a model may have to wake first.
                 stream_idle_timeout: 900s
+                # Codex sends its requests over a WebSocket.
+                upgrade_configs: [{upgrade_type: websocket}]
                 route_config:
                   virtual_hosts:
                     - name: shoal

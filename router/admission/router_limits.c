@@ -228,7 +228,7 @@ static void count_needs(const struct request *request, uint64_t needs[LIMIT_KIND
 {
     needs[LIMIT_STREAMS] = request->asked.kind == OPENAI_EMBEDDING ? 1 : request->streams_count;
     for (size_t i = 0; i < request->streams_count; i += request->asked.best_of) { /* a prompt counts once */
-        needs[LIMIT_TOKENS] += stream_input_tokens(request->streams[i]);
+        needs[LIMIT_TOKENS] += stream_billed_tokens(request->streams[i]);
     }
 }
 

@@ -52,7 +52,7 @@ static struct wallet_sum prompt_sum(const struct request *request, uint64_t toke
 static uint64_t unsettled_max(const struct stream *first)
 {
     const struct meter_account *account = &first->request->account;
-    const uint64_t tokens = first->usage.is_unsettled ? stream_input_tokens(first) : 0;
+    const uint64_t tokens = first->usage.is_unsettled ? stream_billed_tokens(first) : 0;
     return MAX_OF(meter_surcharge(account, tokens, 0), meter_surcharge(account, tokens, tokens));
 }
 
@@ -158,7 +158,7 @@ static bool reserve_first(struct router *router, struct money *money)
     for (size_t i = 0; i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0) { /* a prompt counts once */
-            add_sum(&sum, prompt_sum(request, stream_input_tokens(stream)));
+            add_sum(&sum, prompt_sum(request, stream_billed_tokens(stream)));
         }
         add_sum(&sum, output_sum(request, first_step(stream)));
     }
@@ -336,7 +336,7 @@ static struct wallet_sum under_way(const struct request *request)
     for (size_t i = 0; is_past_gate(request) && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
-            add_sum(&sum, prompt_sum(request, stream_input_tokens(stream)));
+            add_sum(&sum, prompt_sum(request, stream_billed_tokens(stream)));
         }
         add_sum(&sum, (struct wallet_sum){.money = unsettled_max(stream)});
         add_sum(&sum, output_sum(request, stream->money.covered - stream->usage.output_counted));
@@ -461,7 +461,7 @@ void money_spend_prompt(struct router *router, const struct stream *first, uint6
         return;
     }
     const struct meter_account *account = &request->account;
-    const uint64_t tokens = stream_input_tokens(first);
+    const uint64_t tokens = stream_billed_tokens(first);
     const uint64_t surcharge = meter_surcharge(account, tokens, first->usage.prompt_cached);
     const uint64_t certain = tokens * MIN_OF(account->price_input, account->price_cached) +
                              pinned_token_hours * account->price_pinned + (first->usage.is_unsettled ? 0 : surcharge);

@@ -36,15 +36,15 @@ static void count_prompt(struct router *router, struct stream *stream)
     }
     first->usage.prompt_counted = request->knows_image_tokens = true;
     first->usage.prompt_known = stream->cached_known;
-    first->usage.prompt_cached = MIN_OF(stream->cached_tokens, stream_input_tokens(stream));
+    first->usage.prompt_cached = stream_billed_cached(stream, stream->cached_tokens);
     first->usage.pinned_tokens = stream->usage.pinned_tokens;
     stream->usage.pinned_token_hours = paid_pins_charge(router, stream, wall_s_of(router, request));
     first->usage.is_unsettled = stream->usage.guess_attempt != 0;
     money_spend_prompt(router, first, stream->usage.pinned_token_hours);
     meter_pins(&router->meter, &request->account, hour_of(router, request), stream->usage.pinned_token_hours);
-    (first->usage.is_unsettled ? meter_guess_input : meter_input)(&router->meter, &request->account,
-                                                                  hour_of(router, request), stream_input_tokens(stream),
-                                                                  first->usage.prompt_cached);
+    (first->usage.is_unsettled ? meter_guess_input
+                               : meter_input)(&router->meter, &request->account, hour_of(router, request),
+                                              stream_billed_tokens(stream), first->usage.prompt_cached);
 }
 
 /* Of the answer, so many new ids have come altogether. What another router has counted of it is in output_counted. */
@@ -96,8 +96,9 @@ void usage_passed_input(struct router *router, struct stream *stream, uint64_t t
     if (body->is_counted) {
         return;
     }
-    money_correct_input(router, request, body->input_tokens, tokens);
-    body->input_tokens = tokens;
+    const uint64_t guessed = stream_billed_tokens(stream);
+    body->input_tokens = stream->usage.counted_input = tokens;
+    money_correct_input(router, request, guessed, stream_billed_tokens(stream));
     body->is_counted = true;
     for (size_t i = 0; request->asked.kind == OPENAI_CHAT && i < request->streams_count; i++) {
         usage_scale_guess(request->streams[i]);
@@ -120,7 +121,7 @@ static uint64_t least_cached(const struct request *request, size_t first)
     for (size_t i = first; i < first + request->asked.best_of; i++) {
         least = request->streams[i]->cached_known ? MIN_OF(least, request->streams[i]->cached_tokens) : least;
     }
-    return least;
+    return stream_billed_cached(request->streams[first], least);
 }
 
 void usage_settle(struct router *router, struct request *request)
@@ -138,7 +139,7 @@ void usage_settle(struct router *router, struct request *request)
             const uint64_t cached = first->usage.prompt_cached = least_cached(request, i);
             sum.tokens += cached;
             sum.surcharge =
-                saturating_add(sum.surcharge, meter_surcharge(&request->account, stream_input_tokens(first), cached));
+                saturating_add(sum.surcharge, meter_surcharge(&request->account, stream_billed_tokens(first), cached));
             first->usage.is_unsettled = false;
             has_guessed = true;
         }

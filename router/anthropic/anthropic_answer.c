@@ -8,6 +8,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/anthropic/anthropic_error.h"
+#include "router/openai/openai_summary.h"
 #include "router/openai/openai_translate.h"
 
 enum { TEXT_BYTES_MAX = 64 << 20 };
@@ -118,6 +119,13 @@ static void write_delta(struct buf *events, const struct anthropic *anthropic, c
     end_event(events);
 }
 
+static void write_block_stop(struct buf *events, const struct anthropic *anthropic)
+{
+    begin_event(events, "content_block_stop");
+    buf_printf(events, ",\"index\":%zu", anthropic->blocks - 1);
+    end_event(events);
+}
+
 /* ---- blocks */
 
 static bool is_sealed(const struct anthropic *anthropic)
@@ -220,9 +228,7 @@ static void close_block(struct anthropic *anthropic, const struct openai_answer 
         buf_append_u8(events, '}');
         end_event(events);
     }
-    begin_event(events, "content_block_stop");
-    buf_printf(events, ",\"index\":%zu", anthropic->blocks - 1);
-    end_event(events);
+    write_block_stop(events, anthropic);
 }
 
 static void add_text(struct anthropic *anthropic, struct bytes text, struct buf *events)
@@ -247,6 +253,10 @@ static void add_text(struct anthropic *anthropic, struct bytes text, struct buf 
 void anthropic_part(struct anthropic *anthropic, const struct openai_answer *answer, enum part_kind kind, size_t call,
                     struct bytes text, struct buf *events)
 {
+    if (anthropic->asked->summarizes) {
+        buf_append_bytes(&anthropic->text, kind == PART_CONTENT ? text : (struct bytes){0});
+        return;
+    }
     if (kind == PART_REASONING && anthropic->asked->thoughts == OPENAI_THOUGHTS_HIDDEN) {
         return;
     }
@@ -272,16 +282,47 @@ static const char *reason_of(const struct anthropic *anthropic, const struct ope
     if (strcmp(choice->finish, "length") == 0) {
         return choice->is_full ? "model_context_window_exceeded" : "max_tokens";
     }
+    if (anthropic->asked->summarizes) {
+        return "compaction";
+    }
     if (anthropic->has_broken_call) { /* SDKs complete partial input, so only this tells a client not to run the tool */
         return "max_tokens";
     }
     return anthropic->called ? "tool_use" : choice->stop.length > 0 ? "stop_sequence" : "end_turn";
 }
 
+/* A compaction's one block. Without content, it tells the client to keep its conversation. */
+static void write_summary(struct anthropic *anthropic, const char *finish, struct buf *events)
+{
+    const struct bytes text = buf_bytes(&anthropic->text);
+    const bool is_whole = openai_summary_fault(text, finish) == NULL;
+    anthropic->blocks = 1;
+    if (events != NULL) {
+        begin_event(events, "content_block_start");
+        buf_append_text(events, ",\"index\":0,\"content_block\":");
+    }
+    struct json_writer json = json_writer_of(events != NULL ? events : &anthropic->content, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "type", "compaction");
+    json_add_optional(&json, "content", is_whole && events == NULL ? text : (struct bytes){0});
+    json_end(&json);
+    if (events == NULL) {
+        return;
+    }
+    end_event(events);
+    if (is_whole) {
+        write_delta(events, anthropic, "compaction_delta", "content", text);
+    }
+    write_block_stop(events, anthropic);
+}
+
 void anthropic_finish(struct anthropic *anthropic, const struct openai_answer *answer,
                       const struct openai_choice *choice, struct buf *events)
 {
-    if (anthropic->blocks == 0 && !anthropic->asked->only_scores) { /* an answer without a word is an empty text */
+    if (anthropic->asked->summarizes) {
+        write_summary(anthropic, choice->finish, events);
+    } else if (anthropic->blocks == 0 &&
+               !anthropic->asked->only_scores) { /* an answer without a word is an empty text */
         open_block(anthropic, answer, PART_CONTENT, 0, (struct bytes){0}, events);
     }
     close_block(anthropic, answer, events);

@@ -7,6 +7,7 @@
 #include "router/anthropic/anthropic_error.h"
 #include "router/anthropic/anthropic_messages.h"
 #include "router/anthropic/anthropic_tools.h"
+#include "router/openai/openai_summary.h"
 #include "router/openai/openai_values.h"
 
 static openai_field_write write_stops, write_thinking, write_output_config, write_output_format, write_tier,
@@ -106,7 +107,9 @@ bool anthropic_request_begin(struct openai_request *request, struct openai_error
         return false;
     }
     openai_put(chat, "messages", messages);
-    if (json_count(messages) > 0 && is_begun(messages)) {
+    if (request->summarizes) {
+        openai_summary_ask(request, json_string(json_get(json_get(request->original, "compaction"), "instructions")));
+    } else if (json_count(messages) > 0 && is_begun(messages)) {
         openai_put(chat, "continue_final_message", json_new_bool(true));
     }
     take_effort(json_get(request->original, "messages"), chat);
@@ -202,10 +205,11 @@ static bool write_resumption(struct openai_request *request, const char *name, c
 static bool write_compaction(struct openai_request *request, const char *name, const struct json *value,
                              struct json *chat, struct openai_error *error)
 {
-    (void)value;
     (void)chat;
-    return request->only_count ||
-           openai_unsupported(error, name, "is not supported: ask for a summary in a user message");
+    request->summarizes = !request->only_count;
+    return json_is_string(json_get(value, "type"), "summarize") ||
+           openai_fail(error, 400, "invalid_value", name,
+                       "Invalid value of 'compaction.type'. Supported values are: 'summarize'.");
 }
 
 static bool write_thinking(struct openai_request *request, const char *name, const struct json *value,

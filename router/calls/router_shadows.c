@@ -239,7 +239,7 @@ static bool can_score(const struct router *router, struct shadow_phase *phase, c
         phase->has_same_vocab = has_same_vocab(request->words, new->texts.words);
     }
     return new != NULL && phase->has_same_vocab && request->asked.kind != OPENAI_EMBEDDING &&
-           !request->asked.only_scores && !request->asked.images.are_shown &&
+           !request->asked.only_scores && request->asked.questions == NULL && !request->asked.images.are_shown &&
            request->bound.kind == PROTO_GRAMMAR_NONE &&
            (fleet_lacks(&router->fleet, request->host, request->version, &engine) & PROTO_FEATURE_SCORES) == 0 &&
            (fleet_lacks(&router->fleet, request->host, versions_host(router, now->new)->version, &engine) &

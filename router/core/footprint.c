@@ -28,7 +28,8 @@ size_t footprint_text_bytes(const struct openai_request *asked)
     const size_t query = asked->rerank.is_paired ? MIN_OF(asked->rerank.query.length, context) : 0;
     size_t bytes = 0;
     for (size_t i = 0; asked->prompts != NULL && i < asked->prompts_count; i++) {
-        bytes += asked->prompts[i].text.length + json_count(asked->prompts[i].ids) + asked->suffix.length + query;
+        bytes += asked->prompts[i].text.length + json_count(asked->prompts[i].ids) + asked->suffix.length + query +
+                 asked->shared_bytes;
     }
     return bytes;
 }

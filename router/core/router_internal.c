@@ -57,7 +57,7 @@ struct fair_claim router_claim(const struct router *router, const struct request
 bool router_is_pacing(const struct request *request)
 {
     return request->state != REQUEST_OVER && !request->working &&
-           (request->whole != NULL || (request->is_started && request->streams_entered < request->streams_count));
+           (request->whole != NULL || (request->is_started && request_has_next_stream(request)));
 }
 
 void router_continue(struct router *router, struct request *request)

@@ -35,7 +35,7 @@ static void write_texts(struct whole *whole, const struct request *request, cons
     }
     if (request->endpoint->write != NULL) {
         const struct dialect_result result = {
-            .asked = &request->asked, .choices = choices, .count = count, .usage = usage};
+            .asked = &request->asked, .choices = choices, .count = count, .usage = usage, .failure = &whole->failure};
         whole->content_type = request->endpoint->write(&whole->body, &whole->headers, &request->answer, &result);
     } else {
         request->answer.dialect->whole(&whole->body, &request->answer, choices, count, usage);

@@ -13,7 +13,8 @@ struct whole {
     struct buf body;    /* its overflow means that the response is too large */
     struct buf headers; /* lines that the endpoint adds */
     const char *content_type;
-    size_t sent; /* of the body, if it leaves in pieces */
+    struct openai_error failure; /* with a status: it stands in place of the response */
+    size_t sent;                 /* of the body, if it leaves in pieces */
 };
 
 struct whole *whole_new(size_t bytes_max);

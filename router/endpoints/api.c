@@ -19,7 +19,7 @@
 #include "router/endpoints/router_models.h"
 #include "router/selection/router_signals.h"
 
-static api_handler describe;
+static api_handler describe, open_socket;
 
 /* clang-format off */
 #define OPERATIONS(...) .operations = (const struct openapi_operation[]){__VA_ARGS__, {0}}
@@ -195,6 +195,32 @@ static void describe(struct router *router, const struct router_event *event, co
     replies_ok(router, event, "application/json", &body);
 }
 
+/* Upon 426, Codex uses POST at once. That is also the way through a proxy that drops the upgrade. */
+static void open_socket(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    static const char wanted[] = "websocket";
+    const struct bytes upgrade = api_header(event->http, "Upgrade");
+    const bool is_wanted =
+        upgrade.length == strlen(wanted) && strncasecmp((const char *)upgrade.data, wanted, upgrade.length) == 0;
+    if (!is_wanted || !bytes_is(api_header(event->http, "Sec-WebSocket-Version"), "13") ||
+        api_header(event->http, "Sec-WebSocket-Key").length == 0) {
+        struct openai_error error;
+        openai_fail(&error, 426, "upgrade_required", NULL,
+                    "Use POST, or open a WebSocket of version 13 over HTTP/1.1.");
+        replies_refuse(router, event, call, &error);
+        return;
+    }
+    struct router_action *action = actions_open(router->actions, ROUTER_ANSWER, event->target);
+    action->http_status = 101;
+    action->tenant = load_u64le(call->caller.tenant->secret.data);
+}
+
+static const struct endpoint *endpoint_of_dialect(const struct api_http *http, const struct dialect_endpoint *own)
+{
+    static const struct endpoint socket = {.method = "GET", .answer = open_socket, .needs_key = true};
+    return own->takes_socket && bytes_is(http->method, "GET") ? &socket : &tasks[own->task];
+}
+
 static const struct endpoint *find_endpoint(const struct api_http *http, struct bytes path)
 {
     static const struct endpoint home = {.path = "/", .method = "GET", .answer = console_home, .is_console = true};
@@ -282,7 +308,8 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     }
     call->endpoint = dialects_match(path, &call->rest);
     call->dialect = call->endpoint != NULL ? call->endpoint->dialect : dialects_guess(http, path);
-    const struct endpoint *endpoint = call->endpoint != NULL ? &tasks[call->endpoint->task] : find_endpoint(http, path);
+    const struct endpoint *endpoint =
+        call->endpoint != NULL ? endpoint_of_dialect(http, call->endpoint) : find_endpoint(http, path);
     if (endpoint == NULL) {
         return openai_fail(error, 404, "unknown_url", NULL, "Unknown request URL: %.*s %.*s.",
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
@@ -301,6 +328,11 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     if (post && !takes_form && call->dialect->read_head == NULL && !is_json(http->content_type)) {
         return openai_fail(error, 415, "unsupported_content_type", NULL,
                            "Unsupported Content-Type: the body must be application/json.");
+    }
+    const struct bytes encoding = post ? api_header(http, "Content-Encoding") : (struct bytes){0};
+    if (encoding.length > 0 && !bytes_is(encoding, "identity")) {
+        return openai_fail(error, 415, "unsupported_content_type", NULL,
+                           "Compressed bodies are not supported: send the request without Content-Encoding.");
     }
     if (call->endpoint == NULL) {
         call->rest = bytes_of(path.data + strlen(endpoint->path), path.length - strlen(endpoint->path));

@@ -94,13 +94,8 @@ bool kserve_read_head(const struct api_http *http, struct bytes model, struct di
                       struct openai_error *error)
 {
     const struct bytes length = api_header(http, KSERVE_JSON_LENGTH_HEADER);
-    const struct bytes encoding = api_header(http, "Content-Encoding");
     if (!api_unescape(model, head->model, sizeof(head->model)) || !utf8_valid(bytes_of_text(head->model))) {
         return openai_fail(error, 404, "model_not_found", NULL, "The path does not have a valid model name.");
-    }
-    if (encoding.length > 0 && !bytes_equal(encoding, BYTES_LITERAL("identity"))) {
-        return openai_fail(error, 415, "unsupported_content_type", NULL,
-                           "Compressed bodies are not supported: send the request without Content-Encoding.");
     }
     head->json_bytes = 0;
     for (size_t i = 0; i < length.length; i++) {

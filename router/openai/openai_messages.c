@@ -504,3 +504,29 @@ bool openai_context_build(struct openai_request *request, struct openai_error *e
     }
     return add_kwargs(json_get(request->root, "chat_template_kwargs"), request->context, error);
 }
+
+/* A question joins a text of the user's, since some templates refuse two such messages in a row. */
+struct json *openai_context_of(const struct openai_request *request, size_t prompt)
+{
+    if (request->questions == NULL) {
+        return json_share(request->context);
+    }
+    const struct json *shared = json_get(request->context, "messages"), *last = json_at(shared, json_count(shared) - 1);
+    const bool joins =
+        message_is(last, "user") && json_kind(json_get(last, "content")) == JSON_STRING && request->images.count == 0;
+    struct json *context = message_copy(request->context, NULL), *messages = json_new_array();
+    for (size_t i = 0; i + joins < json_count(shared); i++) {
+        json_push(messages, json_share(json_at(shared, i)));
+    }
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    if (joins) {
+        message_write_text(&text, last);
+        buf_append_text(&text, "\n\n");
+    }
+    buf_append_bytes(&text, request->prompts[prompt].text);
+    json_push(messages, message_new("user", buf_bytes(&text)));
+    buf_free(&text);
+    message_put(context, "messages", messages);
+    return context;
+}

@@ -388,6 +388,7 @@ void openai_request_free(struct openai_request *request)
     buf_free(&request->passed.audio);
     json_free(request->passed.fields);
     mem_free(request->prompts);
+    json_free(request->questions);
     openai_tools_free(&request->tools);
     openai_ignored_free(&request->ignored);
     openai_images_free(&request->images);

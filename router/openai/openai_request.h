@@ -113,6 +113,7 @@ struct openai_request {
     struct json *original; /* that of another API, from which the body was made; NULL: it is the client's own */
     bool wants_thoughts;   /* also in a sealed form, which the client can send back */
     enum openai_thoughts thoughts;
+    bool summarizes;           /* it asks for a compaction: router/openai/openai_summary */
     bool only_count;           /* of the ids, */
     const char *count_object;  /* as an object of this name; NULL: of none */
     struct json *context;      /* chat: what the template sees: {"messages": [...], "tools", chat_template_kwargs...} */
@@ -130,8 +131,11 @@ struct openai_request {
     bool has_old_model; /* added below format level 8: calls of an unknown format are still returned as text */
     struct bytes model;
     const struct json *other_models; /* names: who may answer instead, the first one first; NULL: nobody */
-    struct openai_prompt *prompts;   /* [prompts_count]; a chat has none, and one prompt all the same */
+    struct openai_prompt *prompts;   /* [prompts_count]; most chats have none, and one prompt all the same */
     size_t prompts_count;
+    struct json
+        *questions;      /* of a chat with prompts: their texts, each of which follows the same messages; else NULL */
+    size_t shared_bytes; /* with those: of the messages */
     struct bytes suffix; /* completion: what follows the answer; empty: nothing */
     uint32_t n;          /* answers to each prompt */
     uint32_t best_of;    /* made, of which the n best are answered */
@@ -206,6 +210,8 @@ bool openai_read_documents(struct openai_request *request, const char *name, con
                            struct openai_error *error);
 /* request->context from the body: the messages, and what else the template may see. Tools are read already. */
 bool openai_context_build(struct openai_request *request, struct openai_error *error);
+/* The context for one of the request's prompts, which ends with its question if it has one. The caller frees it. */
+struct json *openai_context_of(const struct openai_request *request, size_t prompt);
 /* It means the same to a model with another tokenizer. */
 bool openai_request_is_portable(const struct openai_request *asked);
 

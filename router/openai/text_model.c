@@ -501,7 +501,10 @@ bool text_model_encode_marked(const struct text_model *text, const struct openai
     bool ok;
     (void)openai_prompt_param(request, prompt, param);
     if (request->kind == OPENAI_CHAT) {
-        ok = encode_chat(text, request, wall_s, out, marked, error);
+        struct openai_request one = *request;
+        one.context = openai_context_of(request, prompt);
+        ok = encode_chat(text, &one, wall_s, out, marked, error);
+        json_free(one.context);
     } else if (lead != NULL) {
         struct error why = {0};
         const enum status status = openai_pipeline_encode(text->tokenizer, lead->text, request->prompts[prompt].text,

@@ -32,7 +32,7 @@ void next_turns_free(struct next_turns *turns)
 bool next_turn_is_likely(const struct openai_request *request, size_t body_bytes)
 {
     return request->kind == OPENAI_CHAT && request->add_generation_prompt && !request->continue_final_message &&
-           body_bytes >= NEXT_TURN_BODY_BYTES_MIN;
+           !request->summarizes && request->prompts_count == 0 && body_bytes >= NEXT_TURN_BODY_BYTES_MIN;
 }
 
 struct next_turn *next_turns_add(struct next_turns *turns, struct stream *stream)

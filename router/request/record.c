@@ -16,8 +16,8 @@ static bool is_wanted(const struct request *request)
 {
     const struct openai_request *asked = &request->asked;
     return asked->stream && request->endpoint->is_resumable && !asked->echo && !asked->only_scores &&
-           !asked->images.are_shown && request->path->may_change_router && openai_request_prompts(asked) == 1 &&
-           asked->best_of == asked->n && asked->n <= EVENT_IDS_CHOICES_MAX;
+           !asked->summarizes && !asked->images.are_shown && request->path->may_change_router &&
+           openai_request_prompts(asked) == 1 && asked->best_of == asked->n && asked->n <= EVENT_IDS_CHOICES_MAX;
 }
 
 /* 1 + what its client was told of the prompt's cached tokens; 0: nothing yet. */

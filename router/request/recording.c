@@ -31,7 +31,8 @@ void recording_take(const struct request *request, const struct view *view, stru
     const struct openai_request *asked = &request->asked;
     const struct proto_view_tenant *tenant = map_get(&view->tenants, bytes_of_text(request->access.tenant));
     if (tenant == NULL || tenant->record_s == 0 || request->is_internal || request->shared.wants_no_copy ||
-        asked->only_scores || request->has_media || request->body_bytes > RECORDING_BODY_BYTES_MAX) {
+        asked->only_scores || asked->questions != NULL || request->has_media ||
+        request->body_bytes > RECORDING_BODY_BYTES_MAX) {
         return;
     }
     if (awaits_answer(asked)) {

@@ -165,6 +165,15 @@ void request_settle_answer(struct request *request)
     text_model_add_ends(request->words, &request->asked);
 }
 
+static size_t count_common(const struct ids *first, const struct ids *other)
+{
+    size_t count = 0;
+    while (count < first->count && count + 1 < other->count && first->data[count] == other->data[count]) {
+        count++;
+    }
+    return count;
+}
+
 void request_open(struct request *request, struct ids *prompts)
 {
     const size_t prompts_count = openai_request_prompts(&request->asked), candidates = request->asked.best_of;
@@ -173,7 +182,10 @@ void request_open(struct request *request, struct ids *prompts)
     for (size_t i = 0; i < request->streams_count; i++) {
         struct ids *prompt = &prompts[i / candidates];
         const bool last = i % candidates == candidates - 1;
+        const size_t shared =
+            i > 0 && request->asked.questions != NULL ? count_common(&request->streams[0]->ids, prompt) : 0;
         request->streams[i] = stream_new(request, i, prompt, last);
+        request->streams[i]->usage.shared_ids = shared;
     }
 }
 
@@ -185,12 +197,11 @@ struct openai_usage request_usage(const struct request *request)
     for (size_t i = 0; i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % candidates == 0) { /* a prompt counts once */
-            const uint64_t cached = stream->usage.prompt_known
-                                        ? stream->usage.prompt_cached
-                                        : MIN_OF(stream->cached_tokens, stream_input_tokens(stream));
+            const uint64_t cached = stream->usage.prompt_known ? stream->usage.prompt_cached
+                                                               : stream_billed_cached(stream, stream->cached_tokens);
             const uint64_t pinned = stream->usage.pinned_tokens;
             const uint64_t pinned_long = MIN_OF(pinned, openai_pins_long_tokens(&request->pins.prefixes));
-            usage.prompt_tokens += stream_input_tokens(stream);
+            usage.prompt_tokens += stream_billed_tokens(stream);
             usage.cached_tokens += cached;
             usage.written_tokens += pinned - MIN_OF(cached, pinned);
             usage.written_long_tokens += pinned_long - MIN_OF(cached, pinned_long);

@@ -176,6 +176,14 @@ static inline bool request_takes_parts(const struct request *request)
            (request->asked.scores > 0 && request->answer.dialect->scores_per_text);
 }
 
+/* One more of its streams may enter the queue. A decision's later questions wait until the first has filled the prefix cache. */
+static inline bool request_has_next_stream(const struct request *request)
+{
+    const bool awaits_first = request->asked.questions != NULL && request->streams_entered > 0 &&
+                              request->streams_open == request->streams_count;
+    return request->streams_entered < request->streams_count && !awaits_first;
+}
+
 /* Tokens of all prompts and candidates. */
 struct openai_usage request_usage(const struct request *request);
 /* The choices to answer, in their order: of each prompt's candidates the n best, by the mean of their

@@ -629,3 +629,23 @@ const char *stream_ended_by_ids(const struct stream *stream)
     }
     return made >= stream->max_tokens ? "length" : NULL;
 }
+
+/* A passed prompt has stand-ins for its IDs, so their share stands for that of its tokens. */
+uint64_t stream_billed_tokens(const struct stream *stream)
+{
+    const uint64_t input = stream_input_tokens(stream), own_ids = stream->prompt_tokens - stream->usage.shared_ids;
+    if (stream->usage.shared_ids == 0) {
+        return input;
+    }
+    if (stream_body(stream) == NULL) {
+        return own_ids;
+    }
+    const uint64_t counted = stream->usage.counted_input > 0 ? stream->usage.counted_input : input;
+    return input - MIN_OF(input, counted - counted * own_ids / stream->prompt_tokens);
+}
+
+uint64_t stream_billed_cached(const struct stream *stream, uint64_t cached_tokens)
+{
+    const uint64_t input = stream_input_tokens(stream), free_tokens = input - stream_billed_tokens(stream);
+    return MAX_OF(MIN_OF(cached_tokens, input), free_tokens) - free_tokens;
+}

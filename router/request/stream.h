@@ -215,6 +215,10 @@ void stream_find_flaws(struct stream *stream);
 uint64_t stream_new_tokens(const struct stream *stream);
 /* Its prompt as it is billed: prompt_tokens has only one position for each image. */
 uint64_t stream_input_tokens(const struct stream *stream);
+/* Of those, the ones that bills and limits count: all but the input that a decision's first question has paid for. */
+uint64_t stream_billed_tokens(const struct stream *stream);
+uint64_t stream_billed_cached(const struct stream *stream,
+                              uint64_t cached_tokens);            /* the part of them that was cached */
 struct passed_body *stream_body(const struct stream *stream);     /* NULL: it is not passed */
 bool stream_can(const struct stream *stream, unsigned abilities); /* any of them */
 /* Whether failover_decide lets it go on elsewhere. */

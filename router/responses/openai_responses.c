@@ -2,12 +2,13 @@
 #include "router/responses/openai_responses.h"
 
 #include "base/check.h"
+#include "router/openai/openai_summary.h"
 #include "router/openai/openai_values.h"
 #include "router/responses/openai_responses_input.h"
 #include "router/responses/openai_responses_offer.h"
 
 static openai_field_write write_limit, write_text, write_include;
-static openai_field_write nothing_kept, not_in_background, write_top;
+static openai_field_write nothing_kept, not_in_background, write_top, write_generate;
 
 static const struct openai_translated fields[] = {
     {"input", openai_pass_over}, /* with the instructions: openai_responses_messages */
@@ -17,7 +18,7 @@ static const struct openai_translated fields[] = {
     {"conversation", nothing_kept},       {"prompt", nothing_kept},           {"background", not_in_background},
     {"top_logprobs", write_top},          {"store", openai_pass_over}, /* by responses_stored */
     {"truncation", openai_pass_over}, /* the answer says "disabled": what is too long is refused */
-    {"max_tool_calls", openai_pass_over},
+    {"max_tool_calls", openai_pass_over}, {"generate", write_generate},
 };
 
 /* A chat's own names for the above, and what only a chat has. */
@@ -72,6 +73,9 @@ bool openai_responses_begin(struct openai_request *request, struct openai_error 
         return false;
     }
     openai_put(chat, "messages", messages);
+    if (request->summarizes) {
+        openai_summary_ask(request, (struct bytes){0});
+    }
     return true;
 }
 
@@ -83,12 +87,13 @@ bool openai_responses_begin_count(struct openai_request *request, struct openai_
     return openai_responses_begin(request, error);
 }
 
-bool openai_responses_refuse_compact(struct openai_request *request, struct openai_error *error)
+bool openai_responses_begin_compact(struct openai_request *request, struct openai_error *error)
 {
-    (void)request;
-    return openai_fail(error, 400, "unsupported_parameter", NULL,
-                       "/v1/responses/compact is not supported: only the vendor's models read its result. Ask "
-                       "/v1/responses for a summary of the conversation instead.");
+    request->summarizes = true;
+    return openai_responses_begin(request, error) &&
+           (!json_bool(json_get(request->root, "stream"), false) ||
+            openai_unsupported(error, "stream",
+                               "is not supported here: end the input of /v1/responses with a 'compaction_trigger'"));
 }
 
 /* ---- fields */
@@ -113,6 +118,15 @@ static bool not_in_background(struct openai_request *request, const char *name, 
            openai_unsupported(error, name, "is not supported: stream the response, or use /v1/batches");
 }
 
+/* False only warms the prefix cache. */
+static bool write_generate(struct openai_request *request, const char *name, const struct json *value,
+                           struct json *chat, struct openai_error *error)
+{
+    (void)chat;
+    request->only_scores = !json_bool(value, true);
+    return openai_read_bool(&(bool){false}, name, value, error);
+}
+
 /* Whoever wants the likeliest tokens wants to see them, with `include` or without. */
 static bool write_top(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
                       struct openai_error *error)
@@ -129,12 +143,13 @@ static bool write_top(struct openai_request *request, const char *name, const st
 static bool write_limit(struct openai_request *request, const char *name, const struct json *value, struct json *chat,
                         struct openai_error *error)
 {
-    (void)request;
     int64_t number;
     if (!openai_read_integer(&number, 1, UINT32_MAX, name, value, error)) {
         return false;
     }
-    openai_put(chat, "max_completion_tokens", json_share(value));
+    if (json_bool(json_get(request->original, "generate"), true)) {
+        openai_put(chat, "max_completion_tokens", json_share(value));
+    }
     return true;
 }
 

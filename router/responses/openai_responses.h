@@ -18,7 +18,7 @@
 bool openai_responses_begin(struct openai_request *request, struct openai_error *error);
 /* Of /v1/responses/input_tokens: the same body, and no answer but the length of its prompt. */
 openai_translator openai_responses_begin_count;
-openai_translator openai_responses_refuse_compact;
+openai_translator openai_responses_begin_compact; /* of /v1/responses/compact */
 
 extern const struct openai_translation openai_responses;
 

@@ -8,9 +8,11 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/openai/answer/openai_answer.h"
+#include "router/openai/openai_summary.h"
 #include "router/openai/openai_translate.h"
+#include "router/responses/openai_responses_input.h"
 
-enum { TEXT_BYTES_MAX = 64 << 20 };
+enum { TEXT_BYTES_MAX = 64 << 20, PROGRESS_PARTS = 32 /* of a summary, between two events */ };
 
 struct responses *responses_new(const struct openai_request *asked)
 {
@@ -140,7 +142,7 @@ void responses_write_repeated(const struct openai_request *asked, struct buf *ou
     json_end(&json);
 }
 
-static void write_usage(struct buf *out, const struct openai_usage *usage)
+void responses_write_usage(struct buf *out, const struct openai_usage *usage)
 {
     buf_printf(out,
                "{\"input_tokens\":%" PRIu64 ",\"input_tokens_details\":{\"cached_tokens\":%" PRIu64
@@ -152,7 +154,7 @@ static void write_usage(struct buf *out, const struct openai_usage *usage)
 
 /* usage, error: NULL where there is none. */
 static void write_response(struct buf *out, struct responses *responses, const struct openai_answer *answer,
-                           const char *status, const struct openai_usage *usage, const struct openai_error *error)
+                           const char *status, const struct openai_usage *usage, const char *error)
 {
     const struct openai_sampling *sampling = &responses->asked->sampling;
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
@@ -171,14 +173,14 @@ static void write_response(struct buf *out, struct responses *responses, const s
     buf_append_bytes(out, buf_bytes(&responses->output));
     json_end(&json);
     if (usage != NULL) {
-        write_usage(json_add_raw(&json, "usage"), usage);
+        responses_write_usage(json_add_raw(&json, "usage"), usage);
     } else {
         json_add_null(&json, "usage");
     }
     if (error != NULL) {
         json_begin_object(&json, "error");
         json_add_text(&json, "code", "server_error");
-        json_add_text(&json, "message", error->message);
+        json_add_text(&json, "message", error);
         json_end(&json);
     } else {
         json_add_null(&json, "error");
@@ -209,7 +211,8 @@ static const char *random_part(const struct openai_answer *answer)
 /* Of the answer's random part and the item's number, so that a resumed stream goes on with the same. */
 static void write_item_id(struct buf *out, const struct responses *responses, const struct openai_answer *answer)
 {
-    const char *kind = responses->kind == PART_CONTENT     ? "msg"
+    const char *kind = responses->asked->summarizes        ? "cmp"
+                       : responses->kind == PART_CONTENT   ? "msg"
                        : responses->kind == PART_REASONING ? "rs"
                        : responses->tool != NULL           ? responses->tool->id
                                                            : "fc";
@@ -275,6 +278,13 @@ static void write_item(struct buf *out, const struct responses *responses, const
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     json_begin_object(&json, NULL);
     write_item_id(json_add_raw(&json, "id"), responses, answer);
+    if (responses->asked->summarizes) {
+        json_add_text(&json, "type", "compaction");
+        openai_write_thought(json_add_raw(&json, "encrypted_content"),
+                             is_new ? BYTES_LITERAL("") : buf_bytes(&responses->text));
+        json_end(&json);
+        return;
+    }
     json_add_text(&json, "status", status);
     if (responses->kind == PART_CALL && responses->tool != NULL) {
         write_tool_call(&json, responses, answer, is_new);
@@ -313,7 +323,7 @@ static void end_event(struct buf *events)
 
 static void write_response_event(struct buf *events, struct responses *responses, const struct openai_answer *answer,
                                  const char *type, const char *status, const struct openai_usage *usage,
-                                 const struct openai_error *error)
+                                 const char *error)
 {
     begin_event(events, responses, type);
     buf_append_text(events, ",\"response\":");
@@ -446,6 +456,34 @@ static void close_item(struct responses *responses, const struct openai_answer *
     responses->open = false;
 }
 
+/* The one item of a compaction is told when it is whole. Until then, events only show that the model works. */
+static void add_to_summary(struct responses *responses, const struct openai_answer *answer, struct bytes text,
+                           struct buf *events)
+{
+    responses->items = 1;
+    buf_append_bytes(&responses->text, text);
+    if (events != NULL && responses->parts++ % PROGRESS_PARTS == 0) {
+        begin_event(events, responses, "compaction.compacting");
+        buf_append_text(events, ",\"output_index\":0,\"item_id\":");
+        write_item_id(events, responses, answer);
+        end_event(events);
+    }
+}
+
+static void finish_summary(struct responses *responses, const struct openai_answer *answer, const char *finish,
+                           struct buf *events)
+{
+    responses->fault = openai_summary_fault(buf_bytes(&responses->text), finish);
+    if (responses->fault != NULL || responses->output.length > 0) {
+        return;
+    }
+    if (events != NULL) {
+        write_item_event(events, responses, answer, "output_item.added", "in_progress", true);
+        write_item_event(events, responses, answer, "output_item.done", "completed", false);
+    }
+    write_item(&responses->output, responses, answer, "completed", false);
+}
+
 void responses_begin(struct responses *responses, const struct openai_answer *answer, struct buf *events)
 {
     if (events != NULL) {
@@ -459,6 +497,10 @@ void responses_part(struct responses *responses, const struct openai_answer *ans
 {
     if (kind != PART_CONTENT && scores != NULL) {
         logprobs_drop(scores);
+    }
+    if (responses->asked->summarizes) {
+        add_to_summary(responses, answer, kind == PART_CONTENT ? text : (struct bytes){0}, events);
+        return;
     }
     if (kind == PART_REASONING && answer->hides_thoughts) {
         return;
@@ -497,6 +539,10 @@ void responses_finish(struct responses *responses, const struct openai_answer *a
     if (responses->asked->only_scores) { /* it has only warmed the cache */
         return;
     }
+    if (responses->asked->summarizes) {
+        finish_summary(responses, answer, finish, events);
+        return;
+    }
     if (responses->items == 0) { /* an answer without a word is an empty text */
         open_item(responses, answer, PART_CONTENT, 0, (struct bytes){0}, events);
     }
@@ -504,21 +550,50 @@ void responses_finish(struct responses *responses, const struct openai_answer *a
     close_item(responses, answer, events);
 }
 
+static const char *outcome_of(const struct responses *responses)
+{
+    if (responses->fault != NULL) {
+        return "failed";
+    }
+    return responses->cut ? "incomplete" : "completed";
+}
+
 void responses_write_end(struct responses *responses, const struct openai_answer *answer,
                          const struct openai_usage *usage, struct buf *events)
 {
-    const char *how = responses->cut ? "incomplete" : "completed";
-    write_response_event(events, responses, answer, how, how, usage, NULL);
+    const char *how = outcome_of(responses);
+    write_response_event(events, responses, answer, how, how, usage, responses->fault);
 }
 
 void responses_write_whole(struct responses *responses, const struct openai_answer *answer,
                            const struct openai_usage *usage, struct buf *out)
 {
-    write_response(out, responses, answer, responses->cut ? "incomplete" : "completed", usage, NULL);
+    write_response(out, responses, answer, outcome_of(responses), usage, responses->fault);
+}
+
+void responses_write_compacted(struct responses *responses, const struct openai_answer *answer,
+                               const struct openai_usage *usage, struct buf *out)
+{
+    const struct json *input = json_get(responses->asked->original, "input");
+    struct json_writer json = json_writer_of(out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    json_add_text(&json, "id", answer->id);
+    json_add_text(&json, "object", "response.compaction");
+    json_add_count(&json, "created_at", answer->created_s);
+    json_begin_array(&json, "output");
+    for (size_t i = 0; i < json_count(input); i++) {
+        if (responses_is_instruction(json_at(input, i))) {
+            json_write_value(json_add_raw(&json, NULL), json_at(input, i));
+        }
+    }
+    buf_append_bytes(json_add_raw(&json, NULL), buf_bytes(&responses->output));
+    json_end(&json);
+    responses_write_usage(json_add_raw(&json, "usage"), usage);
+    json_end(&json);
 }
 
 void responses_write_failed(struct responses *responses, const struct openai_answer *answer,
                             const struct openai_error *error, struct buf *events)
 {
-    write_response_event(events, responses, answer, "failed", "failed", NULL, error);
+    write_response_event(events, responses, answer, "failed", "failed", NULL, error->message);
 }

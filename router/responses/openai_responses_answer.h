@@ -41,6 +41,8 @@ struct responses {
     struct buf scores;                 /* of the text's tokens, as JSON, with commas between them */
     struct buf output;                 /* the items that are done, as JSON, with commas between them */
     bool cut;                          /* the answer ended by max_output_tokens */
+    size_t parts;                      /* of a compaction: so many have come */
+    const char *fault;                 /* likewise: why it has no summary; NULL: it has one */
 };
 
 struct responses *responses_new(const struct openai_request *asked);
@@ -62,6 +64,10 @@ void responses_write_end(struct responses *responses, const struct openai_answer
                          const struct openai_usage *usage, struct buf *events);
 void responses_write_whole(struct responses *responses, const struct openai_answer *answer,
                            const struct openai_usage *usage, struct buf *out);
+/* That of /v1/responses/compact, which has no fault: the input's instructions, and the summary. */
+void responses_write_compacted(struct responses *responses, const struct openai_answer *answer,
+                               const struct openai_usage *usage, struct buf *out);
+void responses_write_usage(struct buf *out, const struct openai_usage *usage);
 /* After the head was sent: the last event. */
 void responses_write_failed(struct responses *responses, const struct openai_answer *answer,
                             const struct openai_error *error, struct buf *events);

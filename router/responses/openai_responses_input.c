@@ -17,6 +17,7 @@ struct conversation {
     struct json *calls;   /* of it; NULL: none yet */
     bool has_text;        /* it has */
     size_t earlier_items; /* as in struct openai_stored */
+    bool summarizes;      /* the last item asks for a compaction */
     struct openai_ignored *ignored;
     struct openai_images *images;
     struct openai_error *error;
@@ -57,11 +58,10 @@ static struct json *assistant(struct conversation *it)
 /* The text of a content part; NULL: *error says why not. */
 static const struct json *text_of_part(struct conversation *it, const struct json *part, const char *at)
 {
-    static const char *const types[][2] = {{"input_text", "text"},
-                                           {"output_text", "text"},
-                                           {"text", "text"},
-                                           {"reasoning_text", "text"},
-                                           {"refusal", "refusal"}};
+    static const char *const types[][2] = {
+        {"input_text", "text"}, {"output_text", "text"},
+        {"text", "text"},       {"reasoning_text", "text"},
+        {"refusal", "refusal"}, {"encrypted_content", "encrypted_content"}}; /* plain text, between agents */
     char param[OPENAI_PARAM_MAX];
     const struct json *type = json_get(part, "type");
     if (json_kind(part) != JSON_OBJECT) {
@@ -88,6 +88,16 @@ static const struct json *text_of_part(struct conversation *it, const struct jso
     return NULL;
 }
 
+struct json *responses_json_as_text(const struct json *value)
+{
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    json_write_value(&text, value);
+    struct json *made = json_new_text(buf_bytes(&text));
+    buf_free(&text);
+    return made;
+}
+
 /* The same as a value of its own, or the note for a part that is not text. */
 static struct json *take_part(struct conversation *it, const struct json *message, const struct json *part,
                               const char *at)
@@ -96,6 +106,9 @@ static struct json *take_part(struct conversation *it, const struct json *messag
     if (json_is_string(json_get(part, "type"), "input_image") &&
         (message_is(message, "user") || message_is(message, "tool"))) {
         return openai_images_add(it->images, part, at, message_is(message, "tool"), it->error);
+    }
+    if (json_is_string(json_get(part, "type"), "input_json")) {
+        return responses_json_as_text(json_get(part, "data"));
     }
     for (size_t i = 0; i < COUNT_OF(unread) && message_is(message, "tool"); i++) {
         if (json_is_string(json_get(part, "type"), unread[i])) {
@@ -352,6 +365,40 @@ static bool add_thought(struct conversation *it, const struct json *item, const 
     return true;
 }
 
+/* A task or a report that another agent has written. */
+static bool add_agents_text(struct conversation *it, const struct json *item, const char *at)
+{
+    char param[OPENAI_PARAM_MAX - 32];
+    (void)snprintf(param, sizeof(param), "%s.content", at);
+    return put_content(it, add_message(it, "user"), "content", json_get(item, "content"), param);
+}
+
+static bool add_trigger(struct conversation *it, const struct json *item, const char *at)
+{
+    (void)item, (void)at;
+    it->summarizes = true;
+    return true;
+}
+
+static bool add_summary(struct conversation *it, const struct json *item, const char *at)
+{
+    if (json_kind(json_get(item, "encrypted_content")) == JSON_NULL) { /* it only marks where a client has compacted */
+        return add_nothing(it, item, at);
+    }
+    struct json *summary = openai_read_thought(json_get(item, "encrypted_content"));
+    if (summary == NULL) {
+        return refuse(it, item, at);
+    }
+    struct buf text;
+    buf_init(&text, JSON_LENGTH_MAX);
+    buf_append_text(&text, "The conversation so far was replaced by this summary of it. Go on from there.\n\n");
+    buf_append_bytes(&text, json_string(summary));
+    openai_put(add_message(it, "user"), "content", json_new_text(buf_bytes(&text)));
+    buf_free(&text);
+    json_free(summary);
+    return true;
+}
+
 static bool add_item(struct conversation *it, const struct json *item, size_t index)
 {
     static const struct {
@@ -367,8 +414,11 @@ static bool add_item(struct conversation *it, const struct json *item, size_t in
                  {"configuration_update", add_nothing},
                  {"reasoning_deadline", add_nothing},
                  {"current_time_reminder", add_nothing},
-                 {"compaction", refuse},
-                 {"compaction_trigger", refuse},
+                 {"agent_message", add_agents_text},
+                 {"compaction", add_summary},
+                 {"compaction_summary", add_summary},
+                 {"context_compaction", add_summary},
+                 {"compaction_trigger", add_trigger},
                  {"program", refuse},
                  {"program_output", refuse}};
     char at[32], param[OPENAI_PARAM_MAX];
@@ -410,6 +460,24 @@ static bool add_item(struct conversation *it, const struct json *item, size_t in
                        json_text(type) != NULL ? json_text(type) : openai_kind_name(type));
 }
 
+bool responses_is_instruction(const struct json *item)
+{
+    return message_is(item, "system") || message_is(item, "developer");
+}
+
+/* Where a trigger is followed by its answer, as after previous_response_id: how many items that answer replaces. */
+static size_t count_summarized(const struct json *input)
+{
+    size_t count = 0;
+    for (size_t i = 1; i < json_count(input); i++) {
+        count = json_is_string(json_get(json_at(input, i - 1), "type"), "compaction_trigger") &&
+                        json_is_string(json_get(json_at(input, i), "type"), "compaction")
+                    ? i
+                    : count;
+    }
+    return count;
+}
+
 static bool add_all(struct conversation *it, const struct json *body)
 {
     const struct json *instructions = json_get(body, "instructions"), *input = json_get(body, "input");
@@ -429,8 +497,11 @@ static bool add_all(struct conversation *it, const struct json *body)
     if (json_kind(input) != JSON_ARRAY) {
         return openai_wrong_type(it->error, "input", "a string or an array of items", openai_kind_name(input));
     }
+    const size_t summarized = count_summarized(input);
     for (size_t i = 0; i < json_count(input); i++) {
-        if (!add_item(it, json_at(input, i), i)) {
+        const bool counts = i >= summarized || responses_is_instruction(json_at(input, i));
+        it->summarizes = false;
+        if (counts && !add_item(it, json_at(input, i), i)) {
             return false;
         }
     }
@@ -446,6 +517,7 @@ struct json *openai_responses_messages(struct openai_request *request, struct op
                               .error = error};
     const bool is_read = add_all(&it, request->original);
     end_turn(&it);
+    request->summarizes |= it.summarizes;
     if (!is_read) {
         json_free(it.messages);
         return NULL;

@@ -12,6 +12,8 @@
 
 /* Of the original body's `instructions` and `input`; images join the request's. NULL: *error says why not. */
 struct json *openai_responses_messages(struct openai_request *request, struct openai_error *error);
-bool responses_is_reference(const struct json *item); /* to an item of a stored response */
+bool responses_is_reference(const struct json *item);   /* to an item of a stored response */
+bool responses_is_instruction(const struct json *item); /* a compaction leaves these in place */
+struct json *responses_json_as_text(const struct json *value);
 
 #endif

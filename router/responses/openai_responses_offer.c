@@ -17,8 +17,8 @@
 
 bool responses_is_hosted(const struct json *object)
 {
-    static const char *const begins[] = {
-        "web_search", "file_search", "code_interpreter", "image_generation", "mcp", "computer", "clock", "video_"};
+    static const char *const begins[] = {"web_search", "file_search", "code_interpreter", "image_generation", "mcp",
+                                         "computer",   "clock",       "video_",           "multi_agent"};
     const struct bytes type = json_string(json_get(object, "type"));
     const struct json *where = json_get(json_get(object, "environment"), "type");
     if (bytes_starts_with(type, BYTES_LITERAL("tool_search"))) {

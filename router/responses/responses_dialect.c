@@ -3,9 +3,12 @@
 
 #include "base/check.h"
 #include "router/openai/answer/openai_dialect.h"
+#include "router/responses/decisions.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
 #include "router/responses/responses_stored.h"
+
+static dialect_writer write_compacted;
 
 static const struct dialect_endpoint endpoints[] = {
     {.path = "/v1/responses",
@@ -14,6 +17,7 @@ static const struct dialect_endpoint endpoints[] = {
      .translate = openai_responses_begin,
      .read = responses_stored_read,
      .id_prefix = "resp_",
+     .takes_socket = true,
      .is_resumable = true,
      .record_kind = 5},
     {.path = "/v1/responses/input_tokens",
@@ -25,8 +29,16 @@ static const struct dialect_endpoint endpoints[] = {
     {.path = "/v1/responses/compact",
      .dialect = &responses_dialect,
      .kind = OPENAI_CHAT,
-     .translate = openai_responses_refuse_compact,
+     .translate = openai_responses_begin_compact,
+     .read = responses_stored_read_compact,
+     .write = write_compacted,
      .id_prefix = "resp_"},
+    {.path = "/v1/decisions",
+     .dialect = &openai_dialect, /* it has the input of a response, but none of its events */
+     .kind = OPENAI_CHAT,
+     .translate = decisions_begin,
+     .write = decisions_write,
+     .id_prefix = "dec_"},
 };
 
 static void *open_state(const struct openai_request *asked, const char *request_id)
@@ -68,15 +80,35 @@ static void write_failed(struct buf *events, const struct openai_answer *answer,
     responses_write_failed(answer->state, answer, error, events);
 }
 
+/* The API has no `n`, so there is one choice. */
+static void take_whole(const struct openai_answer *answer, const struct openai_choice *choice)
+{
+    for (size_t i = 0; i < choice->parts->count; i++) {
+        write_part(NULL, answer, choice, &choice->parts->list[i]);
+    }
+    write_finish(NULL, answer, choice);
+}
+
 static void write_whole(struct buf *out, const struct openai_answer *answer, const struct openai_choice *choices,
                         size_t count, const struct openai_usage *usage)
 {
-    (void)count; /* the API has no `n` */
-    for (size_t i = 0; i < choices->parts->count; i++) {
-        write_part(NULL, answer, choices, &choices->parts->list[i]);
-    }
-    write_finish(NULL, answer, choices);
+    (void)count;
+    take_whole(answer, choices);
     responses_write_whole(answer->state, answer, usage, out);
+}
+
+static const char *write_compacted(struct buf *out, struct buf *headers, const struct openai_answer *answer,
+                                   const struct dialect_result *result)
+{
+    struct responses *responses = answer->state;
+    (void)headers;
+    take_whole(answer, result->choices);
+    if (responses->fault != NULL) {
+        openai_fail(result->failure, 500, "compaction_failed", NULL, "%s", responses->fault);
+    } else {
+        responses_write_compacted(responses, answer, result->usage, out);
+    }
+    return "application/json";
 }
 
 static void write_stored(struct buf *items, struct buf *whole, const struct openai_answer *answer, const char *finish,

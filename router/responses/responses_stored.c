@@ -152,3 +152,9 @@ bool responses_stored_read_count(struct openai_request *request, const struct di
 {
     return read_with(openai_responses_begin_count, request, head, body, error);
 }
+
+bool responses_stored_read_compact(struct openai_request *request, const struct dialect_head *head, struct bytes body,
+                                   struct openai_error *error)
+{
+    return read_with(openai_responses_begin_compact, request, head, body, error);
+}

@@ -7,6 +7,6 @@
 
 #include "router/openai/answer/dialect.h"
 
-dialect_reader responses_stored_read, responses_stored_read_count;
+dialect_reader responses_stored_read, responses_stored_read_count, responses_stored_read_compact;
 
 #endif

@@ -1,5 +1,5 @@
 /* router/shell/conn: a client's connection, whichever version of HTTP it speaks: one exchange after the other
- * (conn_http1.c), or many at once (conn_http2.c).
+ * (conn_http1.c), many at once (conn_http2.c), or the turns of a WebSocket (conn_socket.c).
  *
  * It belongs to itself: it ends with its client, with an answer that is the last one, or when it takes too long, and then
  * leaves http's list. What the core wants of an exchange goes to its carrier (exchange.h), which is the connection. */
@@ -33,5 +33,8 @@ struct conn {
 void conn_open(struct http *http, struct tcp *tcp);
 /* … and this is what came behind them. */
 void conn_open_http2(struct http *http, struct wire *wire, struct bytes data);
+/* Answers the request of `exchange` with 101. Both are the caller's still. */
+void conn_open_socket(struct http *http, struct wire *wire, const struct http_request *opening,
+                      struct exchange *exchange);
 
 #endif

@@ -48,6 +48,7 @@ struct conn1 {
 };
 
 static void process(struct conn1 *conn, enum http1_result result);
+static void conn_free(struct conn1 *conn);
 
 static struct conn1 *conn_of(struct exchange *exchange)
 {
@@ -163,6 +164,12 @@ static void skip_body(struct conn1 *conn)
 static void answer_whole(struct exchange *exchange, const struct exchange_answer *answer)
 {
     struct conn1 *conn = conn_of(exchange);
+    if (answer->status == 101) {
+        conn_open_socket(conn->base.http, conn->base.wire, http1_request(conn->http1), exchange);
+        exchange_end(exchange);
+        conn_free(conn);
+        return;
+    }
     if (conn->state == JUDGED || conn->state == BODY) {
         skip_body(conn);
     }

@@ -92,6 +92,7 @@ void http_answer(struct http *http, const struct router_action *action, struct b
     }
     const struct exchange_answer answer = {
         .status = action->http_status, .content_type = action->content_type, .body = body, .headers = headers};
+    exchange->tenant = action->tenant;
     exchange->carrier->answer(exchange, &answer);
 }
 
@@ -189,6 +190,8 @@ enum status http_open(struct shell *shell, struct http **out, struct error *erro
     buf_init(&http->piece, CONN_ANSWER_BYTES_MAX);
     map_init(&http->exchanges, 2 * (size_t)shell->options.connections_max);
     bodies_init(&http->bodies, (uint64_t)shell->options.bodies_mib_max << 20);
+    list_init(&http->conversations.lanes);
+    http->conversations.bytes_max = ((size_t)shell->options.turns_mib << 20) / 12;
     wire_port_init(&http->port, &shell->loop);
     http->open = metrics_gauge(shell->metrics, "shoal_connections", "open HTTP connections", NULL, NULL);
     http->refused = metrics_counter(shell->metrics, "shoal_http_refused_total",

@@ -9,6 +9,7 @@
 #include "net/tls/wire.h"
 #include "router/request/bodies.h"
 #include "router/shell/shell.h"
+#include "router/socket/socket_lanes.h"
 
 struct http {
     struct shell *shell;
@@ -16,9 +17,10 @@ struct http {
     struct wire_port port;
     struct list conns;
     size_t conns_count;
-    size_t calls_count;   /* exchanges over HTTP/2: at most as many as there may be connections */
+    size_t calls_count;   /* exchanges over HTTP/2 and WebSockets: at most as many as there may be connections */
     struct map exchanges; /* by number, those that the core knows of */
     struct bodies bodies;
+    struct conversations conversations;
     uint64_t request_last;
     struct buf piece;     /* on its way to a connection of HTTP/1.1; empty between two writes */
     uint8_t random[1024]; /* for exchanges; each byte is used once */

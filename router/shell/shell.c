@@ -439,7 +439,7 @@ static void open_core(struct shell *shell)
         .bodies_bytes_max = bytes_or(shell->options.requests_mib_max, memory.total / 16),
         .memory_bytes_max = bytes_or(shell->options.requests_memory_mib, memory.total / 2 - turns_bytes),
         .idle_us = (uint64_t)shell->options.idle_s * 1000000,
-        .chains_bytes_max = ((size_t)shell->options.turns_mib << 20) / 4,
+        .chains_bytes_max = ((size_t)shell->options.turns_mib << 20) / 6,
         .quiet_from = (size_t)shell->options.quiet_from,
         .index_bytes_max = (size_t)shell->options.prefix_index_mib << 20,
         .tie_seed = hash_xx64(shell->identity.name, strlen(shell->identity.name), 1),

@@ -363,9 +363,11 @@ void ends_respond(struct router *router, struct request *request)
     struct router_actions *actions = router->actions;
     const struct whole *whole = request->whole;
     const bool in_pieces = whole->body.length > PIECE_BYTES && request_has_client(request);
-    struct openai_error error;
-    if (whole->body.overflow ? !whole_too_large(whole->body.max, &error)
-                             : in_pieces && !room_follow(router, request, &error)) {
+    struct openai_error error = whole->failure;
+    if (whole->body.overflow) {
+        (void)whole_too_large(whole->body.max, &error);
+    }
+    if (error.http_status != 0 || (in_pieces && !room_follow(router, request, &error))) {
         ends_refuse(router, request, &error);
         return;
     }
@@ -466,6 +468,8 @@ void ends_finish(struct router *router, struct stream *stream, const char *reaso
     leave(router, stream);
     if (--request->streams_open == 0) {
         complete(router, request);
+    } else {
+        router_continue(router, request);
     }
 }
 

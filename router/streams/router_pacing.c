@@ -20,8 +20,7 @@ static bool has_unwritten_echoes(const struct request *request)
 void pacing_feed(struct router *router, struct request *request)
 {
     for (size_t count = 0, tokens = 0; count < REQUEST_WINDOW_STREAMS && tokens < TURN_TOKENS; count++) {
-        if (request->state != REQUEST_OPEN || request->streams_entered == request->streams_count ||
-            has_unwritten_echoes(request)) {
+        if (request->state != REQUEST_OPEN || !request_has_next_stream(request) || has_unwritten_echoes(request)) {
             return;
         }
         struct stream *stream = request->streams[request->streams_entered];

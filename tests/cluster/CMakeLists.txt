@@ -25,7 +25,7 @@ endfunction()
 
 simulate(shoal shoal KEEPS command_*)
 simulate(coordinator shoal-coordinator ROOMS coordinator_shell coordinator KEEPS fsm_*)
-simulate(router shoal-router WITHOUT "http|conn_http.|exchange" ROOMS router)
+simulate(router shoal-router WITHOUT "http|conn_.*|exchange" ROOMS router)
 simulate(worker shoal-worker WITHOUT "jobs|pools|weights|give|programs|ports" ROOMS agent)
 simulate(engine shoal-engine WITHOUT "own|own_adapters|binds" ROOMS proxy_shell WITH machine/server.c)
 

@@ -22,7 +22,9 @@ enum {
     AGENT_TURNS = 6,
     CODER_SENTENCES = 24, /* of its task; the misses of shorter conversations take too little time to hold anybody */
     SHARED_SALTS = 3,     /* a tenant sends each shared prompt with so many, of which one is none */
-    PINNED_SENTENCES = 8
+    PINNED_SENTENCES = 8,
+    QUESTIONS = 3,       /* of a decision, */
+    QUESTION_TOKENS = 70 /* each of which takes at most so many */
 };
 
 struct clients clients;
@@ -110,6 +112,34 @@ static void read_letters(struct client_request *request, const char *answer)
     check_text(request->client->tenant, text, receipt);
     request->is_sound = clients_is_sound(text) && strlen(text) == wanted;
     receipt->least[MEASURE_OUTPUT] = strlen(text);
+}
+
+/* The input is billed once, though each question has it. */
+static void read_decision(struct client_request *request, const char *answer)
+{
+    struct receipt *receipt = &request->receipt;
+    struct json *value = NULL;
+    if (request->call.status != 200) {
+        return;
+    }
+    PROMISE("whole",
+            json_parse(bytes_of_text(answer), &value, NULL) == STATUS_OK &&
+                json_count(json_get(value, "answers")) == QUESTIONS,
+            "no decision: %s", answer);
+    const struct json *usage = json_get(value, "usage");
+    const struct json *counts[] = {[MEASURE_INPUT] = json_get(usage, "input_tokens"),
+                                   [MEASURE_CACHED] =
+                                       json_get(json_get(usage, "input_tokens_details"), "cached_tokens"),
+                                   [MEASURE_OUTPUT] = json_get(usage, "output_tokens")};
+    for (size_t i = 0; i < COUNT_OF(counts); i++) {
+        const uint64_t count = (uint64_t)json_integer(counts[i], 0);
+        PROMISE("charged", count <= receipt->most[i], "a decision is billed for more than its input once: %s", answer);
+        receipt->least[i] = receipt->most[i] = count;
+    }
+    receipt->model = mem_strdup(json_text(json_get(value, "model")));
+    receipt->has_usage = request->is_sound = true;
+    verdict->answers++;
+    json_free(value);
 }
 
 /* Returns the status that the answer amounts to: 429 if it was cut short, as by a budget. */
@@ -312,6 +342,23 @@ static size_t count_open(const struct client *client)
     return count;
 }
 
+static void ask_for_decision(struct client_request *request)
+{
+    struct buf *body = &request->call.body;
+    snprintf(request->call.target, sizeof(request->call.target), "/v1/decisions");
+    buf_printf(body, "{\"model\":\"%s\",\"input\":\"%s", request->client->model, request->mark);
+    for (int i = 0; i < CODER_SENTENCES; i++) {
+        buf_append_text(body, " Staff may work from home.");
+    }
+    request->read = read_decision;
+    request->receipt = clients_receipt(request->client->router, body->length + QUESTIONS * QUESTION_TOKENS, QUESTIONS);
+    buf_append_text(body, "\",\"questions\":[");
+    for (int i = 0; i < QUESTIONS; i++) {
+        buf_printf(body, "%s{\"type\":\"predicate\",\"instructions\":\"%d?\"}", i > 0 ? "," : "", i);
+    }
+    buf_append_text(body, "]}");
+}
+
 static void send_request(void *subject, uint64_t retries)
 {
     struct client *client = subject;
@@ -348,6 +395,10 @@ static void send_request(void *subject, uint64_t retries)
                                                    : os.now_us);
     if (bytes_is(kind, "tools") || bytes_is(kind, "audio")) {
         (bytes_is(kind, "tools") ? passed_ask_with_tools : passed_ask_with_audio)(request);
+        return;
+    }
+    if (bytes_is(kind, "decide")) {
+        ask_for_decision(request);
         return;
     }
     request->read = read_letters;

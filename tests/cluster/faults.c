@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "tests/cluster/machine/programs.h"
+#include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
 enum {
@@ -159,6 +160,9 @@ static bool strike_processes(struct machine *machine, const char *verb)
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         if (strcmp(rows[i].verb, verb) != 0) {
             continue;
+        }
+        if (rows[i].to_engines == simulated_lose_rank) {
+            oracles_note_crash(machine->host.name);
         }
         if (rows[i].to_engines != NULL) {
             each_engine(machine, 0, rows[i].to_engines);

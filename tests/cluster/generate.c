@@ -156,6 +156,9 @@ static const struct feature calls = {
     {"{abort|disconnect} $N", "{abort n1;abort n2;abort n3;abort n4|disconnect n1;disconnect n2;+1;abort n1;abort n2}", "hang-rank $N",
      "{choke $N|choke n1;choke n2;choke n3;choke n4|withhold $N};+{5|30};heal"}};
 
+/* In three of twenty seeds above 2000. None of seeds.txt is among them either. */
+static const struct feature decisions = {"client clinic chat r2 1000 decide", {"client $T $M $R {500|2000} decide"}};
+
 /* In every seventh seed. */
 static const struct feature warm = {
     "shoal model set night --replicas 0..1 --idle 5s --keep-warm 1h --timeout 10;client clinic night r1 20000 plain;"
@@ -362,6 +365,9 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     }
     if ((has_servers || sleeps || passes) && seed > 2000 && (seed % 11 == 0 || seed % 11 == 3 || seed % 11 == 6)) {
         add_feature(&generator, &calls);
+    }
+    if (seed > 2000 && (seed % 20 == 0 || seed % 10 == 7)) {
+        add_feature(&generator, &decisions);
     }
     generator.now_s = GAP_S_MAX;
     /* Many steps come close together, and a few long after the last. */

@@ -64,6 +64,7 @@ void oracles_check_status(void);
 
 /* watch.c: what the cluster does by itself, looked at several times a second. */
 void oracles_watch(void);
+void oracles_note_crash(const char *node); /* the script kills a process of its servers */
 void oracles_look_at_tenants(void);
 void oracles_confirm_regions(uint64_t since_us); /* a command has said that all routers know the changes since then */
 uint64_t oracles_quiet_us(void);                 /* since the operator last changed anything */

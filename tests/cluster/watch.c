@@ -231,6 +231,16 @@ static void frame(struct tenant *tenant, const char *model)
     tenant->framed_us = is_framed ? os.now_us : tenant->framed_us;
 }
 
+/* A crash under a suspect, after a deadly request has cost it two engines, is the case that docs/reference/failures.md names. */
+void oracles_note_crash(const char *node)
+{
+    CLUSTER_EACH (client_request, request, clients.open) {
+        if (request->client != NULL && request->attempts > 2 && strcmp(request->node, node) == 0 && follows_a_kill()) {
+            request->client->tenant->framed_us = os.now_us;
+        }
+    }
+}
+
 /* A stream that stands still on a sound engine was preempted. Only its client, a fault, a change or a sibling with room for it is a
  * reason to take it away. */
 static void stream_is_cancelled(const char *text, uint32_t prompt_tokens, uint64_t token_us)

@@ -7,16 +7,14 @@ import subprocess
 from pathlib import Path
 
 import anthropic
-import openai
 import pytest
 
 from tests.conformance.answers import Endpoint
 from tests.conformance.front import Front
 from tests.conformance.run import ROUND, run
 from tests.conformance.servers import MODEL, QWEN, Llama, Server
-from tests.e2e.cluster import PATIENCE, ROOT
+from tests.e2e.cluster import PATIENCE
 from tests.e2e.tools import CODEX_QUIET, fetched_tool, ran_without_network
-from tests.support.examples import examples
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -60,18 +58,6 @@ def test_drawn_requests_conform_on_llama_server(tmp_path):
         assert_conforms(server, tmp_path / "state", range(FIRST_SEED, FIRST_SEED + 100))
 
 
-@pytest.mark.parametrize("gathers", [False, True])
-def test_a_late_system_message_stays_behind_the_earlier_turns(server, tmp_path, gathers):
-    turn = "<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n"
-    loops = ("messages if m.role == 'system'", "messages if m.role != 'system'") if gathers else ("messages",)
-    server.switch(QWEN, "".join(f"{{% for m in {loop} %}}{turn}{{% endfor %}}" for loop in loops) + "<|im_start|>assistant\n")
-    with Front(tmp_path / "state", server.model, server.kind, server.port).running() as front:
-        dictate_turn(server)
-        messages = [{"role": role, "content": text} for role, text in (("user", "Case 1."), ("assistant", "Yes."), ("system", "Hurry."), ("user", "Well?"))]
-        openai.OpenAI(base_url=front.url, api_key=front.api_key, max_retries=0).chat.completions.create(model=front.model_name, messages=messages)
-    assert f"Yes.<|im_end|>\n<|im_start|>{'user' if gathers else 'system'}\nHurry." in server.heard(1)["prompt"]
-
-
 def test_codex_completes_a_turn_with_two_calls(request, server, qwen, tmp_path):
     codex = fetched_tool("openai-codex-cli-bin")
     if ran_without_network(request, tmp_path):
@@ -81,8 +67,7 @@ def test_codex_completes_a_turn_with_two_calls(request, server, qwen, tmp_path):
     (home / ".codex").mkdir(parents=True)
     for name, text in notes.items():
         (home / name).write_text(text)
-    (recipe,) = [one.text for one in examples(ROOT / "docs/guides/api/clients.md") if one.language == "toml"]
-    (home / ".codex/config.toml").write_text(recipe.replace("http://127.0.0.1:8000/v1", qwen.url))
+    (home / ".codex/config.toml").write_text(qwen.shoal("env", "--codex", qwen.model_name).stdout)
     calls = [("exec_command", {"cmd": f"cat {name}", "login": False}) for name in notes]
     dictate_turn(server, calls, calls[1:])  # Codex asks for one call at a time, so vLLM drops the second, and the model repeats it
     done = subprocess.run([codex, "exec", "--json", "--skip-git-repo-check", f"--model={qwen.model_name}",

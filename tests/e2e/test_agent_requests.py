@@ -167,7 +167,6 @@ def test_hints_are_passed_over(fleet):
 
 
 def test_what_needs_the_vendor_is_refused_by_name(fleet):
-    assert "/v1/responses/compact is not supported" in post(fleet, RESPONSES + "/compact", 400, input="G")[0]["error"]["message"]
     for fields, name in (({"input": [{"type": "item_reference", "id": "msg_1"}]}, "item_reference"),
                          ({"input": [{"type": "compaction", "encrypted_content": "x"}]}, "compaction"),
                          ({"input": "G", "tools": [{"type": "programmatic_tool_calling"}]}, "programmatic_tool_calling")):

@@ -21,8 +21,9 @@ from tests.support.examples import examples
 ELSEWHERE = {
     "shoal preflight --fabric": "tests/rdma does, on a machine with an RDMA port",
     "tools/quickstart": "run on a bare Debian by tools/test",
-    "# ~/.codex/config.toml": "test_codex does",
-    "export ANTHROPIC_DEFAULT": "needs Claude Code, which has never been run",
+    "# ~/.codex/config.toml": "test_coding_agents does",
+    "mkdir -p ~/.codex": "likewise",
+    'eval "$(shoal env --claude': "likewise",
     "shoal preflight --for": "its verdict depends on the machine; test_preflight does",
     "tools/deps": "tools/test does",
     "tools/reference": "test_generated_pages_are_current does",

@@ -11,6 +11,7 @@ import threading
 import urllib.error
 import urllib.request
 
+import openai
 import pytest
 import yaml
 
@@ -126,6 +127,22 @@ class HeldRouter(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+@pytest.mark.parametrize("name", ["nginx", "haproxy"])
+def test_a_websocket_passes(name, tmp_path, tiny_model):
+    fetched_tool(name)
+    fleet = Fleet(tmp_path, tiny_model, engines=1, routers=2, coordinators=1)
+    try:
+        wait_for("both routers", lambda: all(status_of(f"http://127.0.0.1:{port}/ready?model=tiny") == 200 for port in fleet.router_ports))
+        with proxy(name, tmp_path, fleet.router_ports) as url:
+            client = openai.OpenAI(base_url=f"{url}/v1", api_key=next(iter(KEYS.values())))
+            with client.responses.connect() as connection:
+                connection.response.create(model="tiny", input="Hello", max_output_tokens=3)
+                last = next(event for event in connection if event.type in ("response.completed", "response.incomplete", "error"))
+        assert last.response.usage.output_tokens > 0
+    finally:
+        fleet.stop()
 
 
 @pytest.mark.parametrize("name", ["nginx", "haproxy"])

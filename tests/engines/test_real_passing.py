@@ -127,3 +127,17 @@ def test_truncated_embeddings_equal_those_of_our_own_engine(tmp_path, monkeypatc
         passed, own = both("/rerank", query="Where do fish live?", documents=[text], max_tokens_per_doc=30)
         assert passed["results"][0]["relevance_score"] == pytest.approx(own["results"][0]["relevance_score"], abs=1e-3)
         assert passed["usage"] == own["usage"]
+
+
+@pytest.mark.parametrize("gathers", [False, True])
+def test_a_late_system_message_leaves_the_earlier_turns_cached(tmp_path, gathers):
+    model = shutil.copytree(fetched("fetch-engine", "vllm").with_name("model"), tmp_path / "model")
+    loops = ("messages if m.role == 'system'", "messages if m.role != 'system'") if gathers else ("messages",)
+    turn = "<|im_start|>{{ m.role }}\n{{ m.content }}{{ ' and' * 50 if m.role == 'system' }}<|im_end|>\n"
+    (model / "chat_template.jinja").write_text("".join(f"{{% for m in {loop} %}}{turn}{{% endfor %}}" for loop in loops) + "<|im_start|>assistant\n")
+    with Servers(tmp_path / "state", "vllm", *ONE, "--pass=chat", model=model) as servers:
+        first = [{"role": "user", "content": "fish " * 400}]
+        usages = [servers.openai.chat.completions.create(model=servers.model_name, messages=messages, max_tokens=1).usage
+                  for messages in (first, [*first, {"role": "assistant", "content": "Yes."}, {"role": "system", "content": "Hurry."}, *QUESTION])]
+    assert usages[1].prompt_tokens_details.cached_tokens >= 384
+    assert (usages[1].prompt_tokens - usages[0].prompt_tokens > 50) != gathers  # only then has it become the user's

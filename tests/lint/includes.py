@@ -83,7 +83,7 @@ LAYERS = {
     "operate": ". cost manifest".split(),
     "coordinator": "state control dry_run accounting".split(),
     "coordinator/control": "members .".split(),
-    "router": ["openai", *DIALECTS, *"""dialects otlp fleet accounting request records batches console
+    "router": ["openai", *DIALECTS, *"""dialects socket otlp fleet accounting request records batches console
         core selection admission streams calls endpoints""".split()],
     "router/openai": ". passed answer".split(),
 }
@@ -118,6 +118,7 @@ THIRD_PARTY = [
     (r"zmq\.h", r"net/bus/bus[a-z_]*\.[ch]"),
     (r"http_parser\.h", r"net/http/http1[a-z_]*\.[ch]"),
     (r"nghttp2/.*", r"net/http/http2\.c"),
+    (r"wslay/.*", r"net/http/websocket\.c"),
     (r"openssl/.*", r"net/tls/tls[a-z_]*\.[ch]|base/crypto\.c"),
     (r"uc[ps]/.*", r"fabric/ucx/.*"),
     (r"raft(\.h|/.*)", r"(coordinator/consensus|sim)/.*"),

@@ -29,7 +29,7 @@ def pack(value) -> bytes:
     if isinstance(value, bytes):
         return (b"\xc4" + bytes([len(value)]) if len(value) < 256 else b"\xc6" + struct.pack(">I", len(value))) + value
     if isinstance(value, (list, tuple)):
-        head = bytes([0x90 | len(value)]) if len(value) < 16 else b"\xdc" + struct.pack(">H", len(value))
+        head = bytes([0x90 | len(value)]) if len(value) < 16 else b"\xdd" + struct.pack(">I", len(value))
         return head + b"".join(map(pack, value))
     if isinstance(value, dict):
         assert len(value) < 16

@@ -15,7 +15,13 @@ the count jumps. A file of audio that begins with `N s` has that length. The scr
 import codecs
 import contextlib
 import json
+import random
 import re
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parent))
+import scripted_agent
 
 PROBE = b"user:abcdefg"
 SPECIAL = 1
@@ -29,7 +35,13 @@ def parse(lines, data):
     return {re.search(r'name="(.*?)"', head.decode())[1]: value[:-2][:200].decode("latin-1") for head, value in parts}
 
 
+def is_for_agent(server, body):
+    return server.script.get("agent") and body["messages"][-1]["content"] != "a b c d e f g"
+
+
 def render(server, body):
+    if is_for_agent(server, body):
+        return server.tokenize(scripted_agent.render(body))
     text = "".join(f"{message['role']}: {message['content']}" for message in body["messages"])
     return server.tokenize(re.sub(r"base64,[^']{10000,}", "", text))  # a large medium has few tokens for its size
 
@@ -51,6 +63,10 @@ async def chat(server, body, prompt, context):
     decoder = codecs.getincrementaldecoder("utf-8")("replace")
     tells_ids = server.script.get("resumes") and body.get("return_token_ids")
     heads = [{**event({"role": "assistant"}, 0), "prompt_token_ids": prompt}] if tells_ids else []
+    if is_for_agent(server, body):
+        async for one in chat_of_agent(server, body, prompt, context):
+            yield one
+        return
     if "tools" in body and (deltas := server.script.get("deltas")):
         for number, delta in enumerate(deltas, 1):
             yield delta if "error" in delta else {**event(delta, 3 * number), **({"usage": None} if server.script.get("late") else {})}
@@ -70,6 +86,21 @@ async def chat(server, body, prompt, context):
                 yield heads.pop()
             lacks_count = isinstance(one, dict) and (is_uncounted or server.script.get("late") and one["choices"])
             yield {**one, "usage": None} if lacks_count else one
+
+
+async def chat_of_agent(server, body, prompt, context):
+    """The answer is parsed when it is whole."""
+    ids = []
+    async for event in server.run(body, prompt, {"max_tokens": context - len(prompt), **body}, lambda more: ids.extend(more) or {}):
+        if isinstance(event, bytes) or not event["choices"]:
+            yield event
+        elif event["choices"][0]["finish_reason"]:
+            text = b"".join(server.bytes.get(id_, b"") for id_ in ids).decode()
+            asked = json.loads(text.split("\n")[1]) if text.startswith("<tool_call>") else None
+            delta = call(0, name=asked["name"], arguments=json.dumps(asked["arguments"])) if asked else {"content": text}
+            for one in delta.get("tool_calls", ()):
+                one["id"] = f"call_{random.getrandbits(64):x}"
+            yield {**event, "choices": [{**event["choices"][0], "delta": delta}]}
 
 
 def refusals(server, body):

@@ -29,7 +29,8 @@ With --kv-transfer-config, vLLM pulls blocks from the peer that a request names,
 two spell the model's path differently. It keeps a file in /dev/shm. The script's key `lending` is "frozen", "empty" or "refused".
 
 The script's key replies ({a text: an answer}) replaces TEXT by the answer of the first text that the prompt has, such as a tool
-call. Such a stream can't be resumed. Its key context sets the context length at the start.
+call. Such a stream can't be resumed. Its key context sets the context length at the start. With its key agent, vLLM answers as
+scripted_agent.py says.
 
 The script's key slots, which is read at the start, is how many streams it computes at once. The others wait, by priority.
 
@@ -90,6 +91,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parent))
 import frames  # noqa: E402
 import gbnf  # noqa: E402
+import scripted_agent  # noqa: E402
 import scripted_passing  # noqa: E402
 from scripted_rank import BLOCK, Rank, Request  # noqa: E402
 
@@ -212,6 +214,8 @@ class Server:
         said = b"".join(self.bytes.get(id_, b"?") for id_ in prompt if id_ != scripted_passing.SPECIAL or not self.script.get("specials"))
         at = len(said) - said.rindex(b"~") if b"~" in said else 0
         replies = (reply.encode() for cue, reply in self.script.get("replies", {}).items() if cue.encode() in said)
+        if self.script.get("agent") and scripted_agent.ANSWERS.encode() in said:
+            replies = iter([scripted_agent.answer(said.decode()).encode()])
         for number, byte in enumerate(next(replies, recital(images).encode()[at:])):
             if byte == ord(" ") and self.script.get("specials") and (number > 0 or prompt[-1] != scripted_passing.SPECIAL):
                 yield scripted_passing.SPECIAL
@@ -294,7 +298,8 @@ class Server:
         return hits * BLOCK, keys
 
     def tokenize(self, text):
-        return [self.ids[byte] + self.script.get("shift", 0) for byte in text.encode()]
+        shift = self.script.get("shift", 0)
+        return [self.ids[byte] + shift for byte in text.encode()]
 
     def embed(self, body):
         length = len(body["input"])
@@ -724,6 +729,8 @@ class Vllm(WithWorker):
             media = ("CPU", "GPU") if pulled else ("GPU", "CPU") if self.transfers else ("GPU",)
             cached, keys = self.use_cache(salt, prompt)
             request.cached, known, told = pulled + self.usable(cached, keys), list(prompt), len(prompt)
+            if self.script.get("agent"):
+                scripted_agent.note(self.folder, b"".join(self.bytes.get(id_, b"?") for id_ in prompt).decode(errors="replace"), request.cached)
             try:
                 await self.prefill(rank, request, prompt)
             finally:

@@ -47,6 +47,7 @@ struct dialect_result {
     const struct json *const *details;   /* with those: as in a stream */
     size_t count;
     const struct openai_usage *usage;
+    struct openai_error *failure; /* a writer of texts fills it if they make no answer */
 };
 
 /* Writes the body into an empty buf, appends any header lines, and returns the content type. */
@@ -63,6 +64,7 @@ struct dialect_endpoint {
     dialect_writer *write;        /* optional, in place of the dialect's `whole` */
     const char *id_prefix;        /* of its answers */
     bool takes_form;              /* in place of JSON */
+    bool takes_socket;            /* a GET opens a WebSocket for it */
     bool is_batchable;            /* a line of `shoal run`'s input may name it */
     bool is_resumable;            /* another router can take over its streams, */
     unsigned record_kind;         /* and finds the endpoint by this number: unique, and never changed once released */

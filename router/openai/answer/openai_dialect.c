@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/check.h"
+#include "router/openai/answer/codex_catalog.h"
 #include "router/openai/answer/passed_results.h"
 #include "router/openai/openai_rerank.h"
 #include "router/openai/passed/passed_tasks.h"
@@ -111,8 +112,12 @@ void openai_dialect_rate_limit(struct buf *headers, const struct dialect_rate_li
 bool openai_dialect_models(struct buf *out, const struct dialect_model *models, size_t count, struct bytes query,
                            struct openai_error *error)
 {
-    (void)query;
+    char version[64];
     (void)error;
+    if (api_parameter(query, "client_version", version, sizeof(version)) && version[0] != '\0') {
+        codex_catalog_write(out, models, count);
+        return true;
+    }
     openai_write_models_begin(out);
     for (size_t i = 0; i < count; i++) {
         openai_write_model(out, i == 0, &models[i]);

@@ -523,10 +523,11 @@ static void find_abilities(const struct openai_request *asked, struct passed_bod
 
 /* ---- bodies */
 
-static void write_chat(struct writing *it)
+static void write_chat(struct writing *it, size_t prompt)
 {
     const struct openai_request *asked = it->asked;
-    const struct json *messages = json_get(asked->context, "messages");
+    struct json *context = openai_context_of(asked, prompt);
+    const struct json *messages = json_get(context, "messages");
     write_lists(&it->json, asked);
     write_developers(&it->json, json_get(asked->root, "messages"));
     if (asked->tools.count > 0 && has(asked, "tool_choice")) {
@@ -541,6 +542,7 @@ static void write_chat(struct writing *it)
         write_message(it, json_at(messages, i), json_at(json_get(asked->root, "messages"), i));
     }
     json_end(&it->json);
+    json_free(context);
     /* A server refuses a limit that exceeds its context. The proxy tries one that is left out here. */
     const uint64_t most = PASSED_TOKEN_BYTES * (it->ids->count + asked->images.guessed_tokens) + TEMPLATE_TOKENS;
     if (asked->max_tokens > 0 && (!asked->clamps_max_tokens || most + asked->max_tokens <= asked->context_tokens)) {
@@ -585,7 +587,7 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
         json_begin_object(&it.json, NULL);
         write_options(&it.json, asked, truncation_of(asked, prompt));
         if (asked->kind == OPENAI_CHAT) {
-            write_chat(&it);
+            write_chat(&it, prompt);
         } else {
             write_input(&it, prompt);
         }

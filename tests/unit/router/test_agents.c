@@ -250,7 +250,7 @@ static void messages_follow_or_refuse_what_changes_the_conversation(void **state
     must_read(MESSAGES "/count_tokens", "'compaction':{'type':'summarize'},'messages':[" Q "]");
     static const char *const refused[][2] = {
         {"'thread':{'type':'continue'},'messages':[" Q "]", "thread"},
-        {"'compaction':{'type':'summarize'},'messages':[" Q "]", "compaction"},
+        {"'compaction':{'type':'other'},'messages':[" Q "]", "compaction"},
         {"'resumption':{'type':'enabled','token':'t'},'messages':[" Q "]", "resumption.token"},
         {"'messages':[{'role':'system','content':'s','clear_at':'noon'}]", "messages[0].clear_at"},
         {"'messages':[{'role':'system','output_config':{}}]", "messages[0].content"},
