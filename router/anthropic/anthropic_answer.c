@@ -8,7 +8,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/anthropic/anthropic_error.h"
-#include "router/openai/openai_summary.h"
+#include "router/openai/answer/openai_summary.h"
 #include "router/openai/openai_translate.h"
 
 enum { TEXT_BYTES_MAX = 64 << 20 };

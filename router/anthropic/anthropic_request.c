@@ -7,7 +7,7 @@
 #include "router/anthropic/anthropic_error.h"
 #include "router/anthropic/anthropic_messages.h"
 #include "router/anthropic/anthropic_tools.h"
-#include "router/openai/openai_summary.h"
+#include "router/openai/answer/openai_summary.h"
 #include "router/openai/openai_values.h"
 
 static openai_field_write write_stops, write_thinking, write_output_config, write_output_format, write_tier,

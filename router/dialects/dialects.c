@@ -4,10 +4,11 @@
 #include "router/anthropic/anthropic_dialect.h"
 #include "router/kserve/kserve_dialect.h"
 #include "router/openai/answer/openai_dialect.h"
+#include "router/responses/decisions.h"
 #include "router/responses/responses_dialect.h"
 
 const struct dialect *const dialects[] = {
-    &openai_dialect, &responses_dialect, &anthropic_dialect, &kserve_dialect, NULL,
+    &openai_dialect, &responses_dialect, &decisions_dialect, &anthropic_dialect, &kserve_dialect, NULL,
 };
 
 /* Drops `end` from the text, if it ends so and has more than that. */

@@ -113,7 +113,7 @@ struct openai_request {
     struct json *original; /* that of another API, from which the body was made; NULL: it is the client's own */
     bool wants_thoughts;   /* also in a sealed form, which the client can send back */
     enum openai_thoughts thoughts;
-    bool summarizes;           /* it asks for a compaction: router/openai/openai_summary */
+    bool summarizes;           /* it asks for a compaction: router/openai/answer/openai_summary */
     bool only_count;           /* of the ids, */
     const char *count_object;  /* as an object of this name; NULL: of none */
     struct json *context;      /* chat: what the template sees: {"messages": [...], "tools", chat_template_kwargs...} */

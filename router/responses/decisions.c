@@ -8,6 +8,7 @@
 #include "base/format.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
+#include "router/openai/answer/openai_dialect.h"
 #include "router/openai/openai_values.h"
 #include "router/responses/openai_responses_answer.h"
 #include "router/responses/openai_responses_input.h"
@@ -146,7 +147,7 @@ static bool read_questions(struct openai_request *request, struct openai_error *
                                    PROMPTS_BYTES_MAX / request->shared_bytes));
 }
 
-bool decisions_begin(struct openai_request *request, struct openai_error *error)
+static bool begin_decisions(struct openai_request *request, struct openai_error *error)
 {
     static const char fixed[] = "{\"max_completion_tokens\":1,\"temperature\":0,\"logprobs\":true,\"top_logprobs\":20,"
                                 "\"chat_template_kwargs\":{\"enable_thinking\":false,\"thinking\":false}}";
@@ -257,8 +258,8 @@ static void write_answer(struct json_writer *json, const struct json *question, 
     json_end(json);
 }
 
-const char *decisions_write(struct buf *out, struct buf *headers, const struct openai_answer *answer,
-                            const struct dialect_result *result)
+static const char *write_decisions(struct buf *out, struct buf *headers, const struct openai_answer *answer,
+                                   const struct dialect_result *result)
 {
     struct json_writer json = json_writer_of(out, JSON_COMPACT);
     (void)headers;
@@ -273,3 +274,28 @@ const char *decisions_write(struct buf *out, struct buf *headers, const struct o
     json_end(&json);
     return "application/json";
 }
+
+static const struct dialect_endpoint endpoint = {.path = "/v1/decisions",
+                                                 .dialect = &decisions_dialect,
+                                                 .kind = OPENAI_CHAT,
+                                                 .translate = begin_decisions,
+                                                 .write = write_decisions,
+                                                 .id_prefix = "dec_"};
+
+/* It has the input of a response, but none of its events. All else is that of a chat. */
+const struct dialect decisions_dialect = {
+    .endpoints = &endpoint,
+    .endpoints_count = 1,
+    .begin = openai_write_begin,
+    .part = openai_write_part,
+    .finish = openai_write_finish,
+    .end = openai_dialect_end,
+    .failed = openai_dialect_failed,
+    .whole = openai_write_completion,
+    .status = openai_dialect_status,
+    .error = openai_dialect_error,
+    .too_long = openai_dialect_too_long,
+    .rate_limit = openai_dialect_rate_limit,
+    .models = openai_dialect_models,
+    .model = openai_dialect_model,
+};

@@ -10,7 +10,6 @@
 
 #include "router/openai/answer/dialect.h"
 
-openai_translator decisions_begin;
-dialect_writer decisions_write;
+extern const struct dialect decisions_dialect;
 
 #endif

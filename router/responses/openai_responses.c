@@ -2,7 +2,7 @@
 #include "router/responses/openai_responses.h"
 
 #include "base/check.h"
-#include "router/openai/openai_summary.h"
+#include "router/openai/answer/openai_summary.h"
 #include "router/openai/openai_values.h"
 #include "router/responses/openai_responses_input.h"
 #include "router/responses/openai_responses_offer.h"

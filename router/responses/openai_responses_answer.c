@@ -8,7 +8,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/openai/answer/openai_answer.h"
-#include "router/openai/openai_summary.h"
+#include "router/openai/answer/openai_summary.h"
 #include "router/openai/openai_translate.h"
 #include "router/responses/openai_responses_input.h"
 

@@ -3,7 +3,6 @@
 
 #include "base/check.h"
 #include "router/openai/answer/openai_dialect.h"
-#include "router/responses/decisions.h"
 #include "router/responses/openai_responses.h"
 #include "router/responses/openai_responses_answer.h"
 #include "router/responses/responses_stored.h"
@@ -33,12 +32,6 @@ static const struct dialect_endpoint endpoints[] = {
      .read = responses_stored_read_compact,
      .write = write_compacted,
      .id_prefix = "resp_"},
-    {.path = "/v1/decisions",
-     .dialect = &openai_dialect, /* it has the input of a response, but none of its events */
-     .kind = OPENAI_CHAT,
-     .translate = decisions_begin,
-     .write = decisions_write,
-     .id_prefix = "dec_"},
 };
 
 static void *open_state(const struct openai_request *asked, const char *request_id)

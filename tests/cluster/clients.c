@@ -359,6 +359,19 @@ static void ask_for_decision(struct client_request *request)
     buf_append_text(body, "]}");
 }
 
+static void append_later_messages(struct buf *body, const struct client *client, uint64_t turns)
+{
+    for (uint64_t i = turns; i > 0; i--) {
+        buf_append_text(body,
+                        ",{\"role\":\"assistant\",\"content\":\"I have read the file, and will now run its tests.\"},"
+                        "{\"role\":\"user\",\"content\":\"Two of them fail. Find out why, and go on.\"}");
+    }
+    if (strcmp(client->kind, "image") == 0) { /* a tool's, so that any model answers */
+        buf_append_text(body, ",{\"role\":\"tool\",\"tool_call_id\":\"c\",\"content\":[{\"type\":\"image_url\",\"image_"
+                              "url\":\"data:image/gif;base64,R0lGODlhAQABAAAA\"}]}");
+    }
+}
+
 static void send_request(void *subject, uint64_t retries)
 {
     struct client *client = subject;
@@ -423,15 +436,7 @@ static void send_request(void *subject, uint64_t retries)
         buf_append_text(body, " Staff may work from home.");
     }
     buf_append_text(body, "\"}");
-    for (uint64_t i = turns != NULL ? (*turns)++ % AGENT_TURNS : 0; i > 0; i--) {
-        buf_append_text(body,
-                        ",{\"role\":\"assistant\",\"content\":\"I have read the file, and will now run its tests.\"},"
-                        "{\"role\":\"user\",\"content\":\"Two of them fail. Find out why, and go on.\"}");
-    }
-    if (strcmp(client->kind, "image") == 0) { /* a tool's, so that any model answers */
-        buf_append_text(body, ",{\"role\":\"tool\",\"tool_call_id\":\"c\",\"content\":[{\"type\":\"image_url\",\"image_"
-                              "url\":\"data:image/gif;base64,R0lGODlhAQABAAAA\"}]}");
-    }
+    append_later_messages(body, client, turns != NULL ? (*turns)++ % AGENT_TURNS : 0);
     buf_append_text(body, "]}");
     request->receipt =
         clients_receipt(client->router, body->length + (bytes_is(kind, "image") ? SIMSERVER_IMAGE_TOKENS : 0), tokens);

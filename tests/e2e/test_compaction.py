@@ -93,7 +93,7 @@ def test_messages_are_compacted_likewise(cluster, streams):
 
 def test_another_agents_message_is_the_users(cluster):
     parts = [{"type": "input_text", "text": "Task:\n"}, {"type": "encrypted_content", "encrypted_content": "Count the herons."}]
-    response = cluster.client.responses.create(input=[{"type": "agent_message", "author": "/root", "recipient": "/root/count", "content": parts}], **ASKED)
+    response = cluster.client.responses.create(input=[{"type": "agent_message", "author": "/lead", "recipient": "/lead/count", "content": parts}], **ASKED)
     assert response.output_text == "There are 7 herons." and "<|user|>Task:" in turns(cluster)[-1]["prompt"]
 
 

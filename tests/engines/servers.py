@@ -73,6 +73,12 @@ def get_locally(path, target):
         return connection.getresponse().read().decode()
 
 
+def in_vllm(*words):
+    done = subprocess.run([fetched("fetch-engine", "vllm").parent / "bin/python", *words], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        pytest.skip(done.stderr.strip().splitlines()[-1])
+
+
 class Servers(Cluster):
     def __init__(self, folder, name, *options, model=None, stall_s=None):
         self.name, self.kind = name, KINDS.get(name, COMPLETIONS)

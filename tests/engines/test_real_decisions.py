@@ -6,8 +6,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import Cluster
-from tests.engines.servers import START_S, Servers, fetched
-from tests.engines.test_real_passing import in_vllm
+from tests.engines.servers import START_S, Servers, fetched, in_vllm
 
 pytestmark = pytest.mark.timeout(3 * START_S)
 

@@ -12,7 +12,7 @@ import openai
 import pytest
 
 from tests.e2e.cluster import wait_for
-from tests.engines.servers import KINDS, NODES, START_S, Kind, Servers, fetched
+from tests.engines.servers import KINDS, NODES, START_S, Kind, Servers, fetched, in_vllm
 
 pytestmark = pytest.mark.timeout(3 * START_S)
 
@@ -20,12 +20,6 @@ QUESTION = [{"role": "user", "content": "What is the capital of France?"}]
 DOWNLOAD = ("import sys, huggingface_hub; huggingface_hub.snapshot_download(sys.argv[1], local_dir=sys.argv[2], "
             "allow_patterns=['*.json', '*.txt', 'model.safetensors'])")
 ONE = ("--coordinators", 1, "--replicas", 1)
-
-
-def in_vllm(*words):
-    done = subprocess.run([fetched("fetch-engine", "vllm").parent / "bin/python", *words], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        pytest.skip(done.stderr.strip().splitlines()[-1])
 
 
 def bill(servers, model, requests):

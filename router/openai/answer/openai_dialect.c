@@ -49,13 +49,13 @@ static const struct dialect_endpoint endpoints[] = {
          .id_prefix = "trsc-"),
 };
 
-static void write_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage)
+void openai_dialect_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage)
 {
     openai_write_usage(events, answer, usage);
     openai_write_done(events);
 }
 
-static void write_failed(struct buf *events, const struct openai_answer *answer, const struct openai_error *error)
+void openai_dialect_failed(struct buf *events, const struct openai_answer *answer, const struct openai_error *error)
 {
     (void)answer;
     openai_write_failed(events, error);
@@ -137,8 +137,8 @@ const struct dialect openai_dialect = {
     .begin = openai_write_begin,
     .part = openai_write_part,
     .finish = openai_write_finish,
-    .end = write_end,
-    .failed = write_failed,
+    .end = openai_dialect_end,
+    .failed = openai_dialect_failed,
     .whole = openai_write_completion,
     .status = openai_dialect_status,
     .error = openai_dialect_error,

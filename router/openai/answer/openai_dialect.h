@@ -8,6 +8,8 @@
 
 extern const struct dialect openai_dialect;
 
+void openai_dialect_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage);
+void openai_dialect_failed(struct buf *events, const struct openai_answer *answer, const struct openai_error *error);
 unsigned openai_dialect_status(const struct openai_error *error);
 void openai_dialect_error(struct buf *out, const struct openai_error *error, const char *request_id);
 void openai_dialect_too_long(struct openai_error *error, const char *param, uint64_t prompt, uint64_t wanted,

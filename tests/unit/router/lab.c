@@ -173,6 +173,9 @@ static void take_frame(struct lab *lab, uint64_t link, struct bytes frame)
         snprintf(engine->fetch_holder, sizeof(engine->fetch_holder), "%.*s", (int)message.any.kv_fetch.holder.length,
                  (const char *)message.any.kv_fetch.holder.data);
         break;
+    case PROTO_RECEIPT:
+        engine->receipt = message.any.receipt.number;
+        break;
     case PROTO_KV_SNAPSHOT_ASK:
         engine->snapshot_asks++;
         break;
@@ -448,6 +451,7 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
                                     .draining = draining || it->failed,
                                     .failed = it->failed,
                                     .isolated = it->isolated,
+                                    .asks_receipt = it->asks_receipt,
                                     .submits_end = it->submits_end,
                                     .submits_uncounted = it->submits_uncounted,
                                     .intake_tokens = it->intake_tokens,

@@ -63,7 +63,8 @@ struct lab_engine {
     bool stands_still; /* its loads tell the same step */
     uint64_t running;
     bool failed; /* as its loads say, and */
-    uint64_t isolated;
+    uint64_t isolated, asks_receipt;
+    uint64_t receipt; /* the number in the last one */
     bool only_greets; /* lab_up ends with the hello */
     uint64_t kv_sequence;
     uint64_t slots_now;         /* as its loads say */

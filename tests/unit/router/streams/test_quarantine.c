@@ -148,26 +148,25 @@ static void a_suspect_that_waited_behind_another_is_not_blamed(void **state)
     lab_free(lab);
 }
 
-/* Its remaining tokens were on their way when the other router's suspect killed the engine. */
-static void a_suspect_with_tokens_awaits_the_verdicts_of_other_routers(void **state)
+/* The engine lets other requests start when it has the receipt, so one of them may kill it from then on. */
+static void a_suspect_is_not_blamed_for_a_death_after_its_receipt(void **state)
 {
     (void)state;
-    struct lab *lab = lab_new(1), *other = lab_new(3);
-    const uint64_t request = ask(lab, "abc"), killer = lab_complete(other, "xyz", "");
+    struct lab *lab = lab_new(1);
+    const uint64_t request = ask(lab, "abc");
     lab->engines[0].isolated = 2 + request;
-    for (int i = 0; i < 3; i++) {
-        crash(other, lab_where(other, killer));
-    }
     crash(lab, 0);
     crash(lab, 0);
     lab_tokens(lab, 0, request, 0, "1");
+    assert_int_equal(lab->engines[0].receipt, 0);
+    lab->engines[0].isolated = 1;
+    lab->engines[0].asks_receipt = 77;
+    lab_load(lab, 0, false);
+    assert_int_equal(lab->engines[0].receipt, 77);
     lab_down(lab, 0);
     lab_up(lab, 0);
-    lab_pass(lab, 500000);
-    tell(other, lab);
-    lab_pass(lab, 3000000);
+    lab_pass(lab, 3500000);
     assert_false(lab_of(lab, request)->over);
-    lab_free(other);
     lab_free(lab);
 }
 
@@ -535,7 +534,7 @@ int main(void)
         cmocka_unit_test(all_choices_together_kill_three),
         cmocka_unit_test(a_client_that_leaves_before_each_hang_is_detected_is_stopped),
         cmocka_unit_test(drains_and_lost_nodes_make_no_suspects),
-        cmocka_unit_test(a_suspect_with_tokens_awaits_the_verdicts_of_other_routers),
+        cmocka_unit_test(a_suspect_is_not_blamed_for_a_death_after_its_receipt),
         cmocka_unit_test(streams_wait_while_their_replica_loads),
         cmocka_unit_test(the_wait_ends_in_a_crowded_router_and_after_failed_starts),
         cmocka_unit_test(suspicions_do_not_push_a_quarantine_out_of_the_table),

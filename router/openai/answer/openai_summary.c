@@ -1,5 +1,5 @@
 /* openai_summary: see openai_summary.h. */
-#include "router/openai/openai_summary.h"
+#include "router/openai/answer/openai_summary.h"
 
 #include <string.h>
 
