@@ -70,7 +70,7 @@ const struct setting tenant_people_settings[] = {
 
 const struct setting key_settings[] = {
     {KEY("label", label, TEXT, SAFE), .most = 64, .help = "description of the key"},
-    {KEY("hash", hash, HASH, SAFE), .help = "hash of the key, from `shoal key hash`"},
+    {KEY("hash", hash, HASH, SAFE), .help = "hash of the key, from `shoal key hash`, or its SHA-256"},
     {KEY("models", models, LIST, WIDENS), .harm = "be valid for more models", .item_bytes_max = 96, .most = 256, .syntax = SETTING_NAME,
      .help = "models or aliases that the key may use and see; none: all"},
     {KEY("expires", expires_s, TIME, WIDENS), .harm = "be valid for longer", .help = "2027-03-01 or 2027-03-01T09:30:00Z"},

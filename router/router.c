@@ -509,12 +509,12 @@ static bool authenticate(struct router *router, const struct router_event *event
         error->code = "keys_stale";
         return false;
     }
-    uint8_t hash[CRYPTO_HASH_BYTES];
-    crypto_blake2b(hash, (struct bytes){0}, &key, 1);
-    if (view_caller_by_hash(&router->view, hash, event->wall_s, caller)) {
+    if (view_caller(&router->view, key, event->wall_s, caller)) {
         return true;
     }
     if (router->view.now.issuers_count > 0 && token_is_meant(key)) {
+        uint8_t hash[CRYPTO_HASH_BYTES];
+        crypto_blake2b(hash, (struct bytes){0}, &key, 1);
         const struct tokens_ask ask = {key, hash, api_header(event->http, "x-shoal-tenant"), event->now_us,
                                        event->wall_s};
         return tokens_caller(router->tokens, &router->view, &ask, caller, error);

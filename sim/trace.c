@@ -18,7 +18,7 @@ enum { TOKEN_BYTES = 4 /* of English, roughly */, PARTS_MAX = 1 << 30, LOG_HEAD_
 /* A trace that is shorter or denser than this may have seconds where milliseconds are expected. */
 enum { SHORT_S = 10, DENSE_PER_S = 200 };
 
-enum field { TIME, PROMPT, RESPONSE, HASHES, HASH_LENGTHS, MARK, FIELDS };
+enum field { TIME, PROMPT, RESPONSE, CACHE_READ, CACHE_WRITTEN, HASHES, HASH_LENGTHS, MARK, FIELDS };
 
 /* The names of a request's fields, as columns of a table or as members of an object. */
 static const struct layout {
@@ -31,10 +31,11 @@ static const struct layout {
     {"Mooncake trace", "timestamp", "input_length", "output_length", NULL, 1e3},
     {"BurstGPT trace", "Timestamp", "Request tokens", "Response tokens", NULL, 1},
     {"trace", "timestamp", "prompt_tokens", "completion_tokens", NULL, 0},
+    {"LiteLLM spend log", "startTime", "prompt_tokens", "completion_tokens", NULL, 0},
     {"trace", "timestamp", "input_tokens", "output_tokens", NULL, 0},
     {"router's log", "ts", NULL, NULL, NULL, 1},
 };
-enum { AZURE, BAILIAN, MOONCAKE, BURSTGPT, LOG = COUNT_OF(layouts) - 1 };
+enum { AZURE, BAILIAN, MOONCAKE, BURSTGPT, USUAL, ANTHROPIC = COUNT_OF(layouts) - 2, LOG };
 
 struct reading {
     struct trace *trace;
@@ -56,6 +57,8 @@ static void use_layout(struct reading *reading, const struct layout *layout)
         {layout->time, TABULAR_NUMBER, reading->options->is_lengths ? TABULAR_OPTIONAL : TABULAR_REQUIRED},
         {layout->prompt, TABULAR_COUNT, TABULAR_REQUIRED},
         {layout->response, TABULAR_COUNT, TABULAR_REQUIRED},
+        {"cache_read_input_tokens", TABULAR_COUNT, TABULAR_OPTIONAL},
+        {"cache_creation_input_tokens", TABULAR_COUNT, TABULAR_OPTIONAL},
         {"hash_ids", TABULAR_WORD, TABULAR_OPTIONAL},
         {"hash_lengths", TABULAR_WORD, TABULAR_OPTIONAL},
         {layout->mark, TABULAR_WORD, TABULAR_REQUIRED}};
@@ -152,15 +155,27 @@ static enum status take_parts(struct reading *reading, const struct json *hashes
     return status;
 }
 
-static enum status take_request(struct reading *reading, double time, int64_t prompt, int64_t response,
-                                const struct json *hashes, const struct json *lengths, struct error *error)
+/* `counts` is indexed by the fields from PROMPT to CACHE_WRITTEN. Only Anthropic's input_tokens leave out the cache's. */
+static enum status take_request(struct reading *reading, double time, const int64_t *counts, const struct json *hashes,
+                                const struct json *lengths, struct error *error)
 {
-    if (prompt == 0 && reading->layout == &layouts[BURSTGPT]) {
+    for (enum field field = PROMPT; field <= CACHE_WRITTEN; field++)
+        if (counts[field] < 0 || counts[field] > TRACE_TOKENS_MAX)
+            return error_set(error, STATUS_INVALID, "%s must be from 0 to %d, not %lld", reading->columns[field].name,
+                             TRACE_TOKENS_MAX, (long long)counts[field]);
+    const bool has_more = reading->layout == &layouts[ANTHROPIC];
+    const int64_t prompt = counts[PROMPT] + (has_more ? counts[CACHE_READ] + counts[CACHE_WRITTEN] : 0);
+    if (prompt == 0 && (counts[RESPONSE] == 0 || reading->layout == &layouts[BURSTGPT])) {
         reading->failed++;
         return STATUS_OK;
     }
-    const enum status status = trace_add(reading->trace, time, prompt, response, error);
-    return status == STATUS_OK && !reading->options->is_lengths ? take_parts(reading, hashes, lengths, error) : status;
+    const enum status status = trace_add(reading->trace, time, prompt, counts[RESPONSE], error);
+    if (status != STATUS_OK || reading->options->is_lengths)
+        return status;
+    if (counts[CACHE_READ] > 0 && json_kind(hashes) == JSON_NULL)
+        return trace_add_part(reading->trace, (struct trace_part){0, (uint32_t)MIN_OF(counts[CACHE_READ], prompt)},
+                              error);
+    return take_parts(reading, hashes, lengths, error);
 }
 
 /* A chat's first answer, and what comes before it. */
@@ -188,20 +203,37 @@ static enum status take_object(struct reading *reading, const struct json *root,
     if (json_kind(root) != JSON_OBJECT)
         return error_set(error, STATUS_INVALID, "not a JSON object");
     const struct json *values[FIELDS] = {0};
+    int64_t counts[FIELDS] = {0};
+    const bool has_failed = json_kind(json_get(root, reading->layout->prompt)) == JSON_NULL &&
+                            json_kind(json_get(root, reading->layout->response)) == JSON_NULL;
     for (enum field field = reading->options->is_lengths ? PROMPT : TIME; field < MARK; field++) {
         const struct tabular_column *column = &reading->columns[field];
         const struct json *value = values[field] = json_get(root, column->name);
-        if (column->kind == TABULAR_COUNT && !json_is_integer(value))
+        const bool is_left_out = json_kind(value) == JSON_NULL && (has_failed || column->need == TABULAR_OPTIONAL);
+        if (column->kind == TABULAR_COUNT && !is_left_out && !json_is_integer(value))
             return error_set(error, STATUS_INVALID, "%s must be an integer", column->name);
+        counts[field] = json_integer(value, 0);
         if (field == TIME && !json_is_number(value) && json_kind(value) != JSON_STRING)
             return error_set(error, STATUS_INVALID, "%s must be a number", column->name);
     }
     double time = json_number(values[TIME], 0);
     enum status status = take_time(reading, json_text(values[TIME]), &time, error);
-    return status == STATUS_OK
-               ? take_request(reading, time, json_integer(values[PROMPT], 0), json_integer(values[RESPONSE], 0),
-                              values[HASHES], values[HASH_LENGTHS], error)
-               : status;
+    return status == STATUS_OK ? take_request(reading, time, counts, values[HASHES], values[HASH_LENGTHS], error)
+                               : status;
+}
+
+/* Of the layouts that have the value's counts, the first that also has its time. NULL: there is none. */
+static const struct layout *layout_of(const struct json *value)
+{
+    const struct layout *first = NULL;
+    for (const struct layout *layout = layouts; layout < layouts + LOG; layout++) {
+        if (json_get(value, layout->prompt) == NULL || (layout->mark != NULL && json_get(value, layout->mark) == NULL))
+            continue;
+        if (json_get(value, layout->time) != NULL)
+            return layout;
+        first = first != NULL ? first : layout;
+    }
+    return first;
 }
 
 /* NOT_FOUND: the first value has none of the layouts. */
@@ -210,10 +242,9 @@ static enum status read_json(struct reading *reading, struct error *error)
     struct source *source = reading->source;
     enum status status = source_value(source, error);
     source->repeats = true;
-    for (const struct layout *layout = layouts; layout < layouts + LOG && reading->layout == NULL; layout++)
-        if (json_get(source->value, layout->prompt) != NULL &&
-            (layout->mark == NULL || json_get(source->value, layout->mark) != NULL))
-            use_layout(reading, layout);
+    const struct layout *layout = layout_of(source->value);
+    if (layout != NULL)
+        use_layout(reading, layout);
     if (status == STATUS_OK && reading->layout == NULL)
         return error_set(
             error, STATUS_NOT_FOUND,
@@ -248,21 +279,22 @@ static enum status read_list(const struct tabular *table, enum field field, stru
 static enum status take_row(struct reading *reading, const struct tabular *table, struct error *error)
 {
     double time = 0;
-    int64_t prompt = 0, response = 0;
+    int64_t counts[FIELDS] = {0};
+    const bool has_failed =
+        !table->is_cut && tabular_text(table, PROMPT)[0] == '\0' && tabular_text(table, RESPONSE)[0] == '\0';
     struct json *hashes = NULL, *lengths = NULL;
     enum status status = reading->options->is_lengths ? STATUS_OK : tabular_number(table, TIME, &time, error);
     if (status != STATUS_INVALID)
         status = take_time(reading, status == STATUS_OK ? NULL : tabular_text(table, TIME), &time, error);
-    if (status == STATUS_OK)
-        status = read_tokens(table, PROMPT, &prompt, error);
-    if (status == STATUS_OK)
-        status = read_tokens(table, RESPONSE, &response, error);
+    for (enum field field = PROMPT; field <= CACHE_WRITTEN && status == STATUS_OK; field++)
+        if (tabular_text(table, field)[0] != '\0' || (field <= RESPONSE && !has_failed))
+            status = read_tokens(table, field, &counts[field], error);
     if (status == STATUS_OK)
         status = read_list(table, HASHES, &hashes, error);
     if (status == STATUS_OK)
         status = read_list(table, HASH_LENGTHS, &lengths, error);
     if (status == STATUS_OK)
-        status = take_request(reading, time, prompt, response, hashes, lengths, error);
+        status = take_request(reading, time, counts, hashes, lengths, error);
     json_free(hashes);
     json_free(lengths);
     return status;
@@ -278,10 +310,11 @@ static enum status read_table(struct reading *reading, struct error *error)
         status = source_table(source, reading->columns, layout->mark != NULL ? FIELDS : MARK, error);
     }
     if (status == STATUS_NOT_FOUND) { /* once more, for what the usual layout lacks */
-        use_layout(reading, &layouts[AZURE]);
+        use_layout(reading, &layouts[USUAL]);
         status = source_table(source, reading->columns, MARK, error);
         error_prefix(
-            error, "a trace must be JSON lines, or CSV with the columns TIMESTAMP, ContextTokens and GeneratedTokens");
+            error,
+            "a trace must be JSON lines, or CSV with the columns timestamp, prompt_tokens and completion_tokens");
     }
     while (status == STATUS_OK && (status = source_row(source, error)) == STATUS_OK)
         status = take_row(reading, &source->table, error);

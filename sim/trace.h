@@ -6,8 +6,8 @@
  * prompt: of 512 tokens, of the one size that fits every request, or as hash_lengths says. What the file does not tell is asked
  * for in an error. Requests are in the order of their times. Memory is bounded by TRACE_REQUESTS_MAX.
  *
- * A router's log is a trace, too. It tells how many tokens were cached, but not whose they were, so all cached prefixes
- * count as one content. */
+ * A router's log is a trace, too. Like a gateway's, it tells how many tokens were cached, but not whose they were, so all
+ * cached prefixes count as one content. A request without any tokens has failed, and is left out. */
 #ifndef SHOAL_SIM_TRACE_H
 #define SHOAL_SIM_TRACE_H
 

@@ -129,6 +129,7 @@ LONG_TESTS_NEED = {
     "test_providers": fetch("kubectl"),
     "test_proxies": fetch("nginx", "haproxy", "xds-protos"),
     "test_tool_loops": fetch("claude-agent-sdk", "agent-framework-openai", "openresponses-types"),
+    "test_from_litellm": fetch("pgvector"),
     "test_retrieval": fetch("pgvector") + pull(EMBEDDER, "cross-encoder/ms-marco-MiniLM-L6-v2"),
 }
 JOBS: dict[str, Callable[[Shard], list[list[str]]]] = {

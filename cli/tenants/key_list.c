@@ -65,11 +65,12 @@ void key_list_free(struct key_list *list)
 
 const struct key_item *key_list_find(const struct key_list *list, const char *id_or_key)
 {
-    uint8_t hash[CRYPTO_HASH_BYTES];
-    key_secret_hash(id_or_key, hash);
-    for (size_t i = 0; i < list->count; i++) {
-        const struct key_item *item = &list->items[i];
-        const struct bytes wanted = bytes_of(hash, sizeof(hash));
+    uint8_t hashes[2][CRYPTO_HASH_BYTES]; /* a key from another gateway is known by its SHA-256 */
+    key_secret_hash(id_or_key, hashes[0]);
+    crypto_sha256(hashes[1], bytes_of_text(id_or_key));
+    for (size_t i = 0; i < list->count * COUNT_OF(hashes); i++) {
+        const struct key_item *item = &list->items[i % list->count];
+        const struct bytes wanted = bytes_of(hashes[i / list->count], CRYPTO_HASH_BYTES);
         if (strcmp(item->id, id_or_key) == 0 || bytes_equal(item->now->hash, wanted) ||
             (item->former != NULL && bytes_equal(item->former->hash, wanted))) {
             return item;

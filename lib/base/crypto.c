@@ -87,6 +87,14 @@ void crypto_sha256_final(struct crypto_sha256 *sha, uint8_t out[32])
     CHECK(SHA256_Final(out, (SHA256_CTX *)(void *)sha->opaque) == 1);
 }
 
+void crypto_sha256(uint8_t out[32], struct bytes text)
+{
+    struct crypto_sha256 sha;
+    crypto_sha256_init(&sha);
+    crypto_sha256_update(&sha, text.data, text.length);
+    crypto_sha256_final(&sha, out);
+}
+
 void crypto_sha1_init(struct crypto_sha1 *sha)
 {
     static_assert(sizeof(SHA_CTX) <= sizeof(*sha));

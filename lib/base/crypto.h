@@ -30,13 +30,14 @@ void crypto_blake2b(uint8_t out[CRYPTO_HASH_BYTES], struct bytes key, const stru
 void crypto_keyed_digest(uint8_t out[CRYPTO_HASH_BYTES], const uint8_t key[CRYPTO_KEY_BYTES], struct bytes text);
 /* SipHash-2-4 (Aumasson and Bernstein): a quick mark by which the key's owner knows what it wrote itself. */
 uint64_t crypto_mark(const uint8_t key[CRYPTO_MARK_KEY_BYTES], struct bytes text);
-/* SHA-256, for file digests. */
+/* SHA-256, for file digests and the API keys of other gateways. */
 struct crypto_sha256 {
     _Alignas(16) uint8_t opaque[128];
 };
 void crypto_sha256_init(struct crypto_sha256 *sha);
 void crypto_sha256_update(struct crypto_sha256 *sha, const void *data, size_t length);
 void crypto_sha256_final(struct crypto_sha256 *sha, uint8_t out[32]);
+void crypto_sha256(uint8_t out[32], struct bytes text);
 /* SHA-1, only where others' formats have it: git's objects, and the WebSocket handshake. */
 struct crypto_sha1 {
     _Alignas(16) uint8_t opaque[96];

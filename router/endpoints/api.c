@@ -296,6 +296,40 @@ static struct bytes without_host(struct bytes target)
     return target;
 }
 
+/* Fills in the call's dialect, its endpoint there, and what follows the endpoint's path. NULL: the path is unknown. */
+static const struct endpoint *match(const struct api_http *http, struct bytes path, struct api_call *call)
+{
+    call->endpoint = dialects_match(path, &call->rest);
+    call->dialect = call->endpoint != NULL ? call->endpoint->dialect : dialects_guess(http, path);
+    if (call->endpoint != NULL) {
+        return endpoint_of_dialect(http, call->endpoint);
+    }
+    const struct endpoint *endpoint = find_endpoint(http, path);
+    if (endpoint != NULL) {
+        call->rest = bytes_of(path.data + strlen(endpoint->path), path.length - strlen(endpoint->path));
+    }
+    return endpoint;
+}
+
+/* Clients of other gateways have a base URL without /v1. */
+static const struct endpoint *match_under_v1(const struct api_http *http, struct bytes path, struct api_call *call)
+{
+    static const char version[] = "/v1";
+    uint8_t whole[512];
+    if (path.length < 2 || strlen(version) + path.length > sizeof(whole)) {
+        return NULL;
+    }
+    memcpy(whole, version, sizeof(version));
+    memcpy(whole + strlen(version), path.data, path.length);
+    struct api_call tried = *call;
+    const struct endpoint *endpoint = match(http, bytes_of(whole, strlen(version) + path.length), &tried);
+    if (endpoint != NULL) {
+        tried.rest.data = tried.rest.data != NULL ? path.data + (tried.rest.data - (whole + strlen(version))) : NULL;
+        *call = tried;
+    }
+    return endpoint;
+}
+
 bool api_resolve(const struct api_http *http, struct api_call *call, struct openai_error *error)
 {
     struct bytes path = without_host(http->target);
@@ -306,11 +340,8 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
             path.length = i;
         }
     }
-    call->endpoint = dialects_match(path, &call->rest);
-    call->dialect = call->endpoint != NULL ? call->endpoint->dialect : dialects_guess(http, path);
-    const struct endpoint *endpoint =
-        call->endpoint != NULL ? endpoint_of_dialect(http, call->endpoint) : find_endpoint(http, path);
-    if (endpoint == NULL) {
+    const struct endpoint *endpoint = match(http, path, call);
+    if (endpoint == NULL && (endpoint = match_under_v1(http, path, call)) == NULL) {
         return openai_fail(error, 404, "unknown_url", NULL, "Unknown request URL: %.*s %.*s.",
                            (int)MIN_OF(http->method.length, 16U), http->method.data, (int)MIN_OF(path.length, 200U),
                            path.data);
@@ -333,9 +364,6 @@ bool api_resolve(const struct api_http *http, struct api_call *call, struct open
     if (encoding.length > 0 && !bytes_is(encoding, "identity")) {
         return openai_fail(error, 415, "unsupported_content_type", NULL,
                            "Compressed bodies are not supported: send the request without Content-Encoding.");
-    }
-    if (call->endpoint == NULL) {
-        call->rest = bytes_of(path.data + strlen(endpoint->path), path.length - strlen(endpoint->path));
     }
     call->answer = endpoint->answer;
     call->makes_text = call->endpoint != NULL && call->endpoint->is_batchable;

@@ -247,12 +247,19 @@ static const struct proto_view_key *find_key(const struct view *view, const uint
                                              : map_get(&view->keys, bytes_of(hash, HASH_PART_BYTES));
 }
 
+static const struct proto_view_key *find_any_key(const struct view *view, const uint8_t hash[CRYPTO_HASH_BYTES])
+{
+    const struct proto_view_key *key = find_key(view, hash);
+    return key != NULL ? key : map_get(&view->former.by_hash, bytes_of(hash, CRYPTO_HASH_BYTES));
+}
+
 const struct proto_view_key *view_any_key(const struct view *view, struct bytes api_key)
 {
     uint8_t hash[CRYPTO_HASH_BYTES];
     crypto_blake2b(hash, bytes_of(NULL, 0), &api_key, 1);
-    const struct proto_view_key *key = find_key(view, hash);
-    return key != NULL ? key : map_get(&view->former.by_hash, bytes_of(hash, sizeof(hash)));
+    const struct proto_view_key *key = find_any_key(view, hash);
+    crypto_sha256(hash, api_key);
+    return key != NULL ? key : find_any_key(view, hash);
 }
 
 /* A restored log goes on from its backup, so its indexes can be compared with those of an earlier incarnation. */
@@ -287,6 +294,9 @@ bool view_caller(const struct view *view, struct bytes api_key, uint64_t wall_s,
 {
     uint8_t hash[CRYPTO_HASH_BYTES];
     crypto_blake2b(hash, bytes_of(NULL, 0), &api_key, 1);
+    if (find_key(view, hash) == NULL) { /* it may have come from another gateway */
+        crypto_sha256(hash, api_key);
+    }
     return view_caller_by_hash(view, hash, wall_s, out);
 }
 

@@ -36,6 +36,7 @@ ELSEWHERE = {
     "shoal model add Qwen/Qwen3-235B-A22B": "test_engine_stages does, with the scripted server",
     "shoal model set glm --engine-env": "tests/engines/test_sglang.py does, with the real server",
     "shoal down && shoal up --listen": "test_listen does, in a network of its own",
+    'psql "$DATABASE_URL"': "test_from_litellm does",
     "hash=$(shoal key hash": "test_listen does",
     "# /etc/systemd/system/shoal-up": "tests/fleet/test_first_steps.py boots with it",
     "shoal up --nodes 3 --roles": "test_roles does",

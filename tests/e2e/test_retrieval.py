@@ -1,18 +1,16 @@
 """examples/retrieval as docs/guides/api/retrieval.md runs it: published models, and a real PostgreSQL with pgvector."""
 
-import os
 import random
 import re
-import signal
 import subprocess
-import tempfile
 from pathlib import Path
 
 import openai
 import pytest
 
-from tests.e2e.cluster import ROOT, Cluster, wait_for
+from tests.e2e.cluster import ROOT, Cluster
 from tests.e2e.tools import fetched_tool, pulled
+from tests.support.postgres import postgres
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 POOL_TOKENS = 1024
@@ -33,18 +31,8 @@ def python():
 
 @pytest.fixture
 def database(python):
-    """The variables that name it. PostgreSQL refuses to run as root, so root starts it as another user of a namespace."""
-    user = ["unshare", "--map-user=1000", "--map-group=1000"] if os.getuid() == 0 else []
-    with tempfile.TemporaryDirectory() as folder:  # short enough for a socket's path
-        subprocess.run([*user, python.with_name("initdb"), "--no-sync", "-U", "shoal", "-E", "UTF8", f"{folder}/data"],
-                       check=True, capture_output=True)
-        with subprocess.Popen([*user, python.with_name("postgres"), "-D", f"{folder}/data", "-k", folder, "-h", ""]) as server:
-            try:
-                wait_for("PostgreSQL", lambda: not subprocess.run([python.with_name("pg_isready"), "-qh", folder, "-U", "shoal",
-                                                                   "-d", "postgres"]).returncode)
-                yield {"PGHOST": folder, "PGUSER": "shoal", "PGDATABASE": "postgres"}
-            finally:
-                server.send_signal(signal.SIGINT)
+    with postgres(python) as variables:
+        yield variables
 
 
 @pytest.fixture

@@ -65,6 +65,7 @@ listen all
 general_settings: {{master_key: {key}}}
 """,
     "sglang": "",
+    "smg": "",
 }
 Figures = dict[str, float]
 
@@ -113,12 +114,14 @@ def proxy(name: str, program: str, folder: Path, behind: int) -> Iterator[Server
     file.write_text(CONFIGURATIONS[name].format(folder=folder, port=port, behind=behind, key=KEYS["default"]))
     words = {"nginx": ["-p", str(folder), "-c", str(file)], "haproxy": ["-f", str(file)],
              "sglang": [*sglang_words([behind]), "--host", "127.0.0.1", "--port", str(port)],
+             "smg": ["-m", "smg.launch_router", "--backend", "vllm", "--disable-tokenizer-autoload", *sglang_words([behind])[2:],
+                     "--host", "127.0.0.1", "--port", str(port)],
              "litellm": ["--config", str(file), "--host", "127.0.0.1", "--port", str(port), "--telemetry", "False"]}[name]
     with open(folder / f"{name}.out", "wb") as log:
         process = subprocess.Popen([program, *words], stdout=log, stderr=log,
                                    env={**os.environ, "LITELLM_LOCAL_MODEL_COST_MAP": "True", "TOKIO_WORKER_THREADS": "1"})
     try:
-        wait_for(f"{name} to listen", lambda: sglang_serves(port, 1) if name == "sglang" else listens(port), 120)
+        wait_for(f"{name} to listen", lambda: sglang_serves(port, 1) if name in ("sglang", "smg") else listens(port), 120)
         yield Server(process.pid, port)
     finally:
         process.terminate()

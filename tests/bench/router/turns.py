@@ -1,4 +1,4 @@
-"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy and SGLang's gateway.
+"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy, SMG and SGLang's gateway.
 
     tests/isolated .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [--dynamo PYTHON] [PROGRAMS ...]
 
@@ -14,6 +14,7 @@ A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365
     small   chats of 1 KB
     token   each token of a stream that is alone, and gets one every 2 ms
     messages, responses   later turns through those APIs; the peers get the same conversation as a chat
+    socket  later turns of Responses over a WebSocket, each with the tools and the new items; the peers get the whole chat
 
 The gateway leaves rendering and tokenizing to the server. With --dynamo "$(tools/fetch-test-tool ai-dynamo)" and a Hugging Face folder as MODEL,
 Dynamo's front end is measured, too, and so is the whole path with what a server in Python then has to do (turns_peers.py).
@@ -39,6 +40,7 @@ from pathlib import Path
 from typing import Any
 
 import jinja2
+from websockets.sync.client import connect
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
@@ -51,10 +53,11 @@ from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
 TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS = 90, 80, 3000, 8, 40
 CODE = "".join(path.read_text() for path in sorted((ROOT / "lib/model").rglob("*.c")))
 PROSE = " ".join((ROOT / "LICENSE").read_text().split())
-WORKLOADS = ("first", "later", "marks", "many", "small", "token", "messages", "responses")
+WORKLOADS = ("first", "later", "marks", "many", "small", "token", "messages", "responses", "socket")
 SLOW_TOKENS, SLOW_STEP_S, WAKES = 100, 0.002, ": wake-ups"
 ENGINE_TAG, PASS_TAG = 41, 48  # of view_model
 MARK = {"cache_control": {"type": "ephemeral"}}
+ENDS = ("response.completed", "response.incomplete", "response.failed", "error")
 Object = dict[str, Any]
 
 
@@ -247,11 +250,30 @@ def spend(port: int, pids: dict[str, int], bodies: list[bytes], workload: str) -
     return {name: (value - before[name]) / count for name, value in spent_by(pids).items()}
 
 
+def spend_on_socket(port: int, pids: dict[str, int], preparing: list[bytes], measured: list[bytes]) -> dict[str, float]:
+    previous, before = None, {}
+    with connect(f"ws://127.0.0.1:{port}/v1/responses", additional_headers={"Authorization": f"Bearer {KEYS['default']}"},
+                 max_size=None, proxy=None) as socket:
+        for body in preparing + measured:
+            before = spent_by(pids) if body is measured[0] else before
+            turn = json.loads(translated(body, "responses"))
+            turn.update(type="response.create", previous_response_id=previous, input=turn["input"][-2 if previous else 0:])
+            socket.send(json.dumps(turn))
+            last = next(event for event in map(json.loads, socket) if event["type"] in ENDS)
+            assert last["type"] in ENDS[:2], last
+            previous = last["response"]["id"]
+        time.sleep(0.03)
+        return {name: (value - before[name]) / len(measured) for name, value in spent_by(pids).items()}
+
+
 def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dict[str, float]:
     runs: list[dict[str, float]] = []
     for preparing, measured in itertools.islice(rounds_of(workload), rounds):
         runs.append({})
         for port, pids in sides.items():
+            if workload == "socket" and len(pids) == 2:
+                runs[-1] |= spend_on_socket(port, pids, preparing, measured)
+                continue
             spend(port, pids, preparing, workload)
             runs[-1] |= spend(port, pids, measured, workload)
     print(f"== {workload}: {len(measured[0]) / 1000:.0f} KB")
@@ -269,7 +291,8 @@ def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         haproxy = stack.enter_context(proxy("haproxy", fetched("fetch-test-tool", "haproxy"), folder, stub.server_port))
         sglang = stack.enter_context(proxy("sglang", fetched("fetch-test-tool", "sglang-router"), folder, stub.server_port))
-        sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}}
+        smg = stack.enter_context(proxy("smg", fetched("fetch-test-tool", "smg"), folder, stub.server_port))
+        sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}, smg.port: {"SMG": smg.pid}}
         if options.dynamo:
             sides |= stack.enter_context(dynamo(options, folder))
         for programs, is_passed in itertools.product(options.programs, (False, True)):

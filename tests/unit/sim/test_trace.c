@@ -63,6 +63,32 @@ static void csv_has_dates_or_seconds(void **state)
     trace_free(&trace);
 }
 
+static void a_gateways_log_keeps_its_cached_tokens_and_loses_its_failures(void **state)
+{
+    (void)state;
+    static const char *const texts[] = {
+        "{\"timestamp\":\"2026-05-11T08:00:00Z\",\"input_tokens\":null,\"output_tokens\":null}\n"
+        "{\"timestamp\":\"2026-05-11T08:00:01Z\",\"input_tokens\":12,\"cache_read_input_tokens\":48000,"
+        "\"cache_creation_input_tokens\":100,\"output_tokens\":20}",
+        "timestamp,input_tokens,cache_read_input_tokens,cache_creation_input_tokens,output_tokens\n"
+        "2026-05-11 08:00:01,112,48000,,20\n2026-05-11 08:00:05,0,0,0,0\n",
+        "startTime,prompt_tokens,completion_tokens,cache_read_input_tokens\n"
+        "2026-05-11 08:00:00,,,\n2026-05-11 08:00:01.5,48112,20,48000\n",
+        "{\"startTime\":\"2026-05-11T08:00:01Z\",\"prompt_tokens\":48112,\"completion_tokens\":20,"
+        "\"cache_read_input_tokens\":48000}"};
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        struct trace trace;
+        read_all(&trace, texts[i]);
+        assert_int_equal(trace.count, 1);
+        assert_int_equal(trace.requests[0].prompt_tokens, 48112);
+        assert_int_equal(trace.requests[0].new_tokens, 20);
+        assert_int_equal(trace.parts_count, 1);
+        assert_int_equal(trace.parts[0].tokens, 48000);
+        trace_free(&trace);
+    }
+    assert_refused("began,prompt_tokens,completion_tokens\n1,2,3\n", "timestamp, prompt_tokens and completion_tokens");
+}
+
 static void exports_mean_the_same(void **state)
 {
     (void)state;
@@ -104,7 +130,7 @@ static void a_bad_line_is_named(void **state)
         {"{\"timestamp\":\"x\",\"input_length\":1,\"output_length\":1}", "timestamp must be a number"},
         {"{\"timestamp\":1,\"output_length\":1}", "input_length must be an integer"},
         {"{\"timestamp\":1,\"input_length\":0,\"output_length\":1}", "a prompt must have 1 to 16777216 tokens, not 0"},
-        {"{\"timestamp\":1,\"input_length\":1,\"output_length\":-1}", "a response must have 0 to"},
+        {"{\"timestamp\":1,\"input_length\":1,\"output_length\":-1}", "output_length must be from 0 to"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":[1,-2]}", "hash_ids[1]"},
         {"{\"timestamp\":1,\"input_length\":1,\"output_length\":1,\"hash_ids\":3}", "hash_ids must be an array"},
         {"{\"timestamp\":1,\"input_length\":9,\"output_length\":1,\"hash_ids\":[1],\"hash_lengths\":[]}", "as long as"},
@@ -206,6 +232,7 @@ int main(void)
         cmocka_unit_test(json_lines_share_what_their_hashes_say),
         cmocka_unit_test(csv_has_dates_or_seconds),
         cmocka_unit_test(exports_mean_the_same),
+        cmocka_unit_test(a_gateways_log_keeps_its_cached_tokens_and_loses_its_failures),
         cmocka_unit_test(units_and_blocks_are_recognized_or_asked_for),
         cmocka_unit_test(a_bad_line_is_named),
         cmocka_unit_test(a_routers_log_is_a_trace),
