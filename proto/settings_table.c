@@ -159,7 +159,7 @@ const struct setting settings[] = {
              "legacy for models that predate this setting"},
     {ROW("aliases", aliases, LIST, ROUTING, SAFE), .most = SETTING_ALIASES_MAX, .item_bytes_max = 96, .syntax = SETTING_NAME,
      .flag = "alias", .value = "NAME", .for_adapters = true,
-     .help = "Other names that clients may use for the model"},
+     .help = "Other names that clients may use for the model; a * stands for any text"},
     {ROW("tenants", tenants, LIST, ROUTING, WIDENS), .harm = "be open to more tenants",
      .most = 64, .item_bytes_max = 64, .syntax = SETTING_NAME, .flag = "tenants", .value = "NAME",
      .for_adapters = true, .unset = "all", .help = "Tenants that may see and use the model"},

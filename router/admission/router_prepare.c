@@ -88,9 +88,10 @@ static const struct proto_view_model *choose_model(const struct router *router, 
     for (size_t i = 0; i <= json_count(asked->other_models); i++) {
         char name[97];
         const struct bytes text = i == 0 ? *called : json_string(json_at(asked->other_models, i - 1));
-        const struct proto_view_model *model = router->view.has_shared && view_model(&router->view, text) != NULL
-                                                   ? aliases_draw(router, key, request, text)
-                                                   : view_model_for(&router->view, key, text);
+        const struct bytes known = view_name_for(&router->view, key, text);
+        const struct proto_view_model *model = router->view.has_shared && view_model(&router->view, known) != NULL
+                                                   ? aliases_draw(router, key, request, known)
+                                                   : view_model_for(&router->view, key, known);
         const struct proto_view_model *host = view_host(&router->view, model);
         if (host == NULL || model->name.length >= sizeof(name)) {
             continue;
@@ -135,8 +136,9 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
     if (entry == NULL) {
         return refuse_model(model, error);
     }
+    const struct bytes alias = view_alias_of(caller.key, entry, model);
     for (size_t i = 0; router->view.has_shared && asked->other_models == NULL && i < entry->aliases_count; i++) {
-        request->signals.alias = bytes_equal(entry->aliases[i].name, model) ? (uint8_t)(i + 1) : request->signals.alias;
+        request->signals.alias = bytes_equal(entry->aliases[i].name, alias) ? (uint8_t)(i + 1) : request->signals.alias;
     }
     request_set_model(request, entry);
     request->answer.model = asked->model.length > 0 ? model : bytes_of_text(request->model);

@@ -85,7 +85,8 @@ static struct dialect_model offer_of(const struct router *router, const struct p
                                      const struct proto_view_model *model)
 {
     struct dialect_model offer = describe(router, name, model);
-    for (const struct view_called *one = view_called(&router->view, name); one != NULL; one = one->next) {
+    const struct bytes known = view_name_for(&router->view, key, name);
+    for (const struct view_called *one = view_called(&router->view, known); one != NULL; one = one->next) {
         if (one->model == model || !view_answers_to(key, one->model, name)) {
             continue;
         }

@@ -1,6 +1,7 @@
 /* view: see view.h. */
 #include "router/fleet/view.h"
 
+#include <fnmatch.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -85,6 +86,7 @@ static bool index_model(struct view *view, struct proto_view_model *model)
                 index_repository(view, model, model->path, BYTES_LITERAL("/snapshots/")) &&
                 index_repository(view, model, model->source, BYTES_LITERAL("/resolve/"));
     for (size_t i = 0; i < model->aliases_count && fits; i++) {
+        view->has_patterns |= bytes_contains(model->aliases[i].name, "*");
         view->has_shared |= view_called(view, model->aliases[i].name) != NULL;
         fits = prepend(view, &view->models, model->aliases[i].name, model);
     }
@@ -366,8 +368,36 @@ static const struct proto_view_model *find_repository(const struct view *view, c
     return oldest;
 }
 
-const struct proto_view_model *view_model_for(const struct view *view, const struct proto_view_key *key,
-                                              struct bytes name)
+/* Answers and logs repeat the client's name, so a pattern stands only for such text as models' names have. */
+static bool stands_for(struct bytes alias, struct bytes name)
+{
+    char pattern[MODEL_NAME_BYTES_MAX + 1], text[sizeof(pattern)];
+    if (!bytes_contains(alias, "*") || name.length == 0 || name.length > MODEL_NAME_BYTES_MAX) {
+        return false;
+    }
+    const size_t plain = strspn(bytes_to_text(text, sizeof(text), name),
+                                "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/@+[]");
+    return plain == name.length && fnmatch(bytes_to_text(pattern, sizeof(pattern), alias), text, 0) == 0;
+}
+
+struct bytes view_alias_of(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name)
+{
+    struct bytes longest = {0};
+    for (size_t i = 0; i < model->aliases_count && !bytes_equal(model->name, name); i++) {
+        const struct bytes alias = model->aliases[i].name;
+        if (key != NULL && !(is_visible(key, model) && (key_allows(key, alias) || key_allows(key, model->name)))) {
+            continue;
+        }
+        if (bytes_equal(alias, name)) {
+            return alias;
+        }
+        longest = alias.length > longest.length && stands_for(alias, name) ? alias : longest;
+    }
+    return longest;
+}
+
+static const struct proto_view_model *find_called(const struct view *view, const struct proto_view_key *key,
+                                                  struct bytes name)
 {
     const struct view_called *one = view_called(view, name);
     if (one == NULL) {
@@ -379,19 +409,28 @@ const struct proto_view_model *view_model_for(const struct view *view, const str
     return one != NULL ? one->model : NULL;
 }
 
-bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name)
+struct bytes view_name_for(const struct view *view, const struct proto_view_key *key, struct bytes name)
 {
-    bool is_called = bytes_equal(model->name, name);
-    for (size_t i = 0; i < model->aliases_count && !is_called; i++) {
-        is_called = bytes_equal(model->aliases[i].name, name);
+    if (!view->has_patterns || find_called(view, key, name) != NULL) {
+        return name;
     }
-    return is_called && is_visible(key, model) && (key_allows(key, name) || key_allows(key, model->name));
+    struct bytes longest = {0};
+    for (size_t i = 0; i < view->now.models_count; i++) {
+        const struct bytes alias = view_alias_of(key, &view->now.models[i], name);
+        longest = alias.length > longest.length ? alias : longest;
+    }
+    return longest.length > 0 ? longest : name;
 }
 
-bool view_is_alias(const struct view *view, struct bytes name)
+const struct proto_view_model *view_model_for(const struct view *view, const struct proto_view_key *key,
+                                              struct bytes name)
 {
-    const struct proto_view_model *model = view_model(view, name);
-    return model != NULL && !bytes_equal(model->name, name);
+    return find_called(view, key, view_name_for(view, key, name));
+}
+
+bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name)
+{
+    return bytes_equal(model->name, name) ? view_key_may_use(key, model) : view_alias_of(key, model, name).length > 0;
 }
 
 const struct proto_view_model *view_model(const struct view *view, struct bytes name)

@@ -37,6 +37,7 @@ struct view {
     struct map repositories; /* the last part of a repository's name → struct view_called */
     size_t bases_count;      /* models that are not adapters */
     struct map allowances;   /* allowance_name → struct proto_view_allowance */
+    bool has_patterns;       /* an alias has a star */
     bool has_shared;         /* several models have the same alias */
     struct view_pages pages; /* the keys, if `now` has none */
     bool is_behind;          /* a newer view was refused because pages were missing */
@@ -78,6 +79,10 @@ bool view_caller_by_hash(const struct view *view, const uint8_t hash[CRYPTO_HASH
                          struct view_caller *out);
 /* For messages only: also a key that has expired or was revoked. NULL: it is not known. */
 const struct proto_view_key *view_any_key(const struct view *view, struct bytes api_key);
+/* The name itself if it reaches a model for this key. Otherwise the longest of the key's aliases with stars that matches it, if any. */
+struct bytes view_name_for(const struct view *view, const struct proto_view_key *key, struct bytes name);
+/* The model's alias that equals the name, or else its longest that matches. With a key, only those count that it may use. Empty: none. */
+struct bytes view_alias_of(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name);
 /* A model, by its name or an alias, that the key may use under that name or its own; of several, the first. NULL: there is
  * none of that name, or it is not for this key, which must not learn the difference. A name that is neither may be the
  * Hugging Face repository that a model came from; of several, the oldest answers. */
@@ -87,7 +92,6 @@ const struct proto_view_model *view_model_for(const struct view *view, const str
 struct bytes view_only_model(const struct view *view, const struct proto_view_key *key);
 /* Whether the key's list of models allows it, and it is not another tenant's. NULL: no. */
 bool view_key_may_use(const struct proto_view_key *key, const struct proto_view_model *model);
-bool view_is_alias(const struct view *view, struct bytes name);
 const struct proto_view_model *view_model(const struct view *view, struct bytes name);
 const struct view_called *view_called(const struct view *view, struct bytes name); /* NULL: none is */
 /* The model whose replicas run that one: an adapter's base, or else itself. NULL: the base is gone, or `model` is NULL. */

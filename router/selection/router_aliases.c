@@ -87,7 +87,7 @@ const struct proto_view_model *aliases_first(const struct router *router, const 
 {
     if (within[0] != '\0' && router->view.has_shared) {
         struct alias_parts parts;
-        aliases_parts(router, key, within, name, &parts);
+        aliases_parts(router, key, within, view_name_for(&router->view, key, name), &parts);
         if (parts.count > 0) {
             return parts.list[0].model;
         }
@@ -127,9 +127,7 @@ void aliases_note_name(struct router *router, struct request *request, const str
 {
     char date[UTC_BYTES];
     const uint64_t retires_s = aliases_retires_s(model);
-    if (!bytes_equal(called, model->name) && view_is_alias(&router->view, called)) {
-        (void)bytes_to_text(request->access.alias, sizeof(request->access.alias), called);
-    }
+    (void)bytes_to_text(request->access.alias, sizeof(request->access.alias), view_alias_of(NULL, model, called));
     if (retires_s != 0 && request_has_client(request)) {
         (void)utc_text(retires_s, date);
         const size_t month = (size_t)((date[5] - '0') * 10 + date[6] - '1');

@@ -8,7 +8,7 @@ import anthropic
 import openai
 import pytest
 
-from tests.e2e.cluster import ROOT, Cluster
+from tests.e2e.cluster import ROOT, Cluster, wait_for
 from tests.e2e.tools import fetched_tool
 from tests.support.postgres import postgres
 
@@ -115,3 +115,18 @@ def test_an_imported_key_is_revoked_by_its_text_and_stays_so(cluster, exported):
     cluster.shoal("apply", exported)
     with pytest.raises(openai.AuthenticationError):
         client(cluster, key("loose")).models.list()
+
+
+def test_an_alias_with_a_star_takes_the_names_that_reach_no_other_model(cluster):
+    def root(asking, name):
+        return asking.models.retrieve(name).root
+
+    cluster.shoal("model add", cluster.model, "--name", "wide", "--alias", "c*", "--alias", "gpt-*", "--replicas", "0..1")
+    cluster.shoal("model set", cluster.model_name, "--alias", "chat", "--alias", "claude-*haiku*")
+    narrow = client(cluster, cluster.shoal("key create", "--tenant", "default", "--models", "claude-*haiku*").stdout.strip())
+    assert [root(client(cluster, cluster.api_key), name) for name in ("chat", "claude-haiku-5", "claude-opus-5", "gpt-5")] == [cluster.model_name] * 2 + ["wide"] * 2
+    assert narrow.chat.completions.create(**ASKED | {"model": "claude-3-haiku"}).model == "claude-3-haiku"
+    for name in ("claude-opus-5", "chat", 'claude-haiku"', "claude-haiku" + "x" * 90):
+        with pytest.raises(openai.NotFoundError):
+            narrow.chat.completions.create(**ASKED | {"model": name})
+    wait_for("its bill", lambda: "claude-*haiku*" in cluster.shoal("cost", "--by", "alias", "--since", "1d").stdout)
