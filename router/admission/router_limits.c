@@ -226,7 +226,8 @@ enum gate_verdict limits_gate_early(struct router *router, struct request *reque
 
 static void count_needs(const struct request *request, uint64_t needs[LIMIT_KINDS])
 {
-    needs[LIMIT_STREAMS] = request->asked.kind == OPENAI_EMBEDDING ? 1 : request->streams_count;
+    const bool only_reads_prompts = request->asked.kind == OPENAI_EMBEDDING || request->asked.questions != NULL;
+    needs[LIMIT_STREAMS] = only_reads_prompts ? 1 : request->streams_count;
     for (size_t i = 0; i < request->streams_count; i += request->asked.best_of) { /* a prompt counts once */
         needs[LIMIT_TOKENS] += stream_billed_tokens(request->streams[i]);
     }

@@ -55,6 +55,13 @@ def test_the_input_is_computed_and_billed_once(cluster):
     assert wait_for("the bill", bill)["input_tokens"] == usage.input_tokens
 
 
+def test_it_is_one_stream_for_a_limit(cluster):
+    cluster.shoal("tenant add", "narrow")
+    cluster.shoal("limit set", "--tenant", "narrow", "--streams", 1)
+    client = cluster.client.with_options(api_key=cluster.shoal("key create", "--tenant", "narrow").stdout.strip())
+    assert len(decide(cluster, QUESTIONS, client).answers) == 3
+
+
 def test_the_input_may_be_a_conversation(cluster):
     items = [{"role": "user", "content": [{"type": "input_json", "data": {"dish": "soup"}}, {"type": "input_text", "text": "It was good."}]},
              {"role": "assistant", "content": "I am glad."}]
