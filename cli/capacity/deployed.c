@@ -4,31 +4,20 @@
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator_dir.h"
+#include "proto/stage_price.h"
 
 enum { TIMEOUT_MS = 10000 };
 
 #define MONEY_UNIT 1e10
 
-static size_t stages_on(const struct proto_view_replica *replica, struct bytes node)
-{
-    size_t count = replica->stages_count == 0 && bytes_equal(replica->node, node);
-    for (size_t i = 0; i < replica->stages_count; i++)
-        count += bytes_equal(replica->stages[i].node, node);
-    return count;
-}
-
 static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica)
 {
     double price = 0;
-    for (size_t n = 0; n < fleet->nodes_count; n++) {
-        const struct proto_view_node *node = &fleet->nodes[n];
-        const size_t own = stages_on(replica, node->name);
-        size_t all = 0;
-        for (size_t i = 0; i < fleet->replicas_count && own > 0; i++)
-            all += stages_on(&fleet->replicas[i], node->name);
-        price += own > 0 ? (double)node->price_hour / MONEY_UNIT * (double)own / (double)all : 0;
-    }
-    return price;
+    for (const struct proto_view_node *node = fleet->nodes; node < fleet->nodes + fleet->nodes_count; node++)
+        for (size_t i = 0; i < replica->stages_count; i++)
+            if (bytes_equal(replica->stages[i].node, node->name))
+                price += stage_price(node->price_hour, node->devices_count, node->copies, replica->stages[i].devices);
+    return price / MONEY_UNIT;
 }
 
 enum status deployed_of(const struct proto_fleet *fleet, const char *name, struct deployed *out, struct error *error)

@@ -16,6 +16,7 @@
 #include "coordinator/control/control_warm.h"
 #include "coordinator/state/fsm_table.h"
 #include "proto/settings.h"
+#include "proto/stage_price.h"
 #include "sched/placement/scale.h"
 #include "sched/prefix.h"
 
@@ -352,17 +353,13 @@ static void time_starts(struct control *control, const struct fsm *fsm, uint64_t
     }
 }
 
-/* Of each node, the share of its GPUs that the stage has; without GPUs, one of the copies that it may run. */
 static double price_of(const struct fsm *fsm, const struct fsm_replica *replica)
 {
     double price = 0;
     for (size_t i = 0; i < replica->stages_count; i++) {
         const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
-        const uint64_t devices = replica->stages[i].devices;
-        if (node != NULL && devices != 0 && node->devices_count > 0) {
-            price += (double)node->price_hour * __builtin_popcountll(devices) / (double)node->devices_count;
-        } else if (node != NULL) {
-            price += (double)node->price_hour / (double)MAX_OF(node->copies, (uint64_t)1);
+        if (node != NULL) {
+            price += stage_price(node->price_hour, node->devices_count, node->copies, replica->stages[i].devices);
         }
     }
     return price;
