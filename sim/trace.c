@@ -204,7 +204,8 @@ static enum status take_object(struct reading *reading, const struct json *root,
         return error_set(error, STATUS_INVALID, "not a JSON object");
     const struct json *values[FIELDS] = {0};
     int64_t counts[FIELDS] = {0};
-    const bool has_failed = json_kind(json_get(root, reading->layout->prompt)) == JSON_NULL &&
+    const struct json *prompt = json_get(root, reading->layout->prompt);
+    const bool has_failed = prompt != NULL && json_kind(prompt) == JSON_NULL &&
                             json_kind(json_get(root, reading->layout->response)) == JSON_NULL;
     for (enum field field = reading->options->is_lengths ? PROMPT : TIME; field < MARK; field++) {
         const struct tabular_column *column = &reading->columns[field];

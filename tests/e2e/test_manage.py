@@ -175,7 +175,7 @@ def test_refusals_say_what_helps(cluster, tiny_model, tmp_path):
     assert "tenant default already exists" in refused(cluster, "tenant add", "default")
     assert "can't contain spaces, commas or control characters" in refused(cluster, "tenant add", "a b")
     assert "model tinny is not served; did you mean tiny?" in refused(cluster, "chat", "-m", "tinny", "hi")
-    assert "an API base URL ends in /v1" in refused(cluster, "chat", "--url", cluster.url.removesuffix("/v1"), "hi")
+    assert "an API base URL ends in /v1" in refused(cluster, "chat", "--url", cluster.url.replace("/v1", "/api"), "hi")
     assert "model whale is not served; available: tiny" in refused(cluster, "chat", "-m", "whale", "hi")
     assert "there is no tenant defualt; did you mean default?" in refused(cluster, "key create", "--tenant", "defualt")
     assert "--tenant TENANT is missing" in refused(cluster, "key create", code=2)
