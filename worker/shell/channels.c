@@ -291,6 +291,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
     router->takes_denials = attach->denials.incarnation != 0;
     quiet_note_use(&router->quiet, loop_now_us(&shell->loop));
     (void)shell_tell(shell, router, PROTO_HELLO, &hello);
+    gate_take_attach(shell, router);
     shell_send_loads(shell);
 }
 
@@ -442,7 +443,8 @@ static void send_load(struct shell *shell, struct shell_router *router)
                                      .streams = shell->load.batch.running + shell->load.batch.waiting,
                                      .queued_s = (double)shell->load.batch.queued_tokens * shell->load.cost.token_s,
                                      .is_needed = !router->takes_quiet || router->credits.streams > 0 ||
-                                                  shell->working.room_told > 0 || shell->phase != PROTO_ENGINE_READY};
+                                                  shell->working.room_told > 0 || gate_asked(shell, router) != 0 ||
+                                                  shell->phase != PROTO_ENGINE_READY};
     if (!quiet_report(&router->quiet, &brief, shell->idle_ms != 0 || credits_due(&router->credits),
                       loop_now_us(&shell->loop)))
         return;
@@ -472,7 +474,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .draining = shell->phase != PROTO_ENGINE_READY,
         .failed = shell->phase == PROTO_ENGINE_FAILED,
         .isolated = gate_isolated(shell, router),
-        .asks_receipt = router->channel == shell->asked_channel ? shell->alone : 0,
+        .asks_receipt = gate_asked(shell, router),
         .pulled_blocks = shell_pulled_tokens(shell) / KV_BLOCK_TOKENS,
         .lent_blocks = pulls != NULL ? pulls_counters(pulls)->lent_blocks : 0,
         .submits_end = credits_tell(&router->credits),

@@ -9,8 +9,10 @@
  *
  *   - It starts when every stream before it has made a token, and a moment after its router was told so. If a crash loses that
  *     message, the router only tries it again. So it does if a cancelled stream may have hung the engine, since it is not told then.
- *   - The others start when its router has confirmed that it has the tokens that clear it. Without that receipt, they start when
- *     the router must have heard nothing for so long that it blames the node. */
+ *   - The others start when its router has confirmed that it has the tokens that clear it, or has connected again.
+ *     Without that receipt, they start when the router must have heard nothing for so long that it blames the node. */
+#include <string.h>
+
 #include "base/mem.h"
 #include "worker/shell/shell.h"
 
@@ -40,10 +42,16 @@ enum status gate_pass(struct shell *shell, struct shell_stream *stream, struct c
     return status;
 }
 
+static bool awaits_receipt(const struct shell *shell)
+{
+    return shell->asked_router[0] != '\0';
+}
+
 static void release(struct shell *shell)
 {
     loop_timer_stop(&shell->gate_timer);
-    shell->alone = shell->asked_channel = 0;
+    shell->alone = 0;
+    shell->asked_router[0] = '\0';
     for (struct list *node; shell->alone == 0 && (node = list_first(&shell->held)) != NULL;) {
         struct error error = {0};
         list_remove(node);
@@ -64,7 +72,7 @@ void gate_on_timer(struct loop_timer *timer)
 {
     struct shell *shell = timer->context;
     struct shell_stream *stream = map_get_u64(&shell->streams, shell->alone);
-    if (shell->asked_channel != 0 && ++shell->asks <= RECEIPT_MS / ASK_MS && shell->phase == PROTO_ENGINE_READY) {
+    if (awaits_receipt(shell) && ++shell->asks <= RECEIPT_MS / ASK_MS && shell->phase == PROTO_ENGINE_READY) {
         shell_send_loads(shell);
     } else if (stream == NULL || stream->is_announced || stream->cancelled || shell->phase != PROTO_ENGINE_READY) {
         release(shell);
@@ -76,24 +84,36 @@ void gate_on_timer(struct loop_timer *timer)
 
 void gate_take_receipt(struct shell *shell, uint64_t number)
 {
-    if (shell->asked_channel != 0 && number == shell->alone)
+    if (awaits_receipt(shell) && number == shell->alone)
+        release(shell);
+}
+
+uint64_t gate_asked(const struct shell *shell, const struct shell_router *router)
+{
+    return awaits_receipt(shell) && strcmp(router->name, shell->asked_router) == 0 ? shell->alone : 0;
+}
+
+/* A router does not blame a request for a death that breaks a later connection. */
+void gate_take_attach(struct shell *shell, const struct shell_router *router)
+{
+    if (gate_asked(shell, router) != 0)
         release(shell);
 }
 
 uint64_t gate_isolated(const struct shell *shell, const struct shell_router *router)
 {
     const struct shell_stream *stream = shell->alone != 0 ? map_get_u64(&shell->streams, shell->alone) : NULL;
-    const bool is_on_trial = stream != NULL && stream->is_announced && shell->asked_channel == 0 && !shell->may_hang;
+    const bool is_on_trial = stream != NULL && stream->is_announced && !awaits_receipt(shell) && !shell->may_hang;
     return is_on_trial && stream->router == router ? 2 + stream->stream : 1;
 }
 
 void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_over)
 {
     shell->may_hang = is_over && (shell->may_hang || (stream->cancelled && stream->has_passed));
-    if (shell->alone != stream->handle || shell->asked_channel != 0 || !(is_over || stream->made == ALONE_TOKENS))
+    if (shell->alone != stream->handle || awaits_receipt(shell) || !(is_over || stream->made == ALONE_TOKENS))
         return;
     if (stream->has_passed && stream->router != NULL && stream->router->sends_receipts) {
-        shell->asked_channel = stream->router->channel;
+        memcpy(shell->asked_router, stream->router->name, sizeof(shell->asked_router));
         shell->asks = 0;
         loop_timer_start(&shell->gate_timer, 1, ASK_MS);
     } else {

@@ -140,7 +140,7 @@ struct shell {
     uint64_t ready_us;                 /* since when */
     bool has_siblings;                 /* other replicas of the model serve */
     uint64_t alone;                    /* handle of the suspect that runs; 0: none */
-    uint64_t asked_channel;            /* its turn is over, and a receipt from this router opens the gate; 0: none */
+    char asked_router[65];             /* its turn is over, and a receipt from this router opens the gate; "": none */
     unsigned asks;                     /* for that receipt, so far */
     bool may_hang;                     /* a stream was cancelled after the last token, and may have hung the engine */
     struct list held;                  /* submits that wait for its end */
@@ -204,6 +204,8 @@ MUST_CHECK enum status gate_pass(struct shell *shell, struct shell_stream *strea
 void gate_note(struct shell *shell, const struct shell_stream *stream, bool is_over);
 void gate_on_timer(struct loop_timer *timer);
 void gate_take_receipt(struct shell *shell, uint64_t number);
+void gate_take_attach(struct shell *shell, const struct shell_router *router);
+uint64_t gate_asked(const struct shell *shell, const struct shell_router *router);    /* asks_receipt, as in load */
 uint64_t gate_isolated(const struct shell *shell, const struct shell_router *router); /* as in load */
 void gate_forget(struct shell *shell);
 
