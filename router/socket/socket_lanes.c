@@ -73,7 +73,7 @@ static void add_items(struct socket_lane *lane, struct bytes array)
     buf_append_bytes(&lane->items, inside);
 }
 
-static bool is_between(struct bytes value, char first, char last)
+static bool is_between(struct bytes value, uint8_t first, uint8_t last)
 {
     return value.length >= 2 && value.data[0] == first && value.data[value.length - 1] == last;
 }

@@ -57,13 +57,13 @@ enum socket_lanes_verdict {
     LANES_BEGIN  /* `out` is the body of a turn on *lane */
 };
 /* With a `refusal`, no turn begins, and that is the reply. */
-enum socket_lanes_verdict socket_lanes_take(struct socket_lanes *lanes, struct bytes message,
+enum socket_lanes_verdict socket_lanes_take(struct socket_lanes *lanes, struct bytes text,
                                             const struct openai_error *refusal, size_t *lane, struct buf *out);
 
 /* The message for an event of the lane's turn, or for the body of its error. */
-void socket_lanes_write_event(struct socket_lanes *lanes, size_t lane, struct bytes event, struct buf *out);
+void socket_lanes_write_event(struct socket_lanes *lanes, size_t index, struct bytes event, struct buf *out);
 void socket_lanes_write_error(const struct socket_lanes *lanes, size_t lane, unsigned status, struct bytes body,
                               struct buf *out);
-void socket_lanes_end(struct socket_lanes *lanes, size_t lane);
+void socket_lanes_end(struct socket_lanes *lanes, size_t index);
 
 #endif
