@@ -12,6 +12,7 @@ enum {
     STEPS_FITTED = 50,   /* an engine that has taken so many knows how long they take */
     SETTLE_US = 1000000, /* how long a suspect waits for others there to show that they are harmless */
     OTHERS_BETWEEN = 16, /* streams that may begin between two suspects: soon they have shown it */
+    TURN_US = 5000000,   /* fewer may, in proportion, after a suspect's turn has taken longer */
     SCORED_MAX = 64,
     SAMPLED = 16,
 };
@@ -107,12 +108,15 @@ static struct replica *find_alone(struct fleet *fleet, const struct fleet_need *
     return is_settled(fleet, best) ? best : NULL;
 }
 
+/* A suspect waits until those before it have begun. On a replica with little room, a full number would take minutes each time. */
 void fleet_release(struct fleet *fleet, const char *model, const void *alone)
 {
     FLEET_FOR_EACH (replica, fleet, model) {
         if (replica->alone == alone) {
             replica->alone = NULL;
-            replica->others_first = OTHERS_BETWEEN;
+            const uint64_t turn_us =
+                MAX_OF(fleet->tick_us - MIN_OF(replica->alone_us, fleet->tick_us), (uint64_t)TURN_US);
+            replica->others_first = MAX_OF((uint32_t)((uint64_t)OTHERS_BETWEEN * TURN_US / turn_us), 1U);
         }
     }
 }
