@@ -75,7 +75,7 @@ static void take_allowance(struct take_back *taking, const struct proto_view_all
                                : fsm_tenant(taking->fsm, name) != NULL;
     const struct fsm_allowance *present =
         fsm_allowance(taking->fsm, NAME(allowance_name(view->owner, view->model, (char[ALLOWANCE_NAME_BYTES]){0})));
-    if (has_owner) {
+    if (has_owner || bytes_is(view->owner, ALLOWANCE_OF_ALL)) {
         take_bounds(taking, view, present != NULL ? present->budgets : 0);
     }
 }

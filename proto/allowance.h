@@ -1,4 +1,4 @@
-/* allowance: the limits and budgets that a tenant or a key has for one model.
+/* allowance: the limits and budgets that a tenant or a key has for one model, or that all tenants have for it together.
  *
  * To leases, quotas and alerts an allowance is one more owner, with a name that every program derives alike:
  * "tenant/search on qwen3-8b". One that would be too long for a router's ledger is cut, and ends in a hash of the whole. Pure. */
@@ -7,10 +7,11 @@
 
 #include "proto/proto.h"
 
-#define ALLOWANCE_ON " on " /* names of tenants and models have no blanks */
+#define ALLOWANCE_ON     " on "     /* names of tenants and models have no blanks */
+#define ALLOWANCE_OF_ALL "tenant/*" /* the owner that stands for all tenants; it has nothing but allowances */
 enum { ALLOWANCE_NAME_BYTES = 80, ALLOWANCE_PREFIX_BYTES = 58 /* of its owner, that a name always keeps */ };
 
-/* owner: "tenant/NAME" or "key/ID". Returns a view of `out`. */
+/* owner: "tenant/NAME", "key/ID" or ALLOWANCE_OF_ALL. Returns a view of `out`. */
 struct bytes allowance_name(struct bytes owner, struct bytes model, char out[ALLOWANCE_NAME_BYTES]);
 
 #endif

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "proto/allowance.h"
+#include "proto/settings.h"
 #include "proto/table.h"
 
 enum { CHANGE_ARENA_BYTES = 1 << 20 };
@@ -36,10 +38,34 @@ enum status proto_check_floor(const char *who, uint64_t level, const char *step,
     return STATUS_UNSUPPORTED;
 }
 
-/* Old fields whose values are new together. */
 static unsigned level_of_model(const struct proto_view_model *model)
 {
+    if (settings_are_hosted(model)) {
+        return 8;
+    }
     return bytes_is(model->engine, "sglang") && (model->transfers_kv || model->keep_warm_s != 0) ? 7 : 0;
+}
+
+static unsigned level_of_owner(struct bytes owner)
+{
+    return bytes_is(owner, ALLOWANCE_OF_ALL) ? 8 : 0;
+}
+
+/* Old fields with new values. */
+static unsigned level_of_values(const struct proto_message *command)
+{
+    switch (command->opcode) {
+    case PROTO_CMD_MODEL_PUT:
+        return level_of_model(&command->any.cmd_model_put.model);
+    case PROTO_CMD_BUDGET_PUT:
+        return level_of_owner(command->any.cmd_budget_put.owner);
+    case PROTO_CMD_LIMIT_PUT:
+        return level_of_owner(command->any.cmd_limit_put.owner);
+    case PROTO_CMD_GRACE_PUT:
+        return level_of_owner(command->any.cmd_grace_put.owner);
+    default:
+        return 0;
+    }
 }
 
 static unsigned level_of_record(const struct proto_table *table, const void *object)
@@ -69,8 +95,7 @@ static unsigned level_of_command(const struct proto_message *command)
 {
     const struct proto_table *table = proto_table_of_opcode(command->opcode);
     CHECK(table != NULL);
-    const unsigned of_values =
-        command->opcode == PROTO_CMD_MODEL_PUT ? level_of_model(&command->any.cmd_model_put.model) : 0;
+    const unsigned of_values = level_of_values(command);
     return MAX_OF(MAX_OF((unsigned)command_levels[table->opcode], of_values), level_of_record(table, &command->any));
 }
 

@@ -5,8 +5,8 @@
 
 const struct passed_row passed_rows[PASSED_TASKS] = {
     [PASSED_NONE] = {"", "", NULL, 0},
-    [PASSED_CHAT] = {"chat", "vllm|sglang|llama.cpp", "/v1/chat/completions", 0},
-    [PASSED_EMBEDDINGS] = {"embeddings", "vllm|sglang|llama.cpp", "/v1/embeddings", 1U << PASSED_RERANK},
+    [PASSED_CHAT] = {"chat", "vllm|sglang|llama.cpp|openai|anthropic", "/v1/chat/completions", 0},
+    [PASSED_EMBEDDINGS] = {"embeddings", "vllm|sglang|llama.cpp|openai", "/v1/embeddings", 1U << PASSED_RERANK},
     [PASSED_RERANK] = {"rerank", "vllm", "/rerank", 1U << PASSED_SCORE},
     [PASSED_SCORE] = {"score", "vllm", "/score", 1U << PASSED_RERANK},
     [PASSED_CLASSIFY] = {"classify", "vllm", "/classify", 0},
@@ -34,6 +34,9 @@ const char *passed_setting(const struct proto_view_model *model)
     if (position > 0) {
         return passed_rows[position].name;
     }
+    if (settings_are_hosted(model)) {
+        return passed_rows[PASSED_CHAT].name;
+    }
     if (!bytes_is(model->engine, "vllm")) {
         return "";
     }
@@ -44,7 +47,7 @@ const char *passed_setting(const struct proto_view_model *model)
 bool passed_has_parser(const struct proto_view_model *model, const char *flag)
 {
     const bool needs_flag = !bytes_is(model->engine, "llama.cpp") && !settings_are_attached(model);
-    return bytes_is(model->pass, "chat") && (!needs_flag || has_argument(model, flag));
+    return passed_task_named(passed_setting(model)) == PASSED_CHAT && (!needs_flag || has_argument(model, flag));
 }
 
 bool passed_has_token_limits(const struct proto_view_model *model)

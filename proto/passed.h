@@ -19,6 +19,13 @@
 
 /* An option that only the proxy reads: the positions of the system messages that the client sent with the role `developer`. */
 #define PASSED_DEVELOPERS "developer_messages"
+/* Another: the body is in the server's own API, and its events come back unchanged, as the text of the answer. Its value is the name
+ * that they give the model. */
+#define PASSED_RELAYED "relayed_as"
+/* Another, for a hosted server: the hash of the client's own under its tenant's secret. */
+#define PASSED_CACHE_KEY "prompt_cache_key"
+/* A provider's final count comes among the choices, as {"count": [input, cached, written, output]}. The input includes the next two. */
+#define PASSED_COUNT "count"
 
 enum passed_task {
     PASSED_NONE,
@@ -40,6 +47,8 @@ enum {
 };
 
 #define PASSED_TOO_LARGE STATUS_NO_MEMORY /* the status of a refusal for an answer that fits no piece */
+#define PASSED_UNSERVED                                                                                                \
+    STATUS_AGAIN /* and of one for a server that has failed at the request, and charges nothing for it */
 
 struct passed_row {
     const char *name;

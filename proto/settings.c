@@ -268,6 +268,16 @@ uint64_t settings_ttft_ms(const struct proto_view_model *model)
     return model->ttft_ms > 0 ? model->ttft_ms : SETTING_TTFT_MS;
 }
 
+bool settings_are_hosted(const struct proto_view_model *model)
+{
+    return setting_word_position(SETTING_HOSTED_ENGINES, model->engine) >= 0;
+}
+
+bool settings_are_of_provider(const struct proto_view_model *model)
+{
+    return settings_are_hosted(model) && !model->is_own;
+}
+
 bool settings_have_price(const struct proto_view_model *model)
 {
     return (model->price_input | model->price_cached | model->price_output) != 0;
@@ -281,6 +291,7 @@ void settings_copy_prices(struct proto_view_model *to, const struct proto_view_m
         }
     }
     to->batch_discount = from->batch_discount;
+    to->long_tokens = from->long_tokens;
     to->cached_follows = from->cached_follows;
 }
 
@@ -470,7 +481,7 @@ bool settings_change_weights(const struct proto_view_model *before, const struct
     const bool are_listed = before->files.length > 0 && after->files.length > 0;
     return !bytes_equal(before->path, after->path) || (are_listed && !bytes_equal(before->files, after->files)) ||
            !bytes_equal(before->engine, after->engine) || !bytes_equal(before->served_name, after->served_name) ||
-           settings_attention(before) != settings_attention(after) ||
+           settings_attention(before) != settings_attention(after) || before->is_own != after->is_own ||
            !bytes_equal(before->chat_template, after->chat_template) ||
            setting_word_position(PASSED_WORDS, before->pass) != setting_word_position(PASSED_WORDS, after->pass);
 }

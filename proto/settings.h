@@ -26,7 +26,9 @@
 #define SETTING_OFF_ON     "off|on"
 #define SETTING_PER_MINUTE "/min" /* a unit */
 /* shoal's own engine, then the rows of worker/kinds. */
-#define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx"
+#define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx|openai|anthropic"
+/* Those that are only an API at a URL, and need no files. */
+#define SETTING_HOSTED_ENGINES "openai|anthropic"
 /* The one that is a library in shoal's engine, not a server. */
 #define SETTING_ENGINE_ONNX "onnx"
 /* Those that can run one replica on several nodes. */
@@ -41,7 +43,7 @@
 #define SETTING_WARM_GPU_SHARE   0.85
 #define SETTING_USABLE_GPU_SHARE 0.98 /* by all processes together */
 /* Those that take images. */
-#define SETTING_SEEING_ENGINES "vllm|llama.cpp|sglang"
+#define SETTING_SEEING_ENGINES "vllm|llama.cpp|sglang|" SETTING_HOSTED_ENGINES
 /* Those that apply LoRA adapters, and the argument without which the other servers among them don't. */
 #define SETTING_ADAPTING_ENGINES  "shoal|vllm|sglang"
 #define SETTING_ADAPTING_ARGUMENT "--enable-lora"
@@ -56,6 +58,7 @@ enum {
     SETTING_SHRINK_AFTER_S = 300,
     SETTING_KV_HOST_MIB = 16384,
     SETTING_IMAGE_TOKENS = 1600,
+    SETTING_MAX_OUTPUT = 16384,
     SETTING_IDLE_S = 1800,
     SETTING_START_LIMIT_S = 1800
 }; /* what 0 stands for */
@@ -202,6 +205,9 @@ const char *settings_server(struct bytes kind, struct bytes build, char out[SETT
 struct bytes settings_source(const struct proto_view_model *model);
 /* Whether others run its servers, so that shoal needs only the tokenizer and takes no devices. */
 bool settings_are_attached(const struct proto_view_model *model);
+/* Whether its engine is one of SETTING_HOSTED_ENGINES; and whether a third party runs that, and charges for it. */
+bool settings_are_hosted(const struct proto_view_model *model);
+bool settings_are_of_provider(const struct proto_view_model *model);
 /* Whether it is a LoRA adapter, which runs on the replicas of its base and has none of its own. */
 bool settings_are_of_adapter(const struct proto_view_model *model);
 /* False for what an adapter leaves to its base. */
@@ -249,6 +255,8 @@ size_t settings_arguments_bytes(const struct proto_argument *arguments, size_t c
 /* STATUS_INVALID: a setting doesn't go with the model's engine; the error names both. For operators' tools. The state
  * machine doesn't ask, so that a release can allow more without a new format level. */
 MUST_CHECK enum status settings_check_engine(const struct proto_view_model *model, struct error *error);
+/* The part of that which is about providers, and their prices. */
+MUST_CHECK enum status settings_check_hosted(const struct proto_view_model *model, struct error *error);
 /* What the model's server may cache for all tenants alike, although nobody has set --shared-cache. */
 enum settings_sharing { SETTINGS_SHARES_NOTHING, SETTINGS_SHARES_IMAGES, SETTINGS_SHARES_PROMPTS };
 enum settings_sharing settings_sharing(const struct proto_view_model *model);

@@ -301,6 +301,34 @@ static enum status check_pass(const struct proto_view_model *model, struct error
     return STATUS_OK;
 }
 
+enum status settings_check_hosted(const struct proto_view_model *model, struct error *error)
+{
+    const bool is_hosted = settings_are_hosted(model);
+    const bool is_provider = settings_are_of_provider(model);
+    const bool has_long_prices = (model->long_input | model->long_output) != 0;
+    const struct {
+        bool applies;
+        const char *fault;
+    } rules[] = {
+        {is_hosted && !settings_are_attached(model), "this engine needs --url, such as https://api.example.com/v1"},
+        {is_hosted && model->context_tokens == 0,
+         "this engine needs --context, since its API does not tell the model's context length"},
+        {!is_hosted && model->is_own, "--own needs --engine openai or anthropic"},
+        {!is_provider && model->max_output > 0, "--max-output is for providers; use --request-defaults"},
+        {!is_provider && (model->price_write | model->long_tokens) != 0,
+         "only a provider has prices for cache writes and long prompts"},
+        {has_long_prices != (model->long_tokens > 0), "--long-after goes together with --long-input or --long-output"},
+        {is_provider && model->golden.length + model->shadow.length > 0,
+         "a provider gets no requests for --golden or --shadow, since no tenant would pay for them: use --canary"},
+    };
+    for (size_t i = 0; i < COUNT_OF(rules); i++) {
+        if (rules[i].applies) {
+            return error_set(error, STATUS_INVALID, "%s", rules[i].fault);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Options that only some engines and layouts have. */
 static enum status check_options(const struct proto_view_model *model, struct error *error)
 {
@@ -316,18 +344,19 @@ static enum status check_options(const struct proto_view_model *model, struct er
     if (model->keep_warm_s != 0 && warm_fault(model) != NULL) {
         return error_set(error, STATUS_INVALID, "--keep-warm %s", warm_fault(model));
     }
-    return check_pass(model, error);
+    return settings_check_hosted(model, error) == STATUS_OK ? check_pass(model, error) : STATUS_INVALID;
 }
 
 /* A `completions` server may ignore the salt and report no cached tokens, so no test can clear it. shoal turns off the other
- * caches in the servers that it starts. */
+ * caches in the servers that it starts. A tenant's consent to providers covers their caches. */
 enum settings_sharing settings_sharing(const struct proto_view_model *model)
 {
     if (model->shares_cache || !settings_are_foreign(model)) {
         return SETTINGS_SHARES_NOTHING;
     }
     const bool is_attached = settings_are_attached(model);
-    if (bytes_is(model->engine, "completions") || (is_attached && bytes_is(model->engine, "tensorrt-llm"))) {
+    if (bytes_is(model->engine, "completions") || model->is_own ||
+        (is_attached && bytes_is(model->engine, "tensorrt-llm"))) {
         return SETTINGS_SHARES_PROMPTS;
     }
     return is_attached && bytes_is(model->engine, "sglang") ? SETTINGS_SHARES_IMAGES : SETTINGS_SHARES_NOTHING;

@@ -96,7 +96,7 @@ static enum status find_path(const struct manage *manage, const struct manifest_
     const bool is_onnx = model_files_use(model) == HUB_FOR_ONNX,
                is_named = is_name(bytes_to_text(said, PATH_BYTES, model->path), &name);
     const bool has_graph = !is_named && is_onnx && file_is_dir(said); /* the folder stands for it */
-    if ((!is_named && !has_graph) || model->files.length > 0 ||
+    if ((!is_named && !has_graph) || model->files.length > 0 || settings_are_hosted(model) ||
         (present != NULL && bytes_equal(before->path, model->path))) {
         return STATUS_OK;
     }

@@ -125,8 +125,8 @@ static void write_kind(enum manifest_kind kind, struct buf *out)
 
 void manifest_schema_print(FILE *to)
 {
-    static const enum manifest_kind kinds[] = {MANIFEST_MODEL, MANIFEST_TENANT, MANIFEST_NODE, MANIFEST_DEFAULTS,
-                                               MANIFEST_ISSUER};
+    static const enum manifest_kind kinds[] = {MANIFEST_MODEL,    MANIFEST_TENANT, MANIFEST_NODE,
+                                               MANIFEST_DEFAULTS, MANIFEST_ISSUER, MANIFEST_ALLOWANCE};
     struct buf out;
     buf_init(&out, SCHEMA_BYTES_MAX);
     buf_append_text(&out, "{\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n"

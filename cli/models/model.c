@@ -74,8 +74,9 @@ static enum status look_at(const struct manage *manage, const char *model, struc
     struct model_desc *desc = NULL;
     enum status status = STATUS_OK;
     buf_init(&found->list, HUB_LISTING_BYTES_MAX);
-    if (model[0] == '/' && !file_exists(model) &&
-        (record->source.length > 0 || model_files_are_elsewhere(manage->dir))) {
+    const bool is_elsewhere =
+        model[0] == '/' && !file_exists(model) && (record->source.length > 0 || model_files_are_elsewhere(manage->dir));
+    if (is_elsewhere || settings_are_hosted(record)) {
         found->path = mem_strdup(model);
     } else {
         status = model_files_locate(manage, record, model, &found->path, &found->list, found->advice, error);
@@ -285,6 +286,7 @@ static int model_add(int argc, char **argv)
             "file or a Hugging Face folder. The path may exist only on this machine, only on the nodes or, with\n"
             "--from, nowhere yet.\n"
             "With --url, only MODEL's tokenizer and chat template are used.\n"
+            "With --engine openai or anthropic, MODEL is the name at that API, unless --served-name gives it.\n"
             "With --engine onnx, MODEL is a .onnx file, or a folder or a name that has one.\n"
             "With --base, MODEL is a LoRA adapter: a PEFT folder, a .gguf file or a name. It gets its base's "
             "prices.\n" SERVED_FLAGS_HELP "\n" COMMAND_EXIT_CODES,
@@ -293,7 +295,8 @@ static int model_add(int argc, char **argv)
                     "  shoal model add ./support-lora --base small --name support\n"
                     "  shoal model add ./minilm-onnx --engine onnx --engine-arg=--pooling=mean\n"
                     "  shoal model add Qwen/Qwen3-32B --engine vllm -- -tp 2 --served-model-name chat\n"
-                    "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000",
+                    "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000\n"
+                    "  shoal model add qwen3-coder --engine openai --url https://api.example.com/v1 --context 256k",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

@@ -260,6 +260,9 @@ enum status model_files_complete(const struct manage *manage, struct proto_view_
                                  struct error *error)
 {
     *out = (struct model_files){0};
+    if (settings_are_hosted(record)) {
+        return STATUS_OK;
+    }
     char *path = mem_strndup((const char *)record->path.data, record->path.length), *from = NULL;
     const bool elsewhere = model_files_are_elsewhere(manage->dir);
     if (record->source.length > 0) {

@@ -82,7 +82,7 @@ enum status model_pipeline_check(const struct proto_view_model *before, const st
         return error->status;
     }
     if (task != NULL) {
-        if (!bytes_is(after->pass, task) && (before == NULL || settings_change_weights(before, after))) {
+        if (strcmp(passed_setting(after), task) != 0 && (before == NULL || settings_change_weights(before, after))) {
             fprintf(stderr, "Note: " MODEL_PASSED_NOTE "%s\n", task);
         }
         return STATUS_OK;

@@ -34,7 +34,7 @@ struct budget_options {
 /* clang-format off */
 #define TENANT {"tenant", 't', OPTS_TEXT, offsetof(struct budget_options, whose.tenant), NULL, 0, 0, NULL, "TENANT", "Tenant that the budget applies to"}
 #define KEY {"key", 'k', OPTS_TEXT, offsetof(struct budget_options, whose.key), NULL, 0, 0, NULL, "ID", "Or a single key, by its id or label in `shoal key ls`"}
-#define MODEL {"model", 'm', OPTS_TEXT, offsetof(struct budget_options, whose.model), NULL, 0, 0, NULL, "MODEL", "Only for its use of this model (default: of all models together)"}
+#define MODEL {"model", 'm', OPTS_TEXT, offsetof(struct budget_options, whose.model), NULL, 0, 0, NULL, "MODEL", "Only for its use of this model; without a tenant or a key, for all tenants together"}
 #define LIMIT(name, kind, value, help) \
     {name, 0, OPTS_TEXT, offsetof(struct budget_options, limits[kind]), NULL, 0, 0, NULL, value, help}
 #define REMOVED(name, kind, help) \

@@ -57,8 +57,8 @@ enum status owner_check(const struct owner_options *options, const char *what, b
 {
     if (options->tenant != NULL && options->key != NULL)
         return error_set(error, STATUS_INVALID, "pass --tenant or --key, not both");
-    if (options->tenant == NULL && options->key == NULL && (!may_be_all || options->model != NULL))
-        return error_set(error, STATUS_INVALID, "pass --tenant NAME or --key ID to choose the %s", what);
+    if (options->tenant == NULL && options->key == NULL && options->model == NULL && !may_be_all)
+        return error_set(error, STATUS_INVALID, "pass --tenant NAME, --key ID or --model MODEL to choose the %s", what);
     return STATUS_OK;
 }
 
@@ -71,6 +71,8 @@ enum status owner_find(struct manage *manage, const struct owner_options *option
     snprintf(out->name, sizeof(out->name), "%s", out->holder);
     if (status != STATUS_OK || options->model == NULL)
         return status;
+    if (out->holder[0] == '\0')
+        snprintf(out->holder, sizeof(out->holder), ALLOWANCE_OF_ALL);
     (void)allowance_name(bytes_of_text(out->holder), out->model, out->name);
     status = manage_wanted_without_keys(manage, &wanted, error);
     return status == STATUS_OK ? check_model(wanted, out, options->model, error) : status;

@@ -1,4 +1,5 @@
-/* cli/tenants/owner: whose budgets and limits a command is about: a tenant's, or a key's alone; of all models, or of one. */
+/* cli/tenants/owner: whose budgets and limits a command is about: a tenant's, or a key's alone; of all models, or of one.
+ * A model alone stands for all tenants' use of it. */
 #ifndef SHOAL_CLI_TENANTS_OWNER_H
 #define SHOAL_CLI_TENANTS_OWNER_H
 
@@ -12,7 +13,7 @@ struct owner_options {
 };
 
 struct owner {
-    char holder[OWNER_BYTES]; /* "tenant/search", for commands; "": neither a tenant nor a key was said */
+    char holder[OWNER_BYTES]; /* "tenant/search", for commands; "": no tenant, key or model was said */
     struct bytes model;       /* empty: all */
     char name[OWNER_BYTES];   /* as reports have it: the holder, or its allowance for the model */
 };

@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/input/value.h"
 #include "base/os/terminal.h"
 #include "cli/client/manage.h"
 #include "cli/common/command.h"
@@ -13,19 +14,22 @@
 #include "cli/tenants/price.h"
 #include "operate/money.h"
 #include "proto/passed.h"
+#include "proto/provider_price.h"
 #include "proto/settings.h"
 
 enum { PRICES_OUTPUT_MAX = 1 << 20 };
 
 struct prices {
-    uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is */
-    uint64_t pinned;                /* of a token-hour; likewise */
-    uint64_t batch_discount;        /* in percent; likewise */
+    uint64_t input, cached, output; /* of a token; UINT64_MAX: as it is, here and below */
+    uint64_t pinned;                /* of a token-hour */
+    uint64_t batch_discount;        /* in percent */
+    uint64_t write, long_input, long_output, long_tokens;
 };
 
 struct price_options {
     struct manage_options manage; /* the first, as its rows want it */
     const char *input, *cached, *output, *pinned, *minute, *batch_discount;
+    const char *write, *long_input, *long_output, *long_after;
     struct prices prices; /* what these say */
 };
 
@@ -67,22 +71,34 @@ static enum status read_minute(struct price_options *options, struct error *erro
 
 static enum status read_prices(struct price_options *options, struct error *error)
 {
-    if (options->input == NULL && options->cached == NULL && options->output == NULL && options->pinned == NULL &&
-        options->minute == NULL && options->batch_discount == NULL) {
+    struct prices *prices = &options->prices;
+    const struct {
+        const char *option, *text;
+        uint64_t *price;
+    } rows[] = {{"--input", options->input, &prices->input},
+                {"--cached", options->cached, &prices->cached},
+                {"--output", options->output, &prices->output},
+                {"--pinned", options->pinned, &prices->pinned},
+                {"--cache-write", options->write, &prices->write},
+                {"--long-input", options->long_input, &prices->long_input},
+                {"--long-output", options->long_output, &prices->long_output}};
+    bool is_any = options->minute != NULL || options->batch_discount != NULL || options->long_after != NULL;
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        is_any |= rows[i].text != NULL;
+        if (read_one(rows[i].option, rows[i].text, rows[i].price, error) != STATUS_OK) {
+            return error->status;
+        }
+    }
+    if (!is_any) {
         return error_set(error, STATUS_INVALID, "pass a price, such as --input 0.15 --output 0.60; see --help");
     }
-    enum status status = options->minute != NULL ? read_minute(options, error)
-                                                 : read_one("--input", options->input, &options->prices.input, error);
-    if (status == STATUS_OK) {
-        status = read_one("--cached", options->cached, &options->prices.cached, error);
+    prices->long_tokens = UINT64_MAX;
+    if (options->long_after != NULL && !value_count(options->long_after, &prices->long_tokens)) {
+        return error_set(error, STATUS_INVALID, "--long-after takes a number of tokens, such as 200k, not '%s'",
+                         options->long_after);
     }
-    if (status == STATUS_OK) {
-        status = read_one("--pinned", options->pinned, &options->prices.pinned, error);
-    }
-    if (status == STATUS_OK) {
-        status = read_discount(options->batch_discount, &options->prices.batch_discount, error);
-    }
-    return status == STATUS_OK ? read_one("--output", options->output, &options->prices.output, error) : status;
+    const enum status status = options->minute != NULL ? read_minute(options, error) : STATUS_OK;
+    return status == STATUS_OK ? read_discount(options->batch_discount, &prices->batch_discount, error) : status;
 }
 
 bool price_is_any(const struct proto_wanted *wanted)
@@ -113,7 +129,16 @@ void price_warn_of_unpriced(const struct proto_wanted *wanted, const char *only)
     buf_init(&text, PRICES_OUTPUT_MAX);
     for (size_t i = 0; i < wanted->models_count; i++) {
         const struct proto_view_model *model = &wanted->models[i];
-        if (!settings_have_price(model) && (only == NULL || bytes_equal(model->name, bytes_of_text(only)))) {
+        if (settings_have_price(model) || (only != NULL && !bytes_is(model->name, only))) {
+            continue;
+        }
+        if (settings_are_of_provider(model)) {
+            fprintf(stderr,
+                    "Model %.*s serves nobody until it has its provider's prices, and a tenant consents:\n"
+                    "  shoal price set %.*s --input PRICE --output PRICE\n  shoal tenant set TENANT --providers on\n",
+                    (int)model->name.length, (const char *)model->name.data, (int)model->name.length,
+                    (const char *)model->name.data);
+        } else {
             buf_append_text(&text, count++ > 0 ? ", " : "");
             buf_append_bytes(&text, model->name);
         }
@@ -128,14 +153,23 @@ void price_warn_of_unpriced(const struct proto_wanted *wanted, const char *only)
     buf_free(&text);
 }
 
+static void take(uint64_t *setting, uint64_t given)
+{
+    *setting = given != UINT64_MAX ? given : *setting;
+}
+
 /* Cached input is never free by an oversight: until it has a price, it costs what other input does. */
 static void apply(const struct prices *prices, struct proto_view_model *model)
 {
     const bool follows = prices->cached == UINT64_MAX && (model->cached_follows || !settings_have_price(model));
-    model->price_input = prices->input != UINT64_MAX ? prices->input : model->price_input;
-    model->price_output = prices->output != UINT64_MAX ? prices->output : model->price_output;
-    model->price_pinned = prices->pinned != UINT64_MAX ? prices->pinned : model->price_pinned;
-    model->batch_discount = prices->batch_discount != UINT64_MAX ? prices->batch_discount : model->batch_discount;
+    take(&model->price_input, prices->input);
+    take(&model->price_output, prices->output);
+    take(&model->price_pinned, prices->pinned);
+    take(&model->batch_discount, prices->batch_discount);
+    take(&model->price_write, prices->write);
+    take(&model->long_tokens, prices->long_tokens);
+    take(&model->long_input, prices->long_input);
+    take(&model->long_output, prices->long_output);
     model->price_cached = prices->cached != UINT64_MAX ? prices->cached
                           : follows                    ? model->price_input
                                                        : model->price_cached;
@@ -158,6 +192,15 @@ static void say(const char *name, const struct proto_view_model *model)
     }
     if (model->price_pinned != 0) {
         fprintf(stderr, "pinning a million tokens for an hour costs %s\n", write_price(model->price_pinned, input));
+    }
+    const struct provider_price price = provider_price_of(model);
+    if (model->price_write != 0) {
+        fprintf(stderr, "writing a million tokens to its cache costs %s\n", write_price(model->price_write, input));
+    }
+    if (model->long_tokens != 0) {
+        fprintf(stderr, "requests with more than %llu input tokens pay %s input, %s cached input, %s output\n",
+                (unsigned long long)model->long_tokens, write_price(price.high.input, input),
+                write_price(price.high.cached, cached), write_price(price.high.output, output));
     }
     if (model->batch_discount != 0) {
         fprintf(stderr, "batches pay %u%% less\n", (unsigned)model->batch_discount);
@@ -185,6 +228,9 @@ static enum status set(struct manage *manage, struct error *error)
         command = (struct proto_cmd_model_put){.model = *model, .expected_index = model->changed_index};
         command.model.changed_index = 0; /* the coordinators' to say */
         apply(&options->prices, &command.model);
+        if (settings_check_hosted(&command.model, error) != STATUS_OK) {
+            return error->status;
+        }
         status = manage_propose(manage, PROTO_CMD_MODEL_PUT, &command, error);
     } while (status == STATUS_CONFLICT && !manage_is_late(manage));
     if (status == STATUS_OK && (status = manage_tell_routers(manage, error)) == STATUS_OK) {
@@ -212,6 +258,14 @@ static int price_set(int argc, char **argv)
          "Price per minute of transcribed audio, which counts as 1,000 input tokens; in place of --input"},
         {"batch-discount", 0, OPTS_TEXT, offsetof(struct price_options, batch_discount), NULL, 0, 0, NULL, "PERCENT",
          "Discount on these prices for the lines of batches, such as 50% (initial default: none)"},
+        {"cache-write", 0, OPTS_TEXT, offsetof(struct price_options, write), NULL, 0, 0, NULL, "PRICE",
+         "A provider's price per million input tokens that it writes to its cache (initial default: as --input)"},
+        {"long-after", 0, OPTS_TEXT, offsetof(struct price_options, long_after), NULL, 0, 0, NULL, "TOKENS",
+         "Input tokens beyond which a provider has the next two prices for the whole request, such as 200k"},
+        {"long-input", 0, OPTS_TEXT, offsetof(struct price_options, long_input), NULL, 0, 0, NULL, "PRICE",
+         "Price per million input tokens of such a request; the prices of its cache rise by the same factor"},
+        {"long-output", 0, OPTS_TEXT, offsetof(struct price_options, long_output), NULL, 0, 0, NULL, "PRICE",
+         "Price per million output tokens of such a request"},
         MANAGE_DIR,
         MANAGE_TOLD_TIMEOUT,
     };

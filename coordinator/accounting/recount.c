@@ -75,6 +75,7 @@ static void add_row(struct recount *recount, const struct proto_usage_row *row)
         add_for(recount, bytes_of_text(owners[i].text), row);
         add_for(recount, allowance_name(bytes_of_text(owners[i].text), row->model, allowance), row);
     }
+    add_for(recount, allowance_name(BYTES_LITERAL(ALLOWANCE_OF_ALL), row->model, allowance), row);
 }
 
 /* Reads as `shoal cost` does, so the two agree also if a file is damaged. False: that was the last page. */

@@ -130,7 +130,8 @@ static struct fsm_allowance *open_allowance(struct fsm *fsm, struct bytes owner,
     char name[ALLOWANCE_NAME_BYTES];
     struct fsm_owner holder;
     FSM_SET(holder.text, owner);
-    if (fsm_allowance(fsm, holder.text) != NULL || !fsm_has_owner(fsm, holder)) {
+    const bool has_holder = bytes_is(owner, ALLOWANCE_OF_ALL) || fsm_has_owner(fsm, holder);
+    if (fsm_allowance(fsm, holder.text) != NULL || !has_holder) {
         fsm_refuse(outcome, STATUS_NOT_FOUND, "there is no %s", holder.text[0] != '\0' ? holder.text : "owner");
         return NULL;
     }

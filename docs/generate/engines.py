@@ -31,7 +31,7 @@ def servers() -> list[Kind]:
     rows = [find(rf"const struct kind {name} = \{{(.*?\n)\}};", text)
             for name in re.findall(r"&(\w+)", find(r"\bkinds\[\] = \{(.*?)\}", text))]
     kinds = [{member: value.strip('"') for member, value in re.findall(r"\.(\w+) =\s+(.*?), *\n", row, re.DOTALL)} for row in rows]
-    return [kind for kind in kinds if not has(kind, "KIND_LIBRARY")]
+    return [kind for kind in kinds if not has(kind, "KIND_LIBRARY") and not has(kind, "KIND_HOSTED")]
 
 
 def by_feature(feature: str, yes: str = "Yes", no: str = "No") -> Cell:

@@ -425,15 +425,9 @@ static enum status read_item(struct manifest *manifest, size_t position, const s
     return status;
 }
 
-/* map: of the item at that position, which has been read. */
-static enum status read_allowances(struct manifest *manifest, size_t position, const struct yaml *map,
-                                   struct error *error)
+static enum status read_per_model(struct manifest *manifest, struct bytes owner, const struct yaml *models,
+                                  struct error *error)
 {
-    char owner[ALLOWANCE_NAME_BYTES];
-    const struct yaml *models = map->children;
-    while (models != NULL && !is_called(models->key, per_model(manifest->items[position].kind))) {
-        models = models->next;
-    }
     if (models == NULL || models->kind == YAML_NULL) {
         return STATUS_OK;
     }
@@ -443,10 +437,23 @@ static enum status read_allowances(struct manifest *manifest, size_t position, c
         if (model->key->text.length == 0 || model->key->text.length > MODEL_NAME_MAX) {
             return yaml_fault(model->key, error, "a model name must have 1 to %d bytes", MODEL_NAME_MAX);
         }
-        add_allowance(manifest, name_owner(&manifest->items[position], owner), model->key->text)->at = *model->key;
+        add_allowance(manifest, owner, model->key->text)->at = *model->key;
         status = read_item(manifest, manifest->count - 1, model, error);
     }
     return status;
+}
+
+/* map: of the item at that position, which has been read. */
+static enum status read_allowances(struct manifest *manifest, size_t position, const struct yaml *map,
+                                   struct error *error)
+{
+    char owner[ALLOWANCE_NAME_BYTES];
+    const struct yaml *models = map->children;
+    while (models != NULL && !is_called(models->key, per_model(manifest->items[position].kind))) {
+        models = models->next;
+    }
+    return models != NULL ? read_per_model(manifest, name_owner(&manifest->items[position], owner), models, error)
+                          : STATUS_OK;
 }
 
 static enum status read_keys(struct manifest *manifest, struct bytes tenant, const struct yaml *list,
@@ -500,7 +507,7 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
     nearest_offer(&nearest, MANIFEST_ABSENT);
     for (enum manifest_kind i = 0; i < MANIFEST_KINDS; i++) {
         const char *name = manifest_fields(i)->plural;
-        if (i != MANIFEST_KEY && i != MANIFEST_ALLOWANCE) { /* they stand with their tenants */
+        if (i != MANIFEST_KEY) { /* they stand with their tenants */
             nearest_offer(&nearest, name);
             kind = is_called(section->key, name) ? i : kind;
         }
@@ -509,6 +516,9 @@ static enum status read_section(struct manifest *manifest, const struct yaml *se
         return yaml_fault(section->key, error, "unknown key %.100s%s%s%s", (const char *)section->key->text.data,
                           nearest.word != NULL ? "; did you mean " : ": a file has models, tenants, nodes and defaults",
                           nearest.word != NULL ? nearest.word : "", nearest.word != NULL ? "?" : "");
+    }
+    if (kind == MANIFEST_ALLOWANCE) {
+        return read_per_model(manifest, BYTES_LITERAL(ALLOWANCE_OF_ALL), section, error);
     }
     if (kind == MANIFEST_DEFAULTS) {
         const size_t position = manifest->count;
@@ -569,7 +579,7 @@ static bool is_written(const struct setting *field, const struct manifest_record
     }
     return field->is_always || !manifest_field_is_default(field, record) ||
            (field->effect == SETTING_SCALE && field->type == SETTING_NUMBER && settings_scale(&record->model)) ||
-           (field->type == SETTING_PRICE && field->offset != offsetof(struct manifest_record, model.price_pinned) &&
+           (field->type == SETTING_PRICE && field->offset <= offsetof(struct manifest_record, model.price_output) &&
             (settings_have_price(&record->model) || settings_are_of_adapter(&record->model)));
 }
 
@@ -610,20 +620,17 @@ static void write_fields(const struct manifest_item *item, const char *indent, b
 }
 
 /* indent: of the owner's fields, and four blanks more. */
-static void write_allowances(const struct manifest *manifest, const struct manifest_item *owner, const char *indent,
-                             struct buf *out)
+static void write_allowances(const struct manifest *manifest, struct bytes owner, const char *indent, struct buf *out)
 {
-    char text[ALLOWANCE_NAME_BYTES];
-    const struct bytes name = name_owner(owner, text);
     size_t first = manifest->count;
     bool is_any = false;
     while (first > 0 && manifest->items[first - 1].kind >= MANIFEST_ALLOWANCE) {
         first--;
     }
     for (size_t i = first; i < manifest->count; i++) {
-        if (bytes_equal(manifest->items[i].owner, name)) {
+        if (bytes_equal(manifest->items[i].owner, owner)) {
             if (!is_any) {
-                buf_printf(out, "%s%s:\n", indent + 4, per_model(owner->kind));
+                buf_printf(out, "%s%s:\n", indent + 4, manifest_fields(MANIFEST_ALLOWANCE)->plural);
             }
             is_any = true;
             buf_append_text(out, indent + 2);
@@ -676,7 +683,7 @@ static const struct manifest_item **write_keys(const struct manifest *manifest, 
             buf_printf(out, "id: \"%s\"\n", (const char *)item->name.data);
         }
         write_fields(item, "        ", !has_other_id, out);
-        write_allowances(manifest, item, "            ", out);
+        write_allowances(manifest, name_owner(item, (char[ALLOWANCE_NAME_BYTES]){0}), "            ", out);
     }
     return keys;
 }
@@ -705,10 +712,11 @@ void manifest_write(const struct manifest *manifest, struct buf *out)
         buf_append_text(out, ":\n");
         write_fields(item, "    ", false, out);
         if (item->kind == MANIFEST_TENANT) {
-            write_allowances(manifest, item, "        ", out);
+            write_allowances(manifest, name_owner(item, (char[ALLOWANCE_NAME_BYTES]){0}), "        ", out);
             next_key = write_keys(manifest, next_key, item->name, out);
         }
     }
+    write_allowances(manifest, BYTES_LITERAL(ALLOWANCE_OF_ALL), "    ", out);
     manifest_absent_write(manifest, out);
     mem_free(keys);
 }

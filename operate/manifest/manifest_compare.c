@@ -11,6 +11,7 @@
 #include "operate/manage_name.h"
 #include "operate/manifest/manifest_absent.h"
 #include "operate/manifest/manifest_changes.h"
+#include "proto/allowance.h"
 #include "proto/people.h"
 
 static bool has_price(const struct manifest_record *record)
@@ -442,7 +443,7 @@ static bool is_left_out(const struct manifest *present, const struct manifest *w
 {
     const bool is_listed = change->wanted != NULL;
     const struct manifest_item *item = is_listed ? change->wanted : change->present;
-    if (item->kind == MANIFEST_ALLOWANCE) {
+    if (item->kind == MANIFEST_ALLOWANCE && !bytes_is(item->owner, ALLOWANCE_OF_ALL)) {
         item = manifest_find_owner(is_listed ? wanted : present, item->owner);
     }
     if (item == NULL) {

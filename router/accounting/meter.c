@@ -249,6 +249,14 @@ void meter_guess_input(struct meter *meter, struct meter_account *account, uint6
     enter_guess(meter, account, account->aside == NULL ? row : NULL);
 }
 
+void meter_advance(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t amount)
+{
+    struct book_row *row = row_of(meter, account, hour);
+    withdraw_guess(account);
+    add_amount(&account->guess.surcharge, amount);
+    enter_guess(meter, account, row);
+}
+
 void meter_settle(struct meter *meter, struct meter_account *account, struct meter_cached cached)
 {
     struct book_row *row = row_of(meter, account, account->whose.hour);

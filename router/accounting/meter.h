@@ -67,6 +67,8 @@ void meter_input(struct meter *meter, struct meter_account *account, uint64_t ho
 /* Instead of that, if `cached` is a guess. meter_settle must follow, once for all of the account's guesses. */
 void meter_guess_input(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens,
                        uint64_t cached);
+/* An amount that stands until meter_settle, too. */
+void meter_advance(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t amount);
 void meter_settle(struct meter *meter, struct meter_account *account, struct meter_cached cached);
 uint64_t meter_surcharge(const struct meter_account *account, uint64_t tokens, uint64_t cached);
 void meter_output(struct meter *meter, struct meter_account *account, uint64_t hour, uint64_t tokens);

@@ -11,7 +11,8 @@
 struct owners_allowances owners_allowances(const struct view *view, const struct view_caller *caller, const char *model)
 {
     struct owners_allowances found = {0};
-    char owners[2][OWNER_NAME_BYTES], id[METER_KEY_ID_BYTES], name[ALLOWANCE_NAME_BYTES];
+    char owners[OWNERS_ALLOWANCES][OWNER_NAME_BYTES] = {[2] = ALLOWANCE_OF_ALL};
+    char id[METER_KEY_ID_BYTES], name[ALLOWANCE_NAME_BYTES];
     if (view->now.allowances_count == 0) {
         return found;
     }
@@ -30,6 +31,10 @@ struct owners_allowances owners_allowances(const struct view *view, const struct
 const char *owners_describe(const char *name, char *out, size_t out_size)
 {
     const char *own = name + strcspn(name, "/") + 1, *on = strstr(own, ALLOWANCE_ON);
+    if (bytes_starts_with(bytes_of_text(name), BYTES_LITERAL(ALLOWANCE_OF_ALL ALLOWANCE_ON))) {
+        (void)format_into(out, out_size, "all tenants on model `%s`", name + strlen(ALLOWANCE_OF_ALL ALLOWANCE_ON));
+        return out;
+    }
     (void)format_into(out, out_size, "%.*s `%.*s%s%s`", (int)(own - name - 1), name,
                       (int)(on != NULL ? (size_t)(on - own) : strlen(own)), own, on != NULL ? "` on model `" : "",
                       on != NULL ? on + strlen(ALLOWANCE_ON) : "");

@@ -388,6 +388,7 @@ enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hol
                : mind_of(wallet, purse)->awaits               ? WALLET_LACKS_REPORTS
                : is_used_up(wallet, purse, need, hold->asked) ? WALLET_LACKS_ALL
                                                               : WALLET_LACKS_SOME;
+        out->left = lack == WALLET_LACKS_ALL ? free_of(wallet, purse) + mind_of(wallet, purse)->unheld : 0;
     }
     return lack;
 }

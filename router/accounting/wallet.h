@@ -171,6 +171,7 @@ struct wallet_fault { /* the budget that it is about; owner NULL: none in partic
     const char *owner;
     enum purse_kind kind;
     uint64_t window;
+    uint64_t left; /* with WALLET_LACKS_ALL */
 };
 enum wallet_lack wallet_why(const struct wallet *wallet, const struct wallet_hold *hold, struct wallet_fault *out);
 

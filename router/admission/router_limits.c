@@ -179,11 +179,13 @@ void limits_admit(struct router *router, struct request *request, const struct v
     limits_of_tenant(caller->tenant, of_tenant);
     limits_of_key(caller->key, of_key);
     const struct owners_allowances allowances = owners_allowances(&router->view, caller, request->model);
-    uint64_t of_model[2][LIMIT_KINDS];
-    limits_of_allowance(&allowances.of[0], of_model[0]);
-    limits_of_allowance(&allowances.of[1], of_model[1]);
-    if (!(has_any(of_tenant) || has_any(of_key) || has_any(of_model[0]) || has_any(of_model[1])) ||
-        request->asked.wish != OPENAI_WISH_ANSWER) {
+    uint64_t of_model[OWNERS_ALLOWANCES][LIMIT_KINDS];
+    bool is_limited = has_any(of_tenant) || has_any(of_key);
+    for (size_t i = 0; i < COUNT_OF(of_model); i++) {
+        limits_of_allowance(&allowances.of[i], of_model[i]);
+        is_limited |= has_any(of_model[i]);
+    }
+    if (!is_limited || request->asked.wish != OPENAI_WISH_ANSWER) {
         return;
     }
     struct limited *limited = request->limited = mem_new(struct limited);

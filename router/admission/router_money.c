@@ -62,7 +62,7 @@ static void add_sum(struct wallet_sum *to, struct wallet_sum sum)
     to->tokens = saturating_add(to->tokens, sum.tokens);
 }
 
-/* Of the tenant, the key, and their allowances for the model. */
+/* Of the tenant, the key, and the allowances for the model. */
 struct budgets {
     uint32_t of[REQUEST_OWNERS];
     struct wallet_sum grace[REQUEST_OWNERS];
@@ -98,6 +98,7 @@ static void name_owners(struct wallet_hold *hold, struct bytes tenant, struct by
     for (size_t i = 0; i < 2; i++) {
         (void)allowance_name(bytes_of_text(hold->owners[i]), model, hold->owners[2 + i]);
     }
+    (void)allowance_name(BYTES_LITERAL(ALLOWANCE_OF_ALL), model, hold->owners[REQUEST_OWNERS - 1]);
 }
 
 static struct money *open_money(struct request *request)
@@ -151,6 +152,31 @@ static uint32_t first_step(const struct stream *stream)
     return embeds(stream->request) ? 0 : MIN_OF(stream->max_tokens, (uint32_t)STEP_TOKENS);
 }
 
+/* Its next call to a provider is not reserved yet. */
+static bool needs_funds(const struct stream *stream)
+{
+    return stream->request->purchase.is_on && stream->purchase.phase == PURCHASE_UNFUNDED &&
+           stream->state != STREAM_FINISHED && stream->passed.end == NULL;
+}
+
+/* Reserves the sum, and all such calls. */
+static bool reserve(struct router *router, struct money *money, struct wallet_sum sum)
+{
+    const struct request *request = money->request;
+    const size_t count = request->purchase.is_on ? request->streams_count : 0;
+    for (size_t i = 0; i < count; i++) {
+        sum.money =
+            saturating_add(sum.money, needs_funds(request->streams[i]) ? stream_call_cost_max(request->streams[i]) : 0);
+    }
+    const bool has_money = wallet_reserve(&router->wallet, &money->hold, sum, router->now_us);
+    for (size_t i = 0; has_money && i < count; i++) {
+        if (needs_funds(request->streams[i])) {
+            request->streams[i]->purchase.phase = PURCHASE_RESERVED;
+        }
+    }
+    return has_money;
+}
+
 static bool reserve_first(struct router *router, struct money *money)
 {
     const struct request *request = money->request;
@@ -162,7 +188,7 @@ static bool reserve_first(struct router *router, struct money *money)
         }
         add_sum(&sum, output_sum(request, first_step(stream)));
     }
-    const bool has_money = wallet_reserve(&router->wallet, &money->hold, sum, router->now_us);
+    const bool has_money = reserve(router, money, sum);
     for (size_t i = 0; has_money && i < request->streams_count; i++) {
         request->streams[i]->money.covered = first_step(request->streams[i]);
     }
@@ -191,7 +217,7 @@ static bool reserve_next(struct router *router, struct money *money)
     }
     struct wallet_sum sum = output_sum(request, tokens);
     add_sum(&sum, prompt_sum(request, money->uncovered_tokens));
-    if (!wallet_reserve(&router->wallet, &money->hold, sum, router->now_us)) {
+    if (!reserve(router, money, sum)) {
         return false;
     }
     money->request->image_tokens += request->asked.images.are_shown ? money->uncovered_tokens : 0;
@@ -229,6 +255,9 @@ uint64_t money_room(const struct stream *stream)
 bool money_goes_on(struct router *router, struct stream *stream)
 {
     struct money *money = stream->request->money;
+    if (money != NULL && needs_funds(stream)) {
+        return !money->hold.waits && reserve_next(router, money);
+    }
     if (money == NULL || embeds(stream->request) || !stream->request->path->reserves_ahead) {
         return true;
     }
@@ -321,6 +350,7 @@ static bool is_past_gate(const struct request *request)
 /* A request that had none is covered up to here, and for a stop token that may follow; one that still waits, for its first step. */
 static void cover_so_far(struct stream *stream)
 {
+    stream->purchase.phase = needs_funds(stream) ? PURCHASE_RESERVED : stream->purchase.phase;
     const uint64_t more =
         !stream->request->is_started ? first_step(stream) : !stream_is_over(stream) && !embeds(stream->request);
     stream->money.covered = stream->request->asked.only_scores
@@ -333,12 +363,14 @@ static struct wallet_sum under_way(const struct request *request)
 {
     struct wallet_sum sum = request->money->used;
     add_sum(&sum, prompt_sum(request, request->money->margin_tokens));
+    add_sum(&sum, (struct wallet_sum){.money = request->purchase.owed});
     for (size_t i = 0; is_past_gate(request) && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0 && !stream->usage.prompt_counted) {
             add_sum(&sum, prompt_sum(request, stream_billed_tokens(stream)));
         }
         add_sum(&sum, (struct wallet_sum){.money = unsettled_max(stream)});
+        add_sum(&sum, (struct wallet_sum){.money = needs_funds(stream) ? 0 : stream_call_cost_max(stream)});
         add_sum(&sum, output_sum(request, stream->money.covered - stream->usage.output_counted));
     }
     return sum;
@@ -481,6 +513,22 @@ void money_settle_prompts(struct router *router, struct request *request, uint64
     } else if (request->money != NULL) {
         wallet_settle(&router->wallet, &request->money->hold, surcharge);
         note_spending(router, request);
+    }
+}
+
+void money_advance(struct router *router, struct request *request, uint64_t amount)
+{
+    if (request->money != NULL) {
+        wallet_advance(&router->wallet, &request->money->hold, amount);
+        note_spending(router, request);
+    }
+}
+
+void money_spend_overrun(struct router *router, const struct request *request)
+{
+    if (request->money != NULL && request->purchase.overrun > 0) {
+        wallet_spend_unreserved(&router->wallet, &request->money->hold,
+                                (struct wallet_sum){.money = request->purchase.overrun});
     }
 }
 
@@ -638,11 +686,36 @@ static enum gate_verdict wait_or_refuse(const struct router *router, const struc
 {
     struct wallet_fault fault;
     const enum wallet_lack lack = wallet_why(&router->wallet, &money->hold, &fault);
-    if (money->waited_us < WAIT_US && lack != WALLET_LACKS_ALL && lack != WALLET_LACKS_ROOM) {
+    const bool goes_home = request_overflows(money->request) && lack != WALLET_LACKS_ANSWER;
+    if (money->waited_us < WAIT_US && lack != WALLET_LACKS_ALL && lack != WALLET_LACKS_ROOM && !goes_home) {
         return GATE_WAIT;
     }
     say_why(router, money->request, lack, &fault, error);
     return GATE_REFUSE;
+}
+
+/* Halves the limit of a provider's answers until the rest of the budget covers them, as an answer at home ends with its budget. */
+static bool lower_limit(struct router *router, struct request *request)
+{
+    struct wallet_hold *hold = &request->money->hold;
+    struct wallet_fault fault;
+    const uint32_t before = request->purchase.limit_tokens;
+    if (!request->purchase.is_on || request_overflows(request) ||
+        wallet_why(&router->wallet, hold, &fault) != WALLET_LACKS_ALL) {
+        return false;
+    }
+    for (uint64_t most = hold->wants.money; most > fault.left && request->purchase.limit_tokens >= 2 * STEP_TOKENS;) {
+        request->purchase.limit_tokens /= 2;
+        most = 0;
+        for (size_t i = 0; i < request->streams_count; i++) {
+            most = saturating_add(most, stream_call_cost_max(request->streams[i]));
+        }
+    }
+    if (purse_is_of_tokens(fault.kind) || request->purchase.limit_tokens == before) {
+        return false;
+    }
+    wallet_leave(&router->wallet, hold);
+    return true;
 }
 
 enum gate_verdict money_gate(struct router *router, struct request *request, struct openai_error *error)
@@ -657,8 +730,12 @@ enum gate_verdict money_gate(struct router *router, struct request *request, str
         request->admission.is_funded = true;
         return GATE_PASS;
     }
-    if (request->admission.waits) {
+    if (request->admission.waits && !lower_limit(router, request)) {
         return wait_or_refuse(router, request->money, error);
+    }
+    if (request->admission.waits && reserve_first(router, request->money)) {
+        request->admission.is_funded = true;
+        return GATE_PASS;
     }
     begin_to_wait(router, request->money);
     return GATE_WAIT;

@@ -9,6 +9,8 @@
  * Images are reserved by a guess. If the server counts more, the rest is awaited in the same way before the first id is taken,
  * and without it the request is refused.
  *
+ * A call to a provider is reserved whole (router_purchase.h). If a budget has too little left for that, the answer gets a lower limit.
+ *
  * What a batch's line uses stays reserved, and is spent only when its result is committed.
  *
  * Without budgets a request has no struct money, and all of this is one look at that. */
@@ -42,6 +44,8 @@ void money_park(struct router *router, struct stream *stream);
 /* By the usage of the prompt's first answer. While that is unsettled, its full price stays covered. */
 void money_spend_prompt(struct router *router, const struct stream *first, uint64_t pinned_token_hours);
 void money_settle_prompts(struct router *router, struct request *request, uint64_t surcharge); /* as in the meter */
+void money_advance(struct router *router, struct request *request, uint64_t amount); /* which that replaces, too */
+void money_spend_overrun(struct router *router, const struct request *request);      /* of its purchase */
 void money_spend_output(struct router *router, struct request *request, uint64_t tokens);
 uint64_t money_bound(const struct stream *stream, uint64_t completion_tokens); /* no more than is covered */
 void money_rest(struct router *router, struct stream *stream);    /* no id comes for now: what is left goes back */

@@ -12,6 +12,7 @@
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_room.h"
+#include "router/admission/router_usage.h"
 #include "router/core/footprint.h"
 #include "router/openai/openai_pipeline.h"
 #include "router/openai/openai_rerank.h"
@@ -99,7 +100,8 @@ static const struct proto_view_model *choose_model(const struct router *router, 
         (void)format_into(name, sizeof(name), "%.*s", (int)host->name.length, (const char *)host->name.data);
         const char *within = request->residency.within;
         const bool would_refuse =
-            asked->images.are_required && images_why_not(router, versions_serving(router, model)) != NULL;
+            !view_may_buy(&router->view, key, model) ||
+            (asked->images.are_required && images_why_not(router, versions_serving(router, model)) != NULL);
         const int fitness = would_refuse ? 0
                                          : 1 + (int)regions_prospect(router, host, within) +
                                                (fleet_prospect_of(&router->fleet, name, within).when == PROSPECT_NOW);
@@ -208,6 +210,7 @@ void prepare_rewind(struct router *router, struct request *request)
     if (request->watch.ended != NULL) {
         request->watch.ended(router, request, 503);
     }
+    usage_settle(router, request);
     money_free(router, request);
     for (size_t i = 0; i < request->streams_count; i++) {
         (void)map_remove_u64(&router->streams_by_number, request->streams[i]->number);

@@ -5,15 +5,18 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "proto/settings.h"
 #include "router/admission/router_images.h"
 #include "router/admission/router_limits.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
+#include "router/admission/router_wake.h"
 #include "router/openai/openai_tier.h"
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/selection/router_versions.h"
+#include "text/chat/message.h"
 
 enum { BYTES_PER_TOKEN = 4 };
 
@@ -21,6 +24,10 @@ enum { BYTES_PER_TOKEN = 4 };
 
 /* Of the target, that a request may be predicted to take before it falls back. */
 static const double fallback_shares[FAIR_CLASSES] = {[FAIR_PRIORITY] = 0.8, [FAIR_DEFAULT] = 0.7, [FAIR_FLEX] = 0.5};
+/* The same before it overflows to a provider. A conversation that is cached at home stays for as long as it is in time. */
+static const double overflow_shares[FAIR_CLASSES] = {[FAIR_PRIORITY] = 0.7, [FAIR_DEFAULT] = 0.8};
+
+enum { PROVIDER_CACHE_US = 300000000 }; /* for which providers keep a prompt, at least */
 
 /* ---- when the first token would come */
 
@@ -182,6 +189,11 @@ static bool can_stand_in(const struct router *router, const struct request *requ
             room >= fleet_capacity(&router->fleet, request->host));
 }
 
+static struct overflowed *overflowed_slot(struct router *router, uint64_t conversation)
+{
+    return &router->overflowed[conversation % COUNT_OF(router->overflowed)];
+}
+
 void targets_report_fallback(struct router *router, const struct request *request)
 {
     const struct admission *admission = &request->admission;
@@ -226,7 +238,8 @@ static const struct proto_view_model *fallback_of(const struct router *router, c
         !caller->tenant->takes_fallback || !view_key_may_use(caller->key, entry)) {
         return NULL;
     }
-    return entry;
+    const bool is_worth_money = openai_class(&request->asked, caller->key->tier) < FAIR_FLEX;
+    return !settings_are_of_provider(entry) || (caller->tenant->uses_providers && is_worth_money) ? entry : NULL;
 }
 
 static void begin_again(struct router *router, struct request *request)
@@ -280,12 +293,69 @@ bool targets_can_return(const struct router *router, const struct request *reque
 
 void targets_return(struct router *router, struct request *request)
 {
+    *overflowed_slot(router, request->admission.conversation) = (struct overflowed){0};
     const struct admission before = request->admission;
     memcpy(request->story.left_fallback, request->model, sizeof(request->story.left_fallback));
     begin_again(router, request);
     request_set_model(request, view_model(&router->view, bytes_of_text(before.own.model)));
     request->answer.model = before.own.called;
     request->signals.alias = before.own.alias;
+}
+
+bool targets_end_overflow(struct router *router, struct request *request)
+{
+    const struct proto_view_model *fallback = view_model(&router->view, bytes_of_text(request->model));
+    const bool returns =
+        request->admission.instead_of[0] != '\0' && fallback != NULL && settings_are_of_provider(fallback) &&
+        view_host(&router->view, view_model(&router->view, bytes_of_text(request->admission.own.model))) != NULL;
+    if (returns) {
+        targets_return(router, request);
+    }
+    return returns;
+}
+
+/* All turns of a conversation have the same texts before the first answer. */
+static uint64_t name_conversation(const struct request *request, bool *is_continued)
+{
+    const struct json *messages = json_get(request->asked.context, "messages");
+    uint64_t name = crypto_mark(request->keys.tenant_secret, bytes_of_text(request->model));
+    size_t at = 0;
+    for (; at < json_count(messages) && !message_is(json_at(messages, at), "assistant"); at++) {
+        const struct json *content = json_get(json_at(messages, at), "content");
+        for (size_t i = 0; i < MAX_OF(json_count(content), (size_t)1); i++) {
+            const struct bytes text =
+                json_string(json_count(content) > 0 ? json_get(json_at(content, i), "text") : content);
+            name = hash_xx64(text.data, text.length, name);
+        }
+    }
+    *is_continued = at < json_count(messages);
+    return name;
+}
+
+static void overflow(struct router *router, struct request *request, const struct proto_view_model *entry,
+                     double target_s)
+{
+    struct router_model *own = router_model(router, request->host);
+    const struct router_model *provider = map_get(&router->models_by_name, entry->name);
+    const bool is_awake = view_model(&router->view, bytes_of_text(request->host))->rest == PROTO_REST_AWAKE;
+    bool is_continued;
+    const uint64_t conversation = name_conversation(request, &is_continued);
+    struct overflowed *slot = overflowed_slot(router, conversation);
+    const bool is_cached_there = is_continued && slot->conversation == conversation && router->now_us < slot->until_us;
+    const double limit_s = (is_continued ? 1 : overflow_shares[request->class]) * target_s;
+    if (is_awake && !is_cached_there && !is_late(look_ahead(router, own, request), limit_s)) {
+        return;
+    }
+    if (fleet_prospect_of(&router->fleet, provider->name, request->residency.within).when != PROSPECT_NOW ||
+        !can_stand_in(router, request, entry, provider)) {
+        return;
+    }
+    if (!is_awake) {
+        wake_without_waiting(router, own);
+    }
+    *slot = (struct overflowed){conversation, router->now_us + PROVIDER_CACHE_US};
+    request->admission.conversation = conversation;
+    fall_back(request, entry);
 }
 
 enum gate_verdict targets_gate_fallback(struct router *router, struct request *request, struct openai_error *error)
@@ -299,14 +369,18 @@ enum gate_verdict targets_gate_fallback(struct router *router, struct request *r
     const struct proto_view_model *host = view_model(&router->view, bytes_of_text(request->host));
     request->admission.may_fall_back = true;
     actions_open(router->actions, ROUTER_KEEP_HEADERS, request->number);
-    if (host->rest != PROTO_REST_AWAKE) {
-        request->admission.takes_limits_late = true;
-        return GATE_PASS;
-    }
-    const struct router_model *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
     const double target_s =
         (double)(caller.tenant->ttft_ms > 0 ? caller.tenant->ttft_ms : settings_ttft_ms(host)) / 1e3;
     request->class = openai_class(&request->asked, caller.key->tier);
+    request->admission.takes_limits_late = host->rest != PROTO_REST_AWAKE;
+    if (settings_are_of_provider(entry)) {
+        overflow(router, request, entry, target_s);
+        return GATE_PASS;
+    }
+    if (host->rest != PROTO_REST_AWAKE) {
+        return GATE_PASS;
+    }
+    const struct router_model *fallback = map_get(&router->models_by_name, view_host(&router->view, entry)->name);
     const struct outlook here = look_ahead(router, router_model(router, request->host), request);
     const double limit_s = fallback_shares[request->class] * target_s;
     if (!is_late(here, limit_s) || !can_stand_in(router, request, entry, fallback)) {

@@ -2,6 +2,8 @@
  *
  *   fallback   a request that is likely to miss the target goes to the model's fallback, if its tenant accepts that and the
  *              fallback can answer it in time. The lowest tier gives way first
+ *   overflow   the same if the fallback is a provider, but the highest tier goes first and flex never does. It also takes what
+ *              would wait for its model to wake. A conversation stays where it is cached. What is refused there waits at home
  *   shedding   a tenant with a target of its own is refused at once where its requests wait already and one more would miss it,
  *              so that the others are in time. The priority tier never is
  *   routing    such a tenant's streams go to the cheapest replica that meets the target with room to spare (sched/routing/route)
@@ -21,6 +23,8 @@ bool targets_fall_back_instead(struct router *router, struct request *request);
  * targets_return it must go through the gates that follow GATE_FALLBACK, so it does not fall back again. */
 bool targets_can_return(const struct router *router, const struct request *request);
 void targets_return(struct router *router, struct request *request);
+/* A gate has refused it. True: that was for a provider that it would have overflowed to, and it has returned. */
+bool targets_end_overflow(struct router *router, struct request *request);
 /* The gates are done with the request. If it has fallen back, that is counted, and its client is told. */
 void targets_report_fallback(struct router *router, const struct request *request);
 

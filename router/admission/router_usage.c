@@ -6,6 +6,7 @@
 #include "router/admission/router_limits.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_pins.h"
+#include "router/admission/router_purchase.h"
 #include "sched/prefix.h"
 
 static uint64_t wall_s_of(const struct router *router, const struct request *request)
@@ -124,10 +125,22 @@ static uint64_t least_cached(const struct request *request, size_t first)
     return stream_billed_cached(request->streams[first], least);
 }
 
+void usage_advance(struct router *router, struct stream *stream)
+{
+    struct request *request = stream->request;
+    const uint64_t amount = purchase_begin_call(stream);
+    if (amount == 0) {
+        return;
+    }
+    money_advance(router, request, amount);
+    meter_advance(&router->meter, &request->account, hour_of(router, request), amount);
+    router->actions->has_advance = true;
+}
+
 void usage_settle(struct router *router, struct request *request)
 {
-    struct meter_cached sum = {0};
-    bool has_guessed = false;
+    bool has_guessed = request->purchase.is_open;
+    struct meter_cached sum = {.surcharge = has_guessed ? purchase_close(router, request) : 0};
     for (size_t i = 0; i < request->streams_count; i++) {
         if (request->streams[i]->usage.output_counted > 0) { /* its prompt may have waited for a count */
             count_prompt(router, request->streams[i]);
@@ -146,6 +159,8 @@ void usage_settle(struct router *router, struct request *request)
     }
     if (has_guessed) {
         money_settle_prompts(router, request, sum.surcharge);
+        money_spend_overrun(router, request);
+        sum.surcharge = saturating_add(sum.surcharge, request->purchase.overrun);
         meter_settle(&router->meter, &request->account, sum);
     }
 }

@@ -14,6 +14,7 @@
 void usage_output(struct router *router, struct stream *stream, uint64_t total); /* of its new ids, all covered */
 void usage_end(struct router *router, struct stream *stream);      /* its completion_tokens are known; may come again */
 void usage_settle(struct router *router, struct request *request); /* no more ids will come; may come again */
+void usage_advance(struct router *router, struct stream *stream);  /* for a provider's call; its submit follows */
 void usage_tick(struct router *router);
 void usage_taken(struct router *router, const struct proto_usage_taken *taken);
 /* Before its first id is taken: its images, if any, add so many tokens to the prompt. False: as for money_goes_on. */

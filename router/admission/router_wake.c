@@ -119,6 +119,12 @@ static bool lets_it_leave(const struct router *router, const struct request *req
            !fleet_prospect_of(&router->fleet, request->host, within).is_placed;
 }
 
+void wake_without_waiting(struct router *router, struct router_model *model)
+{
+    model->wake.wanted_until_us = router->now_us + 5 * ASK_US;
+    router->wakes.any_waits = true;
+}
+
 void wake_ask(struct router *router)
 {
     struct wakes *wakes = &router->wakes;
@@ -128,7 +134,14 @@ void wake_ask(struct router *router)
     bool any_waits = false;
     struct proto_wake_ask ask = {.wakes = mem_new_array(struct proto_wake, router->view.now.models_count)};
     LIST_FOR_EACH (node, &router->models) {
-        LIST_ENTRY(node, struct router_model, node)->wake.listed = NULL;
+        struct router_model *model = LIST_ENTRY(node, struct router_model, node);
+        const bool is_wanted =
+            router->now_us < model->wake.wanted_until_us && model == router_model(router, model->name);
+        model->wake.listed = is_wanted ? &ask.wakes[ask.wakes_count++] : NULL;
+        if (is_wanted) {
+            *model->wake.listed = (struct proto_wake){.model = bytes_of_text(model->name), .has_unconfined = true};
+        }
+        any_waits |= is_wanted;
     }
     LIST_FOR_EACH (node, &router->requests) {
         const struct request *request = LIST_ENTRY(node, struct request, node);

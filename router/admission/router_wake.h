@@ -15,6 +15,7 @@ gate_check wake_gate_trial;
 /* The gate, which is retried at every tick and with every view, goes by it. */
 void wake_answered(struct router *router, const struct proto_wake_answer *answer);
 /* At the end of each step. */
+void wake_without_waiting(struct router *router, struct router_model *model); /* for a request that goes elsewhere */
 void wake_ask(struct router *router);
 
 #endif

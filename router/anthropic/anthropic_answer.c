@@ -282,6 +282,9 @@ static const char *reason_of(const struct anthropic *anthropic, const struct ope
     if (strcmp(choice->finish, "length") == 0) {
         return choice->is_full ? "model_context_window_exceeded" : "max_tokens";
     }
+    if (strcmp(choice->finish, "content_filter") == 0) {
+        return "refusal";
+    }
     if (anthropic->asked->summarizes) {
         return "compaction";
     }

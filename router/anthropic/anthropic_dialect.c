@@ -8,6 +8,7 @@
 #include "router/anthropic/anthropic_answer.h"
 #include "router/anthropic/anthropic_error.h"
 #include "router/anthropic/anthropic_models.h"
+#include "router/anthropic/anthropic_relay.h"
 #include "router/anthropic/anthropic_request.h"
 
 static const struct dialect_endpoint endpoints[] = {
@@ -43,26 +44,42 @@ static void close_state(void *state)
     anthropic_free(state);
 }
 
+/* Its text is then the server's own events, or its whole answer. */
+static bool is_relayed(const struct openai_answer *answer)
+{
+    return ((const struct anthropic *)answer->state)->asked->passed.relayed_as.length > 0;
+}
+
 static void write_begin(struct buf *events, const struct openai_answer *answer, size_t index)
 {
     (void)index;
-    anthropic_begin(answer->state, answer, events);
+    if (!is_relayed(answer)) {
+        anthropic_begin(answer->state, answer, events);
+    }
 }
 
 static void write_part(struct buf *events, const struct openai_answer *answer, const struct openai_choice *choice,
                        const struct part *part)
 {
-    anthropic_part(answer->state, answer, part->kind, part->call, parts_bytes(choice->parts, part), events);
+    if (is_relayed(answer)) {
+        buf_append_bytes(events, parts_bytes(choice->parts, part));
+    } else {
+        anthropic_part(answer->state, answer, part->kind, part->call, parts_bytes(choice->parts, part), events);
+    }
 }
 
 static void write_finish(struct buf *events, const struct openai_answer *answer, const struct openai_choice *choice)
 {
-    anthropic_finish(answer->state, answer, choice, events);
+    if (!is_relayed(answer)) {
+        anthropic_finish(answer->state, answer, choice, events);
+    }
 }
 
 static void write_end(struct buf *events, const struct openai_answer *answer, const struct openai_usage *usage)
 {
-    anthropic_write_end(answer->state, usage, events);
+    if (!is_relayed(answer)) {
+        anthropic_write_end(answer->state, usage, events);
+    }
 }
 
 static void write_failed(struct buf *events, const struct openai_answer *answer, const struct openai_error *error)
@@ -75,10 +92,12 @@ static void write_whole(struct buf *out, const struct openai_answer *answer, con
 {
     (void)count; /* the API has no `n` */
     for (size_t i = 0; i < choices->parts->count; i++) {
-        write_part(NULL, answer, choices, &choices->parts->list[i]);
+        write_part(is_relayed(answer) ? out : NULL, answer, choices, &choices->parts->list[i]);
     }
-    write_finish(NULL, answer, choices);
-    anthropic_write_whole(answer->state, answer, usage, out);
+    if (!is_relayed(answer)) {
+        write_finish(NULL, answer, choices);
+        anthropic_write_whole(answer->state, answer, usage, out);
+    }
 }
 
 /* Agents look for these words, and then shorten their history. */
@@ -105,6 +124,8 @@ const struct dialect anthropic_dialect = {
     .claims = claims,
     .translation = &anthropic_translation,
     .clamps_max_tokens = true, /* its clients always ask for a lot */
+    .relays_to = "anthropic",
+    .relay = anthropic_relay,
     .open = open_state,
     .close = close_state,
     .begin = write_begin,

@@ -52,6 +52,13 @@ static const struct client_tool *find_client_tool(struct bytes type)
     return NULL;
 }
 
+bool anthropic_is_clients_tool(const struct json *tool)
+{
+    const struct json *type = json_get(tool, "type");
+    return json_kind(type) == JSON_NULL || json_is_string(type, "custom") ||
+           find_client_tool(json_string(type)) != NULL;
+}
+
 static void share_member(struct json *to, const char *name, const struct json *from, const char *name_there)
 {
     const struct json *value = json_get(from, name_there);

@@ -12,6 +12,7 @@ openai_field_write anthropic_write_tools, anthropic_write_tool_choice;
 
 /* Is it a `tool_addition` or a `tool_removal`? */
 bool anthropic_is_tool_change(const struct json *block);
+bool anthropic_is_clients_tool(const struct json *tool); /* and not one that the vendor would run */
 /* After the fields: the chat's tools become those that the changes in the conversation leave. */
 bool anthropic_change_tools(struct openai_request *request, struct json *chat, struct openai_error *error);
 

@@ -7,6 +7,7 @@
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
+#include "router/admission/router_purchase.h"
 #include "router/admission/router_room.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_targets.h"
@@ -33,6 +34,7 @@ static const struct {
     [GATE_REGION_EARLY] = {regions_gate, "region"},
     [GATE_LIMITS_EARLY] = {limits_gate_early, "rate limit"},
     [GATE_CHOICES] = {room_gate, "overload"},
+    [GATE_PROVIDER] = {purchase_gate, "provider"},
     [GATE_TARGET] = {targets_gate, "TTFT target"},
     [GATE_OVERLOAD] = {overload_gate, "overload"},
     [GATE_TOKENIZER] = {prepare_gate_tokenizer, "tokenizer"},
@@ -100,7 +102,8 @@ void gates_enter(struct router *router, struct request *request, enum gate first
         const enum gate_verdict verdict = gates[gate].check(router, request, &error);
         request->admission.waits = verdict == GATE_WAIT;
         const bool is_unserved = verdict == GATE_REFUSE && error.http_status == 503;
-        if (needs_replica(gate) && changes_model(router, request, is_unserved)) {
+        const bool ends_overflow = verdict == GATE_REFUSE && targets_end_overflow(router, request);
+        if (ends_overflow || (needs_replica(gate) && changes_model(router, request, is_unserved))) {
             gate = GATE_FALLBACK;
             continue;
         }

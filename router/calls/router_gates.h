@@ -20,6 +20,7 @@ enum gate {
     GATE_REGION_EARLY, /* it has no replica where the tenant must stay */
     GATE_LIMITS_EARLY, /* a rate limit that is reached already */
     GATE_CHOICES,      /* room for all of its answers */
+    GATE_PROVIDER,     /* a provider needs the tenant's consent, and a price */
     GATE_TARGET,       /* load shedding by its tenant's TTFT target */
     GATE_OVERLOAD,     /* load shedding: it would wait too long for a replica */
     GATE_TOKENIZER,    /* waits while the model's is loaded */

@@ -115,6 +115,7 @@ struct router {
     } probes;
     struct map patience; /* struct patience, of the keys and models whose clients have lately given up */
     struct wakes wakes;
+    struct overflowed overflowed[OVERFLOWED_MAX];
     struct paid_pins pins;
     struct peer_routers peers;
     struct regions_demand demand;

@@ -97,6 +97,7 @@ struct router_actions {
     size_t capacity;
     struct buf payload;
     ARRAY(struct router_spending) spendings;
+    bool has_advance; /* which must be in the journal before any of these is performed */
 };
 
 void router_actions_init(struct router_actions *actions);

@@ -457,6 +457,7 @@ static void take_report(struct replica *replica, const struct proto_load *load)
         .intake_tokens = load->intake_tokens,
         .pull_token_s = load->pull_token_s,
         .has_all_streams = load->has_all_streams,
+        .is_closed = load->is_closed,
         .has_few_samples = load->has_few_samples,
     };
     for (size_t i = 0; i < MIN_OF(load->queued_by_size_count, COUNT_OF(report.queued_by_size)); i++) {
@@ -663,7 +664,7 @@ bool replica_has_place(const struct replica *replica, uint64_t leaves)
     const uint64_t places = replica->submits_end - MIN_OF(replica->submits + 1, replica->submits_end);
     /* Two streams of each router may always wait there, or those who use more routers would fill the queue alone. */
     const bool has_two = replica->hold.sent.next != replica->hold.sent.prev;
-    return replica_open(replica) &&
+    return replica_open(replica) && !replica->load.report.is_closed &&
            (replica->submits_end == 0 ||
             credits_may_take(places, streams - MIN_OF(served, streams), served, has_two ? leaves : 0));
 }

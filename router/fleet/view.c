@@ -476,6 +476,17 @@ const char *view_copy_label(struct bytes label, char out[LABEL_BYTES])
     return out;
 }
 
+bool view_consents(const struct view *view, struct bytes tenant)
+{
+    const struct proto_view_tenant *found = map_get(&view->tenants, tenant);
+    return found != NULL && found->uses_providers;
+}
+
+bool view_may_buy(const struct view *view, const struct proto_view_key *key, const struct proto_view_model *model)
+{
+    return !settings_are_of_provider(model) || view_consents(view, key->tenant);
+}
+
 struct residency view_residency(const struct proto_view_tenant *tenant)
 {
     struct residency residency = {0};

@@ -101,6 +101,9 @@ bool view_key_may_reach(const struct view *view, const struct proto_view_key *ke
 /* Whether clients may call the model so with this key. */
 bool view_answers_to(const struct proto_view_key *key, const struct proto_view_model *model, struct bytes name);
 
+bool view_consents(const struct view *view, struct bytes tenant); /* to providers */
+/* False for a provider's model, unless the key's tenant consents. */
+bool view_may_buy(const struct view *view, const struct proto_view_key *key, const struct proto_view_model *model);
 struct residency view_residency(const struct proto_view_tenant *tenant);
 /* Takes the tenant's rule as it is now. A rule that was lifted, or whose tenant is gone, stays for what began under it. */
 void view_confine(const struct view *view, struct residency *residency);

@@ -92,6 +92,8 @@ struct openai_stored {
     struct buf input;      /* not empty: its response is to be stored, with these items as JSON */
 };
 
+struct json_writer;
+
 /* What a request has for a server that renders and parses (router/openai/passed). */
 struct openai_passed {
     enum passed_task only;           /* its endpoint has no token path; NONE: it has one */
@@ -104,6 +106,11 @@ struct openai_passed {
     enum passed_task task; /* the model's; NONE: the request takes the token path */
     bool shows_images;
     bool has_token_limits; /* passed_has_token_limits */
+    bool is_plain;         /* its server knows only the public API */
+    bool is_paid;          /* its limit is in the submit */
+    /* Not empty: the server gets the client's own API from `relay`, and answers in that, under this name of the model. */
+    struct bytes relayed_as;
+    void (*relay)(const struct json *original, struct json_writer *json);
 };
 
 struct openai_request {

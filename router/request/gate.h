@@ -20,6 +20,12 @@ enum gate_verdict {
 /* A gate never ends or starts the request itself. request->admission.waits tells a retry from the first call. */
 typedef enum gate_verdict gate_check(struct router *router, struct request *request, struct openai_error *error);
 
+/* A conversation that a provider has cached, since a turn of it has overflowed there. A newer one may take its place. */
+struct overflowed {
+    uint64_t conversation, until_us;
+};
+enum { OVERFLOWED_MAX = 16384 };
+
 struct admission {
     unsigned gate; /* enum gate: the last one that it came to */
     bool waits;    /* there */
@@ -31,6 +37,7 @@ struct admission {
     int tool_format, reasoning_format;
     bool is_funded;          /* it has passed the budgets, and may yet wait for a replica */
     char instead_of[97];     /* the model that it fell back from; "": none */
+    uint64_t conversation;   /* if that was to a provider: as in struct overflowed */
     uint64_t tenant_ttft_us; /* 0: its tenant has no target */
     struct {
         char model[97];

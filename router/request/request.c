@@ -58,6 +58,8 @@ void request_rewind(struct request *request)
     request->bound = (struct bound){0};
     request->prediction = (struct ids){0};
     request->passed = (struct request_passed){0};
+    request->purchase = (struct request_purchase){0};
+    request->asked.passed.relayed_as = (struct bytes){0};
     request->adapter = (struct request_adapter){0};
     request->signals = (struct request_signals){.alias = request->signals.alias};
     request->watch = (struct request_watch){0};

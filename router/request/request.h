@@ -33,6 +33,7 @@
 #include "router/request/event_ids.h"
 #include "router/request/failover_state.h"
 #include "router/request/gate.h"
+#include "router/request/money_state.h"
 #include "router/request/own_state.h"
 #include "router/request/shared_state.h"
 #include "router/request/signals_state.h"
@@ -123,6 +124,7 @@ struct request {
     struct ids prediction;           /* what the client expects them to be; lost when another router resumes them */
     struct request_pins pins;
     struct request_passed passed;
+    struct request_purchase purchase;
     bool has_files;          /* images or a body precede each of its submits */
     bool has_media;          /* its model gets images, audio or video in a chat */
     uint64_t image_tokens;   /* that its images add to the ids of its prompt: a guess, */
@@ -167,6 +169,12 @@ void request_open(struct request *request, struct ids *prompts);
 static inline bool request_has_client(const struct request *request)
 {
     return !request->is_internal && request->batch_charge == NULL;
+}
+
+/* A provider has it only because its own model would have been late. */
+static inline bool request_overflows(const struct request *request)
+{
+    return request->purchase.is_on && request->admission.instead_of[0] != '\0';
 }
 
 /* Its answer takes the parts as they come: a stream's, a stored one, or one whose items have the log-probabilities of their own tokens. */

@@ -545,7 +545,7 @@ static bool has_filled_context(const struct stream *stream)
 {
     enum { SLACK_TOKENS = 8 };
     const struct openai_request *asked = &stream->request->asked;
-    if (stream->max_tokens != asked->max_tokens) {
+    if (stream->max_tokens != asked->max_tokens && !stream->request->purchase.is_on) {
         return true;
     }
     return stream->completion_tokens < stream->max_tokens &&
@@ -594,6 +594,14 @@ struct passed_body *stream_body(const struct stream *stream)
     const struct request_passed *passed = &stream->request->passed;
     return passed->bodies != NULL ? &passed->bodies[stream->choice % passed->count]
                                   : NULL; /* several prompts have one stream each */
+}
+
+uint64_t stream_call_cost_max(const struct stream *stream)
+{
+    const struct request *request = stream->request;
+    const uint64_t output = request->asked.kind == OPENAI_EMBEDDING ? 0 : request->purchase.limit_tokens;
+    return request->purchase.is_on ? provider_cost_max(&request->purchase.price, stream_body(stream)->input_max, output)
+                                   : 0;
 }
 
 bool stream_may_leave(const struct stream *stream, enum failover_cause cause)

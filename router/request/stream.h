@@ -149,6 +149,7 @@ struct stream {
     struct stream_hedge hedge;
     struct stream_copies copies;
     struct stream_passed passed;
+    struct stream_purchase purchase;
 };
 
 /* Answer number `choice` of the request, to a prompt whose ids it takes or borrows. */
@@ -219,6 +220,7 @@ uint64_t stream_input_tokens(const struct stream *stream);
 uint64_t stream_billed_tokens(const struct stream *stream);
 uint64_t stream_billed_cached(const struct stream *stream,
                               uint64_t cached_tokens);            /* the part of them that was cached */
+uint64_t stream_call_cost_max(const struct stream *stream);       /* at its provider; 0: it has none */
 struct passed_body *stream_body(const struct stream *stream);     /* NULL: it is not passed */
 bool stream_can(const struct stream *stream, unsigned abilities); /* any of them */
 /* Whether failover_decide lets it go on elsewhere. */

@@ -18,6 +18,7 @@ struct model_wake {
     bool lacks_room;
     bool waits_for_others;     /* to finish their requests, so it may be ready much later */
     bool is_background;        /* that was about lines of batches, and does not hold for clients */
+    uint64_t wanted_until_us;  /* requests that did not wait for it have come */
     struct proto_wake *listed; /* while a question is written */
 };
 

@@ -63,7 +63,9 @@ void aliases_parts(const struct router *router, const struct proto_view_key *key
         const struct proto_view_model *model = one->model;
         out->are_compared |= settings_names_have(model->quality_aliases, model->quality_aliases_count, alias);
         if (view_answers_to(key, model, alias) && view_host(&router->view, model) != NULL) {
-            prospects[out->count] = regions_prospect(router, view_host(&router->view, model), within);
+            prospects[out->count] = view_may_buy(&router->view, key, model)
+                                        ? 1U + regions_prospect(router, view_host(&router->view, model), within)
+                                        : 0;
             out->list[out->count++].model = model;
         }
     }

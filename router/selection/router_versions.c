@@ -255,7 +255,8 @@ const struct proto_view_model *versions_draw(const struct router *router, struct
 static bool is_untouched(const struct request *request)
 {
     bool is = request->state == REQUEST_OPEN && request->is_started && !request->working &&
-              request_has_client(request) && request->record == NULL && !request->asked.echo;
+              request_has_client(request) && request->record == NULL && !request->asked.echo &&
+              !request->purchase.is_left;
     for (size_t i = 0; is && i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         is = stream->state <= STREAM_WAITING && stream_new_tokens(stream) == 0 && !stream->begun;
@@ -277,7 +278,7 @@ bool versions_have_weights(const struct router *router, const struct request *re
 
 bool versions_is_stranded(const struct router *router, const struct request *request)
 {
-    return is_untouched(request) && !versions_have_weights(router, request);
+    return is_untouched(request) && (request->purchase.was_refused || !versions_have_weights(router, request));
 }
 
 bool versions_offer_other_weights(const struct router *router, const struct request *request)

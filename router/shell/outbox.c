@@ -143,6 +143,10 @@ void outbox_note_step(struct outbox *outbox)
     }
     actions->spendings.count = 0;
     outbox->is_committed = false;
+    if (actions->has_advance) {
+        actions->has_advance = false;
+        (void)commit(outbox);
+    }
 }
 
 static void ask_leader(struct shell *shell, struct bytes frame)

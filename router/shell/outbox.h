@@ -1,6 +1,7 @@
 /* router/shell/outbox: what leaves the router, and must not get ahead of its usage journal.
  *
- * The ledger is committed before anything goes to a client, to the leader or into a batch's record. While its disk does not respond,
+ * The ledger is committed before anything goes to a client, to the leader or into a batch's record, and before a call to a provider.
+ * While its disk does not respond,
  * the output of requests that spend from a budget waits here, in order, and so do the commits of batches. The leader hears nothing
  * of usage and leases. All other output goes on. Beyond OUTBOX_BYTES_MAX, a request that would have to wait is aborted.
  *

@@ -2,6 +2,8 @@
 #include "router/streams/router_answers.h"
 
 #include "router/admission/router_overload.h"
+#include "router/admission/router_purchase.h"
+#include "router/admission/router_targets.h"
 #include "router/admission/router_usage.h"
 #include "router/core/router_waits.h"
 #include "router/request/spans.h"
@@ -201,6 +203,7 @@ void answers_refused(struct router *router, struct replica *replica, const struc
         ends_abort(router, stream->request);
         return;
     }
+    purchase_note_refusal(stream);
     if (submits_lacked_ids(message)) {
         queue_enter(router, stream);
         return;
@@ -209,6 +212,11 @@ void answers_refused(struct router *router, struct replica *replica, const struc
         stream->queue.waited_us += router->now_us - stream->heard_us; /* there, in vain */
         stream->failover.is_retry = bytes_is(message->status, "full") && stream_new_tokens(stream) == 0;
         turn_away(router, stream, FAILOVER_SENT_AWAY, "refused", message->detail);
+        return;
+    }
+    if (bytes_is(message->status, status_name(PASSED_UNSERVED)) ||
+        (request_overflows(stream->request) && targets_can_return(router, stream->request))) {
+        turn_away(router, stream, FAILOVER_FAULT, "fault", message->detail);
         return;
     }
     struct openai_error error;

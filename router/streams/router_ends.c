@@ -8,6 +8,7 @@
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
 #include "router/admission/router_prepare.h"
+#include "router/admission/router_purchase.h"
 #include "router/admission/router_room.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_stored.h"
@@ -187,6 +188,11 @@ static void end(struct router *router, struct request *request, unsigned http_st
 
 void ends_abort(struct router *router, struct request *request)
 {
+    if (purchase_awaits_count(request)) {
+        request->purchase.is_left = true;
+        request->is_full = false;
+        return;
+    }
     for (size_t i = 0; request->is_started && i < request->streams_count; i++) {
         if (request->path->abandon != NULL && request->streams[i]->state != STREAM_FINISHED) {
             request->path->abandon(router, request->streams[i]);
@@ -423,7 +429,9 @@ static void complete(struct router *router, struct request *request)
         usage_end(router, request->streams[i]);
     }
     usage_settle(router, request);
-    if (!stored_save(router, request)) {
+    if (request->purchase.is_left) {
+        ends_abort(router, request);
+    } else if (!stored_save(router, request)) {
         ends_conclude(router, request);
     }
 }
@@ -513,6 +521,8 @@ void ends_tick(struct router *router)
             ends_finish(router, stream, "stop", stream_new_tokens(stream));
         } else if (stream->state == STREAM_FOLLOWING && overload_is_over(router, stream, &error)) {
             ends_fail(router, stream, &error);
+        } else if (stream->request->purchase.is_left) {
+            ends_abort(router, stream->request); /* once its counts have come */
         } else if (stream->money.is_lacking) {
             continue; /* parking_retry_budgets ends that */
         } else if (stream->request->is_full && router->now_us - stream->request->full_us >= router->config.parked_us) {

@@ -2,8 +2,10 @@
 #include "router/streams/router_passed.h"
 
 #include "base/hash.h"
+#include "proto/settings.h"
 #include "router/admission/router_images.h"
 #include "router/admission/router_money.h"
+#include "router/admission/router_purchase.h"
 #include "router/admission/router_usage.h"
 #include "router/core/router_counts.h"
 #include "router/openai/answer/passed_results.h"
@@ -25,8 +27,10 @@ static bool settle_media(struct router *router, struct request *request, struct 
 {
     struct openai_request *asked = &request->asked;
     const char *engine;
-    const bool may_see =
-        (fleet_lacks(&router->fleet, request->host, request->version, &engine) & PROTO_FEATURE_IMAGES) == 0;
+    const bool takes_results =
+        !asked->passed.is_plain || asked->passed.relayed_as.length > 0; /* OpenAI's API does not */
+    const bool may_see = takes_results && (fleet_lacks(&router->fleet, request->host, request->version, &engine) &
+                                           PROTO_FEATURE_IMAGES) == 0;
     const uint64_t tokens_each = images_sift(router, request, ignored);
     asked->passed.shows_images = asked->images.count > 0 && (may_see || asked->images.are_required);
     const size_t count = asked->passed.media_count + (asked->passed.shows_images ? asked->images.count : 0);
@@ -51,6 +55,14 @@ static bool settle(struct router *router, struct request *request, struct openai
 {
     struct openai_request *asked = &request->asked;
     const struct proto_view_model *version = versions_find(router, bytes_of_text(request->host), request->version);
+    const bool speaks_dialect = version != NULL && request->answer.dialect->relay != NULL &&
+                                bytes_is(version->engine, request->answer.dialect->relays_to);
+    asked->passed.is_plain = version != NULL && settings_are_hosted(version);
+    asked->passed.is_paid = request->purchase.is_on;
+    asked->passed.relay = request->answer.dialect->relay;
+    asked->passed.relayed_as =
+        speaks_dialect && !asked->summarizes && !asked->only_scores ? request->answer.model : (struct bytes){0};
+    asked->context_tokens = asked->passed.is_plain ? version->context_tokens : asked->context_tokens;
     const bool is_settled = settle_media(router, request, ignored, error);
     asked->passed.task = request->words->task;
     asked->passed.has_token_limits = version == NULL || passed_has_token_limits(version);
@@ -74,7 +86,9 @@ static void begin_answer(struct stream *stream)
     json_free(stream->details);
     stream->vector = NULL;
     stream->details = NULL;
-    stream->abilities |= STREAM_RESTART | STREAM_RESUME | STREAM_PAUSE;
+    stream->abilities = stream->request->purchase.is_on
+                            ? STREAM_RESTART /* each call costs money */
+                            : stream->abilities | STREAM_RESTART | STREAM_RESUME | STREAM_PAUSE;
     stream->features = PROTO_FEATURE_PASSES;
     stream->failover.may_be_silent = stream->request->asked.passed.audio.length > 0;
     stream->ids.count = stream->prompt_tokens;
@@ -82,11 +96,29 @@ static void begin_answer(struct stream *stream)
     stream->money.is_lacking = false;
 }
 
+/* A server refuses a limit that exceeds its context together with the prompt, whose length only it knows. */
+static uint64_t limit_of(const struct stream *stream)
+{
+    struct request *request = stream->request;
+    const struct openai_request *asked = &request->asked;
+    if (!request->purchase.is_on) {
+        return asked->max_tokens;
+    }
+    const struct passed_body *body = stream_body(stream);
+    const uint64_t context = asked->context_tokens;
+    const uint64_t room = MAX_OF(context - MIN_OF(body->input_max, context), (context - body->input_tokens) / 2);
+    if (asked->max_tokens == 0 || asked->clamps_max_tokens) {
+        request->purchase.limit_tokens =
+            (uint32_t)MIN_OF((uint64_t)request->purchase.limit_tokens, MAX_OF(room, (uint64_t)1));
+    }
+    return request->purchase.limit_tokens = (uint32_t)MIN_OF((uint64_t)request->purchase.limit_tokens, context);
+}
+
 /* Only its server can tell whether it fits, so its stand-ins are cut to what does. */
 static bool fit(struct stream *stream, uint64_t capacity, struct openai_error *error)
 {
     (void)error;
-    const uint64_t wanted = stream->request->asked.max_tokens;
+    const uint64_t wanted = limit_of(stream);
     const uint64_t most = capacity > 1 ? MIN_OF(capacity, (uint64_t)TEXT_MODEL_IDS_MAX) - 1 : TEXT_MODEL_IDS_MAX;
     stream->prompt_tokens = (uint32_t)MIN_OF(stream->ids.count, most);
     stream->max_tokens = (uint32_t)(wanted > 0 ? MIN_OF(wanted, most) : most);
@@ -109,6 +141,11 @@ static void send_body(struct router *router, const struct stream *stream, struct
     submit->may_restart = is_lent && !request->asked.stream;
     submit->may_resume = stream_body(stream)->may_resume;
     submit->may_pause = stream_body(stream)->may_pause;
+    submit->is_paid = request->purchase.is_on;
+    if (submit->is_paid) { /* a call that is cut short has no count */
+        submit->pauses = submit->may_restart = false;
+        submit->deadline_ms = 0;
+    }
     submit->answer_ids = point->ids.items;
     submit->answer_ids_count = point->tokens;
     submit->answer_tail = bytes_of(point->tail, point->tail_length);
@@ -226,6 +263,17 @@ static void note_point(struct stream_passed *passed, const struct json *choice)
     }
 }
 
+static void note_count(struct stream *stream, const struct json *count)
+{
+    uint64_t numbers[4];
+    for (size_t i = 0; count != NULL && i < COUNT_OF(numbers); i++) {
+        numbers[i] = (uint64_t)json_integer(json_at(count, i), 0);
+    }
+    if (count != NULL) {
+        purchase_note_count(stream, (struct provider_count){numbers[0], numbers[1], numbers[2], numbers[3]});
+    }
+}
+
 static void update_abilities(struct stream *stream)
 {
     const struct passed_body *body = stream_body(stream);
@@ -253,6 +301,8 @@ static void take_choices(struct router *router, struct stream *stream, const str
         const struct json *choice = json_at(choices, i);
         const struct json *delta = json_get(choice, "delta");
         const bool has_thoughts = deltas_thoughts(delta).length > 0;
+        note_count(stream, json_get(choice, PASSED_COUNT));
+        stream->passed.is_filtered |= json_is_string(json_get(choice, "finish_reason"), "content_filter");
         thinks |= has_thoughts;
         stream->passed.ends_in_calls |= json_is_string(json_get(choice, "finish_reason"), "tool_calls");
         if (has_thoughts && stream->request->answer.hides_thoughts) {
@@ -334,6 +384,7 @@ static bool read_piece(struct router *router, struct stream *stream, const struc
     if (stream->request->asked.kind == OPENAI_CHAT) {
         take_choices(router, stream, piece, stream->ids.count - had);
     } else {
+        purchase_note_count(stream, (struct provider_count){.input = tokens->input_tokens});
         is_sound = had == stream->prompt_tokens && take_result(router, stream, piece);
     }
     const struct buf *text = &stream->passed.text;
@@ -398,7 +449,8 @@ static void finish(struct router *router, struct stream *stream, const struct pr
     struct stream_passed *passed = &stream->passed;
     const bool is_at_limit = message->reason == PROTO_FINISH_LENGTH;
     const bool has_failed = message->reason == PROTO_FINISH_FAULT;
-    const char *reason = is_at_limit ? "length" : "stop";
+    const char *natural = passed->is_filtered ? "content_filter" : "stop";
+    const char *reason = is_at_limit ? "length" : natural;
     const struct deltas_sink sink = {stream, hold_part};
     if (has_failed || (stream_new_tokens(stream) == 0 && stream->max_tokens > 0)) {
         answers_fault(router, stream,
@@ -472,7 +524,9 @@ static void deliver(struct router *router, struct stream *stream)
 /* Before its first piece it loses nothing by leaving its replica. */
 static void flow(struct router *router, struct stream *stream)
 {
-    (stream_new_tokens(stream) > 0 || stream->passed.end != NULL ? deliver : router_tokens_path.flow)(router, stream);
+    const bool would_lose =
+        stream_new_tokens(stream) > 0 || stream->passed.end != NULL || stream->purchase.phase == PURCHASE_CALLED;
+    (would_lose ? deliver : router_tokens_path.flow)(router, stream);
 }
 
 /* Its client pays for what was held, too. */
@@ -486,7 +540,8 @@ static void abandon(struct router *router, struct stream *stream)
 /* It ends with what is covered, or with `error` if even its prompt is not. */
 static void cut(struct router *router, struct stream *stream, const struct openai_error *error)
 {
-    if (!money_covers(stream, 0)) {
+    const bool has_own_end = stream->request->asked.passed.relayed_as.length > 0;
+    if (!money_covers(stream, 0) || stream_new_tokens(stream) == 0 || has_own_end) {
         ends_refuse(router, stream->request, error);
         return;
     }

@@ -9,6 +9,7 @@
 #include "router/admission/router_images.h"
 #include "router/admission/router_money.h"
 #include "router/admission/router_overload.h"
+#include "router/admission/router_purchase.h"
 #include "router/admission/router_shared.h"
 #include "router/admission/router_targets.h"
 #include "router/admission/router_usage.h"
@@ -98,6 +99,7 @@ void queue_enter(struct router *router, struct stream *stream)
     }
     stream_leave_replica(stream);
     stream_move(stream, STREAM_WAITING, router->now_us);
+    purchase_end_call(router, stream);
     if (!stream->request->path->enter(router, stream)) {
         return;
     }
@@ -330,10 +332,17 @@ void queue_submit(struct router *router, struct stream *stream, struct replica *
     if (!stream->copies.prefills) {
         stream->copies.ahead = (struct stream_ahead){0};
     }
+    usage_advance(router, stream);
     struct proto_submit message = stream_submission(stream, choice);
     submits_send(router, stream, replica, choice->uncached_tokens, &message);
     stream->copies.holder[0] = '\0';
     stream_move(stream, STREAM_SUBMITTED, router->now_us);
+}
+
+/* gates_readmit will take it back from a fallback. */
+static bool goes_home(const struct router *router, const struct stream *stream)
+{
+    return targets_can_return(router, stream->request) && versions_is_stranded(router, stream->request);
 }
 
 /* Where it went; NULL: it waits on, or is over. Replicas that were not there when it came may hold less than it was
@@ -342,7 +351,12 @@ static const struct replica *place(struct router *router, struct stream *stream)
 {
     struct fleet_choice choice;
     struct openai_error error;
+    const struct request_purchase *purchase = &stream->request->purchase;
+    if (purchase->is_left || (purchase->was_refused && goes_home(router, stream))) {
+        return NULL;
+    }
     if (suspects_is_quarantined(router, stream->request, &error) ||
+        !purchase_is_allowed(router, stream->request, &error) ||
         (stream->attempt == 0 && stream_new_tokens(stream) == 0 && !stream_fit(stream, &router->fleet, &error))) {
         ends_fail(router, stream, &error);
         return NULL;
@@ -552,8 +566,7 @@ static bool has_other_weights(const struct router *router, const struct proto_vi
                               const struct stream *stream)
 {
     const bool has_versions = host->version != stream->version || router->view.now.formers_count > 0;
-    return (has_versions && versions_offer_other_weights(router, stream->request)) ||
-           (targets_can_return(router, stream->request) && versions_is_stranded(router, stream->request));
+    return (has_versions && versions_offer_other_weights(router, stream->request)) || goes_home(router, stream);
 }
 
 /* Ends the stream if it can't be served any more, or has waited too long. `host` is its queue's model; NULL: that is gone. */

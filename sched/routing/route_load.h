@@ -29,8 +29,8 @@ struct route_report {
     uint64_t submits_unbegun; /* none of the router's submits from this one on is being computed yet; 0: not told */
     uint64_t intake_tokens;   /* so many queued_tokens keep it busy; 0: nobody knows how many do */
     struct cost_model cost;
-    double pull_token_s;                   /* a token's time, if it is fetched from another replica; 0: not known */
-    bool has_all_streams, has_few_samples; /* as in the message */
+    double pull_token_s; /* a token's time, if it is fetched from another replica; 0: not known */
+    bool has_all_streams, has_few_samples, is_closed; /* as in the message */
 };
 
 /* Another project's server takes prompts in their order, and a shorter one passes none. */

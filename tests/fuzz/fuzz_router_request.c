@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "router/anthropic/anthropic_relay.h"
 #include "router/dialects/dialects.h"
 #include "router/openai/openai_error.h"
 #include "router/openai/openai_prompts.h"
@@ -57,8 +58,29 @@ static void check_passed(struct openai_request request)
     buf_free(&body.bytes);
 }
 
+/* What goes to Anthropic's API is JSON, without the members that name an account's things or raise a price. */
+static void check_relayed(const struct json *original)
+{
+    static const char *const kept_back[] = {"model",        "max_tokens", "metadata",
+                                            "service_tier", "container",  "mcp_servers"};
+    struct buf out;
+    struct json *root = NULL;
+    buf_init(&out, PASSED_BODY_BYTES_MAX);
+    struct json_writer json = json_writer_of(&out, JSON_COMPACT);
+    json_begin_object(&json, NULL);
+    anthropic_relay(original, &json);
+    json_end(&json);
+    CHECK(json_parse(buf_bytes(&out), &root, NULL) == STATUS_OK);
+    for (size_t i = 0; i < COUNT_OF(kept_back); i++) {
+        CHECK(json_get(root, kept_back[i]) == NULL);
+    }
+    json_free(root);
+    buf_free(&out);
+}
+
 static void check_request(const struct openai_request *request)
 {
+    check_relayed(request->original != NULL ? request->original : request->root);
     check_passed(*request);
     CHECK((request->model.length > 0 || request->wish != OPENAI_WISH_ANSWER) &&
           request->stop_count <= OPENAI_STOPS_MAX);

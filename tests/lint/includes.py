@@ -91,12 +91,12 @@ LAYERS = {
 MODULES = {
     "router/core": "whole footprint events internal waits counts recent replies".split(),
     "router/selection": "defaults versions regions aliases signals traffic".split(),
-    "router/admission": "overload room shared limits money pins usage images prepare targets wake stored".split(),
+    "router/admission": "overload room shared limits money pins purchase usage images prepare wake targets stored".split(),
     "router/streams": "submits sources suspects copies turns holds hedges ends followers queue pacing moves answers tokens passed probes".split(),
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
     "worker/proxy": """answer last_line pieces peers chat_probes spelling resume target proxy_stream proxy_request tokens passed
-        proxy_state proxy_abilities proxy_adapters proxy_ranks proxy_costs proxy_decoding proxy_turns proxy sleeper""".split(),
+        proxy_state hosted proxy_abilities proxy_adapters proxy_ranks proxy_costs proxy_decoding proxy_turns proxy sleeper""".split(),
     "worker/proxy/shell": "foreign_remote foreign_transfer foreign_launch foreign_config foreign_state foreign_calls foreign_child foreign_reports foreign".split(),
 }
 FOLDER_FILES_MAX = 48

@@ -16,8 +16,9 @@
 
 enum { WORD_BYTES_MAX = 1 << 20 };
 
-static const struct kind *const kinds[] = {&kind_vllm,     &kind_llama,       &kind_sglang,
-                                           &kind_tensorrt, &kind_completions, &kind_onnx};
+/* Those without a program come last. */
+static const struct kind *const kinds[] = {&kind_vllm,        &kind_llama, &kind_sglang, &kind_tensorrt,
+                                           &kind_completions, &kind_onnx,  &kind_openai, &kind_anthropic};
 
 const struct kind *kind_at(size_t index)
 {

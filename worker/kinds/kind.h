@@ -51,6 +51,7 @@ enum kind_feature {
     KIND_GROUPS = 65536,          /* sends a request's ids in groups if that asks for it */
     KIND_RESUMES = 1 << 17,       /* may go on with a passed chat: worker/proxy/resume.h */
     KIND_DEVELOPERS = 1 << 18,    /* makes system messages of developers' where its template lacks that role */
+    KIND_HOSTED = 1 << 19,        /* only an API at a URL, which takes no call but a client's: worker/proxy/hosted.h */
     KIND_PROMPT_SCORES = 1 << 23, /* tells the prompt's log-probabilities in an unstreamed answer */
 };
 
@@ -215,7 +216,7 @@ struct json_writer;
 
 struct kind {
     const char *name;                     /* as in --engine */
-    const char *program;                  /* looked for on PATH */
+    const char *program;                  /* looked for on PATH; NULL: shoal can't start it */
     const char *version_argument;         /* makes it print what kind_find_version reads; NULL: it has none */
     const char *version_prefix;           /* what stands before the version in that output, at the start of a line */
     const char *version_min;              /* the oldest that the row was written for; NULL: any */
@@ -263,6 +264,8 @@ struct kind {
     void (*write_passed)(const struct kind_request *request, struct json_writer *json);
     /* Adds one of a passed body's options, in the server's own words. False: the server would ignore it in silence. */
     bool (*write_option)(const struct json *options, const char *name, struct json_writer *json);
+    /* For KIND_HOSTED: header lines that end with the name of one for the API key, which is sent as a bearer token, too. May be NULL. */
+    const char *key_headers;
 
     /* POST, with what kind_write_adapter writes; NULL: it takes no LoRA adapters. */
     const char *adapter_load_path, *adapter_unload_path;

@@ -5,7 +5,8 @@
 #include "base/json/writer.h"
 #include "worker/kinds/kind.h"
 
-extern const struct kind kind_completions, kind_llama, kind_onnx, kind_sglang, kind_tensorrt, kind_vllm;
+extern const struct kind kind_anthropic, kind_completions, kind_llama, kind_onnx, kind_openai, kind_sglang,
+    kind_tensorrt, kind_vllm;
 
 #define PARTS_NO_TELEMETRY "DO_NOT_TRACK=1 HF_HUB_DISABLE_TELEMETRY=1 HF_HUB_OFFLINE=1"
 

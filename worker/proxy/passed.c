@@ -336,9 +336,16 @@ static enum proxy_next add_last_piece(struct proxy_stream *stream, struct counts
     return add_piece(stream, counts, error) == PROXY_READ && passed_finish_if_over(stream) ? PROXY_DONE : PROXY_FAILED;
 }
 
+enum proxy_next passed_hand_on(struct proxy_stream *stream, uint32_t input, uint32_t output, enum kind_end end,
+                               struct error *error)
+{
+    const struct counts counts = {.input = input, .output = MIN_OF(output, stream->call.max_tokens)};
+    return end != KIND_GOES_ON ? add_last_piece(stream, counts, end, error) : add_piece(stream, counts, error);
+}
+
 static bool has_output(const struct json *delta)
 {
-    static const char *const texts[] = {"content", "reasoning", "reasoning_content"};
+    static const char *const texts[] = {"content", "reasoning", "reasoning_content", "refusal"};
     size_t length = json_count(json_get(delta, "tool_calls"));
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
         length += json_string(json_get(delta, texts[i])).length;
@@ -348,7 +355,7 @@ static bool has_output(const struct json *delta)
 
 static enum status read_end(const struct json *reason, enum kind_end *end, struct error *error)
 {
-    if (json_is_string(reason, "tool_calls")) {
+    if (json_is_string(reason, "tool_calls") || json_is_string(reason, "content_filter")) {
         *end = KIND_STOPPED;
         return STATUS_OK;
     }

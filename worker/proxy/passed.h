@@ -9,6 +9,10 @@
 
 extern const struct proxy_path passed_path;
 
+/* Hands on the stream's piece, with the server's counts so far; an `input` of 0 means that it has none. */
+enum proxy_next passed_hand_on(struct proxy_stream *stream, uint32_t input, uint32_t output, enum kind_end end,
+                               struct error *error);
+
 /* Of a body that the path wrote; NULL: it is JSON. Otherwise returns `out`. */
 const char *passed_content_type(struct bytes body, char *out, size_t out_size);
 

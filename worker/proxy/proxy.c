@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "proto/foreign/quotation.h"
 #include "sched/engine/pause.h"
+#include "worker/proxy/hosted.h"
 #include "worker/proxy/passed.h"
 #include "worker/proxy/proxy_decoding.h"
 #include "worker/proxy/proxy_ranks.h"
@@ -41,6 +42,7 @@ struct proxy *proxy_new(const struct proxy_config *config)
     struct proxy *proxy = mem_new(struct proxy);
     *proxy = (struct proxy){.config = *config, .target = config->target, .room_tokens = (double)NAN};
     proxy->path = config->target->task != PASSED_NONE ? &passed_path : &tokens_path;
+    proxy->path = target_is_hosted(config->target) ? &hosted_path : proxy->path;
     fair_init(&proxy->account);
     map_init(&proxy->by_handle, STREAMS_MAX);
     map_init(&proxy->by_call, STREAMS_MAX);
@@ -97,6 +99,9 @@ static void follow(struct proxy *proxy, struct entry *entry, enum proxy_next nex
         mirror_salt(proxy->mirror, entry->stream.request.stream.cache_key, salt);
         next = proxy->path->call(&entry->stream, salt, &proxy->body, error);
     }
+    if (target_is_hosted(proxy->target) && hosted_follow(proxy, entry, next, error)) {
+        return;
+    }
     if (next == PROXY_DONE) {
         proxy_note_last_id(proxy, entry);
         proxy_forget(proxy, entry);
@@ -120,7 +125,7 @@ static void send_waiting(struct proxy *proxy)
         entry->had_no_queue = list_empty(&proxy->intake.prompts);
         list_remove(&entry->node);
         list_push_back(&proxy->sent, &entry->node);
-        entry->stream.begun_us = proxy->now_us;
+        entry->stream.begun_us = entry->heard_us = proxy->now_us;
         if (entry->stream.request.adapter_path != NULL) {
             proxy_adapters_use(&proxy->adapters, entry->stream.request.adapter);
         }
@@ -173,7 +178,10 @@ static void end_answer(struct proxy *proxy, struct entry *entry, unsigned status
 {
     struct error error = {0};
     enum proxy_next next = broken == NULL ? read_answer(proxy, entry, status, true, &error) : PROXY_FAILED;
-    if (broken != NULL) {
+    const bool is_unread = broken != NULL || next == PROXY_READ || error.status == STATUS_CORRUPT;
+    if (target_is_hosted(proxy->target) && status != 0 && status != HTTP_OK && is_unread) {
+        next = proxy->path->hear(&entry->stream, status, NULL, &error);
+    } else if (broken != NULL) {
         error = *broken;
     } else if (status != HTTP_OK && (next == PROXY_READ || error.status == STATUS_CORRUPT)) {
         (void)error_set(&error, kind_status_of(status), "it answered with status %u", status);
@@ -265,8 +273,10 @@ static void begin_warming(struct proxy *proxy)
         !proxy->config.is_attached) { /* vLLM's salts must stay those of older engines, which it pulls from */
         mirror_salt_weights(proxy->mirror);
     }
-    proxy->phase = PROXY_WARMING;
-    proxy_send_canary(proxy, 1);
+    proxy->phase = target_is_hosted(proxy->target) ? PROXY_SERVING : PROXY_WARMING;
+    if (proxy->phase == PROXY_WARMING) {
+        proxy_send_canary(proxy, 1);
+    }
 }
 
 static void ask(struct proxy *proxy)
@@ -300,6 +310,10 @@ static enum status read_reply(struct proxy *proxy, unsigned status, const struct
     } else if (status == HTTP_UNAUTHORIZED) {
         result = error_set(error, STATUS_DENIED, "%s answers with status 401: its API key is missing or wrong",
                            proxy->target->kind->name);
+    } else if (target_is_hosted(
+                   proxy->target)) { /* the question only tries the key, and many keys may not list models */
+        proxy->target->facts.slots = HOSTED_STREAMS;
+        result = STATUS_OK;
     } else if (status != HTTP_OK) {
         (void)error_set(error, result, "it has status %u", status);
     } else if (proxy->reply.overflow) {
@@ -500,7 +514,10 @@ void proxy_tick(struct proxy *proxy, uint64_t now_us)
         }
         proxy_send_canary(proxy, 1);
     }
-    if (proxy->phase == PROXY_SERVING) {
+    if (proxy->phase == PROXY_SERVING && target_is_hosted(proxy->target)) {
+        note_progress(proxy);
+        hosted_tick(proxy);
+    } else if (proxy->phase == PROXY_SERVING) {
         watch_progress(proxy, passed_us);
         greet_peer(proxy);
     }
@@ -531,6 +548,7 @@ void proxy_received(struct proxy *proxy, uint64_t call, unsigned status, struct 
     struct error error = {0};
     proxy->now_us = now_us;
     if (entry != NULL) {
+        entry->heard_us = now_us;
         answer_add(&entry->answer, part);
         follow(proxy, entry, read_answer(proxy, entry, status, false, &error), &error);
     } else if (call == proxy->adapter_call) {

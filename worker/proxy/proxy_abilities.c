@@ -80,6 +80,9 @@ struct proxy_abilities proxy_abilities(const struct proxy *proxy)
     if (target->probes.advice[0] != '\0') {
         device_warn(&list.problems, "%s", target->probes.advice);
     }
+    if (proxy->hosted.account_fault.status != STATUS_OK) {
+        device_warn(&list.problems, "it refuses requests: %s", proxy->hosted.account_fault.text);
+    }
     judge_token_ids(target, &list);
     judge_kv_events(proxy, &list);
     if (proxy->config.is_attached && target->facts.harm_to_others != NULL) {

@@ -284,20 +284,21 @@ void proxy_load(const struct proxy *proxy, struct engine_load *out)
     struct batch_load *load = &out->batch;
     const struct speed *speed = &proxy->intake.speed;
     uint64_t blocks = 0;
-    *out = (struct engine_load){.step = proxy->step,
-                                .cost = intake_cost(&proxy->intake),
-                                .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
-                                .slowdown = speed_slowdown(speed),
-                                .batch_streams = slots_now(proxy),
-                                .slots = proxy_known_slots(proxy),
-                                .host_tokens =
-                                    (uint64_t)((double)proxy->info.pool_tokens * proxy->target->facts.host_pools),
-                                .record = rating_record(&speed->rating),
-                                .has_all_streams = intake_has_all_streams(&proxy->intake),
-                                .has_few_samples = speed_has_few_samples(speed),
-                                .fatal_tokens = proxy->fatal_tokens,
-                                .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) : 0,
-                                .begun_handle = proxy->begun_handle};
+    *out = (struct engine_load){
+        .step = proxy->step,
+        .cost = intake_cost(&proxy->intake),
+        .rested = speed_for_streams(speed, rating_rested(&speed->rating)),
+        .slowdown = speed_slowdown(speed),
+        .batch_streams = slots_now(proxy),
+        .slots = proxy_known_slots(proxy),
+        .host_tokens = (uint64_t)((double)proxy->info.pool_tokens * proxy->target->facts.host_pools),
+        .record = rating_record(&speed->rating),
+        .has_all_streams = target_is_hosted(proxy->target) || intake_has_all_streams(&proxy->intake),
+        .is_closed = proxy->now_us < proxy->hosted.closed_until_us,
+        .has_few_samples = speed_has_few_samples(speed),
+        .fatal_tokens = proxy->fatal_tokens,
+        .intake_tokens = proxy_knows_intake(proxy) ? intake_tokens(&proxy->intake) : 0,
+        .begun_handle = proxy->begun_handle};
     for (size_t i = 0; i < proxy->adapters.count; i++) {
         out->adapters[out->adapters_count++] = load_u32le(proxy->adapters.digests[i]);
     }

@@ -74,6 +74,7 @@ struct entry {
     uint32_t first_end;        /* the number of its ids after the first event that had some; 0: there was none */
     uint64_t batch_tokens;     /* of all streams in the server, when it was sent */
     uint64_t since_us;         /* of its fault, or of its last ids */
+    uint64_t heard_us;         /* when it was sent, or the last bytes came */
     struct error fault;
 };
 
@@ -83,6 +84,13 @@ struct proxy_decoding {
     uint64_t stalled_us;                    /* in which the server should have decoded */
     double busy_s;                          /* the server's counter at the last look, summed over its ranks */
     double computed_tokens, decoded_tokens; /* likewise */
+};
+
+/* For hosted.h. */
+struct proxy_hosted {
+    uint64_t asked_pause_ms; /* the shell sets it before each event of a call: the answer's Retry-After; 0: none */
+    uint64_t closed_until_us;
+    struct error account_fault; /* why the provider has refused the last call, whoever had made it */
 };
 
 struct proxy_rank {
@@ -134,6 +142,7 @@ struct proxy {
     /* The call that puts the server to sleep or wakes it (sleeper.h). */
     uint64_t sleep_call; /* 0: none is open */
     struct error sleep_failure;
+    struct proxy_hosted hosted;
     /* Progress. */
     uint64_t step, stalled_us;
     uint64_t compiles_until_us, compiled_us; /* the latter since its last progress */

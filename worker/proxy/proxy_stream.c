@@ -23,7 +23,7 @@ bool proxy_is_refusal(const struct error *error)
 {
     const enum status status = error->status;
     return status == STATUS_INVALID || status == STATUS_LIMIT || status == STATUS_UNSUPPORTED ||
-           status == STATUS_FULL || status == PASSED_TOO_LARGE;
+           status == STATUS_FULL || status == PASSED_TOO_LARGE || status == PASSED_UNSERVED;
 }
 
 void proxy_adapter_name(const uint8_t digest[32], char out[PROXY_ADAPTER_NAME_BYTES])

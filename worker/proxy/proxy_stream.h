@@ -5,6 +5,7 @@
 #define SHOAL_WORKER_PROXY_PROXY_STREAM_H
 
 #include "base/list.h"
+#include "proto/provider_price.h"
 #include "worker/proxy/resume.h"
 #include "worker/proxy/target.h"
 #include "worker/runner/runner.h"
@@ -61,6 +62,7 @@ struct proxy_call {
     bool tries_limit;       /* the server may refuse its max_tokens, and is then asked without */
     bool suppresses_ends, unstreamed, is_part, scores_prompt;
     bool only_tokenizes; /* it asks for the length of a passed chat's prompt */
+    bool is_unserved;    /* a hosted server has said that it made no answer */
     bool is_finished;    /* the server computes nothing more for it */
 };
 
@@ -98,8 +100,11 @@ struct proxy_stream {
     bool is_limit_refused;
     bool has_count, counts_late; /* an event has had the server's count; output came before any had */
     bool has_tokenized;
-    uint32_t tokenized_input; /* 0: not known */
-    enum kind_end end;        /* that the server has named, until the FINISHED result is there */
+    uint32_t tokenized_input;    /* 0: not known */
+    bool is_relayed;             /* PASSED_RELAYED */
+    unsigned refused_members;    /* as in the target, with those that only this stream has seen refused */
+    struct provider_count count; /* of a relayed answer so far */
+    enum kind_end end;           /* that the server has named, until the FINISHED result is there */
 };
 
 /* How streams are served: with token ids (tokens.h), or with bodies that the server renders itself (passed.h). */

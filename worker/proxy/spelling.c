@@ -15,8 +15,7 @@
 
 /* ---- options */
 
-/* The body's first line as an object; NULL: it is not one. */
-static struct json *read_options(struct bytes body, struct bytes *rest)
+struct json *spelling_options(struct bytes body, struct bytes *rest)
 {
     const uint8_t *end = memchr(body.data, '\n', body.length);
     const size_t length = end != NULL ? (size_t)(end - body.data) : 0;
@@ -37,7 +36,9 @@ static enum status write_options(const struct kind *kind, const struct json *opt
     struct bytes name;
     const struct json *value;
     for (void *at = NULL; json_next(options, &at, &name, &value);) {
-        if (!bytes_is(name, PASSED_DEVELOPERS) && !kind->write_option(options, (const char *)name.data, json)) {
+        const bool is_ours =
+            setting_word_position(PASSED_DEVELOPERS "|" PASSED_RELAYED "|" PASSED_CACHE_KEY, name) >= 0;
+        if (!is_ours && !kind->write_option(options, (const char *)name.data, json)) {
             return error_set(error, STATUS_UNSUPPORTED, "this use of '%s' can't be passed to the engine %s",
                              (const char *)name.data, kind->name);
         }
@@ -47,7 +48,7 @@ static enum status write_options(const struct kind *kind, const struct json *opt
 
 enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error)
 {
-    struct json *options = read_options(body, &(struct bytes){0});
+    struct json *options = spelling_options(body, &(struct bytes){0});
     if (options == NULL) {
         return error_set(error, STATUS_INVALID, "a passed body needs its options in its first line");
     }
@@ -230,7 +231,7 @@ void spelling_write(const struct kind *kind, unsigned lacks, bool is_in_thoughts
                     struct json_writer *json)
 {
     struct bytes rest;
-    struct json *options = read_options(body, &rest);
+    struct json *options = spelling_options(body, &rest);
     const bool sets_thinking = is_in_thoughts && !(lacks & CHAT_VARIABLES);
     const bool reads_variables = sets_thinking || (lacks & (CHAT_VARIABLES | CHAT_UNUSED_EFFORT)) != 0;
     const struct bytes variables = reads_variables ? json_span_get(rest, VARIABLES) : (struct bytes){0};

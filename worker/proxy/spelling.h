@@ -17,6 +17,8 @@
 #include "base/json/writer.h"
 #include "worker/kinds/kind.h"
 
+/* The body's first line as an object, which the caller frees; NULL: it is not one. */
+struct json *spelling_options(struct bytes body, struct bytes *rest);
 /* STATUS_UNSUPPORTED: it has an option that the server would ignore in silence. */
 MUST_CHECK enum status spelling_check(const struct kind *kind, struct bytes body, struct error *error);
 /* Adds the members of a body that has passed the check, and closes the object. `lacks`: enum chat_form.

@@ -15,7 +15,7 @@ static void begin(struct target *target, const struct kind *kind, const struct m
     *target = (struct target){.kind = kind,
                               .desc = desc,
                               .shares_cache = shares_cache,
-                              .caches = shares_cache || (kind->features & KIND_CACHE_SALT)};
+                              .caches = shares_cache || (kind->features & (KIND_CACHE_SALT | KIND_HOSTED))};
     ids_init(&target->probe, PROBE_IDS_MAX);
 }
 
@@ -74,6 +74,9 @@ uint64_t target_lacks(const struct target *target)
 bool target_sees(const struct target *target)
 {
     const unsigned features = target->kind->features;
+    if (target_is_hosted(target)) { /* it refuses what its model can't see */
+        return !target->embeds;
+    }
     return (features & KIND_IMAGES) && !target->embeds &&
            ((features & KIND_IMAGE_MARKERS) ? target->facts.image_marker[0] != '\0' : target->has_vision);
 }

@@ -36,6 +36,8 @@ struct target {
     struct chat_probes probes; /* of a server to which chats are passed */
     uint32_t vector_length;    /* of its first embedding; 0: there was none */
     const char *advice;        /* what an attached server lacks, and how to start it instead; NULL: nothing */
+    const char *key;           /* of its API, which no error may quote; NULL or "": none */
+    unsigned refused_members;  /* of a hosted server: a bit for each that it does not know (hosted.c) */
     char served_name[256];     /* of the model, at an attached server; "": the first that it lists */
     char listed_name[256]; /* under which that server has listed the model, also to earlier engines; "": not known */
     bool has_fallen_back;  /* to another kind, */
@@ -50,6 +52,10 @@ MUST_CHECK enum status target_open(struct target *target, const struct kind *kin
 void target_open_passed(struct target *target, const struct kind *kind, const struct model_desc *desc,
                         bool shares_cache, enum passed_task task);
 void target_close(struct target *target);
+static inline bool target_is_hosted(const struct target *target)
+{
+    return (target->kind->features & KIND_HOSTED) != 0;
+}
 bool target_sees(const struct target *target); /* whether it takes images */
 /* Bits of enum proto_feature: fields that it would drop, and that routers therefore refuse. */
 uint64_t target_lacks(const struct target *target);

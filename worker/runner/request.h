@@ -80,7 +80,7 @@ struct engine_load {
     uint64_t intake_tokens;   /* that keep it busy; 0: not known */
     uint64_t begun_handle;    /* the highest of the streams that it has begun to compute */
     uint32_t batch_streams;   /* as in the message, like the next two */
-    bool has_all_streams, has_few_samples;
+    bool has_all_streams, has_few_samples, is_closed;
     uint32_t slots;       /* as in engine_report, and so is the next one; 0: engine_info has them */
     uint64_t host_tokens; /* of another server */
     struct rating_record record;

@@ -95,6 +95,7 @@ void submit_upload_take(struct submit_upload *upload, const struct proto_submit 
                                           .may_restart = submit->may_restart,
                                           .may_resume = submit->may_resume,
                                           .may_pause = submit->may_pause,
+                                          .is_paid = submit->is_paid,
                                           .point = resume_point_of(submit)};
         extras->body = mem_dup(&body, sizeof(body));
         extras->bytes = body.bytes.length;

@@ -18,8 +18,8 @@ struct images {
 /* A request that the server renders and parses itself (proto/passed.h). */
 struct request_body {
     struct buf bytes;
-    bool may_restart, may_resume, may_pause; /* as the submit says */
-    struct resume_point point;               /* from which its answer goes on */
+    bool may_restart, may_resume, may_pause, is_paid; /* as the submit says */
+    struct resume_point point;                        /* from which its answer goes on */
 };
 
 /* What a submit brings besides its request. Our own engine has no use for any of it. */

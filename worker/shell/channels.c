@@ -256,6 +256,7 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
 {
     credits_attach(&shell->credits, &router->credits);
     spread_places(shell);
+    const bool is_hosted = shell->kind != NULL && (shell->kind->features & KIND_HOSTED);
     const struct proto_hello hello = {
         .replica = bytes_of_text(shell->options.replica),
         .model = bytes_of_text(shell->model_name),
@@ -272,8 +273,9 @@ static void say_hello(struct shell *shell, struct shell_router *router, const st
         .state_blocks = shell->info.kinds.state_blocks,
         .cache_salt = bytes_of(shell->info.cache_salt, 32),
         .submits_end = credits_tell(&router->credits),
-        .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS | PROTO_FEATURE_PROBES |
-                    PROTO_FEATURE_KNOWN_IDS | (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
+        .features = PROTO_FEATURE_RULES | PROTO_FEATURE_SCORES | PROTO_FEATURE_KEEPS |
+                    (is_hosted ? 0 : PROTO_FEATURE_PROBES) | PROTO_FEATURE_KNOWN_IDS |
+                    (shell->kind == NULL ? PROTO_FEATURE_POOLING : 0) |
                     (shell_adapts(shell) ? PROTO_FEATURE_ADAPTERS : 0) | shell->features,
         .lacks =
             (shell->kind != NULL && !(shell->kind->features & KIND_PROMPT_SCORES) ? PROTO_FEATURE_PROMPT_SCORES : 0) |
@@ -449,7 +451,6 @@ static void send_load(struct shell *shell, struct shell_router *router)
                       loop_now_us(&shell->loop)))
         return;
     shell_send_held_events(shell, router);
-    const struct pulls *pulls = shell_pulls(shell);
     const bool has_rested = shell->streams.count == 0 && loop_now_us(&shell->loop) >= shell->ended_us + RATING_REST_US;
     const struct cost_model *cost = has_rested ? &shell->load.rested : &shell->load.cost;
     uint32_t passed[BATCH_UNBEGUN_MAX];
@@ -476,7 +477,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .isolated = gate_isolated(shell, router),
         .asks_receipt = gate_asked(shell, router),
         .pulled_blocks = shell_pulled_tokens(shell) / KV_BLOCK_TOKENS,
-        .lent_blocks = pulls != NULL ? pulls_counters(pulls)->lent_blocks : 0,
+        .lent_blocks = shell_pulls(shell) != NULL ? pulls_counters(shell_pulls(shell))->lent_blocks : 0,
         .submits_end = credits_tell(&router->credits),
         .queued_kv_tokens = shell->load.batch.queued_kv_tokens,
         .decode_kv_tokens = shell->load.batch.decode_kv_tokens,
@@ -488,6 +489,7 @@ static void send_load(struct shell *shell, struct shell_router *router)
         .intake_tokens = shell->load.intake_tokens,
         .batch_streams = shell->load.batch.is_full ? shell->load.batch.running : shell->load.batch_streams,
         .has_all_streams = shell->load.has_all_streams,
+        .is_closed = shell->load.is_closed,
         .has_few_samples = shell->load.has_few_samples,
         .conversations_room = working.room_told,
         .conversations_tenants = working.tenants,
@@ -718,6 +720,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
 {
     bool was_busy = shell->load.batch.running + shell->load.batch.waiting > 0;
     const bool had_prompts = shell->load.batch.queued_tokens > 0;
+    const bool was_closed = shell->load.is_closed;
     struct told_scores *told = mem_new_array(struct told_scores, report->scores_count);
     size_t next_scores = 0, told_count = 0;
     shell->load = report->load;
@@ -778,7 +781,7 @@ void shell_take_step(struct shell *shell, const struct report *report)
             end_stream(shell, stream, &report->events[i], report);
     }
     shell_send_kv_events(shell, report);
-    if ((!had_prompts && must_tell_prompt(shell)) ||
+    if ((!had_prompts && must_tell_prompt(shell)) || was_closed != shell->load.is_closed ||
         was_busy != (shell->load.batch.running + shell->load.batch.waiting > 0))
         shell_send_loads(shell);
     else

@@ -167,6 +167,8 @@ static enum status check_foreign(const struct shell_options *options, struct err
     const struct kind *kind = kind_find(bytes_of_text(options->engine));
     if (kind == NULL)
         return error_set(error, STATUS_INVALID, "unknown --engine '%s'; --help lists the kinds", options->engine);
+    if ((kind->features & KIND_HOSTED) && options->url == NULL)
+        return error_set(error, STATUS_INVALID, "--engine %s needs --url", kind->name);
     if ((kind->features & KIND_LIBRARY) && (options->url != NULL || options->ranks > 1))
         return error_set(error, STATUS_INVALID, "--engine %s doesn't support --url or --ranks", options->engine);
     if (options->job == NULL && !(kind->features & KIND_LIBRARY))

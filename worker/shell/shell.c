@@ -678,7 +678,8 @@ static void take_kind(struct shell *shell)
     const struct kind *kind = kind_find(bytes_of_text(options->engine));
     if (kind == NULL)
         return;
-    options->stall_s = options->stall_s != 0 ? options->stall_s : FOREIGN_STALL_S_DEFAULT;
+    const int stall_s = (kind->features & KIND_HOSTED) ? FOREIGN_HOSTED_STALL_S_DEFAULT : FOREIGN_STALL_S_DEFAULT;
+    options->stall_s = options->stall_s != 0 ? options->stall_s : stall_s;
     if (!(kind->features & KIND_LIBRARY)) {
         shell->kind = kind;
         return;

@@ -6,6 +6,7 @@
 #include <linux/sockios.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
@@ -34,6 +35,8 @@ struct http1_call {
     struct buf request;    /* at most until the answer begins */
     struct piece *sending; /* NULL: no write reads from `request` */
     http_parser parser;
+    char header[48]; /* the beginning of the one that is being read, as NAME:VALUE */
+    bool is_in_value;
     bool is_over; /* no callback is due any more */
     bool is_reusable, is_reused;
     bool is_sealed, is_reset;
@@ -52,6 +55,46 @@ static void end(struct http1_call *call, const struct error *error)
         uv_read_stop((uv_stream_t *)&call->stream);
         call->config.ended(call->config.context, call->parser.status_code, error);
     }
+}
+
+static void add_to_header(struct http1_call *call, const char *data, size_t length)
+{
+    const size_t used = strlen(call->header);
+    snprintf(call->header + used, sizeof(call->header) - used, "%.*s", (int)length, data);
+}
+
+/* OpenAI sends both forms, and the one in milliseconds is exact. A date counts as no header. */
+static int end_header(http_parser *parser)
+{
+    struct http1_call *call = parser->data;
+    uint64_t *retry_ms = call->config.retry_ms;
+    const bool is_in_ms = strncasecmp(call->header, "retry-after-ms:", strlen("retry-after-ms:")) == 0;
+    if (is_in_ms || (strncasecmp(call->header, "retry-after:", strlen("retry-after:")) == 0 && *retry_ms == 0)) {
+        const double number = strtod(strchr(call->header, ':') + 1, NULL);
+        *retry_ms = number > 0 ? (uint64_t)MIN_OF(is_in_ms ? number : 1000 * number, 1e12) : 0;
+    }
+    call->header[0] = '\0';
+    call->is_in_value = false;
+    return 0;
+}
+
+static int on_header_name(http_parser *parser, const char *data, size_t length)
+{
+    struct http1_call *call = parser->data;
+    if (call->is_in_value) {
+        (void)end_header(parser);
+    }
+    add_to_header(call, data, length);
+    return 0;
+}
+
+static int on_header_value(http_parser *parser, const char *data, size_t length)
+{
+    struct http1_call *call = parser->data;
+    add_to_header(call, ":", !call->is_in_value);
+    add_to_header(call, data, length);
+    call->is_in_value = true;
+    return 0;
 }
 
 static int on_body(http_parser *parser, const char *data, size_t length)
@@ -136,17 +179,23 @@ static void drop_request(struct http1_call *call)
 /* `has_ended`: nothing follows, which also ends a body without a length. */
 static void parse(struct http1_call *call, struct bytes text, bool has_ended)
 {
-    static const http_parser_settings settings = {.on_body = on_body, .on_message_complete = on_whole};
+    static const http_parser_settings plain = {.on_body = on_body, .on_message_complete = on_whole};
+    static const http_parser_settings with_headers = {.on_header_field = on_header_name,
+                                                      .on_header_value = on_header_value,
+                                                      .on_headers_complete = end_header,
+                                                      .on_body = on_body,
+                                                      .on_message_complete = on_whole};
+    const http_parser_settings *settings = call->config.retry_ms != NULL ? &with_headers : &plain;
     if (text.length > 0) {
         drop_request(call);
-        (void)http_parser_execute(&call->parser, &settings, (const char *)text.data, text.length);
+        (void)http_parser_execute(&call->parser, settings, (const char *)text.data, text.length);
     }
     const enum http_errno parsed = HTTP_PARSER_ERRNO(&call->parser);
     if (parsed != HPE_OK) {
         (void)error_set(&call->failure, STATUS_CORRUPT, "the answer is not HTTP: %s", http_errno_description(parsed));
         end(call, &call->failure);
     } else if (has_ended) {
-        (void)http_parser_execute(&call->parser, &settings, NULL, 0);
+        (void)http_parser_execute(&call->parser, settings, NULL, 0);
     }
 }
 

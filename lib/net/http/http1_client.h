@@ -28,6 +28,7 @@ struct http1_call_config {
     struct buf *body_buf;     /* NULL, or the buffer that holds just the body: it is taken, which saves the copy */
     const char *content_type; /* NULL: JSON */
     bool keeps_alive;         /* for http1_call_again */
+    uint64_t *retry_ms;       /* NULL, or where an answer's Retry-After goes before the first callback, if it has one */
     void *context;
     void (*received)(void *context, unsigned status, struct bytes data);
     /* The last callback; the call is still the caller's to close. `error` is NULL after a whole answer. Else it is

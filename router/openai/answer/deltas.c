@@ -155,6 +155,7 @@ const char *deltas_add(struct deltas *deltas, const struct json *delta, const st
     const char *why = NULL;
     keep(deltas, &deltas->thoughts, deltas_thoughts(delta));
     keep(deltas, &deltas->text, json_string(json_get(delta, "content")));
+    keep(deltas, &deltas->text, json_string(json_get(delta, "refusal")));
     if (deltas->opened == 0) {
         put_texts(deltas, sink);
     }

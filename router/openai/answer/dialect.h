@@ -106,6 +106,9 @@ struct dialect {
                       struct openai_error *error);
     const struct openai_translation *translation; /* optional: its names for a chat's fields, for use in errors */
     bool clamps_max_tokens;                       /* a max_tokens beyond the context is lowered, not refused */
+    /* Optional, both or neither: the engine that has this API itself, and what adds the members of a client's body for it. */
+    const char *relays_to;
+    void (*relay)(const struct json *original, struct json_writer *json);
 
     /* ---- answers */
     /* Optional, both or neither: answer->state. The arguments outlive it. */

@@ -94,7 +94,7 @@ void flaws_read(struct flaws *flaws, const struct openai_request *asked, const s
 void flaws_finish(struct flaws *flaws, const struct openai_request *asked, const struct parts *parts,
                   const char *finish)
 {
-    if (asked->only_scores || asked->echo || asked->sampling.ignore_eos) {
+    if (asked->only_scores || asked->echo || asked->sampling.ignore_eos || asked->passed.relayed_as.length > 0) {
         flaws->found = 0;
         return;
     }

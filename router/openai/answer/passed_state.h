@@ -21,9 +21,9 @@ struct stream_passed {
     struct deltas deltas;
     /* The answer's tokens and bytes at the server's last count. */
     size_t counted_tokens, counted_bytes;
-    struct bytes stop;  /* of the request's, the one that has ended it */
-    const char *end;    /* why its server has finished; NULL: it has not */
-    bool ends_in_calls; /* by the server's finish reason */
+    struct bytes stop;               /* of the request's, the one that has ended it */
+    const char *end;                 /* why its server has finished; NULL: it has not */
+    bool ends_in_calls, is_filtered; /* by the server's finish reason */
     struct resume_point point;
     /* Reasoning tokens: at that point, and before the server's current call. */
     uint64_t point_thoughts, earlier_thoughts;

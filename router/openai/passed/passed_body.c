@@ -14,7 +14,10 @@
 #include "text/chat/effort.h"
 #include "text/chat/message.h"
 
-enum { TEMPLATE_TOKENS = 1024 /* that a template may add */ };
+enum {
+    TEMPLATE_TOKENS = 1024 /* that a template may add */,
+    PROVIDER_TOKENS = 4096 /* or a provider, to describe its tools */
+};
 
 enum { PREAMBLE_TOKENS = 64 /* of a template's own words, as a rule */, SCHEMA_TEXT_BYTES_MAX = 1 << 20 };
 
@@ -124,12 +127,28 @@ static bool read_schema(const struct openai_request *asked, struct json **schema
            openai_fail(error, 400, "invalid_value", NULL, "A schema's '$ref' must begin with '#': nothing is fetched.");
 }
 
+/* Audio and video have prices of their own. */
+static bool check_plain(const struct openai_request *asked, struct openai_ignored *ignored, struct openai_error *error)
+{
+    static const char why[] = "is not supported by a model of the engine openai or anthropic";
+    if (json_get(asked->original != NULL ? asked->original : asked->root, "chat_template_kwargs") != NULL) {
+        openai_ignore(ignored, "", BYTES_LITERAL("chat_template_kwargs"));
+    }
+    if (json_get(asked->context, "documents") != NULL) {
+        return openai_unsupported(error, "documents", why);
+    }
+    return asked->passed.media_count == 0 || openai_unsupported(error, asked->passed.media_at, why);
+}
+
 bool passed_body_check_limits(const struct openai_request *asked, struct openai_ignored *ignored,
                               struct openai_error *error)
 {
     static const char why[] = "is not supported by a model that is served with --pass, except on vLLM";
-    if (asked->passed.has_token_limits) {
+    if (asked->passed.has_token_limits || asked->passed.relayed_as.length > 0) {
         return true;
+    }
+    if (asked->passed.is_plain && !check_plain(asked, ignored, error)) {
+        return false;
     }
     if (asked->rerank.query_tokens > 0 || asked->rerank.document_tokens > 0) {
         return openai_unsupported(error, asked->rerank.query_tokens > 0 ? "max_tokens_per_query" : "max_tokens_per_doc",
@@ -210,7 +229,9 @@ static void end_medium(struct writing *it, size_t from)
     digest_until(it, from);
     it->digested_bytes = it->json.out->length;
     crypto_hex(name, hash, sizeof(hash));
-    json_add_text(&it->json, "uuid", name);
+    if (!it->asked->passed.is_plain) {
+        json_add_text(&it->json, "uuid", name);
+    }
     add_ids(it, bytes_of(hash, PASSED_TOKEN_BYTES));
 }
 
@@ -288,14 +309,16 @@ static void write_call(struct writing *it, const struct json *call)
 /* `given` is the client's own form of the message, which still has the calls' arguments as they were written. */
 static void write_message(struct writing *it, const struct json *message, const struct json *given)
 {
-    static const char *const texts[] = {"role", "name", "tool_call_id", "reasoning_content"};
+    static const char *const texts[] = {"role", "name", "tool_call_id"};
     const struct json *calls = json_get(message, "tool_calls");
+    const struct json *thoughts = it->asked->passed.is_plain ? NULL : json_get(message, "reasoning_content");
     json_begin_object(&it->json, NULL);
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
         add_prompt_value(it, texts[i], json_get(message, texts[i]));
     }
-    if (json_get(message, "reasoning_content") != NULL) {
-        json_add_bytes(&it->json, "reasoning", json_string(json_get(message, "reasoning_content")));
+    if (thoughts != NULL) {
+        add_prompt_value(it, "reasoning_content", thoughts);
+        json_add_bytes(&it->json, "reasoning", json_string(thoughts));
     }
     write_content(it, json_get(message, "content"));
     if (calls != NULL) {
@@ -479,8 +502,9 @@ static void write_format(struct json_writer *json, const struct openai_request *
     }
 }
 
-static void write_variables(struct json_writer *json, const struct json *context)
+static void write_variables(struct json_writer *json, const struct openai_request *asked)
 {
+    const struct json *context = asked->context;
     const struct json *value = json_get(context, "reasoning_effort");
     struct bytes key;
     if (effort_is_level(value)) {
@@ -492,7 +516,7 @@ static void write_variables(struct json_writer *json, const struct json *context
             json_put(variables, key, json_share(value));
         }
     }
-    if (json_count(variables) > 0) {
+    if (json_count(variables) > 0 && !asked->passed.is_plain) {
         json_write_value(json_add_raw(json, "chat_template_kwargs"), variables);
     }
     json_free(variables);
@@ -512,6 +536,7 @@ static void find_abilities(const struct openai_request *asked, struct passed_bod
         sampling->min_tokens > 0 || asked->truncation.tokens != 0,
         asked->stop_count > 0, /* the server holds text back, but not its tokens, which confuses parsers */
         asked->passed.fields != NULL,
+        asked->passed.is_plain,
     };
     const bool might_differ[] = {
         sampling->presence_penalty != 0 || sampling->frequency_penalty != 0,
@@ -523,6 +548,60 @@ static void find_abilities(const struct openai_request *asked, struct passed_bod
 
 /* ---- bodies */
 
+static void write_cache_key(struct json_writer *json, const struct openai_request *asked)
+{
+    uint8_t hash[CRYPTO_HASH_BYTES];
+    char name[sizeof(hash) + 1];
+    crypto_keyed_digest(hash, asked->cache_key, json_string(json_get(asked->root, "prompt_cache_key")));
+    crypto_hex(name, hash, sizeof(hash) / 2);
+    json_add_text(json, PASSED_CACHE_KEY, name);
+}
+
+static void write_tools(struct writing *it)
+{
+    static const char *const members[] = {"name", "description", "parameters", "strict"};
+    const struct json *tools = it->asked->tools.list;
+    if (!it->asked->passed.is_plain) {
+        add_prompt_value(it, "tools", tools);
+        return;
+    }
+    json_begin_array(&it->json, "tools");
+    for (size_t i = 0; i < json_count(tools); i++) {
+        json_begin_object(&it->json, NULL);
+        json_add_text(&it->json, "type", "function");
+        json_begin_object(&it->json, "function");
+        for (size_t j = 0; j < COUNT_OF(members); j++) {
+            add_prompt_value(it, members[j], json_get(json_get(json_at(tools, i), "function"), members[j]));
+        }
+        json_end(&it->json);
+        json_end(&it->json);
+    }
+    json_end(&it->json);
+}
+
+/* In place of the chat, whose stand-ins stay. */
+static void write_relayed(struct writing *it)
+{
+    buf_clear(it->json.out);
+    it->json = json_writer_of(it->json.out, JSON_COMPACT);
+    it->digested_bytes = 0;
+    json_begin_object(&it->json, NULL);
+    json_add_bytes(&it->json, PASSED_RELAYED, it->asked->passed.relayed_as);
+    json_break(&it->json, "\n");
+    it->asked->passed.relay(it->asked->original, &it->json);
+    json_end(&it->json);
+}
+
+/* A token has at least one byte. Nothing but the context bounds what images become. */
+static uint64_t most_input(const struct openai_request *asked, size_t body_bytes)
+{
+    const uint64_t margin = asked->kind == OPENAI_CHAT ? PROVIDER_TOKENS : 0;
+    if (!asked->passed.shows_images) {
+        return body_bytes + margin;
+    }
+    return body_bytes - MIN_OF(asked->images.file_bytes, body_bytes) + margin + asked->context_tokens;
+}
+
 static void write_chat(struct writing *it, size_t prompt)
 {
     const struct openai_request *asked = it->asked;
@@ -533,9 +612,14 @@ static void write_chat(struct writing *it, size_t prompt)
     if (asked->tools.count > 0 && has(asked, "tool_choice")) {
         write_tool_choice(&it->json, &asked->tools);
     }
+    if (asked->passed.is_plain) {
+        write_cache_key(&it->json, asked);
+    }
     write_format(&it->json, asked, it->schema);
-    write_variables(&it->json, asked->context);
-    add_prompt_value(it, "tools", asked->tools.count > 0 ? asked->tools.list : NULL);
+    write_variables(&it->json, asked);
+    if (asked->tools.count > 0) {
+        write_tools(it);
+    }
     add_prompt_value(it, "documents", json_get(asked->context, "documents"));
     json_begin_array(&it->json, "messages");
     for (size_t i = 0; i < json_count(messages); i++) {
@@ -545,7 +629,8 @@ static void write_chat(struct writing *it, size_t prompt)
     json_free(context);
     /* A server refuses a limit that exceeds its context. The proxy tries one that is left out here. */
     const uint64_t most = PASSED_TOKEN_BYTES * (it->ids->count + asked->images.guessed_tokens) + TEMPLATE_TOKENS;
-    if (asked->max_tokens > 0 && (!asked->clamps_max_tokens || most + asked->max_tokens <= asked->context_tokens)) {
+    const bool is_taken = !asked->clamps_max_tokens || most + asked->max_tokens <= asked->context_tokens;
+    if (asked->max_tokens > 0 && is_taken && !asked->passed.is_paid) {
         json_add_count(&it->json, "max_tokens", asked->max_tokens);
     }
 }
@@ -593,8 +678,12 @@ bool passed_body_write(const struct openai_request *asked, size_t prompt, struct
         }
         json_end(&it.json);
     }
+    if (asked->passed.relayed_as.length > 0) {
+        write_relayed(&it);
+    }
     json_free(it.schema);
     find_abilities(asked, body);
+    body->input_max = most_input(asked, body->bytes.length);
     digest_until(&it, body->bytes.length);
     add_ids(&it, bytes_of(body->digest, ids->count == 0));
     const uint64_t guess = ids->count + asked->images.guessed_tokens;

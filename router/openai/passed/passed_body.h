@@ -13,6 +13,7 @@ struct passed_body {
     uint64_t input_tokens;              /* a guess, */
     bool is_counted;                    /* until a server has counted them */
     uint64_t margin_tokens;             /* by which that count may exceed the guess */
+    uint64_t input_max;                 /* that a provider can count */
     bool may_resume, may_pause;         /* as in a submit */
 };
 

@@ -193,7 +193,7 @@ void shell_programs_tick(struct shell *shell)
     policy_join_dials(&shell->options.engine_dials, shell->dials);
     allowed_write_policy(&shell->options.engine_allows, shell->policy);
     size_t at = 0;
-    for (; kind_at(at) != NULL; at++) {
+    for (; kind_at(at) != NULL && kind_at(at)->program != NULL; at++) {
         look_after(shell, at, bytes_of_text(kind_at(at)->name),
                    policy_program(&shell->options.engine_paths, kind_at(at)));
     }

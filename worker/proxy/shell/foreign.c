@@ -43,7 +43,7 @@ static void on_tick(struct loop_timer *timer)
     } else if (foreign->proxy != NULL && foreign->sleeper.phase != SLEEPER_ASLEEP) {
         proxy_tick(foreign->proxy, foreign_now_us(foreign));
         foreign_perform(foreign);
-        if (foreign_is_attached(foreign)) {
+        if (foreign_is_attached(foreign) && !target_is_hosted(&foreign->target)) {
             foreign_probe(foreign);
         }
         foreign_wake_shell(foreign);
@@ -57,9 +57,13 @@ static void on_tick(struct loop_timer *timer)
 static void start_proxy(struct foreign *foreign)
 {
     const struct shell_options *options = foreign->config.options;
-    if (options->served_name != NULL) {
-        snprintf(foreign->target.served_name, sizeof(foreign->target.served_name), "%s", options->served_name);
+    const bool is_hosted = target_is_hosted(&foreign->target);
+    if (options->served_name != NULL || is_hosted) {
+        snprintf(foreign->target.served_name, sizeof(foreign->target.served_name), "%s",
+                 options->served_name != NULL ? options->served_name : options->model);
     }
+    foreign->target.key = foreign->remote.key;
+    foreign->is_identified = is_hosted; /* each request names the model */
     if (options->listed_name != NULL) {
         snprintf(foreign->target.listed_name, sizeof(foreign->target.listed_name), "%s", options->listed_name);
     }
@@ -131,7 +135,8 @@ static void open_model(uv_work_t *work)
     const struct foreign_config *config = &foreign->config;
     struct error error = {0};
     if ((foreign_is_attached(foreign) && /* first, so that a try at a server that is down costs nothing */
-         foreign_remote_open(&foreign->remote, config->options->url, config->options->key_file, &error) != STATUS_OK) ||
+         foreign_remote_open(&foreign->remote, config->options->url, config->options->key_file,
+                             config->kind->key_headers, &error) != STATUS_OK) ||
         open_target(foreign, &error) != STATUS_OK) {
         foreign->open_failure = error;
     }

@@ -16,7 +16,7 @@
 #include "worker/proxy/proxy_abilities.h"
 #include "worker/proxy/shell/foreign_config.h"
 
-enum { FOREIGN_STALL_S_DEFAULT = 60 };
+enum { FOREIGN_STALL_S_DEFAULT = 60, FOREIGN_HOSTED_STALL_S_DEFAULT = 600 /* a provider may think in silence */ };
 
 extern const struct runner_ops foreign_ops;
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "net/bus/bus_feed.h"
 #include "net/http/http1_pool.h"
+#include "worker/proxy/hosted.h"
 #include "worker/proxy/passed.h"
 #include "worker/proxy/shell/foreign_state.h"
 
@@ -19,6 +20,7 @@ struct call {
     struct http1_pooled *http;
     bool has_begun; /* a part of the answer has come */
     char headers[64], content_type[128];
+    uint64_t retry_ms;
 };
 
 /* A report costs the proxy and the router far more than a token in it. So with many streams, each token but the first waits up to
@@ -44,10 +46,15 @@ static void judge_remote(struct foreign *foreign, unsigned status, const struct 
     if (!foreign_is_attached(foreign)) {
         return;
     }
-    if (foreign_remote_check_key(&foreign->remote, status, &error) != STATUS_OK) {
+    if (broken != NULL && broken->status == STATUS_UNREACHABLE) {
+        error = *broken;
+    } else if (foreign_remote_check_key(&foreign->remote, status, &error) == STATUS_OK) {
+        return;
+    }
+    if (target_is_hosted(&foreign->target) && foreign->proxy->phase == PROXY_SERVING) {
+        hosted_give_up(foreign->proxy, &error);
+    } else {
         foreign_end(foreign, &error);
-    } else if (broken != NULL && broken->status == STATUS_UNREACHABLE) {
-        foreign_end(foreign, broken);
     }
 }
 
@@ -56,6 +63,7 @@ static void on_received(void *context, unsigned status, struct bytes part)
     struct call *call = context;
     struct foreign *foreign = call->foreign;
     judge_remote(foreign, status, NULL);
+    foreign->proxy->hosted.asked_pause_ms = call->retry_ms;
     wake_shell_for(call);
     proxy_received(foreign->proxy, call->number, status, part, foreign_now_us(foreign));
     foreign_perform(foreign);
@@ -66,6 +74,7 @@ static void on_ended(void *context, unsigned status, const struct error *error)
     const struct call *call = context;
     struct foreign *foreign = call->foreign;
     judge_remote(foreign, status, error);
+    foreign->proxy->hosted.asked_pause_ms = call->retry_ms;
     foreign_wake_shell(foreign);
     proxy_ended(foreign->proxy, call->number, status, error, foreign_now_us(foreign));
     foreign_perform(foreign);
@@ -91,6 +100,7 @@ static void open_call(struct foreign *foreign, struct proxy_action *action)
         .body_buf = &action->body,
         .content_type = passed_content_type(body, call->content_type, sizeof(call->content_type)),
         .keeps_alive = action->purpose != PROXY_FOR_SETUP,
+        .retry_ms = target_is_hosted(&foreign->target) ? &call->retry_ms : NULL,
         .context = call,
         .received = on_received,
         .ended = on_ended};

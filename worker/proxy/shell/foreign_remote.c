@@ -9,6 +9,7 @@
 
 #include "base/crypto.h"
 #include "base/file.h"
+#include "base/format.h"
 
 enum { CONNECT_S = 3, HTTP_UNAUTHORIZED = 401, PATH_BYTES = 2 * SERVER_URL_BYTES_MAX };
 
@@ -70,12 +71,15 @@ static enum status find_address(struct foreign_remote *remote, struct error *err
 }
 
 enum status foreign_remote_open(struct foreign_remote *remote, const char *url, const char *key_file,
-                                struct error *error)
+                                const char *key_headers, struct error *error)
 {
     const char *fault = server_url_parse(bytes_of_text(url), &remote->url);
     enum status status = fault == NULL ? STATUS_OK : error_set(error, STATUS_INVALID, "the URL %s", fault);
     if (status == STATUS_OK && key_file != NULL) {
         status = read_key(remote, key_file, error);
+    }
+    if (status == STATUS_OK && key_headers != NULL) {
+        (void)format_into(remote->headers, sizeof(remote->headers), "%s: %s\r\n", key_headers, remote->key);
     }
     if (status == STATUS_OK && remote->url.is_tls) {
         status = tls_client_open(TLS_TRUST_KNOWN, NULL, &remote->tls, error);
@@ -100,6 +104,7 @@ struct http1_pooled *foreign_remote_call(const struct foreign_remote *remote, st
     aimed.host = remote->url.host;
     aimed.tls = remote->tls;
     aimed.bearer = remote->key;
+    aimed.headers = remote->headers[0] != '\0' ? remote->headers : config->headers;
     aimed.path = path;
     return http1_pool_open(pool, &aimed);
 }

@@ -13,13 +13,14 @@ struct foreign_remote {
     struct server_url url;
     char address[REMOTE_ADDRESS_BYTES]; /* numeric */
     struct tls_side *tls;
-    char key[REMOTE_KEY_BYTES_MAX + 1]; /* "": none */
+    char key[REMOTE_KEY_BYTES_MAX + 1];       /* "": none */
+    char headers[REMOTE_KEY_BYTES_MAX + 128]; /* for each call; "": those of the call */
 };
 
-/* Blocks while it resolves the host and tries its addresses, for a few seconds each. `key_file` may be NULL. Close it after a
- * failure, too. */
+/* Blocks while it resolves the host and tries its addresses, for a few seconds each. `key_file` and `key_headers` (as in a kind) may be NULL.
+ * Close it after a failure, too. */
 MUST_CHECK enum status foreign_remote_open(struct foreign_remote *remote, const char *url, const char *key_file,
-                                           struct error *error);
+                                           const char *key_headers, struct error *error);
 void foreign_remote_close(struct foreign_remote *remote);
 
 /* As http1_pool_open, for a config that has no address yet. */

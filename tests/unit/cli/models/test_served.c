@@ -230,7 +230,7 @@ static void test_settings_must_go_with_the_engine(void **state)
         {"--memory-mib 5", "--memory-mib"},
         {"--gpu-memory 8GiB --layout pp=2", "need whole GPUs"},
         {"--gpu-memory 8000", "such as 8GiB"},
-        {"--engine tgi", "llama.cpp, sglang, tensorrt-llm, completions or onnx"},
+        {"--engine tgi", "llama.cpp, sglang, tensorrt-llm, completions, onnx, openai or anthropic"},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         struct proto_view_model record = {.replicas = 2};

@@ -25,6 +25,7 @@ struct heard {
     char body[64];
     unsigned status;
     enum status ending;
+    uint64_t retry_ms;
 };
 
 static struct loop loop;
@@ -60,6 +61,7 @@ static void call(struct heard *heard, const char *to, uint16_t port)
                                                                      .bearer = "k",
                                                                      .path = "/path",
                                                                      .body = BYTES_LITERAL("{}"),
+                                                                     .retry_ms = &heard->retry_ms,
                                                                      .context = heard,
                                                                      .received = on_received,
                                                                      .ended = on_ended});
@@ -105,6 +107,28 @@ static void an_answer_is_whole_or_cut_short_at_any_place(void **state)
             call(&heard, address.sun_path, 0);
             answer(&heard, listener, texts[i], cut, cut);
             assert_int_equal(heard.ending, STATUS_CLOSED);
+        }
+    }
+}
+
+static void retry_after_is_read_at_any_cut(void **state)
+{
+    static const struct {
+        const char *headers;
+        uint64_t retry_ms;
+    } rows[] = {{"retry-after-ms: 1500\r\nRetry-After: 9\r\n", 1500},
+                {"RETRY-AFTER: 2.5\r\n", 2500},
+                {"Retry-After: Sat, 09 Jan 2027 12:00:00 GMT\r\nX-Retry-After: 4\r\n", 0},
+                {"Retry-After: nan\r\n", 0}};
+    struct heard heard;
+    char text[256];
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        snprintf(text, sizeof(text), "HTTP/1.1 429 No\r\nContent-Length: 0\r\n%s\r\n", rows[i].headers);
+        for (size_t cut = 0; cut < strlen(text); cut++) {
+            call(&heard, address.sun_path, 0);
+            answer(&heard, listener, text, cut, strlen(text));
+            assert_int_equal(heard.retry_ms, rows[i].retry_ms);
         }
     }
 }
@@ -219,6 +243,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_is_whole_or_cut_short_at_any_place),
+        cmocka_unit_test(retry_after_is_read_at_any_cut),
         cmocka_unit_test(other_endings_have_their_status),
         cmocka_unit_test(nothing_comes_after_a_close),
         cmocka_unit_test(calls_wait_for_room_in_the_backlog),

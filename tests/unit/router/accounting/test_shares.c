@@ -5,7 +5,7 @@
 static void each_limit_of_a_request_counts(void **state)
 {
     (void)state;
-    static const char *const names[REQUEST_OWNERS] = {"a", "b", "c", "d"};
+    static const char *const names[REQUEST_OWNERS] = {"a", "b", "c", "d", "e"};
     for (size_t tight = 0; tight < REQUEST_OWNERS; tight++) {
         struct shares shares;
         struct shares_hold hold = {.needs = {[LIMIT_TOKENS] = 10}};
