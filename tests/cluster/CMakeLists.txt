@@ -27,7 +27,7 @@ simulate(shoal shoal KEEPS command_*)
 simulate(coordinator shoal-coordinator ROOMS coordinator_shell coordinator KEEPS fsm_*)
 simulate(router shoal-router WITHOUT "http|conn_.*|exchange" ROOMS router)
 simulate(worker shoal-worker WITHOUT "jobs|pools|weights|give|programs|ports" ROOMS agent)
-simulate(engine shoal-engine WITHOUT "own|own_adapters|binds" ROOMS proxy_shell WITH machine/server.c)
+simulate(engine shoal-engine WITHOUT "own|own_adapters|binds" ROOMS proxy_shell WITH machine/server.c machine/provider.c)
 
 file(GLOB machine machine/*.c)
 set_source_files_properties(${machine} PROPERTIES COMPILE_OPTIONS "-Wno-unused-parameter;-Wno-format-nonliteral")

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "operate/money.h"
+#include "proto/settings.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
@@ -103,10 +104,10 @@ static bool is_forgiven(const struct receipt *receipt)
     return is;
 }
 
-static uint64_t charged(const struct json *rows, const struct tenant *tenant, const char *column)
+static uint64_t cell_of(const struct json *rows, const char *by, const char *name, const char *column)
 {
     for (size_t i = 0; i < json_count(rows); i++) {
-        if (json_is_string(json_get(json_at(rows, i), "tenant"), tenant->name)) {
+        if (json_is_string(json_get(json_at(rows, i), by), name)) {
             const struct json *cell = json_get(json_at(rows, i), column);
             uint64_t value = (uint64_t)json_integer(cell, 0);
             CHECK(json_text(cell) == NULL || money_read_amount(column, json_text(cell), &value, NULL) == STATUS_OK);
@@ -114,6 +115,19 @@ static uint64_t charged(const struct json *rows, const struct tenant *tenant, co
         }
     }
     return 0;
+}
+
+static uint64_t charged(const struct json *rows, const struct tenant *tenant, const char *column)
+{
+    return cell_of(rows, "tenant", tenant->name, column);
+}
+
+static struct json *read_cost(const char *by)
+{
+    struct json *report = NULL;
+    const struct outcome cost = cluster_shoal("cost --by %s --since 2027-01-01 --until 2027-03-01 -o json", by);
+    PROMISE("charged", json_parse(bytes_of_text(cost.out), &report, NULL) == STATUS_OK, "no report: %s", cost.err);
+    return report;
 }
 
 static void check_bill(const struct json *rows, const struct tenant *tenant, enum measure measure)
@@ -124,8 +138,10 @@ static void check_bill(const struct json *rows, const struct tenant *tenant, enu
              most = measure == MEASURE_AMOUNT ? charged(rows, tenant, "pinned_token_hours") * pinned_price_max : 0;
     for (size_t i = 0; i < tenant->receipts.count; i++) {
         const struct receipt *receipt = &tenant->receipts.items[i];
-        least += is_forgiven(receipt) ? 0 : receipt->least[measure];
+        const bool may_be_uncounted = measure != MEASURE_AMOUNT && receipt->advanced_tokens > 0 && !receipt->has_usage;
+        least += is_forgiven(receipt) || may_be_uncounted ? 0 : receipt->least[measure];
         most += receipt->is_free ? 0 : receipt->most[measure];
+        most += measure == MEASURE_AMOUNT ? purchases_advanced(receipt) : 0;
     }
     PROMISE("charged", billed >= least && billed <= most,
             "%s's bill has %" PRIu64 " as %s; its clients count %" PRIu64 " to %" PRIu64, tenant->name, billed,
@@ -149,10 +165,13 @@ static void check_budget(const struct tenant *tenant, uint64_t billed)
 
 void oracles_check_charges(void)
 {
-    struct json *report = NULL;
     os_run(REPORTED_S * OS_SECOND);
-    const struct outcome cost = cluster_shoal("cost --by tenant --since 2027-01-01 --until 2027-03-01 -o json");
-    PROMISE("charged", json_parse(bytes_of_text(cost.out), &report, NULL) == STATUS_OK, "no report: %s", cost.err);
+    const struct json *report = read_cost("tenant");
+    CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
+        if (settings_are_of_provider(model->spec)) {
+            purchases_check_bill(cell_of(json_get(read_cost("model"), "rows"), "model", model->name, "amount"));
+        }
+    }
     for (size_t i = 0; i < clients.tenants.count; i++) {
         const struct tenant *tenant = clients.tenants.items[i];
         const struct json *rows = json_get(report, "rows");

@@ -200,6 +200,7 @@ static void judge(struct client_request *request)
         tenant->pinned_tokens = MAX_OF(tenant->pinned_tokens, receipt->most[MEASURE_INPUT]);
     }
     check_cached(request);
+    purchases_note(tenant, receipt);
     figures_note(request);
     if (call->status != 499) {
         oracles_answered(request);

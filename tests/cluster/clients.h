@@ -22,6 +22,7 @@ struct receipt {
     uint64_t informed_us; /* the router's, at the begin */
     uint64_t first_us;    /* of a stream's first token; 0: none came */
     uint64_t least[MEASURES], most[MEASURES];
+    uint64_t advanced_tokens; /* that calls to a provider may be billed for, whose counts a fault has lost */
     bool is_line;
     bool is_spoiled; /* an engine has answered its prompt wrongly */
     bool has_usage;  /* the answer came to its end */
@@ -48,6 +49,7 @@ struct tenant {
     bool pinned_for_free;   /* such hours are counted, and cost nothing */
     bool was_limited;       /* it has had a rate limit or a budget that it may reach */
     bool was_unbudgeted;    /* since it got its key, it has been without a total budget of tokens */
+    uint64_t consented_us;  /* when its prompts were last allowed to go to a provider; 0: never */
     char within[128];
     uint64_t within_us;    /* when that, or a node's labels, last changed */
     uint64_t confirmed_us; /* when a command said that all routers know it, or they had had the time; 0: not yet */

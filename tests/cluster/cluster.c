@@ -26,7 +26,8 @@ enum {
 };
 
 #define COORDINATOR .role = MEMBER_COORDINATOR, .flags = "--first-start --snapshot-entries 128"
-#define NODE(n)     .role = MEMBER_NODE, .flags = "--no-preflight --models-spare-mib 0 --host 127.0.0." #n
+#define NODE(n)                                                                                                        \
+    .role = MEMBER_NODE, .flags = "--no-preflight --models-spare-mib 0 --engine-dial provider.test --host 127.0.0." #n
 
 struct machine cluster_machines[CLUSTER_MACHINES] = {
     {{.name = "c1"}, COORDINATOR},

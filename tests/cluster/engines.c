@@ -106,8 +106,9 @@ static void look_at(struct seen_engine *engine, const struct fsm *state)
         engine->offered_us = os.now_us;
     }
     for (size_t i = 0; i < CLUSTER_ROUTERS; i++) {
-        const bool is_reached = now.works && network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
-        engine->reached_us = is_reached ? os.now_us : engine->reached_us;
+        const bool connects = network_connects(&CLUSTER_ROUTER(i)->host, &engine->node->host);
+        const bool is_reached = now.works && connects;
+        engine->reached_us = is_reached || (now.is_choked && connects) ? os.now_us : engine->reached_us;
         const bool is_usable = is_reached && !engine->node->host.kills_engines &&
                                !may_be_ejected(engine, replica, CLUSTER_ROUTER(i)) &&
                                !CLUSTER_ROUTER(i)->process->is_paused;
@@ -280,11 +281,13 @@ void engines_check_answer(const struct client_request *request)
             bad->count, request->client->router);
 }
 
+/* A rank is known to hang only once it has had streams for the stall limit. */
 static bool was_reached(const char *replica, uint64_t since_us)
 {
     bool was = false;
     CLUSTER_EACH (seen_engine, engine, engines) {
-        const bool is_within_limit = engine->is.hung_us > 0 && engine->is.hung_us <= engine->is.stall_us + LATELY_US;
+        const bool is_within_limit = (engine->is.has_hung_rank || engine->is.hung_us > 0) &&
+                                     engine->is.hung_us <= engine->is.stall_us + LATELY_US;
         was |= (engine->reached_us >= since_us || is_within_limit) && strcmp(engine->is.replica, replica) == 0;
     }
     return was;

@@ -159,6 +159,17 @@ static const struct feature calls = {
 /* In three of twenty seeds above 2000. None of seeds.txt is among them either. */
 static const struct feature decisions = {"client clinic chat r2 1000 decide", {"client $T $M $R {500|2000} decide"}};
 
+/* In three of seventeen seeds above 2000. None of seeds.txt is among them either. */
+static const struct feature provider = {
+    "shoal model add rented --engine openai --url http://provider.test/v1 --served-name theirs --context 8k;"
+    "shoal price set rented --input 1 --output 4;shoal budget set --model rented --total {0.05|0.3|9};"
+    "shoal tenant add buyer;shoal tenant set buyer --providers on --fallback on;key buyer;shoal model set chat --fallback rented --detach;"
+    "client buyer rented r1 {500 plain|5000 long};client buyer rented r2 {500 plain|500 hasty};client buyer chat r2 {100|2000} plain",
+    {"shoal tenant set {buyer|$T|$T} --providers {on|on|off} --fallback on", "client $T rented $R {0|2000} plain",
+     "client buyer {chat|rented} $R {100 plain|1000 long|200 agent};+20;client buyer chat $R 2000 plain",
+     "shoal model set $M --fallback rented --detach", "disconnect n1;disconnect n2;disconnect n3;disconnect n4",
+     "{restart r1|restart r2|crash n1;crash n2;crash n3;crash n4}"}};
+
 /* In every seventh seed. */
 static const struct feature warm = {
     "shoal model set night --replicas 0..1 --idle 5s --keep-warm 1h --timeout 10;client clinic night r1 20000 plain;"
@@ -198,6 +209,7 @@ static const struct {
     {"keep-warm", NULL}, {"kv-transfer", NULL}, {"kv-offload", NULL}, {"kv-host-memory", NULL}, {"schedule", NULL},
     {"tenant", NULL}, {"from", NULL}, {"base", NULL}, {"engine", NULL}, {"engine-arg", NULL}, {"url", NULL}, {"served-name", NULL},
     {"memory-mib", NULL}, {"shared-cache", NULL}, {"layout", NULL}, {"draft", NULL}, {"engine-env", NULL}, {"pass", NULL},
+    {"own", NULL}, {"max-output", NULL},
 };
 /* clang-format on */
 
@@ -345,6 +357,9 @@ struct script script_generate(uint64_t seed, uint64_t seconds)
     }
     if (passes) {
         add_feature(&generator, &studio);
+    }
+    if (seed > 2000 && (seed % 17 == 1 || seed % 17 == 12 || seed % 17 == 13)) {
+        add_feature(&generator, &provider);
     }
     if (seed % 13 == 9) {
         add_feature(&generator, &people); /* likewise for its issuer */

@@ -79,7 +79,7 @@ void limits_look(void)
         see_owner(owner, tenant->name, "");
     }
     CLUSTER_EACH (fsm_allowance, allowance, cluster_state()->allowances) {
-        if (strncmp(allowance->owner, prefix, strlen(prefix)) == 0) {
+        if (strncmp(allowance->owner, prefix, strlen(prefix)) == 0 && strcmp(allowance->owner, "tenant/*") != 0) {
             see_owner(allowance->name, allowance->owner + strlen(prefix), allowance->model);
         }
     }
@@ -270,6 +270,9 @@ static bool is_withheld(const struct rule *rule, const struct client_request *re
 enum limits_room limits_room(const struct client_request *request)
 {
     enum limits_room room = LIMITS_FAR;
+    if (purchases_may_be_capped(request)) {
+        return LIMITS_NEAR;
+    }
     limits_look();
     EACH_RULE (rule) {
         if (rule->tenant == request->tenant && rule->seen_us + OS_SECOND > request->receipt.informed_us) {

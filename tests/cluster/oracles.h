@@ -72,7 +72,7 @@ uint64_t oracles_left_us(const char *model);     /* when one of its replicas las
 bool oracles_has_served(const char *model);      /* since it was added */
 bool oracles_is_used_outside(const char *model,
                              const char *within); /* lately, by a confined client; as a fallback too */
-uint64_t oracles_unused_us(const char *model); /* since its engines began a tenant's stream, or a client asked for it */
+uint64_t oracles_unused_us(const char *model); /* since its engines ran a tenant's stream, or a client asked for it */
 bool oracles_has_answered(const char *model, uint64_t within_us); /* a client */
 
 /* changes.c: the operator's commands, each with its checks. Files are numbered as in script.h. */
@@ -100,6 +100,15 @@ void people_step(const char *verb, const char *word);
 void people_check(void); /* once both routers know all changes */
 void people_back_up(void);
 void people_restore(void);
+
+/* purchases.c: consent, and the hosted provider's invoice. */
+bool purchases_are_allowed(const char *tenant);
+void purchases_look(void);
+void purchases_hear(const char *text, uint64_t input, uint64_t output);
+void purchases_note(struct tenant *tenant, struct receipt *receipt); /* its request has ended */
+uint64_t purchases_advanced(const struct receipt *receipt); /* the most that its calls without a count can cost */
+bool purchases_may_be_capped(const struct client_request *request); /* by a budget of all tenants */
+void purchases_check_bill(uint64_t billed);                         /* of the provider's model */
 
 /* charges.c: bills. */
 void charges_look(void);

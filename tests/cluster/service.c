@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "proto/settings.h"
 #include "tests/cluster/oracles.h"
 #include "tests/cluster/verdict.h"
 
@@ -22,6 +23,14 @@ static bool is_at_its_router(const struct client *client)
     return within[0] == '\0' || strcmp(within, strcmp(client->router, "r1") == 0 ? "region=eu" : "region=us") == 0;
 }
 
+/* A provider owes nobody its help, since its budget may be spent. */
+static bool has_own_fallback(const struct fsm_model *model)
+{
+    const struct bytes name = model->spec->fallback_model;
+    const struct fsm_model *other = name.length > 0 ? fsm_model(cluster_state(), (const char *)name.data) : NULL;
+    return name.length > 0 && (other == NULL || !settings_are_of_provider(other->spec));
+}
+
 static bool could_be_served(const struct client *client, enum placement kind)
 {
     const struct fsm_tenant *tenant = fsm_tenant(cluster_state(), client->tenant->name);
@@ -30,8 +39,7 @@ static bool could_be_served(const struct client *client, enum placement kind)
         return false;
     }
     return placement_exists(tenant->name, client->model, kind) ||
-           (kind != PLACEMENT_SERVING && model != NULL && tenant->spec->takes_fallback &&
-            model->spec->fallback_model.length > 0 &&
+           (kind != PLACEMENT_SERVING && model != NULL && tenant->spec->takes_fallback && has_own_fallback(model) &&
             placement_exists(tenant->name, (const char *)model->spec->fallback_model.data, PLACEMENT_SERVING));
 }
 
@@ -39,7 +47,8 @@ static bool is_open_to(const struct fsm_model *model, const struct client *clien
 {
     const char *only = client->tenant->only_model;
     return placement_answers_to(model, client->model) && (only == NULL || strcmp(only, model->name) == 0) &&
-           placement_is_visible(model, client->tenant->name);
+           placement_is_visible(model, client->tenant->name) &&
+           (!settings_are_of_provider(model->spec) || purchases_are_allowed(client->tenant->name));
 }
 
 /* A hash of the models that may answer it; 0: none may. */
@@ -82,7 +91,7 @@ const char *oracles_fallback(const struct client_request *request)
     const struct fsm *state = cluster_state();
     const struct fsm_tenant *tenant = fsm_tenant(state, request->tenant->name);
     const struct fsm_model *model = fsm_model(state, request->client->model);
-    if (tenant == NULL || !tenant->spec->takes_fallback || model == NULL || model->spec->fallback_model.length == 0 ||
+    if (tenant == NULL || !tenant->spec->takes_fallback || model == NULL || !has_own_fallback(model) ||
         os.now_us - oracles_quiet_us() > request->receipt.informed_us ||
         engines_have_worked(fsm_host(state, model->name), request->tenant->within)) {
         return NULL;
@@ -150,6 +159,12 @@ static bool was_rightly_shed(const struct client_request *request, bool is_full)
     return false;
 }
 
+/* A request that has lost two engines is a suspect. Its model's wait limit may end while it waits for its turn. */
+static bool has_waited_as_suspect(const struct client_request *request)
+{
+    return request->attempts > 1 && request->call.status == 504 && strstr(clients_error(request), "wait limit") != NULL;
+}
+
 /* Nothing has happened since its client's last answer, and a node has room: a model that rests must wake for it. */
 static bool is_steady(const struct client_request *request)
 {
@@ -164,7 +179,7 @@ static bool is_steady(const struct client_request *request)
            placement_exists(client->tenant->name, client->model, PLACEMENT_FREE);
 }
 
-/* Only was_rightly_shed looks at the outcome. So an answer counts as strictly judged only if any other failure would have broken
+/* Only was_rightly_shed and has_waited_as_suspect look at the outcome. So an answer counts as strictly judged only if any other failure would have broken
  * the promise. */
 static enum verdict_excuse excuse_of(const struct client_request *request, enum limits_room room)
 {
@@ -185,7 +200,7 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
     }
     const bool is_full = offer != ENGINES_FREE || clients_may_be_blocked(client->tenant);
-    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full)) {
+    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full) || has_waited_as_suspect(request)) {
         return VERDICT_OVERLOAD;
     }
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;

@@ -22,7 +22,7 @@ struct watched {
     uint64_t removed_us, newest_version;
     uint64_t left_us;                                 /* when one of its replicas was last seen leaving */
     uint64_t user_streams, user_streams_before_trial; /* that its engines began */
-    uint64_t stream_us;                               /* when they last began a tenant's stream */
+    uint64_t stream_us;                               /* when they last worked on a tenant's stream */
     uint64_t line_us;                                 /* when they last began a batch's line */
     uint64_t claimed_us[TENANTS_MAX];                 /* until then, a client's request may keep it in that region */
 };
@@ -209,8 +209,11 @@ static void stream_goes_on(const char *text)
         is_orphan &=
             request->client == NULL || !request->receipt.router->is_alive || strstr(text, request->mark) == NULL;
     }
-    if (!is_orphan && simulated_engine(os.current, &engine) &&
-        watched(engine.model)->removed_us + ORPHAN_US <= os.now_us) {
+    if (is_orphan || !simulated_engine(os.current, &engine)) {
+        return;
+    }
+    watched(engine.model)->stream_us = author_of(text) != NULL ? os.now_us : watched(engine.model)->stream_us;
+    if (watched(engine.model)->removed_us + ORPHAN_US <= os.now_us) {
         check_region(text);
     }
 }
@@ -445,6 +448,7 @@ static void look(void *subject, uint64_t count)
     engines_look();
     limits_look();
     charges_look();
+    purchases_look();
     oracles_check_settles();
     features_look();
     protections_look();
@@ -481,6 +485,7 @@ void oracles_watch(void)
     simulated_stream_is_cancelled = stream_is_cancelled;
     simulated_stream_begins = stream_begins;
     simulated_stream_goes_on = stream_goes_on;
+    simulated_provider_hears = purchases_hear;
     simulated_stream_is_spoiled = clients_spoil;
     look(NULL, 0);
 }

@@ -49,6 +49,7 @@ void (*simulated_stream_is_cancelled)(const char *text, uint32_t prompt_tokens, 
 void (*simulated_stream_begins)(const struct simulated_stream *stream);
 void (*simulated_stream_goes_on)(const char *text);
 void (*simulated_stream_is_spoiled)(const char *text);
+void (*simulated_provider_hears)(const char *text, uint64_t input, uint64_t output);
 
 static ARRAY(uint64_t) bad_prefixes; /* as if every engine had pulled their blocks */
 

@@ -45,11 +45,16 @@ extern void (*simulated_stream_is_cancelled)(const char *text, uint32_t prompt_t
 extern void (*simulated_stream_is_spoiled)(const char *text);
 #define SIMULATED_WORSE "worse.gguf" /* ends every answer at once */
 
+/* provider.c, for each chat that it gets, with the tokens that it charges for. */
+extern void (*simulated_provider_hears)(const char *text, uint64_t input, uint64_t output);
+
 struct simulated_engine {
     const char *model, *replica;
     uint64_t epoch, incarnation, class_id;
     bool works; /* it has loaded, and neither hangs nor stops */
     bool is_asleep;
+    bool has_hung_rank;
+    bool is_choked;       /* it would work, but reads a body for a moment */
     uint64_t full_us;     /* when it last had no room for another stream */
     uint64_t free_tokens; /* of its KV memory */
     uint64_t hung_us;     /* for how long a hung rank of its server has had streams, in all */

@@ -17,15 +17,6 @@
 enum { HOP_US = 200, EXIT_US = 100000, SEGMENT_BYTES = 2000, DAMAGED_WAKES = 8 /* one in so many */ };
 enum { CHOKE_US = 700000 };
 
-struct http1_pooled {
-    struct list node;
-    struct http1_call_config config;
-    uint64_t number;
-    char *text; /* of its prompt; NULL: it has none */
-    uint32_t prompt_tokens, tokens;
-    uint64_t token_us; /* of its last one; 0: it has had none */
-};
-
 struct child {
     struct child_config config;
     struct bus_feed_config feed;
@@ -37,7 +28,7 @@ struct child {
     uint32_t slots;
     bool is_over, has_exited; /* the first: it will never work again */
     bool has_zombie;
-    uint64_t looked_us, full_us, stuck_us, hung_us;
+    uint64_t looked_us, full_us, stuck_us, hung_us, choked_until_us;
 };
 
 void server_describe(const struct child *child, struct simulated_engine *engine)
@@ -46,6 +37,8 @@ void server_describe(const struct child *child, struct simulated_engine *engine)
     engine->full_us = child->full_us;
     engine->stuck_us = child->stuck_us;
     engine->hung_us = child->hung_us;
+    engine->has_hung_rank = child->faults.hung_ranks == 1 && !child->has_exited;
+    engine->is_choked = !child->is_over && os.now_us < child->choked_until_us;
 }
 
 /* ---- the server's outputs */
@@ -228,7 +221,7 @@ static void strike(struct os_process *process, os_event *fault)
 /* clang-format off */
 void simulated_hang_rank(struct os_process *process) { strike(process, hang_rank); }
 void simulated_abort(struct os_process *process) { strike(process, abort_answers); }
-void simulated_disconnect(struct os_process *process) { strike(process, disconnect); }
+void simulated_disconnect(struct os_process *process) { strike(process, disconnect), provider_disconnect(process); }
 /* clang-format on */
 
 static void end_choke(void *process, uint64_t value)
@@ -260,8 +253,7 @@ static enum simserver_flaw draw_flaw(void)
     return ailment == OS_WRONG ? SIMSERVER_LOOPS : SIMSERVER_SOUND;
 }
 
-/* From the mark of its origin on (clients.h). */
-static char *text_of_body(struct bytes body)
+char *machine_text_of_body(struct bytes body)
 {
     const uint8_t *mark = memmem(body.data, body.length, "[user ", strlen("[user "));
     mark = mark != NULL ? mark : memmem(body.data, body.length, "[line ", strlen("[line "));
@@ -275,7 +267,8 @@ static enum simserver_flaw begin_stream(void *context, const struct simserver_pr
     struct child *child = context;
     struct http1_pooled *call = LIST_ENTRY(child->calls.prev, struct http1_pooled, node);
     const enum simserver_flaw flaw = draw_flaw();
-    call->text = body.length > 0 ? text_of_body(body) : machine_spell(child->desc, prompt->ids, prompt->ids_count);
+    call->text =
+        body.length > 0 ? machine_text_of_body(body) : machine_spell(child->desc, prompt->ids, prompt->ids_count);
     call->prompt_tokens = prompt->ids_count;
     child->faults.wakes_damaged = flaw == SIMSERVER_SOUND && os_below(DAMAGED_WAKES) == 0;
     const char *death = machine_begin_stream(
@@ -286,6 +279,7 @@ static enum simserver_flaw begin_stream(void *context, const struct simserver_pr
     }
     if (os.current->host->chokes && strstr(call->text, "[user ") != NULL && !os.current->is_paused) {
         os.current->is_paused = true;
+        child->choked_until_us = os.now_us + CHOKE_US;
         os_after(NULL, CHOKE_US, end_choke, os.current, 0);
     }
     if (flaw == SIMSERVER_EMPTY || flaw == SIMSERVER_LOOPS) {
@@ -410,6 +404,11 @@ struct http1_pooled *http1_pool_open(struct http1_pool *pool, const struct http1
 void http1_pool_close(struct http1_pooled *pooled)
 {
     struct child *child = os.current->child;
+    if (child == NULL) {
+        os.current->closed_calls++;
+        provider_close(pooled);
+        return;
+    }
     if (pooled->token_us != 0 && os.current->cancelled_us == os.now_us) {
         simulated_stream_is_cancelled(pooled->text, pooled->prompt_tokens, pooled->token_us);
     }

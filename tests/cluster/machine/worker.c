@@ -23,10 +23,12 @@ char *shell_job_folder(const struct shell *shell, const char *name)
 
 void shell_programs_tell(const struct shell *shell, struct proto_engine_kind *list, struct proto_inventory *inventory)
 {
-    static char policy[ALLOWED_POLICY_BYTES];
+    static char policy[ALLOWED_POLICY_BYTES], dials[sizeof(shell->dials)];
     if (policy[0] == '\0') {
         allowed_write_policy(&shell->options.engine_allows, policy);
+        policy_join_dials(&shell->options.engine_dials, dials);
     }
+    inventory->dials = bytes_of_text(dials);
     inventory->policy = bytes_of_text(policy);
     inventory->kinds = list;
     servers_add(inventory, "vllm", "0.35.0");
