@@ -27,6 +27,10 @@ static const char event[] =
     "data: " HEAD "\"chat.completion.chunk\",\"system_fingerprint\":\"fp_0123456789abcdef\",\"choices\":[{\"index\":0,"
     "\"delta\":{\"content\":\" word\"},\"logprobs\":null,\"finish_reason\":null}]}\n\n";
 
+static const char last_event[] =
+    "data: " HEAD "\"chat.completion.chunk\",\"choices\":[{\"index\":0,\"delta\":{},\"finish_reason\":\"length\"}],"
+    "\"usage\":{\"prompt_tokens\":220,\"completion_tokens\":8,\"total_tokens\":228}}\n\ndata: [DONE]\n\n";
+
 struct stream {
     uint64_t number, attempt, position, made;
 };
@@ -199,6 +203,7 @@ static void step_clients(void)
         buf_clear(&stub.out);
         http1_write_chunk(&stub.out, bytes_of_text(event));
         if (--client->left == 0) {
+            http1_write_chunk(&stub.out, bytes_of_text(last_event));
             http1_write_last_chunk(&stub.out);
         }
         write_out(client);
