@@ -311,7 +311,8 @@ def engines(results: Results, *paths: str) -> None:
 def conformance(results: Results, shard: Shard) -> None:
     """A shard has whole servers, because each takes minutes to install. The tests need no network, and get none where that can be arranged."""
     chosen = " or ".join(kind.removesuffix(".cpp") for kind in shard.of(SERVERS))
-    pytest(results, "release", ["-k", chosen, *workers(2), "tests/conformance/test_conformance.py"],
+    pytest(results, "release", ["-k", chosen, *workers(2), "tests/conformance/test_conformance.py",
+                                "tests/conformance/test_as_provider.py"],
            shard.environment() | {"SHOAL_TEST_PATIENCE": "3"}, "conformance")
 
 
