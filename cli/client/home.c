@@ -203,6 +203,7 @@ enum status home_up_read(const char *dir, struct home_up *out, struct error *err
     take_list(&up.engine_keys, json_get(root, "engine_keys"));
     take_list(&up.router_labels, json_get(root, "router_labels"));
     take_text(up.listen, sizeof(up.listen), json_get(root, "listen"));
+    take_text(up.advertise, sizeof(up.advertise), json_get(root, "advertise"));
     take_text(up.metrics_host, sizeof(up.metrics_host), json_get(root, "metrics_host"));
     take_text(up.tls_cert, sizeof(up.tls_cert), json_get(root, "tls_cert"));
     take_text(up.tls_key, sizeof(up.tls_key), json_get(root, "tls_key"));
@@ -271,6 +272,7 @@ enum status home_up_write(const char *dir, const struct home_up *up, struct erro
     json_break(json, "\n ");
     json_add_text(json, "listen", up->listen);
     json_add_bool(json, "plain_http", up->plain_http);
+    json_add_text(json, "advertise", up->advertise);
     json_add_text(json, "metrics_host", up->metrics_host);
     json_add_integer(json, "metrics_port", up->metrics_port);
     json_add_integer(json, "http_port", up->http_port);

@@ -54,6 +54,7 @@ struct home_up {
     int64_t tier_mib;       /* of each engine, on disk */
     int64_t devices;        /* of each node, where they compute; 0: not known */
     char listen[256];       /* the routers' host; "": 127.0.0.1, where they also serve their metrics */
+    char advertise[64];     /* at which members on other machines reach the coordinators and nodes; "": they can't */
     char metrics_host[256]; /* "": free ports of 127.0.0.1 */
     int64_t metrics_port;   /* the first node's; the other nodes, the routers and the coordinators follow */
     int64_t http_port;

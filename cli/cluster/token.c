@@ -91,7 +91,9 @@ static void print_token(const struct token_options *options, const struct proto_
     fprintf(stderr, "token %s for %s %s%s%s%s, valid until %s%s; on %s host, give it to `shoal join -`\n", id, count,
             role_name(ticket->role), options->uses_max != 0 ? "s" : "", options->name != NULL ? " " : "",
             options->name != NULL ? options->name : "", utc_text(clock_wall_us() / 1000000 + options->ttl_s, until),
-            is_here_only(ticket) ? " (this machine only: the coordinators listen nowhere else)" : "",
+            is_here_only(ticket)
+                ? " (this machine only: the coordinators listen nowhere else; see `shoal up --advertise`)"
+                : "",
             options->uses_max != 0 ? "each" : "its");
     if (options->manage.output == MANAGE_JSON) {
         /* lint: allow own-json: both are plain ASCII, and a writer would keep a copy of the secret */

@@ -88,6 +88,11 @@ const char *hosts_address(const struct hosts *hosts, const char *name)
     return host != NULL ? host->address : "127.0.0.1";
 }
 
+const char *hosts_advertised(const struct hosts *hosts, const struct home_up *up, const char *name)
+{
+    return up->advertise[0] != '\0' ? up->advertise : hosts_address(hosts, name);
+}
+
 const char *hosts_api(const struct hosts *hosts, const struct home_up *up, int64_t number, char out[ADDRESS_TEXT_MAX])
 {
     const char name[] = {'r', (char)('0' + number), '\0'};

@@ -31,6 +31,8 @@ struct hosts {
 MUST_CHECK enum status hosts_read(const char *dir, struct hosts *out, struct error *error);
 const struct host *hosts_find(const struct hosts *hosts, const char *name); /* NULL: it runs here */
 const char *hosts_address(const struct hosts *hosts, const char *name);
+/* At which other members reach a coordinator or a node. */
+const char *hosts_advertised(const struct hosts *hosts, const struct home_up *up, const char *name);
 /* HOST:PORT at which this machine reaches the router with that number, from 1. Returns `out`. */
 const char *hosts_api(const struct hosts *hosts, const struct home_up *up, int64_t number, char out[ADDRESS_TEXT_MAX]);
 

@@ -389,6 +389,11 @@ static void build_command(const struct child *child, struct child_command *comma
         if (!file_exists(mark)) {
             command->argv[at++] = "--first-start";
         }
+        if (up->advertise[0] != '\0') { /* the cluster's state may still have its former address */
+            command->argv[at++] = "--listen";
+            (void)address_write("0.0.0.0", (unsigned)up->coordinator_ports[child->name[1] - '1'], text);
+            command->argv[at++] = own(command, mem_strdup(text));
+        }
     } else if (child->role == CHILD_ROUTER) {
         int64_t number_of_router = child->name[1] - '1';
         share_batches(supervisor->dir, child->name);
@@ -406,7 +411,7 @@ static void build_command(const struct child *child, struct child_command *comma
             command->argv[at++] = "--plain-http";
         }
     } else {
-        at = add_shares(child, address, command, at);
+        at = add_shares(child, hosts_advertised(&supervisor->hosts, up, child->name), command, at);
         at = add_list("--engine-path", &supervisor->up.engine_paths, command, at);
         at = add_list("--engine-allow", &supervisor->up.engine_allows, command, at);
         at = add_list("--engine-dial", &supervisor->up.engine_dials, command, at);

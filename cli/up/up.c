@@ -204,8 +204,9 @@ static enum status start(struct up *up, struct error *error)
     if (status != STATUS_OK || (status = home_up_write(up->dir, &up->asked, error)) != STATUS_OK ||
         (status = up_keys(up->dir, &up->asked, error)) != STATUS_OK ||
         (status = start_supervisor(up, error)) != STATUS_OK || (status = up_wait_for_leader(up, error)) != STATUS_OK ||
-        (status = up_put_access(up, error)) != STATUS_OK || (status = up_wait_for_nodes(up, error)) != STATUS_OK ||
-        (status = up_put_model(up, error)) != STATUS_OK || (status = up_wait_for_replicas(up, error)) != STATUS_OK) {
+        (status = up_put_addresses(up, error)) != STATUS_OK || (status = up_put_access(up, error)) != STATUS_OK ||
+        (status = up_wait_for_nodes(up, error)) != STATUS_OK || (status = up_put_model(up, error)) != STATUS_OK ||
+        (status = up_wait_for_replicas(up, error)) != STATUS_OK) {
         return status;
     }
     struct hosts hosts;
@@ -271,6 +272,8 @@ static const struct opts_entry entries[] = {
     {"metrics", 0, OPTS_TEXT, offsetof(struct up_options, metrics), NULL, 0, 0, NULL, "HOST:PORT",
      "Serve metrics without a key on consecutive ports: nodes, routers, then coordinators (default '': free ports of "
      "127.0.0.1)"},
+    {"advertise", 0, OPTS_TEXT, offsetof(struct up_options, advertise), NULL, 0, 0, NULL, "HOST",
+     "Let other machines join the cluster, at this permanent name or address of this one"},
     {"port", 'p', OPTS_INT, offsetof(struct up_options, port), NULL, 1, 65535, NULL, "PORT",
      "The first router's port (default 8000, or the next free one)"},
     {"tls-cert", 0, OPTS_TEXT, offsetof(struct up_options, tls_cert), NULL, 0, 0, NULL, "FILE",

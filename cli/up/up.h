@@ -17,8 +17,8 @@ struct up_options {
     const char *dir;
     const char *model, *device, *fabric, *fabric_devices;
     const char *tls_cert, *tls_key;              /* NULL: as the last time; "": none */
-    const char *listen, *metrics;                /* likewise */
-    struct address api_address, metrics_address; /* what these two say */
+    const char *listen, *metrics, *advertise;    /* likewise */
+    struct address api_address, metrics_address; /* what the first two say */
     struct served_options served;
     struct opts_list engine_paths, engine_allows, engine_dials, engine_keys; /* empty: as the last time; one "": none */
     struct opts_list router_labels;                                          /* likewise */
@@ -74,7 +74,7 @@ MUST_CHECK enum status up_take_certificate(struct up *up, struct error *error);
 bool up_is_other_certificate(const struct up *up); /* than the one that the cluster has */
 const char *up_scheme(const struct up *up);        /* "http" or "https" */
 
-/* up_listen.c: --listen and --metrics. The first fills in the options' addresses and port. */
+/* up_listen.c: --listen, --metrics and --advertise. The first fills in the options' addresses and port. */
 MUST_CHECK enum status up_read_addresses(struct up_options *options, struct error *error);
 bool up_is_other_address(const struct up *up); /* than those that the cluster has */
 void up_take_addresses(struct up *up);
@@ -94,6 +94,8 @@ MUST_CHECK enum status up_check_fit(struct up *up, struct error *error);
 /* up_put.c: the API key and the model, through the log: only what it never had, and what the command line says. What
  * operators changed or took away since stays so. */
 MUST_CHECK enum status up_put_access(struct up *up, struct error *error);
+/* After --advertise, the addresses of the folder's coordinators. */
+MUST_CHECK enum status up_put_addresses(struct up *up, struct error *error);
 /* A model that only embeds leaves `shoal chat` with the one that it had. */
 MUST_CHECK enum status up_put_chat(struct up *up, struct error *error);
 MUST_CHECK enum status up_put_model(struct up *up, struct error *error);

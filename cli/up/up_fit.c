@@ -160,6 +160,13 @@ enum status up_check_fit(struct up *up, struct error *error)
     if (status != STATUS_OK || up->asked.model_path[0] == '\0') { /* its model was removed */
         return status;
     }
+    const struct proto_view_model record = up_record(&up->asked);
+    if (settings_are_hosted(&record)) {
+        if (!up->asked.is_logged) {
+            model_id_of_path(up->asked.model_path, up->asked.model_name, sizeof(up->asked.model_name));
+        }
+        return STATUS_OK;
+    }
     const enum passed_task task = passed_task_named(model_passed_task(up->asked.model_path, up->pass));
     status = model_passed_open(up->asked.model_path, up->pass, &how, &desc, error);
     const bool is_known = up->options->model == NULL && up->asked.is_logged;

@@ -48,7 +48,7 @@ static enum status add_members(const char *dir, enum member_role role, char lett
         }
         if (role == MEMBER_COORDINATOR) {
             member->raft_id = (uint64_t)i;
-            snprintf(member->endpoint, sizeof(member->endpoint), "tcp://%s:%" PRId64, hosts_address(hosts, name),
+            snprintf(member->endpoint, sizeof(member->endpoint), "tcp://%s:%" PRId64, hosts_advertised(hosts, up, name),
                      up->coordinator_ports[i - 1]);
         }
     }

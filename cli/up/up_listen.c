@@ -51,11 +51,25 @@ static enum status read_address(const char *option, const char *text, struct add
     return status;
 }
 
+static enum status check_advertised(const char *host, struct error *error)
+{
+    char number[NUMBER_BYTES];
+    const bool is_one = host[0] != '\0' && strlen(host) < NUMBER_BYTES && strchr(host, ':') == NULL &&
+                        if_nametoindex(host) == 0 && resolve("--advertise", host, number, error) == STATUS_OK &&
+                        !address_is_any(number);
+    return is_one ? STATUS_OK
+                  : error_set(error, STATUS_INVALID,
+                              "--advertise: other machines can't reach this one at '%s'; give an IPv4 address that `ip "
+                              "address` shows, or its name, without a port",
+                              host);
+}
+
 enum status up_read_addresses(struct up_options *options, struct error *error)
 {
     struct address *api = &options->api_address, *metrics = &options->metrics_address;
     if ((options->listen != NULL && read_address("--listen", options->listen, api, error) != STATUS_OK) ||
-        (options->metrics != NULL && read_address("--metrics", options->metrics, metrics, error) != STATUS_OK)) {
+        (options->metrics != NULL && read_address("--metrics", options->metrics, metrics, error) != STATUS_OK) ||
+        (options->advertise != NULL && check_advertised(options->advertise, error) != STATUS_OK)) {
         return error->status;
     }
     if (metrics->host[0] != '\0' && metrics->port == 0) {
@@ -75,6 +89,7 @@ bool up_is_other_address(const struct up *up)
 {
     const struct address *api = &up->options->api_address, *metrics = &up->options->metrics_address;
     return (up->options->listen != NULL && strcmp(api->host, up->asked.listen) != 0) ||
+           (up->options->advertise != NULL && strcmp(up->options->advertise, up->asked.advertise) != 0) ||
            (up->options->metrics != NULL &&
             (strcmp(metrics->host, up->asked.metrics_host) != 0 || metrics->port != up->asked.metrics_port));
 }
@@ -85,6 +100,9 @@ void up_take_addresses(struct up *up)
         up->asked.plain_http &=
             strcmp(up->asked.listen, up->options->api_address.host) == 0; /* it was for that address */
         (void)snprintf(up->asked.listen, sizeof(up->asked.listen), "%s", up->options->api_address.host);
+    }
+    if (up->options->advertise != NULL) {
+        (void)snprintf(up->asked.advertise, sizeof(up->asked.advertise), "%s", up->options->advertise);
     }
     if (up->options->metrics != NULL) {
         (void)snprintf(up->asked.metrics_host, sizeof(up->asked.metrics_host), "%s", up->options->metrics_address.host);

@@ -13,6 +13,7 @@
 #include "cli/models/rolling.h"
 #include "cli/up/hosts.h"
 #include "cli/up/up.h"
+#include "net/bus/identity.h"
 #include "operate/key_secret.h"
 
 enum { ANSWERS_END_US = 30000000 };
@@ -66,6 +67,34 @@ static enum status write_client(struct up *up, struct error *error)
              hosts_api(&hosts, &up->asked, 1, address));
     snprintf(up->client.model, sizeof(up->client.model), "%s", up->asked.model_name);
     return home_client_write(up->dir, &up->client, error);
+}
+
+/* members.json has the new addresses, and its keys tell this folder's coordinators from those that have joined. */
+enum status up_put_addresses(struct up *up, struct error *error)
+{
+    if (up->asked.advertise[0] == '\0') {
+        return STATUS_OK;
+    }
+    struct members own = {0};
+    char *path = home_path(up->dir, "keys", "members.json");
+    enum status status = members_read(path, &own, error);
+    for (size_t i = 0; status == STATUS_OK && i < own.count && own.list[i].role == MEMBER_COORDINATOR; i++) {
+        const struct proto_cmd_coordinator_move command = {bytes_of_text(own.list[i].name),
+                                                           bytes_of_text(own.list[i].endpoint)};
+        const struct proto_members *members;
+        bool has_moved = false;
+        status = OPERATOR_ASK(up->channel, NULL, up_ms_left(up), &members, error);
+        for (size_t j = 0; status == STATUS_OK && j < members->coordinators_count; j++) {
+            const struct proto_view_coordinator *one = &members->coordinators[j];
+            has_moved |= bytes_is(one->key, own.list[i].key_text) && !bytes_equal(one->endpoint, command.endpoint);
+        }
+        if (has_moved) {
+            status = operator_propose(up->channel, PROTO_CMD_COORDINATOR_MOVE, &command, up_ms_left(up), error);
+        }
+    }
+    members_free(&own);
+    mem_free(path);
+    return status;
 }
 
 /* The key of client.json, or a new one. */

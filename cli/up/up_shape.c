@@ -31,13 +31,19 @@ static struct opts_list given_urls(const struct up *up)
 enum status up_take_model(struct up *up, struct error *error)
 {
     struct home_up *asked = &up->asked;
-    char *path;
     up->was_logged = asked->is_logged;
     if (up->options->model == NULL && (asked->model_path[0] != '\0' || asked->is_logged)) {
         return STATUS_OK;
     }
     const uint64_t begin_us = clock_mono_us();
-    enum status status = pull_served_model("up", up->options->model, up->use, &path, error);
+    const struct proto_view_model record = up_record(asked);
+    const bool is_hosted = settings_are_hosted(&record);
+    if (is_hosted && up->options->model == NULL) {
+        return error_set(error, STATUS_INVALID, "--engine %s needs --model, with the model's name at that API",
+                         asked->engine);
+    }
+    char *path = is_hosted ? mem_strdup(up->options->model) : NULL;
+    enum status status = is_hosted ? STATUS_OK : pull_served_model("up", up->options->model, up->use, &path, error);
     if (status != STATUS_OK) {
         return status;
     }
@@ -101,6 +107,10 @@ static enum status take_served(struct up *up, struct error *error)
     struct proto_view_model record = up_record(asked);
     struct served_options first = up->options->served;
     struct served_lists lists;
+    if (settings_are_hosted(&record) && asked->is_logged && first.values[served_row("engine")].text == NULL) {
+        up->pass = passed_setting(&record);
+        return STATUS_OK; /* up.json lacks its URLs; up_put_model judges the options with them */
+    }
     first.values[served_row("roles")].text =
         NULL; /* they are of all replicas, whose number may follow from the layout */
     enum status status = served_apply(&first, &lists, &record, error);
@@ -279,7 +289,7 @@ static enum status check_running(const struct up *up, struct error *error)
     } else if (options->port != 0 && options->port != runs->http_port && options->port != runs->port_asked) {
         snprintf(what, sizeof(what), "has its API on port %" PRId64, runs->http_port);
     } else if (up_is_other_address(up)) {
-        snprintf(what, sizeof(what), "runs with another --listen or --metrics");
+        snprintf(what, sizeof(what), "runs with another --listen, --metrics or --advertise");
     } else if (options->device != NULL &&
                strcmp(options->device, runs->device[0] != '\0' ? runs->device : "cpu") != 0) {
         snprintf(what, sizeof(what), "computes on %s", runs->device[0] != '\0' ? runs->device : "cpu");

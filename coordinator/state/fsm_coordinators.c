@@ -189,6 +189,20 @@ void fsm_apply_coordinator_remove(struct fsm *fsm, const struct proto_cmd_coordi
     touch(fsm);
 }
 
+void fsm_apply_coordinator_move(struct fsm *fsm, const struct proto_cmd_coordinator_move *command,
+                                struct fsm_outcome *outcome)
+{
+    const struct fsm_coordinator *one = find(fsm, command->name);
+    if (one == NULL) {
+        fsm_refuse(outcome, STATUS_NOT_FOUND, "no such coordinator");
+    } else if (!bytes_starts_with(command->endpoint, BYTES_LITERAL("tcp://"))) {
+        fsm_refuse(outcome, STATUS_INVALID, "a coordinator needs an endpoint, tcp://HOST:PORT");
+    } else {
+        FSM_SET(fsm->coordinators[one - fsm->coordinators].endpoint, command->endpoint);
+        touch(fsm);
+    }
+}
+
 bool fsm_has_claim(const struct fsm_coordinator *coordinator)
 {
     static const uint8_t none[sizeof(coordinator->claim)];

@@ -36,6 +36,7 @@ ELSEWHERE = {
     "shoal model add Qwen/Qwen3-235B-A22B": "test_engine_stages does, with the scripted server",
     "shoal model set glm --engine-env": "tests/engines/test_sglang.py does, with the real server",
     "shoal down && shoal up --listen": "test_listen does, in a network of its own",
+    "shoal down && shoal up --advertise": "test_growing does",
     'psql "$DATABASE_URL"': "test_from_litellm does",
     "shoal model add rented": "test_hosted does, with an imitation of a provider",
     "shoal price set rented": "likewise",

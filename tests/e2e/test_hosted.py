@@ -328,3 +328,16 @@ def test_the_invoice_never_exceeds_the_cap_whatever_is_killed(cluster):
     wait_for("the bill", lambda: cluster.bill("capped", "model") >= invoice)
     assert invoice <= cluster.bill("capped", "model") <= units(cap)
     assert not [body for body in provider.log if "outsider" in body]
+
+
+def test_a_cluster_can_begin_with_only_a_provider(cluster, tmp_path):
+    gateway = Hosted(tmp_path / "state", hosted_provider.MODEL, "--coordinators", 1, "--engine", "openai", "--url", cluster.provider.url,
+                     "--context", "8k", "--engine-key-file", f"127.0.0.1={cluster.key_file}").up()
+    try:
+        gateway.shoal("price set", gateway.model_name, *hosted_provider.PRICE_FLAGS)
+        client = gateway.buyer("gateway")
+        gateway.down()
+        gateway.shoal("up")
+        assert chat(client, "gateway", gateway.model_name).choices[0].message.content == "Fish swim."
+    finally:
+        gateway.down()
