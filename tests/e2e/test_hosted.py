@@ -5,7 +5,6 @@ import contextlib
 import decimal
 import http.client
 import json
-import os
 import random
 import threading
 import time
@@ -300,8 +299,7 @@ def draw_fault(rng):
 @pytest.mark.timeout(900)
 def test_the_invoice_never_exceeds_the_cap_whatever_is_killed(cluster):
     """The cap is reached after about four fifths of the requests."""
-    count = int(os.environ.get("SHOAL_HOSTED_REQUESTS", "1500"))
-    cap, rng, provider = decimal.Decimal(count) * decimal.Decimal("0.001"), random.Random(1), cluster.provider
+    count, cap, rng, provider = 10000, 8, random.Random(1), cluster.provider
     cluster.add("capped", "--engine", "anthropic")
     cluster.shoal("price set", "capped", *hosted_provider.PRICE_FLAGS)
     cluster.shoal("budget set", "--model", "capped", "--month", cap)
