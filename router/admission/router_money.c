@@ -149,7 +149,9 @@ static void begin_to_wait(const struct router *router, struct money *money)
 
 static uint32_t first_step(const struct stream *stream)
 {
-    return embeds(stream->request) ? 0 : MIN_OF(stream->max_tokens, (uint32_t)STEP_TOKENS);
+    const struct request_purchase *purchase = &stream->request->purchase;
+    const uint32_t step = purchase->is_on ? purchase->limit_tokens : STEP_TOKENS;
+    return embeds(stream->request) ? 0 : MIN_OF(stream->max_tokens, step);
 }
 
 /* Its next call to a provider is not reserved yet. */
@@ -177,10 +179,16 @@ static bool reserve(struct router *router, struct money *money, struct wallet_su
     return has_money;
 }
 
+/* An answer that has been bought must not be withheld for lack of tokens, so its prompt's margin is reserved at once. */
+static uint64_t first_margin(const struct request *request)
+{
+    return request->purchase.is_on && !embeds(request) ? stream_body(request->streams[0])->margin_tokens : 0;
+}
+
 static bool reserve_first(struct router *router, struct money *money)
 {
     const struct request *request = money->request;
-    struct wallet_sum sum = {0};
+    struct wallet_sum sum = prompt_sum(request, first_margin(request));
     for (size_t i = 0; i < request->streams_count; i++) {
         const struct stream *stream = request->streams[i];
         if (i % request->asked.best_of == 0) { /* a prompt counts once */
@@ -189,6 +197,7 @@ static bool reserve_first(struct router *router, struct money *money)
         add_sum(&sum, output_sum(request, first_step(stream)));
     }
     const bool has_money = reserve(router, money, sum);
+    money->margin_tokens = has_money ? first_margin(request) : 0;
     for (size_t i = 0; has_money && i < request->streams_count; i++) {
         request->streams[i]->money.covered = first_step(request->streams[i]);
     }
@@ -704,14 +713,17 @@ static bool lower_limit(struct router *router, struct request *request)
         wallet_why(&router->wallet, hold, &fault) != WALLET_LACKS_ALL) {
         return false;
     }
-    for (uint64_t most = hold->wants.money; most > fault.left && request->purchase.limit_tokens >= 2 * STEP_TOKENS;) {
+    const bool is_of_tokens = purse_is_of_tokens(fault.kind);
+    uint64_t most = is_of_tokens ? hold->wants.tokens : hold->wants.money;
+    while (most > fault.left && request->purchase.limit_tokens >= 2 * STEP_TOKENS) {
+        const uint64_t cut_tokens = request->purchase.limit_tokens / 2 * request->streams_count;
         request->purchase.limit_tokens /= 2;
-        most = 0;
-        for (size_t i = 0; i < request->streams_count; i++) {
+        most = is_of_tokens ? most - MIN_OF(most, cut_tokens) : 0;
+        for (size_t i = 0; !is_of_tokens && i < request->streams_count; i++) {
             most = saturating_add(most, stream_call_cost_max(request->streams[i]));
         }
     }
-    if (purse_is_of_tokens(fault.kind) || request->purchase.limit_tokens == before) {
+    if (request->purchase.limit_tokens == before) {
         return false;
     }
     wallet_leave(&router->wallet, hold);

@@ -14,6 +14,7 @@ enum {
     ELECTION_US = 13000000,  /* no permit moves for 5 s without a leader, and for 6.5 s under a new one */
     MIDNIGHT_US = 15000000,  /* so near it, a request may count in either period */
     STANDING_TOKENS = 16384, /* half of the smallest standing share */
+    MARGIN_TOKENS = 1300,    /* that a call to a provider reserves beyond its client's body */
     AMPLE_TOKENS = 100000000
 };
 
@@ -221,8 +222,10 @@ static bool is_near(const struct rule *rule, const struct client_request *reques
     if (tenant->unseen_us > from_us || (rule->is_budget && !purse_is_of_tokens(rule->kind) && tenant->has_pinned)) {
         return true;
     }
+    const bool may_buy_tokens = rule->is_budget && purse_is_of_tokens(rule->kind) && tenant->consented_us != 0;
     uint64_t used = 0;
     CLUSTER_EACH (client_request, open, clients.open) {
+        used += open->tenant == tenant && may_buy_tokens ? MARGIN_TOKENS : 0;
         used += open->tenant == tenant && used <= near ? use_of(rule, charges_priced(open->receipt).most) : 0;
     }
     for (size_t i = tenant->receipts.count; used <= near && i-- > 0 && tenant->receipts.items[i].end_us >= from_us;) {

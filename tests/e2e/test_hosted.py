@@ -202,6 +202,17 @@ def test_the_end_of_a_budget_lowers_the_limit_and_then_refuses(cluster):
     cluster.await_invoice("small")
 
 
+def test_the_end_of_a_token_budget_buys_no_answer_that_it_withholds(cluster):
+    client = cluster.buyer("counted")
+    cluster.shoal("budget set", "--tenant", "counted", "--tokens-day", "3000")
+    answers = 0
+    with pytest.raises(openai.RateLimitError, match="token budget"):
+        for _ in range(20):
+            assert chat(client, "counted").choices[0].message.content == "Fish swim."
+            answers += 1
+    assert answers == sum("counted" in body for body in cluster.provider.log) > 2
+
+
 def test_a_429_pauses_the_replica_for_as_long_as_it_asks_and_costs_nothing(cluster):
     times = []
 
