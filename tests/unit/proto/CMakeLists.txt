@@ -1,3 +1,4 @@
+# The unit tests of proto: messages, their codec and levels, and the pure rules that all programs share.
 shoal_unit_test(proto table LIBS shoal_proto)
 shoal_unit_test(proto codec LIBS shoal_proto SOURCES random_message.c)
 shoal_unit_test(proto codec_read LIBS shoal_proto)
