@@ -26,7 +26,8 @@
 #define SETTING_OFF_ON     "off|on"
 #define SETTING_PER_MINUTE "/min" /* a unit */
 /* shoal's own engine, then the rows of worker/kinds. */
-#define SETTING_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx|openai|anthropic"
+#define SETTING_ENGINES      SETTING_FILE_ENGINES "|" SETTING_HOSTED_ENGINES
+#define SETTING_FILE_ENGINES "shoal|vllm|llama.cpp|sglang|tensorrt-llm|completions|onnx"
 /* Those that are only an API at a URL, and need no files. */
 #define SETTING_HOSTED_ENGINES "openai|anthropic"
 /* The one that is a library in shoal's engine, not a server. */

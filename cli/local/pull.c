@@ -26,7 +26,7 @@ enum { NAMES_BYTES = 1000 };
 
 struct pull_options {
     bool quiet;
-    int engine; /* the position in SETTING_ENGINES */
+    int engine; /* the position in SETTING_FILE_ENGINES */
     bool is_tokenizer;
 };
 
@@ -281,7 +281,7 @@ enum status pull_served_model(const char *command, const char *model, enum hub_u
 
 static const struct opts_entry entries[] = {
     {"quiet", 'q', OPTS_FLAG, offsetof(struct pull_options, quiet), NULL, 0, 0, NULL, NULL, "Don't show progress"},
-    {"engine", 0, OPTS_CHOICE, offsetof(struct pull_options, engine), "shoal", 0, 0, SETTING_ENGINES, "KIND",
+    {"engine", 0, OPTS_CHOICE, offsetof(struct pull_options, engine), "shoal", 0, 0, SETTING_FILE_ENGINES, "KIND",
      "Inference server that will run it; for others than shoal, any family and weight type is accepted"},
     {"tokenizer", 0, OPTS_FLAG, offsetof(struct pull_options, is_tokenizer), NULL, 0, 0, NULL, NULL,
      "Leave out a folder's weights, as `shoal model add --url` does"},
@@ -319,8 +319,8 @@ int command_pull(int argc, char **argv)
     if (!command_parse(&opts, argc, argv, &options, &positional, &positional_count, &exit_code))
         return exit_code;
     struct error error = {0};
-    enum hub_use use =
-        pull_use_of(options.engine > 0 ? setting_word_at(SETTING_ENGINES, (size_t)options.engine) : (struct bytes){0});
+    enum hub_use use = pull_use_of(options.engine > 0 ? setting_word_at(SETTING_FILE_ENGINES, (size_t)options.engine)
+                                                      : (struct bytes){0});
     use = options.is_tokenizer ? HUB_FOR_TOKENIZER : use;
     const enum status status =
         file_exists(positional[0])

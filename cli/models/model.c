@@ -296,7 +296,7 @@ static int model_add(int argc, char **argv)
                     "  shoal model add ./minilm-onnx --engine onnx --engine-arg=--pooling=mean\n"
                     "  shoal model add Qwen/Qwen3-32B --engine vllm -- -tp 2 --served-model-name chat\n"
                     "  shoal model add Qwen/Qwen3-8B --engine vllm --url http://gpu1:8000\n"
-                    "  shoal model add qwen3-coder --engine openai --url https://api.example.com/v1 --context 256k",
+                    "  shoal model add big --engine openai --url https://llm.example --context 256k",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_min = 1,

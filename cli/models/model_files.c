@@ -241,11 +241,12 @@ enum status model_files_find(const struct manage *manage, const struct proto_vie
 
 bool model_files_are_elsewhere(const char *dir)
 {
-    char *hosts = home_path(dir, "hosts.json", NULL);
+    char *file = home_path(dir, "up.json", NULL), *hosts = home_path(dir, "hosts.json", NULL);
     struct home_up *up = mem_new(struct home_up);
-    const bool elsewhere =
-        home_up_read(dir, up, &(struct error){0}) != STATUS_OK || up->advertise[0] != '\0' || file_exists(hosts);
+    const bool takes_others = home_up_read(dir, up, &(struct error){0}) == STATUS_OK && up->advertise[0] != '\0';
+    const bool elsewhere = !file_exists(file) || file_exists(hosts) || takes_others;
     mem_free(up);
+    mem_free(file);
     mem_free(hosts);
     return elsewhere;
 }

@@ -24,7 +24,7 @@ enum { LOOK_MS = 50, LOOKS = 600 };
 
 struct seed_options {
     const char *models;
-    int engine; /* the position in SETTING_ENGINES */
+    int engine; /* the position in SETTING_FILE_ENGINES */
 };
 
 enum status model_seed_read(struct bytes text, struct model_seed *out, struct error *error)
@@ -92,8 +92,8 @@ static enum status tell_agent(const char *path, const char *models, struct bytes
 
 static enum status seed(const char *path, const struct seed_options *options, struct buf *files, struct error *error)
 {
-    const enum hub_use use = pull_use_of(options->engine > 0 ? setting_word_at(SETTING_ENGINES, (size_t)options->engine)
-                                                             : (struct bytes){0});
+    const enum hub_use use = pull_use_of(
+        options->engine > 0 ? setting_word_at(SETTING_FILE_ENGINES, (size_t)options->engine) : (struct bytes){0});
     enum status status = check_places(path, options->models, error);
     if (status != STATUS_OK || (status = reviewing_check_path(path, NULL, use != HUB_FOR_SHOAL, error)) != STATUS_OK) {
         return status;
@@ -116,7 +116,7 @@ int model_seed(int argc, char **argv)
     static const struct opts_entry entries[] = {
         {"models", 0, OPTS_TEXT, offsetof(struct seed_options, models), "/var/lib/shoal/worker/models", 0, 0, NULL,
          "FOLDER", "The agent's folder of models"},
-        {"engine", 0, OPTS_CHOICE, offsetof(struct seed_options, engine), "shoal", 0, 0, SETTING_ENGINES, "KIND",
+        {"engine", 0, OPTS_CHOICE, offsetof(struct seed_options, engine), "shoal", 0, 0, SETTING_FILE_ENGINES, "KIND",
          "Inference server that will run it"},
     };
     static const struct opts opts = {

@@ -53,7 +53,7 @@ struct results {
 /* All but the last OWN_ENTRIES go to `shoal up`. */
 static const struct opts_entry entries[] = {
     ENTRY("model", 'm', TEXT, model, NULL, NULL, "MODEL", "A chat model, as for shoal up (default: the demo model)"),
-    ENTRY("engine", 0, TEXT, engine, "shoal", SETTING_ENGINES, "KIND", "Inference server that runs it, such as vllm"),
+    ENTRY("engine", 0, TEXT, engine, "shoal", SETTING_FILE_ENGINES, "KIND", "Inference server that runs it, such as vllm"),
     ENTRY("device", 0, TEXT, device, "cpu", GPU_DEVICE_WORDS, "WHAT", "Compute device: cpu, cuda, cuda-fast or rocm"),
     ENTRY("nodes", 0, TEXT, nodes, "1", NULL, "N", "Nodes, each with a replica and its own GPUs; with 2, a stream must fail over"),
     ENTRY("layout", 0, TEXT, layout, NULL, NULL, "tp=N,pp=N,dp=N", "Ranks and stages of a replica"),

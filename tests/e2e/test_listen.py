@@ -48,7 +48,7 @@ def test_another_address_has_keys_and_no_metrics_and_is_remembered(cluster: Any)
     assert "shoal_open_streams" in cluster.get("/metrics", f"http://{targets(cluster)['r1']}")[1]
     cluster.api_key = "none"
     assert cluster.get("/v1/models")[0] == 401
-    assert "another --listen or --metrics; stop it first" in cluster.shoal("up", "--listen", "127.0.0.1", check=False).stderr
+    assert "another --listen, --metrics or --advertise; stop it first" in cluster.shoal("up", "--listen", "127.0.0.1", check=False).stderr
     cluster.down()
     assert cluster.up("--listen", "127.0.0.1").get("/metrics")[0] == 200 and not is_open(OTHER, port)
 
