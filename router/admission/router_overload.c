@@ -285,10 +285,14 @@ void overload_say_over(struct router *router, const struct request *request, str
     error->retry_after_s = overload_again_s(router);
 }
 
+bool overload_has_passed(const struct router *router, const struct request *request)
+{
+    return request->until_us != 0 && router->now_us >= request->until_us;
+}
+
 bool overload_is_over(struct router *router, const struct stream *stream, struct openai_error *error)
 {
-    const uint64_t until_us = stream->request->until_us;
-    if (until_us == 0 || stream_new_tokens(stream) > 0 || router->now_us < until_us) {
+    if (stream_new_tokens(stream) > 0 || !overload_has_passed(router, stream->request)) {
         return false;
     }
     overload_say_over(router, stream->request, error);

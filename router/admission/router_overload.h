@@ -30,7 +30,9 @@ gate_check overload_gate;
 
 /* What its client still waits for the stream's first token; 0: that is there, or may come at any time. */
 uint64_t overload_left_ms(const struct router *router, const struct stream *stream);
-/* That time has passed. */
+/* That time has passed, be it at a gate or in a queue. */
+bool overload_has_passed(const struct router *router, const struct request *request);
+/* So it has, and the stream has no token. */
 bool overload_is_over(struct router *router, const struct stream *stream, struct openai_error *error);
 void overload_say_over(struct router *router, const struct request *request, struct openai_error *error);
 /* It will have, where the stream could go. */

@@ -54,19 +54,15 @@ enum gate_verdict wake_gate(struct router *router, struct request *request, stru
         router->wakes.ask_us = router->wakes.asked_us + ASK_US_MIN;
         return GATE_WAIT;
     }
-    if (request->until_us != 0 && now_us >= request->until_us) {
-        overload_say_over(router, request, error);
-        return GATE_REFUSE;
-    }
     const struct model_wake *wake = &router_model(router, request->host)->wake;
     const bool is_told = wake->told_us >= request->held_us && !(wake->is_background && request_has_client(request));
     const struct model_wake told = is_told ? *wake : (struct model_wake){0};
     const uint64_t ready_us = MAX_OF(told.ready_us, now_us);
     const uint64_t end_us = request->held_us + router->config.wake_us;
-    if (told.lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us)) {
-        return refuse(request, ready_us - now_us, &told, error);
-    }
-    return GATE_WAIT;
+    const bool is_hopeless =
+        told.lacks_room || ready_us >= (request->until_us != 0 ? MIN_OF(request->until_us, end_us) : end_us);
+    return is_hopeless && !overload_has_passed(router, request) ? refuse(request, ready_us - now_us, &told, error)
+                                                                : GATE_WAIT;
 }
 
 /* Its region has only the version on trial, which takes no requests yet. Bound to the old one, it would miss the promotion. */

@@ -91,6 +91,18 @@ static bool changes_model(struct router *router, struct request *request, bool i
     return returns;
 }
 
+/* The limit of a request's wait holds at every gate, whatever it waits for. */
+static enum gate_verdict ask_gate(struct router *router, struct request *request, unsigned gate,
+                                  struct openai_error *error)
+{
+    const enum gate_verdict verdict = gates[gate].check(router, request, error);
+    if (verdict == GATE_WAIT && request->admission.waits && overload_has_passed(router, request)) {
+        overload_say_over(router, request, error);
+        return GATE_REFUSE;
+    }
+    return verdict;
+}
+
 void gates_enter(struct router *router, struct request *request, enum gate first)
 {
     struct openai_error error;
@@ -99,7 +111,7 @@ void gates_enter(struct router *router, struct request *request, enum gate first
             continue;
         }
         request->admission.gate = gate;
-        const enum gate_verdict verdict = gates[gate].check(router, request, &error);
+        const enum gate_verdict verdict = ask_gate(router, request, gate, &error);
         request->admission.waits = verdict == GATE_WAIT;
         const bool is_unserved = verdict == GATE_REFUSE && error.http_status == 503;
         const bool ends_overflow = verdict == GATE_REFUSE && targets_end_overflow(router, request);

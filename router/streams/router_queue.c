@@ -486,7 +486,7 @@ void queues_run(struct router *router)
 struct clock {
     const char *within;
     struct prospect prospect; /* of any version, since a new request can be drawn again */
-    bool has_suspect;
+    const void *suspect; /* whose turn it is; NULL: nobody's */
 };
 
 static struct clock clock_of(const struct router *router, const char *model, const char *within)
@@ -495,7 +495,7 @@ static struct clock clock_of(const struct router *router, const char *model, con
     const struct fleet_need need = {.model = model, .within = within, .takes_any_version = true, .wants_loading = true};
     struct clock clock = {.within = within,
                           .prospect = fleet_prospect(&router->fleet, &need),
-                          .has_suspect = fleet_suspect(&router->fleet, model) != NULL};
+                          .suspect = fleet_suspect(&router->fleet, model)};
     /* Only a leader can tell the router that a load has ended. */
     clock.prospect.has_loading &= router->fresh_us == 0 || router->now_us - router->fresh_us < NO_LEADER_US;
     return clock;
@@ -528,10 +528,11 @@ static bool clock_runs(const struct router *router, const struct clock *clock, s
         router->now_us < stream->request->failover.verdict_us) {
         return false;
     }
+    const bool awaits_turn = clock->suspect != NULL && clock->suspect != stream;
     if (stream_is_suspect(stream)) {
-        return stream->failover.was_refused || is_stranded(router, stream);
+        return (stream->failover.was_refused && !awaits_turn) || is_stranded(router, stream);
     }
-    return !clock->has_suspect || (clock->within[0] != '\0' && prospect->when < PROSPECT_FULL);
+    return !awaits_turn || (clock->within[0] != '\0' && prospect->when < PROSPECT_FULL);
 }
 
 /* A new request does not wait for replicas that won't come. The leader gets a moment between stopping one and placing the next. */

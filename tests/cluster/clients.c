@@ -221,6 +221,18 @@ static void judge(struct client_request *request)
 
 static os_event send_request;
 
+/* A request that has a place waits without a time limit, for those of its client that came before it. Their number is finite, so one
+ * that is forgotten still runs out of patience. */
+static void renew_patience(const struct client_request *answered)
+{
+    for (size_t i = 0; i < clients.open.count; i++) {
+        struct client_request *open = clients.open.items[i];
+        if (open->client == answered->client && open->receipt.begin_us > answered->receipt.begin_us) {
+            open->waited_s = 0;
+        }
+    }
+}
+
 static void ended(void *subject, uint64_t value)
 {
     struct client_request *request = subject;
@@ -228,6 +240,9 @@ static void ended(void *subject, uint64_t value)
     (void)value;
     if (!request->is_over && request->client != NULL) {
         judge(request);
+        if (request->call.status == 200) {
+            renew_patience(request);
+        }
         if (strcmp(request->kind, "hasty") == 0 && request->call.status >= 499 && request->retries < HASTY_RETRIES) {
             os_after(NULL, OS_SECOND / 2 << request->retries, send_request, request->client, request->retries + 1);
         }
@@ -241,14 +256,17 @@ static void ended(void *subject, uint64_t value)
     clients.open.count = kept;
 }
 
-static void look_after(void *subject, uint64_t waited_s)
+static void look_after(void *subject, uint64_t value)
 {
     struct client_request *request = subject;
+    (void)value;
     if (!request->receipt.router->is_alive) {
         ended(request, 0);
     } else if (!request->is_over) {
-        PROMISE("ends", waited_s < PATIENCE_S, "no answer in %d s to %s", PATIENCE_S, buf_text(&request->call.body));
-        os_after(NULL, OS_SECOND, look_after, request, waited_s + !request->receipt.router->is_paused);
+        request->waited_s += !request->receipt.router->is_paused;
+        PROMISE("ends", request->waited_s < PATIENCE_S, "no answer in %d s to %s", PATIENCE_S,
+                buf_text(&request->call.body));
+        os_after(NULL, OS_SECOND, look_after, request, 0);
     }
 }
 
@@ -277,7 +295,7 @@ static struct client_request *begin(const struct tenant *tenant, const char *rou
     buf_init(&call->answer, BYTES_MAX);
     *ARRAY_PUSH(&clients.open) = request;
     simulated_call(cluster_process(router), call);
-    os_after(NULL, OS_SECOND, look_after, request, 1);
+    os_after(NULL, OS_SECOND, look_after, request, 0);
     return request;
 }
 

@@ -82,6 +82,7 @@ struct client_request {
     const char *node, *model; /* of its last attempt; NULL: it had none */
     const char *deadly_node;  /* the last one that killed an engine under it; NULL: none */
     unsigned retries;         /* before this one */
+    unsigned waited_s;        /* since it began, or an earlier request of its client was answered */
     bool is_sound;            /* the text of its answer */
     uint32_t prompt_tokens;   /* as the first engine counted them */
     bool is_streamed, is_over;

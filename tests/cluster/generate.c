@@ -150,16 +150,16 @@ static const struct feature servers = {
      "shoal model set {chat|$M} {--kv-host-memory 1MiB|--kv-host-memory 8MiB|--kv-offload off} --detach",
      "ail $N {stuck|forgetful};+{5|60};heal", "client $T chat $R 1000 hasty;ail {n1|$N} stuck;+45;heal;client $T chat $R 2000 plain"}};
 
-/* In three of eleven seeds that have other servers. None of seeds.txt is among them, so those keep their histories. */
+/* In three of eleven seeds that have other servers. */
 static const struct feature calls = {
     "client shop chat r1 5000 long",
     {"{abort|disconnect} $N", "{abort n1;abort n2;abort n3;abort n4|disconnect n1;disconnect n2;+1;abort n1;abort n2}", "hang-rank $N",
      "{choke $N|choke n1;choke n2;choke n3;choke n4|withhold $N};+{5|30};heal"}};
 
-/* In three of twenty seeds above 2000. None of seeds.txt is among them either. */
+/* In three of twenty seeds above 2000. */
 static const struct feature decisions = {"client clinic chat r2 1000 decide", {"client $T $M $R {500|2000} decide"}};
 
-/* In three of seventeen seeds above 2000. None of seeds.txt is among them either. */
+/* In three of seventeen seeds above 2000. */
 static const struct feature provider = {
     "shoal model add rented --engine openai --url http://provider.test/v1 --served-name theirs --context 8k;"
     "shoal price set rented --input 1 --output 4;shoal budget set --model rented --total {0.05|0.3|9};"

@@ -159,10 +159,11 @@ static bool was_rightly_shed(const struct client_request *request, bool is_full)
     return false;
 }
 
-/* A request that has lost two engines is a suspect. Its model's wait limit may end while it waits for its turn. */
-static bool has_waited_as_suspect(const struct client_request *request)
+/* Its model's wait limit may end while a request waits for a lease, or, having lost two engines, for its turn as a suspect. */
+static bool has_waited_out_limit(const struct client_request *request, enum limits_room room)
 {
-    return request->attempts > 1 && request->call.status == 504 && strstr(clients_error(request), "wait limit") != NULL;
+    const bool had_to_wait = request->attempts > 1 || (request->attempts == 0 && room == LIMITS_WITHHELD);
+    return had_to_wait && request->call.status == 504 && strstr(clients_error(request), "wait limit") != NULL;
 }
 
 /* Nothing has happened since its client's last answer, and a node has room: a model that rests must wake for it. */
@@ -179,7 +180,7 @@ static bool is_steady(const struct client_request *request)
            placement_exists(client->tenant->name, client->model, PLACEMENT_FREE);
 }
 
-/* Only was_rightly_shed and has_waited_as_suspect look at the outcome. So an answer counts as strictly judged only if any other failure would have broken
+/* Only was_rightly_shed and has_waited_out_limit look at the outcome. So an answer counts as strictly judged only if any other failure would have broken
  * the promise. */
 static enum verdict_excuse excuse_of(const struct client_request *request, enum limits_room room)
 {
@@ -200,7 +201,7 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
     }
     const bool is_full = offer != ENGINES_FREE || clients_may_be_blocked(client->tenant);
-    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full) || has_waited_as_suspect(request)) {
+    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full) || has_waited_out_limit(request, room)) {
         return VERDICT_OVERLOAD;
     }
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;

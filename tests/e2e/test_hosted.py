@@ -1,6 +1,7 @@
 """Hosted providers, before the strict imitation in tests/support/hosted_provider.py."""
 
 import concurrent.futures
+import gzip
 import contextlib
 import decimal
 import http.client
@@ -226,7 +227,7 @@ def test_a_429_pauses_the_replica_for_as_long_as_it_asks_and_costs_nothing(clust
     cluster.await_invoice("paused")
 
 
-def test_status_has_a_spent_quota_and_a_bad_key_but_nothing_has_the_key(cluster):
+def test_status_has_a_spent_quota_and_a_bad_key_but_nothing_has_the_key(cluster, tmp_path):
     client = cluster.buyer("troubled")
     cluster.provider.fault = lambda _: Fault(429, {"code": "insufficient_quota", "message": f"The key {KEY} has no credit."})
     with pytest.raises(openai.InternalServerError, match=r"The key \*+ has no credit"):
@@ -246,6 +247,9 @@ def test_status_has_a_spent_quota_and_a_bad_key_but_nothing_has_the_key(cluster)
         cluster.provider.key = KEY
     cluster.await_invoice("troubled")
     assert not [path for path in cluster.folder.rglob("*") if path.is_file() and KEY[6:].encode() in path.read_bytes()]
+    cluster.shoal("debug", tmp_path / "report.tar.gz")
+    report = gzip.decompress((tmp_path / "report.tar.gz").read_bytes())
+    assert b"rented" in report and KEY[6:].encode() not in report
 
 
 def test_a_fleet_file_has_all_of_it(cluster, tmp_path):
