@@ -95,8 +95,10 @@ static const char *model_with_new_files(const char *words)
 {
     CLUSTER_EACH (fsm_model, model, cluster_state()->models) {
         char command[256];
-        (void)format_into(command, sizeof(command), "model set %s --path %.*s", model->name,
-                          (int)model->spec->path.length, (const char *)model->spec->path.data);
+        const char *file =
+            strrchr((const char *)model->spec->path.data, '/'); /* a script's /models is another folder */
+        (void)format_into(command, sizeof(command), "model set %s --path /models%s", model->name,
+                          file != NULL ? file : "/");
         if (strstr(words, command) == words) {
             return mem_strdup(model->name);
         }
