@@ -51,8 +51,9 @@ static void print_scaling(const struct cost_scaling *scaling, size_t columns, FI
 static void print_table(const struct cost_view *view, const struct printer *printer)
 {
     struct table *table = printer->table;
-    for (size_t row = 1; row < table->rows; row++) {
-        char **cell = &table->cells[row][table->columns - 1], padded[MONEY_BYTES];
+    const size_t amounts = cost_by_has(&view->by, COST_NODE) ? 2 : 1; /* the last columns */
+    for (size_t i = amounts; i < amounts * table->rows; i++) {
+        char **cell = &table->cells[i / amounts][table->columns - 1 - i % amounts], padded[MONEY_BYTES];
         const size_t length = strlen(*cell), whole = strcspn(*cell, ".") + 1 + view->decimals;
         (void)snprintf(padded, sizeof(padded), "%s%.*s", *cell, (int)(whole - length), "0000000000");
         mem_free(*cell);

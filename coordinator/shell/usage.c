@@ -23,7 +23,8 @@ static bool may_tell(const struct member *from, const struct proto_usage_report 
     bool may = bytes_equal(report->router, name) && report->ledger.length == SHELL_LEDGER_BYTES;
     for (size_t i = 0; i < report->rows_count && may; i++) {
         const struct proto_usage_row *row = &report->rows[i];
-        may = from->role == MEMBER_NODE ? bytes_equal(row->node, name) && row->tenant.length + row->key.length == 0
+        const bool is_keyless = row->key.length == 0 || bytes_is(row->key, "idle");
+        may = from->role == MEMBER_NODE ? bytes_equal(row->node, name) && row->tenant.length == 0 && is_keyless
                                         : row->node.length == 0;
     }
     return may;

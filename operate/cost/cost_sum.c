@@ -135,6 +135,7 @@ enum status cost_numbers_add(struct cost_numbers *to, const struct cost_numbers 
     status = add_one(&sum.pinned_token_hours, more->pinned_token_hours, status);
     status = add_one(&sum.amount, more->amount, status);
     status = add_one(&sum.node_us, more->node_us, status);
+    status = add_one(&sum.idle_amount, more->idle_amount, status);
     if (status != STATUS_OK) {
         return error_set(error, status, "a total exceeds 64 bits: choose a shorter period with --since and --until");
     }
@@ -191,13 +192,15 @@ enum status cost_sum_add(struct cost_sum *sum, const struct proto_usage_row *row
                          "--since and --until",
                          COST_ROWS_MAX);
     }
+    const bool is_idle = row->node.length > 0 && (row->model.length == 0 || row->key.length > 0);
     const struct cost_numbers more = {.requests = row->requests,
                                       .input_tokens = row->input_tokens,
                                       .cached_tokens = row->cached_tokens,
                                       .output_tokens = row->output_tokens,
                                       .pinned_token_hours = row->pinned_token_hours,
                                       .amount = row->amount,
-                                      .node_us = row->node_us};
+                                      .node_us = row->node_us,
+                                      .idle_amount = is_idle ? row->amount : 0};
     return cost_numbers_add(&to->sum, &more, error);
 }
 

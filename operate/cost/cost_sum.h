@@ -37,8 +37,9 @@ struct cost_by {
 
 struct cost_numbers {
     uint64_t requests, input_tokens, cached_tokens, output_tokens, pinned_token_hours;
-    uint64_t amount;  /* in 10⁻¹⁰ of the currency's unit */
-    uint64_t node_us; /* of nodes' time */
+    uint64_t amount;      /* in 10⁻¹⁰ of the currency's unit */
+    uint64_t node_us;     /* of nodes' time */
+    uint64_t idle_amount; /* of a node's amount, what paid for no work */
 };
 
 struct cost_row {

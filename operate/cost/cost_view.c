@@ -24,7 +24,7 @@ enum {
 
 static const char *const heads[COST_COLUMNS] = {"HOUR", "DAY", "MONTH", "TENANT", "KEY", "NODE", "MODEL", "ALIAS"};
 
-enum number { REQUESTS, INPUT, CACHED, OUTPUT, PINNED, HOURS, PER_MILLION, AMOUNT };
+enum number { REQUESTS, INPUT, CACHED, OUTPUT, PINNED, HOURS, PER_MILLION, IDLE, AMOUNT };
 
 struct cost_number {
     enum number kind;
@@ -43,11 +43,10 @@ static const struct cost_number with_pins[] = {{REQUESTS, "REQS", "requests", fa
                                                {OUTPUT, "OUTPUT", "output_tokens", false},
                                                {PINNED, "PINNED TOK-H", "pinned_token_hours", false},
                                                {AMOUNT, "AMOUNT", "amount", true}};
-static const struct cost_number of_nodes[] = {{HOURS, "HOURS", "hours", false},
-                                              {INPUT, "INPUT", "input_tokens", false},
-                                              {OUTPUT, "OUTPUT", "output_tokens", false},
-                                              {PER_MILLION, "PER MTOK", "amount_per_million_tokens", true},
-                                              {AMOUNT, "AMOUNT", "amount", true}};
+static const struct cost_number of_nodes[] = {
+    {HOURS, "HOURS", "hours", false},           {INPUT, "INPUT", "input_tokens", false},
+    {OUTPUT, "OUTPUT", "output_tokens", false}, {PER_MILLION, "PER MTOK", "amount_per_million_tokens", true},
+    {AMOUNT, "AMOUNT", "amount", true},         {IDLE, "IDLE", "idle_amount", true}};
 
 void cost_labels_read(const struct proto_wanted *wanted, struct cost_labels *out)
 {
@@ -129,7 +128,7 @@ static void write_numbers(const struct cost_view *view, const struct cost_number
         } else if (kind == PER_MILLION) {
             write_per_million(sum, out[i]);
         } else {
-            (void)money_write(sum->amount, 0, out[i]);
+            (void)money_write(kind == IDLE ? sum->idle_amount : sum->amount, 0, out[i]);
         }
     }
 }
@@ -154,7 +153,7 @@ static void add_cells(struct cost_view *view, const char *const *names, const st
     for (size_t i = 0; i < view->numbers_count; i++) {
         cells[view->by.count + i] = numbers[i][0] != '\0' ? numbers[i] : "-";
     }
-    view->decimals = MAX_OF(view->decimals, money_decimals(sum->amount));
+    view->decimals = MAX_OF(view->decimals, MAX_OF(money_decimals(sum->amount), money_decimals(sum->idle_amount)));
     view->sink.cells(view, cells);
 }
 

@@ -58,7 +58,7 @@ struct cost_view {
     struct csv text;
     struct json_writer json;           /* into `text` */
     size_t decimals;                   /* that the table's amounts need */
-    const struct cost_number *numbers; /* that rows have, the amount last */
+    const struct cost_number *numbers; /* that rows have, the amounts last */
     size_t numbers_count;
 };
 

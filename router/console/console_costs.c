@@ -68,7 +68,7 @@ void console_costs_add(struct console_costs *costs, const struct proto_usage *us
         struct cost_name name = {.hour = row->hour < costs->daily_until_s / 3600 ? row->hour / 24 * 24 : row->hour};
         (void)bytes_to_text(name.tenant, sizeof(name.tenant), row->tenant);
         (void)bytes_to_text(name.model, sizeof(name.model), row->model);
-        if (tenant[0] != '\0') {
+        if (tenant[0] != '\0' || row->node.length > 0) { /* a node's key tells idle time from work */
             (void)bytes_to_text(name.key, sizeof(name.key), row->key);
         }
         add(sum_of(costs, &name), row);

@@ -19,12 +19,12 @@ void hours_init(struct hours *hours, const char *node, const uint8_t ledger[HOUR
 }
 
 /* Where there is no room, an earlier row of the model takes it: no moment is lost. */
-static struct hours_row *row_of(struct hours *hours, uint64_t hour, const char *model)
+static struct hours_row *row_of(struct hours *hours, uint64_t hour, const char *model, bool is_held)
 {
     struct hours_row *earlier = NULL;
     for (size_t i = hours->rows_count; i > 0; i--) {
         struct hours_row *row = &hours->rows[i - 1];
-        if (strcmp(row->model, model) == 0) {
+        if (row->is_held == is_held && strcmp(row->model, model) == 0) {
             earlier = earlier != NULL ? earlier : row;
             if (row->hour == hour) {
                 return row;
@@ -35,18 +35,18 @@ static struct hours_row *row_of(struct hours *hours, uint64_t hour, const char *
         return earlier != NULL ? earlier : &hours->rows[HOURS_ROWS_MAX - 1];
     }
     struct hours_row *row = &hours->rows[hours->rows_count++];
-    *row = (struct hours_row){.hour = hour};
+    *row = (struct hours_row){.hour = hour, .is_held = is_held};
     (void)snprintf(row->model, sizeof(row->model), "%s", model);
     return row;
 }
 
-/* Time that went by until `wall_us`, cut where hours end. */
-static void pass(struct hours *hours, uint64_t us, uint64_t wall_us)
+/* A model's part of the time that went by until `wall_us`, cut where hours end. */
+static void pass(struct hours *hours, const char *model, double part, uint64_t us, uint64_t wall_us)
 {
     uint64_t from_us = wall_us - MIN_OF(us, wall_us);
     while (from_us < wall_us) {
         const uint64_t hour = from_us / HOUR_US, until_us = MIN_OF(wall_us, (hour + 1) * HOUR_US);
-        row_of(hours, hour, "")->us += until_us - from_us;
+        row_of(hours, hour, model, model[0] != '\0')->us += (uint64_t)(part * (double)(until_us - from_us));
         from_us = until_us;
     }
 }
@@ -71,6 +71,22 @@ static struct hours_engine before(const struct hours *hours, const struct agent_
     return engine->adopted ? done_by(engine) : (struct hours_engine){0};
 }
 
+/* A warm server has given its GPUs back. */
+static uint64_t gpus_of(const struct agent *agent, const struct agent_engine *engine)
+{
+    return engine->phase != AGENT_WARM ? agent_devices_of(agent, engine) : 0;
+}
+
+/* Of the node's GPUs; 0: it has none. */
+static double part_of(const struct agent *agent, const struct agent_engine *engine, const unsigned *holders)
+{
+    double gpus = 0;
+    for (uint64_t left = gpus_of(agent, engine); left != 0; left &= left - 1) {
+        gpus += 1.0 / holders[__builtin_ctzll(left)];
+    }
+    return agent->devices_count > 0 ? gpus / (double)agent->devices_count : 0;
+}
+
 void hours_look(struct hours *hours, const struct agent *agent, uint64_t now_us, uint64_t wall_us)
 {
     struct hours_engine seen[AGENT_ENGINES_MAX];
@@ -78,17 +94,27 @@ void hours_look(struct hours *hours, const struct agent *agent, uint64_t now_us,
     /* The clock on the wall makes whole hours of them, unless somebody sets it. */
     const uint64_t passed_us = now_us - hours->mono_us, by_wall_us = wall_us - hours->wall_us;
     const bool is_steady = by_wall_us + STEADY_US >= passed_us && by_wall_us <= passed_us + STEADY_US;
-    pass(hours, is_steady ? by_wall_us : passed_us, wall_us);
+    unsigned holders[64] = {0}; /* of each GPU */
+    for (size_t i = 0; i < agent->engines_count; i++) {
+        for (uint64_t left = gpus_of(agent, agent->engines[i]); left != 0; left &= left - 1) {
+            holders[__builtin_ctzll(left)]++;
+        }
+    }
+    pass(hours, "", 1, is_steady ? by_wall_us : passed_us, wall_us);
     for (size_t i = 0; i < agent->engines_count; i++) {
         const struct agent_engine *engine = agent->engines[i];
+        const double part = part_of(agent, engine, holders);
+        if (part > 0) {
+            pass(hours, engine->running.model, part, is_steady ? by_wall_us : passed_us, wall_us);
+        }
         const struct hours_engine done = done_by(engine);
         if (done.incarnation == 0) {
             continue; /* it has said nothing yet */
         }
         const struct hours_engine last = before(hours, engine);
         if (done.busy_us != last.busy_us || done.input_tokens != last.input_tokens) {
-            struct hours_row *row = row_of(hours, (wall_us - 1) / HOUR_US, engine->running.model);
-            row->us += done.busy_us - last.busy_us;
+            struct hours_row *row = row_of(hours, (wall_us - 1) / HOUR_US, engine->running.model, false);
+            row->us += (uint64_t)((part > 0 ? part : 1) * (double)(done.busy_us - last.busy_us));
             row->input_tokens += done.input_tokens - last.input_tokens;
             row->output_tokens += done.output_tokens - last.output_tokens;
         }
@@ -121,6 +147,13 @@ static void share(struct hours_row *rows, size_t count, struct hours_row *whole)
 
 static void make_batch(struct hours *hours, uint64_t now_us)
 {
+    for (struct hours_row *held = hours->rows; held < hours->rows + hours->rows_count; held++) {
+        for (struct hours_row *work = hours->rows; held->is_held && work < hours->rows + hours->rows_count; work++) {
+            if (!work->is_held && work->hour == held->hour && strcmp(work->model, held->model) == 0) {
+                held->us -= MIN_OF(work->us, held->us);
+            }
+        }
+    }
     for (size_t i = 0; i < hours->rows_count; i++) {
         if (hours->rows[i].model[0] == '\0') {
             share(hours->rows, hours->rows_count, &hours->rows[i]);
@@ -163,6 +196,7 @@ bool hours_report(struct hours *hours, uint64_t now_us, struct proto_usage_row *
     for (size_t i = 0; i < hours->batch_count; i++) {
         const struct hours_row *row = &hours->batch[i];
         rows[i] = (struct proto_usage_row){.hour = row->hour,
+                                           .key = bytes_of_text(row->is_held ? "idle" : ""),
                                            .model = bytes_of_text(row->model),
                                            .input_tokens = row->input_tokens,
                                            .output_tokens = row->output_tokens,

@@ -1,6 +1,9 @@
 /* hours: what a node did, hour by hour: how long its engines computed for each model, how many tokens, and how long it
  * stood idle.
  *
+ * On a node with GPUs, a model has the part of the node's time that its engines have of the GPUs, as busy or as idle time. Engines on
+ * one GPU share it evenly, and what is left is the time of the free GPUs.
+ *
  * Every moment counts once: where engines together computed for longer than the time that went by, each gets its share
  * of it. What was added up goes to the leading coordinator in numbered batches, one at a time, until the log has it. A
  * young agent tells often, so that little is lost when it ends early: whenever it is twice as old as the last time; later
@@ -21,6 +24,7 @@ enum { HOURS_ROWS_MAX = 512, HOURS_LEDGER_BYTES = 16 };
 struct hours_row {
     uint64_t hour;  /* since 1970 */
     char model[97]; /* "": time that went by, whoever used it */
+    bool is_held;   /* the time for which the model held GPUs; in a batch, without the time of its work */
     uint64_t us, input_tokens, output_tokens;
 };
 

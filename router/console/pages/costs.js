@@ -61,7 +61,7 @@ function costsPage(fleet) {
   const common = [["Spent", money(cost(used)), seesFleet() ? `by ${plural(groups.length, "tenant")}` : "with this key"],
     ["Tokens", short(tokens(used)), plural(sum(used, (row) => row.requests), "request")]];
   if (!seesFleet()) return [banner(source.error), stats(...common), spending, usageCard("Models", "model", groups)];
-  const idle = nodes.filter((row) => !row.model), busy = nodes.filter((row) => row.model);
+  const idle = nodes.filter((row) => !row.model || row.key), busy = nodes.filter((row) => row.model && !row.key);
   return [
     costsBanner(source),
     stats(...common, ["Cost of nodes", money(cost(nodes)), `${short(nodeHours(nodes))} node hours`],

@@ -26,6 +26,7 @@ struct world {
     uint64_t now_us, wall_us;
     uint64_t number;                                  /* of the log's last batch */
     uint64_t hours_us[4], idle_us, busy_us[2], input; /* what the log has: by hour from HOUR on, by model */
+    uint64_t held_us[2];                              /* by model, on GPUs that did not work */
     unsigned batches;
 };
 
@@ -73,6 +74,8 @@ static void take_up(struct world *world, const struct proto_usage_report *report
         world->hours_us[row->hour - HOUR] += row->node_us;
         if (row->model.length == 0) {
             world->idle_us += row->node_us;
+        } else if (row->key.length > 0) {
+            world->held_us[row->model.data[0] - 'a'] += row->node_us;
         } else {
             world->busy_us[row->model.data[0] - 'a'] += row->node_us;
         }
@@ -124,6 +127,29 @@ static void every_moment_counts_once(void **state)
     assert_in_range(world.busy_us[0], 580 * SECOND, 600 * SECOND); /* at first there was no more time than that */
     assert_in_range(world.busy_us[1], 290 * SECOND, 300 * SECOND);
     assert_in_range(world.batches, 12, 24); /* often at first, then every five minutes */
+}
+
+/* Of eight GPUs, a has four and half of another, and b the other half. Only the engine with four works, for a quarter of the time. */
+static void a_model_has_the_time_of_its_gpus(void **state)
+{
+    (void)state;
+    struct world world;
+    begin(&world, HOUR * HOUR_US);
+    add_engines(&world, false);
+    world.agent.config.on_devices = true;
+    world.agent.devices_count = 8;
+    for (size_t i = 0; i < ENGINES; i++) {
+        world.engines[i].phase = AGENT_LIVE;
+        world.engines[i].running.devices = i == 0 ? 0x0f : 0x10;
+    }
+    assert_true(tell(&world, true, true));
+    work(&world, 0, 4 * SECOND);
+    pass(&world, 16 * SECOND);
+    assert_true(tell(&world, true, true));
+    assert_int_equal(world.busy_us[0], 2 * SECOND);
+    assert_int_equal(world.held_us[0], 7 * SECOND);
+    assert_int_equal(world.held_us[1], 1 * SECOND);
+    assert_int_equal(world.idle_us, 6 * SECOND);
 }
 
 /* More than the time that there was is shared. */
@@ -250,9 +276,13 @@ static void an_agent_that_exits_tells_the_rest(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_moment_counts_once),     cmocka_unit_test(engines_share_the_time),
-        cmocka_unit_test(what_is_lost_is_told_again),   cmocka_unit_test(an_agents_successor_goes_on),
-        cmocka_unit_test(no_clock_makes_or_loses_time), cmocka_unit_test(an_agent_that_exits_tells_the_rest),
+        cmocka_unit_test(every_moment_counts_once),
+        cmocka_unit_test(a_model_has_the_time_of_its_gpus),
+        cmocka_unit_test(engines_share_the_time),
+        cmocka_unit_test(what_is_lost_is_told_again),
+        cmocka_unit_test(an_agents_successor_goes_on),
+        cmocka_unit_test(no_clock_makes_or_loses_time),
+        cmocka_unit_test(an_agent_that_exits_tells_the_rest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

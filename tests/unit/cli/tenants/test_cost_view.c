@@ -124,26 +124,31 @@ static void test_nodes(void **state)
 {
     (void)state;
     static const struct cost_row nodes[] = {
-        {.names = {[COST_NODE] = {(const uint8_t *)"n1", 2}}, .sum = {.node_us = 2700000000, .amount = 15750000000}},
+        {.names = {[COST_NODE] = {(const uint8_t *)"n1", 2}},
+         .sum = {.node_us = 2700000000, .amount = 15750000000, .idle_amount = 15750000000}},
         {.names = {[COST_NODE] = {(const uint8_t *)"n1", 2}, [COST_MODEL] = {(const uint8_t *)"m", 1}},
-         .sum = {.node_us = 900000000, .input_tokens = 2000000, .output_tokens = 500000, .amount = 5250000000}},
+         .sum = {.node_us = 900000000,
+                 .input_tokens = 2000000,
+                 .output_tokens = 500000,
+                 .amount = 5250000000,
+                 .idle_amount = 1000000000}},
     };
     static const char *const expected[] = {
-        "NODE   MODEL   HOURS    INPUT  OUTPUT  PER MTOK  AMOUNT\n"
-        "n1     (idle)  0.750        0       0         -   1.575\n"
-        "n1     m       0.250  2000000  500000      0.21   0.525\n"
-        "total          1.000  2000000  500000      0.84   2.100\n",
+        "NODE   MODEL   HOURS    INPUT  OUTPUT  PER MTOK  AMOUNT   IDLE\n"
+        "n1     (idle)  0.750        0       0         -   1.575  1.575\n"
+        "n1     m       0.250  2000000  500000      0.21   0.525  0.100\n"
+        "total          1.000  2000000  500000      0.84   2.100  1.675\n",
         "{\"since\": null, \"until\": null, \"rows\": [\n"
         " {\"node\": \"n1\", \"model\": null, \"hours\": 0.750, \"input_tokens\": 0, \"output_tokens\": 0, "
-        "\"amount_per_million_tokens\": null, \"amount\": \"1.575\"},\n"
+        "\"amount_per_million_tokens\": null, \"amount\": \"1.575\", \"idle_amount\": \"1.575\"},\n"
         " {\"node\": \"n1\", \"model\": \"m\", \"hours\": 0.250, \"input_tokens\": 2000000, \"output_tokens\": 500000, "
-        "\"amount_per_million_tokens\": \"0.21\", \"amount\": \"0.525\"}],\n"
+        "\"amount_per_million_tokens\": \"0.21\", \"amount\": \"0.525\", \"idle_amount\": \"0.10\"}],\n"
         " \"total\": {\"hours\": 1.000, \"input_tokens\": 2000000, \"output_tokens\": 500000, "
-        "\"amount_per_million_tokens\": \"0.84\", \"amount\": \"2.10\"},\n"
+        "\"amount_per_million_tokens\": \"0.84\", \"amount\": \"2.10\", \"idle_amount\": \"1.675\"},\n"
         " \"missing\": null}\n",
-        "node,model,hours,input_tokens,output_tokens,amount_per_million_tokens,amount\r\n"
-        "n1,,0.750,0,0,,1.575\r\n"
-        "n1,m,0.250,2000000,500000,0.21,0.525\r\n",
+        "node,model,hours,input_tokens,output_tokens,amount_per_million_tokens,amount,idle_amount\r\n"
+        "n1,,0.750,0,0,,1.575,1.575\r\n"
+        "n1,m,0.250,2000000,500000,0.21,0.525,0.10\r\n",
     };
     for (enum cost_format format = COST_TABLE; format <= COST_CSV; format++) {
         char *text = NULL;
