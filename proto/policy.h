@@ -23,9 +23,4 @@ static inline bool policy_has_gates(const struct proto_rollout_policy *policy)
     return policy->golden.length + policy->shadow.length + policy->canary.length > 0;
 }
 
-static inline void policy_clear_gates(struct proto_view_model *model)
-{
-    model->golden = model->shadow = model->canary = (struct bytes){0};
-}
-
 #endif

@@ -247,6 +247,12 @@ bool settings_scale(const struct proto_view_model *model)
     return model->replicas_max > 0;
 }
 
+uint32_t settings_setup(const struct proto_view_model *model, uint64_t version)
+{
+    const uint64_t size = model->replicas_max == 0 ? model->replicas : 0;
+    return (uint32_t)(version << 15 | size << 2 | (model->keep_answers_s > 0) << 1 | 1);
+}
+
 uint64_t settings_replicas_min(const struct proto_view_model *model)
 {
     return settings_scale(model) ? model->replicas_min : model->replicas;

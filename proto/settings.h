@@ -216,6 +216,8 @@ bool setting_applies(const struct setting *setting, const struct proto_view_mode
 /* Whether it has a range of replicas. Then `replicas` is not a setting: the state machine writes it with each scaling step. */
 bool settings_scale(const struct proto_view_model *model);
 /* Its range; both are `replicas` for a fixed size. */
+/* Differs once the model has changed so that its earlier traffic misleads: its version, its fixed size or its response cache. Not 0. */
+uint32_t settings_setup(const struct proto_view_model *model, uint64_t version);
 uint64_t settings_replicas_min(const struct proto_view_model *model);
 uint64_t settings_replicas_max(const struct proto_view_model *model);
 /* The fewest replicas that it has while it runs: its minimum, one for each role, and at least one. */

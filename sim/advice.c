@@ -127,7 +127,8 @@ static uint32_t fewest(const struct search *search, const struct replay_fleet *f
 static uint32_t fewer_replicas(const struct search *search, const struct replay_fleet *fleet)
 {
     const uint32_t most = (uint32_t)((1 - GAIN_LEAST) * fleet->replicas);
-    return most >= 2 && is_enough(search, *fleet, most) ? fewest(search, fleet, 1, most) : fleet->replicas;
+    const bool may_shrink = search->question->may_shrink && most >= 2;
+    return may_shrink && is_enough(search, *fleet, most) ? fewest(search, fleet, 1, most) : fleet->replicas;
 }
 
 /* Its times are the measured ones, changed as much as the play's. */
@@ -140,10 +141,12 @@ static void add_change(struct search *search, struct advice_change change, const
     }
 }
 
-static uint64_t move(enum advice_lever lever, unsigned times, struct replay_fleet *fleet)
+static uint64_t move(const struct search *search, enum advice_lever lever, unsigned times, struct replay_fleet *fleet)
 {
     if (lever == ADVICE_CACHE) {
-        return fleet->host_tokens = times * MAX_OF(fleet->pool_tokens, fleet->host_tokens);
+        const uint64_t most = search->question->host_tokens_most;
+        const uint64_t wanted = times * MAX_OF(fleet->pool_tokens, fleet->host_tokens);
+        return fleet->host_tokens = most != 0 ? MIN_OF(wanted, most) : wanted;
     }
     return *(lever == ADVICE_SLOTS ? &fleet->slots : &fleet->step_tokens) *= times;
 }
@@ -156,7 +159,7 @@ static void try_lever(struct search *search, enum advice_lever lever, uint32_t r
     struct replay_fleet chosen = search->fleet;
     for (unsigned times = 2; search->question->has_lever[lever] && times <= TIMES_MOST; times *= 2) {
         struct replay_fleet fleet = search->fleet;
-        const uint64_t value = move(lever, times, &fleet);
+        const uint64_t value = move(search, lever, times, &fleet);
         const struct replay_outcome outcome = play(search, &fleet, 1);
         if (outcome.mean_s <= FURTHER_GAIN * best.mean_s) {
             best = outcome;
@@ -181,7 +184,7 @@ static uint32_t try_replicas(struct search *search)
     if (search->out->measured.late <= LATE_MOST) {
         const bool may_shrink = question->replicas_max == 0 || fleet.replicas <= question->replicas_min;
         fleet.replicas = may_shrink ? fewer_replicas(search, &fleet) : fleet.replicas;
-    } else if (search->out->limit != LIMIT_NONE && fleet.replicas >= question->replicas_max) {
+    } else if (question->may_grow && search->out->limit != LIMIT_NONE && fleet.replicas >= question->replicas_max) {
         uint32_t enough = 2 * fleet.replicas;
         while (enough < GROWTH_MOST * search->fleet.replicas && !is_enough(search, fleet, enough)) {
             fleet.replicas = enough;

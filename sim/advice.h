@@ -29,6 +29,9 @@ struct advice_question {
     struct replay_fleet fleet;           /* with no replicas, only keeping warm is judged */
     uint32_t replicas_min, replicas_max; /* of a model that scales; 0 and 0 otherwise */
     bool has_lever[ADVICE_LEVERS];       /* the model's engine does */
+    uint64_t host_tokens_most;           /* that the nodes have memory for; 0: not known */
+    bool may_shrink;                     /* the record has all of its traffic */
+    bool may_grow;                       /* it has no waste to cure first */
     double ttft_s;
     void (*on_play)(void *context); /* before each; may be NULL */
     void *context;

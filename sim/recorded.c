@@ -134,18 +134,18 @@ static enum status add_request(struct making *making, size_t index, struct error
     return status;
 }
 
-enum status recorded_make(struct proto_shape *shapes, size_t count, uint64_t since_us, struct recorded *out,
-                          struct error *error)
+void recorded_sort(struct proto_shape *shapes, size_t count)
 {
-    enum status status = STATUS_OK;
-    void *content;
     if (count > 0) {
         qsort(shapes, count, sizeof(*shapes), by_arrival);
     }
-    for (; count > 0 && shapes->came_us < since_us; count--) {
-        shapes++;
-    }
-    *out = (struct recorded){.requests = mem_new_array(struct recorded_request, count + 1)};
+}
+
+enum status recorded_make(struct proto_shape *shapes, size_t count, struct recorded *out, struct error *error)
+{
+    enum status status = STATUS_OK;
+    void *content;
+    *out = (struct recorded){.requests = mem_new_array(struct recorded_request, count + 1), .shapes = shapes};
     struct making making = {.shapes = shapes, .out = out, .tails = mem_new_array(uint32_t, count + 1)};
     map_init(&making.contents, SIZE_MAX);
     find_common(&making, count);

@@ -19,10 +19,12 @@ struct recorded_request {
 struct recorded {
     struct trace trace;                /* its contents are numbered again, so it has none of the hashes */
     struct recorded_request *requests; /* [trace.count] */
+    struct proto_shape *shapes;        /* likewise; the caller's */
 };
 
-/* Sorts the shapes, and leaves out those that came before since_us. Free the result in any case. */
-MUST_CHECK enum status recorded_make(struct proto_shape *shapes, size_t count, uint64_t since_us, struct recorded *out,
+void recorded_sort(struct proto_shape *shapes, size_t count); /* by arrival */
+/* Of sorted shapes. Free the result in any case. */
+MUST_CHECK enum status recorded_make(struct proto_shape *shapes, size_t count, struct recorded *out,
                                      struct error *error);
 void recorded_free(struct recorded *recorded); /* zeros are fine */
 

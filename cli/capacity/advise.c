@@ -8,22 +8,36 @@
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/progress.h"
-#include "cli/capacity/advise_view.h"
+#include "cli/capacity/advise_wastes.h"
 #include "cli/capacity/deployed.h"
 #include "cli/capacity/traffic.h"
 #include "cli/common/command.h"
 #include "cli/common/json_output.h"
+#include "cli/models/model_memory.h"
+#include "operate/money.h"
 #include "proto/files.h"
 #include "proto/settings.h"
 #include "sched/input/terms.h"
+#include "sim/buying.h"
 #include "worker/kinds/flags.h"
 
 #define SERVERS_GPU_SHARE 0.9 /* that vLLM and SGLang take for weights and KV blocks */
 
 enum { SERVERS_STEP_TOKENS = 8192, OWN_STEP_TOKENS = 512 };
 
+#define MONEY_UNIT 1e10
+
+struct advise_options {
+    struct manage_options manage; /* the first, as its rows want it */
+    const char *since, *prices[3];
+};
+
 struct advising {
     ARRAY(struct advised) models;
+    ARRAY(struct provider_price) prices; /* for each of them, its provider's; zeros: it has none */
+    struct provider_price given;
+    uint64_t since_us;
+    struct traffic_routers routers;
     struct progress_line line;
     const struct advised *current;
     unsigned plays;
@@ -101,11 +115,14 @@ static void find_obstacle(struct advised *it)
 {
     const struct proto_view_model *model = it->model;
     const char *obstacle = NULL;
-    if (model->prefill_replicas + model->decode_replicas > 0) {
+    if (settings_are_of_provider(model)) {
+        obstacle = "a provider serves it";
+    } else if (model->prefill_replicas + model->decode_replicas > 0) {
         obstacle = "prefill and decode replicas are not simulated; measure it with `shoal bench --find`";
     } else if (it->is_changing) {
         obstacle = "its replicas are being replaced; ask again when that is over";
-    } else if (it->fleet.replicas > 0 && (it->fleet.prices_s.of[RATING_STEPS] <= 0 || it->fleet.slots == 0)) {
+    } else if (it->requests >= ADVICE_REQUESTS_LEAST && it->fleet.replicas > 0 &&
+               (it->fleet.prices_s.of[RATING_STEPS] <= 0 || it->fleet.slots == 0)) {
         obstacle =
             "its replicas have not reported their speed, which takes some traffic, and agents of shoal 0.8.0 or later";
     }
@@ -114,12 +131,25 @@ static void find_obstacle(struct advised *it)
     }
 }
 
+static struct provider_price price_for(const struct advising *advising, const struct proto_fleet *state,
+                                       const struct proto_view_model *model)
+{
+    for (size_t i = 0; advising->given.usual.input == 0 && model->fallback_model.length > 0 && i < state->models_count;
+         i++) {
+        if (bytes_equal(state->models[i].name, model->fallback_model) && settings_are_of_provider(&state->models[i])) {
+            return provider_price_of(&state->models[i]);
+        }
+    }
+    return advising->given;
+}
+
 static enum status gather(struct manage *manage, const char *name, struct advising *advising, struct error *error)
 {
     const struct proto_fleet *state;
     const struct proto_status *cluster;
     enum status status = operator_fleet(manage->channel, false, manage_ms_left(manage), &state, error);
-    if (status != STATUS_OK || (status = manage_status(manage, &cluster, error)) != STATUS_OK) {
+    if (status != STATUS_OK || (status = manage_status(manage, &cluster, error)) != STATUS_OK ||
+        (status = traffic_find_routers(cluster, &advising->routers, error)) != STATUS_OK) {
         return status;
     }
     for (const struct proto_view_model *model = state->models; model < state->models + state->models_count; model++) {
@@ -133,13 +163,13 @@ static enum status gather(struct manage *manage, const char *name, struct advisi
         }
         struct advised *it = ARRAY_PUSH(&advising->models);
         struct deployed deployed = {0};
-        *it = (struct advised){.model = settings_clone(model)};
+        *it = (struct advised){.model = settings_clone(model), .missing = advising->routers.missing};
+        *ARRAY_PUSH(&advising->prices) = price_for(advising, state, model);
         take_replicas(cluster, it);
         bool is_deployed =
             deployed_of(state, (const char *)it->model->name.data, &deployed, &(struct error){0}) == STATUS_OK;
         it->price_hour = is_deployed ? deployed.price_hour : 0;
         it->token_bytes = token_bytes_of(state, it);
-        find_obstacle(it);
     }
     return name == NULL || advising->models.count > 0
                ? STATUS_OK
@@ -166,36 +196,89 @@ static bool may_keep_warm(struct proto_view_model model)
     return !is_warm && settings_check_engine(&model, &(struct error){0}) == STATUS_OK;
 }
 
-static enum status advise_one(struct manage *manage, struct advising *advising, struct advised *it, struct error *error)
+static void play_changes(struct advising *advising, struct advised *it, const struct recorded *recorded)
 {
     const struct proto_view_model *model = it->model;
-    struct recorded recorded;
-    const enum status status = traffic_fetch(manage, (const char *)model->name.data, &recorded, error);
-    const bool has_flags = advise_flag(model, ADVICE_STEP) != NULL;
     const struct advice_question question = {
-        .recorded = &recorded,
+        .recorded = recorded,
         .fleet = it->fleet,
         .replicas_min = (uint32_t)model->replicas_min,
         .replicas_max = (uint32_t)model->replicas_max,
-        .has_lever = {[ADVICE_CACHE] =
-                          has_flags && (settings_are_attached(model) || settings_offload_fault(model) == NULL),
+        .has_lever = {[ADVICE_CACHE] = it->takes_host_memory && wastes_cache_flag(model) == NULL,
                       [ADVICE_SLOTS] = advise_flag(model, ADVICE_SLOTS) != NULL,
-                      [ADVICE_STEP] = has_flags,
+                      [ADVICE_STEP] = advise_flag(model, ADVICE_STEP) != NULL,
                       [ADVICE_WARM] = may_keep_warm(*model)},
+        .host_tokens_most = it->token_bytes > 0 ? (uint64_t)((double)(it->host_mib_most << 20) / it->token_bytes) : 0,
+        .may_shrink = it->missing[0] == '\0',
+        .may_grow = it->wastes_count == 0,
         .ttft_s = (double)settings_ttft_ms(model) / 1e3,
         .on_play = show_progress,
         .context = advising};
     advising->current = it;
     advising->plays = 0;
-    it->requests = recorded.trace.count;
-    if (it->requests < ADVICE_REQUESTS_LEAST) {
-        it->obstacle = (struct error){0}; /* that is the first thing to say */
-    }
-    if (status == STATUS_OK && it->obstacle.status == STATUS_OK) {
-        advice_find(&question, &it->advice);
-    }
+    advice_find(&question, &it->advice);
     progress_line_erase(&advising->line);
-    recorded_free(&recorded);
+}
+
+/* From no replica up, until next to nothing is bought and today's size has been passed. */
+static void price_sizes(struct advised *it, const struct traffic *traffic, struct provider_price price)
+{
+    const struct buying_question question = {traffic->shapes.items, traffic->shapes.count, it->fleet, price,
+                                             (double)settings_ttft_ms(it->model) / 1e3};
+    const uint32_t step = 1 + it->fleet.replicas / (ADVISE_SIZES_MAX / 2);
+    for (uint32_t replicas = 0; it->sizes_count < ADVISE_SIZES_MAX; replicas += step) {
+        const struct buying buying = buying_with(&question, replicas);
+        it->sizes[it->sizes_count++] =
+            (struct advise_size){replicas, buying.share, buying.amount / MONEY_UNIT * 3600 / it->period_s};
+        if (buying.share < 0.005 && replicas >= it->fleet.replicas) {
+            break;
+        }
+    }
+}
+
+static enum status judge(struct manage *manage, struct advising *advising, struct advised *it,
+                         const struct traffic *traffic, struct error *error)
+{
+    const struct proto_view_model *model = it->model;
+    const struct provider_price price = advising->prices.items[it - advising->models.items];
+    const struct gpu_question question = {.recorded = &traffic->recorded,
+                                          .since_us = traffic->since_us,
+                                          .until_us = traffic->since_us + (uint64_t)(1e6 * it->period_s),
+                                          .prices_s = it->fleet.prices_s,
+                                          .replicas_least = (uint32_t)settings_replicas_min(model),
+                                          .rests_after_s =
+                                              (double)(model->idle_s > 0 ? model->idle_s : SETTING_IDLE_S)};
+    enum status status = STATUS_OK;
+    gpu_time_find(&question, &it->time);
+    wastes_find(it);
+    it->takes_host_memory = advise_flag(model, ADVICE_STEP) != NULL &&
+                            (settings_are_attached(model) || settings_offload_fault(model) == NULL);
+    if (it->takes_host_memory && !settings_are_attached(model) && it->time.parts[PART_COMPUTED].seconds > 0) {
+        status = model_memory_find_host(manage->channel, model, &it->host_mib_most, error);
+    }
+    play_changes(advising, it, &traffic->recorded);
+    if (price.usual.input > 0 && it->fleet.prices_s.of[RATING_STEPS] > 0 && it->missing[0] == '\0' &&
+        traffic->shapes.count >= ADVICE_REQUESTS_LEAST) {
+        price_sizes(it, traffic, price);
+    }
+    return status;
+}
+
+static enum status advise_one(struct manage *manage, struct advising *advising, struct advised *it, struct error *error)
+{
+    const struct proto_view_model *model = it->model;
+    struct traffic traffic = {.setup = it->is_changing ? 0 : settings_setup(model, model->version),
+                              .since_us = MAX_OF(advising->since_us, 1000000 * model->created_s)};
+    enum status status = traffic_fetch(manage, &advising->routers, (const char *)model->name.data, &traffic, error);
+    const uint64_t last_us = traffic.shapes.count > 0 ? traffic.shapes.items[traffic.shapes.count - 1].came_us : 0;
+    it->since_s = traffic.since_us / 1000000;
+    it->period_s = (double)(MAX_OF(MAX_OF(clock_wall_us(), last_us), traffic.since_us + 1) - traffic.since_us) / 1e6;
+    it->requests = traffic.recorded.trace.count;
+    find_obstacle(it);
+    if (status == STATUS_OK && it->obstacle.status == STATUS_OK) {
+        status = judge(manage, advising, it, &traffic, error);
+    }
+    traffic_free(&traffic);
     return status;
 }
 
@@ -235,10 +318,37 @@ static void print(const struct manage *manage, const struct advising *advising)
     }
 }
 
+static enum status read_options(const struct advise_options *options, struct advising *out, struct error *error)
+{
+    static const char *const names[] = {"--buy-input", "--buy-cached", "--buy-output"};
+    const char *const *given = options->prices;
+    uint64_t of_million[COUNT_OF(names)] = {0};
+    uint64_t length_s = 0;
+    if (options->since != NULL && !value_duration(options->since, VALUE_SECOND_US, &length_s)) {
+        return error_set(error, STATUS_INVALID, "--since must be a duration, such as 30m, not %s", options->since);
+    }
+    out->since_us =
+        options->since != NULL ? clock_wall_us() - 1000000 * MIN_OF(length_s, clock_wall_us() / 1000000) : 0;
+    if (given[0] == NULL && (given[1] != NULL || given[2] != NULL)) {
+        return error_set(error, STATUS_INVALID, "a provider's prices need --buy-input");
+    }
+    enum status status = STATUS_OK;
+    for (size_t i = 0; given[0] != NULL && status == STATUS_OK && i < COUNT_OF(names); i++) {
+        status = money_read(names[i], given[i] != NULL ? given[i] : given[0], &of_million[i], error);
+    }
+    out->given = provider_price_of(&(struct proto_view_model){.price_input = of_million[0] / MONEY_PRICED_TOKENS,
+                                                              .price_cached = of_million[1] / MONEY_PRICED_TOKENS,
+                                                              .price_output = of_million[2] / MONEY_PRICED_TOKENS});
+    return status;
+}
+
 static enum status advise(struct manage *manage, struct error *error)
 {
     struct advising advising = {.current = NULL};
-    enum status status = gather(manage, manage->words_count > 0 ? manage->words[0] : NULL, &advising, error);
+    enum status status = read_options((const void *)manage->options, &advising, error);
+    if (status == STATUS_OK) {
+        status = gather(manage, manage->words_count > 0 ? manage->words[0] : NULL, &advising, error);
+    }
     progress_line_begin(&advising.line, clock_mono_us() + PROGRESS_PLAIN_US);
     for (size_t i = 0; i < advising.models.count && status == STATUS_OK; i++) {
         status = advise_one(manage, &advising, &advising.models.items[i], error);
@@ -253,25 +363,38 @@ static enum status advise(struct manage *manage, struct error *error)
         mem_free(advising.models.items[i].model);
     }
     ARRAY_FREE(&advising.models);
+    ARRAY_FREE(&advising.prices);
+    traffic_free_routers(&advising.routers);
     return status;
 }
 
 int command_advise(int argc, char **argv)
 {
     static const struct opts_entry entries[] = {
-        MANAGE_DIR, MANAGE_OUTPUT, MANAGE_TIMEOUT("5", "How long to wait for a leader, and for each router")};
+        {"since", 0, OPTS_TEXT, offsetof(struct advise_options, since), NULL, 0, 0, NULL, "TIME",
+         "Judge only so much recent traffic, such as 30m (default: all since the model's last change)"},
+        {"buy-input", 0, OPTS_TEXT, offsetof(struct advise_options, prices[0]), NULL, 0, 0, NULL, "PRICE",
+         "Compare with a provider that takes this for a million input tokens (default: the model's fallback)"},
+        {"buy-cached", 0, OPTS_TEXT, offsetof(struct advise_options, prices[1]), NULL, 0, 0, NULL, "PRICE",
+         "Its price of cached input (default: as --buy-input)"},
+        {"buy-output", 0, OPTS_TEXT, offsetof(struct advise_options, prices[2]), NULL, 0, 0, NULL, "PRICE",
+         "Its price of output (default: as --buy-input)"},
+        MANAGE_DIR,
+        MANAGE_OUTPUT,
+        MANAGE_TIMEOUT("5", "How long to wait for a leader, and for each router")};
     static const struct opts opts = {
         .usage = "shoal advise [options] [MODEL]",
-        .summary = "Finds what limits a model, and which change would make it cheaper or faster.",
+        .summary = "Shows where a model's GPU time went, and what would make it cheaper or faster.",
         .details =
-            "It plays the traffic that the routers have recorded again, with one setting changed at a time, and\n"
-            "prints each change that gains over 15 % with its command. It changes nothing itself.\n"
+            "It names each waste above 10 % in the traffic that the routers have recorded. It then plays that traffic "
+            "with\n"
+            "one setting changed at a time, and prints each change that gains over 15 %. It changes nothing itself.\n"
             "Without MODEL it covers all models, the largest saving first. It needs the access operate.",
         .examples = "  shoal advise\n"
-                    "  shoal advise coder -o json",
+                    "  shoal advise coder --buy-input 0.4 --buy-output 1.6",
         .entries = entries,
         .entries_count = COUNT_OF(entries),
         .positional_max = 1};
-    struct manage_options options = {0};
-    return manage_run(&opts, argc, argv, &options, advise);
+    struct advise_options options = {0};
+    return manage_run(&opts, argc, argv, &options.manage, advise);
 }

@@ -125,22 +125,29 @@ static enum status write_recorded(struct manage *manage, struct error *error)
 {
     const struct workload_command_options *options = (const void *)manage->options;
     const struct proto_wanted *wanted;
-    struct recorded recorded = {0};
+    const struct proto_status *cluster;
+    struct traffic_routers routers = {0};
+    struct traffic traffic = {0};
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
     if (status == STATUS_OK && manage_find_model(wanted, bytes_of_text(options->model)) == NULL)
         return manage_unknown("model", options->model, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
                               error);
-    status = status == STATUS_OK ? traffic_fetch(manage, options->model, &recorded, error) : status;
-    if (status == STATUS_OK && recorded.trace.count == 0)
+    status = status == STATUS_OK ? manage_status(manage, &cluster, error) : status;
+    status = status == STATUS_OK ? traffic_find_routers(cluster, &routers, error) : status;
+    status = status == STATUS_OK ? traffic_fetch(manage, &routers, options->model, &traffic, error) : status;
+    if (status == STATUS_OK && routers.missing[0] != '\0')
+        fprintf(stderr, "Warning: %s\n", routers.missing);
+    if (status == STATUS_OK && traffic.recorded.trace.count == 0)
         status = error_set(error, STATUS_NOT_FOUND,
                            "the routers have recorded no request of %s; those of an adapter count for its base",
                            options->model);
     if (status == STATUS_OK) {
-        struct workload *workload = workload_new(&(struct workload_config){.trace = &recorded.trace});
+        struct workload *workload = workload_new(&(struct workload_config){.trace = &traffic.recorded.trace});
         status = write_workload(workload, &(struct workload_play){0}, options->output, error);
         workload_free(workload);
     }
-    recorded_free(&recorded);
+    traffic_free(&traffic);
+    traffic_free_routers(&routers);
     return status;
 }
 

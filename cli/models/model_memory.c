@@ -108,19 +108,26 @@ static uint64_t shm_bytes_in(const struct proto_nodes *reports, const struct pro
     return least;
 }
 
-enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
-                                   struct error *error)
+enum status model_memory_find_host(struct operator_channel *channel, const struct proto_view_model *model,
+                                   uint64_t *mib, struct error *error)
 {
     enum { TIMEOUT_MS = 10000 };
     const struct proto_fleet *state;
     const struct proto_nodes *reports;
     enum status status = operator_fleet(channel, false, TIMEOUT_MS, &state, error);
-    model->kv_host_mib = status == STATUS_OK ? host_bytes_in(state, model) >> 20 : 0;
+    *mib = status == STATUS_OK ? host_bytes_in(state, model) >> 20 : 0;
     if (status == STATUS_OK && settings_tier_is_in_shm(model)) {
         status = OPERATOR_ASK(channel, NULL, TIMEOUT_MS, &reports, error);
         const uint64_t shm_mib = status == STATUS_OK ? shm_bytes_in(reports, model) >> 20 : 0;
-        model->kv_host_mib = shm_mib > 0 ? MIN_OF(model->kv_host_mib, shm_mib) : model->kv_host_mib;
+        *mib = shm_mib > 0 ? MIN_OF(*mib, shm_mib) : *mib;
     }
+    return status;
+}
+
+enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
+                                   struct error *error)
+{
+    const enum status status = model_memory_find_host(channel, model, &model->kv_host_mib, error);
     if (status == STATUS_OK && model->kv_host_mib == 0) {
         return error_set(error, STATUS_NOT_FOUND,
                          "--kv-host-memory auto needs a node that can run the model; give a size");

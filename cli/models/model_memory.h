@@ -8,7 +8,10 @@
 
 /* Of one replica, as cmd_model_put has it; 0: its files are not on this machine, and the nodes will reckon it. */
 uint64_t model_memory_bytes(const struct proto_fleet *state, const struct proto_view_model *model);
-/* For --kv-host-memory auto: sets kv_host_mib by the nodes that may run the model, and says so. The channel's earlier answers end. */
+/* What --kv-host-memory auto stands for, by the nodes that may run the model; 0: none may. The channel's earlier answers end. */
+MUST_CHECK enum status model_memory_find_host(struct operator_channel *channel, const struct proto_view_model *model,
+                                              uint64_t *mib, struct error *error);
+/* Sets kv_host_mib to that, and says so. */
 MUST_CHECK enum status model_memory_size_host(struct operator_channel *channel, struct proto_view_model *model,
                                               struct error *error);
 

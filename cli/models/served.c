@@ -156,7 +156,7 @@ const struct opts *served_opts(const struct opts *own, size_t leading, bool is_u
     static struct table {
         const struct opts *own;
         struct opts opts;
-        struct opts_entry entries[OWN_ENTRIES_MAX + SETTINGS_MAX + COUNT_OF(plains)];
+        struct opts_entry entries[OWN_ENTRIES_MAX + SETTINGS_MAX + COUNT_OF(plains) + 1];
     } tables[COMMANDS_MAX];
     struct table *table = tables;
     while (table->own != NULL && table->own != own) {
@@ -170,6 +170,7 @@ const struct opts *served_opts(const struct opts *own, size_t leading, bool is_u
     table->opts.sections = own->sections != NULL ? own->sections : sections;
     table->opts.rest = &options->rest;
     options->rest = (struct opts_rest){0};
+    options->keeps_flags = false;
     size_t count = leading;
     for (size_t i = 0; i < settings_count; i++) {
         options->values[i] = (struct served_value){.number = -1, .choice = -1};
@@ -182,6 +183,13 @@ const struct opts *served_opts(const struct opts *own, size_t leading, bool is_u
                     .offset = (size_t)((const char *)&options->values[i].number - (const char *)into),
                     .max = (double)settings[i].most,
                     .value = settings[i].value};
+            }
+            if (strcmp(settings[i].flag, "engine-arg") == 0) {
+                table->entries[count++] =
+                    (struct opts_entry){.name = "keep-flags",
+                                        .kind = OPTS_FLAG,
+                                        .offset = (size_t)((const char *)&options->keeps_flags - (const char *)into),
+                                        .help = "Keep the server's other flags, and change only those after --"};
             }
         }
     }
@@ -460,6 +468,7 @@ static enum status take_server_flags(const struct served_options *options, const
         const bool shares_flag = i > 0 && settings[i].flag == NULL && setting_continues_group(i);
         flags->is_explicit[i] = shares_flag ? flags->is_explicit[i - 1] : is_given(&options->values[i]);
     }
+    flags->keeps_others = options->keeps_flags;
     record->engine_args_count = has_arguments ? record->engine_args_count : 0;
     return server_flags_translate(flags, before, record, error);
 }

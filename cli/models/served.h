@@ -31,6 +31,7 @@ struct served_value {
 struct served_options {
     struct served_value values[SETTINGS_MAX]; /* by row */
     struct opts_rest rest;                    /* the server's flags, after `--` */
+    bool keeps_flags;                         /* the stored ones stay, unless one of those has the same name */
 };
 
 /* Room for a record's lists; it must outlive the record. */

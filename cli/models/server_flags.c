@@ -592,6 +592,27 @@ static enum status take(struct translation *it, const struct proto_view_model *b
     return fates[flag->row->fate].take(it, flag);
 }
 
+/* --no-x and --x are one flag. */
+static const char *positive_name(const struct flags_flag *flag)
+{
+    return flag->name + (strncmp(flag->name, "--no-", strlen("--no-")) == 0 ? strlen("--no") : strlen("-"));
+}
+
+static void keep_others(struct translation *it, const struct proto_view_model *before)
+{
+    struct flags_flag stored;
+    struct flags_flag given;
+    for (size_t at = 0; flags_next(it->kind, before->engine_args, before->engine_args_count, &at, &stored);) {
+        bool is_given = false;
+        for (size_t i = 0; !is_given && flags_next(it->kind, it->words.items, it->words.count, &i, &given);) {
+            is_given = strcmp(positive_name(&stored), positive_name(&given)) == 0;
+        }
+        for (size_t i = 0; !is_given && i < stored.words_count; i++) {
+            add_argument(it, stored.words[i].name);
+        }
+    }
+}
+
 enum status server_flags_translate(struct server_flags *flags, const struct proto_view_model *before,
                                    struct proto_view_model *model, struct error *error)
 {
@@ -610,6 +631,9 @@ enum status server_flags_translate(struct server_flags *flags, const struct prot
     enum status status = gather_words(&it);
     model->engine_args = flags->arguments;
     model->engine_args_count = 0;
+    if (flags->keeps_others) {
+        keep_others(&it, before);
+    }
     for (size_t at = 0; status == STATUS_OK && flags_next(it.kind, it.words.items, it.words.count, &at, &flag);) {
         status = take(&it, before, &flag);
     }

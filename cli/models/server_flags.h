@@ -10,9 +10,10 @@
 
 enum { SERVER_FLAGS_TEXTS_BYTES = 80 << 10, SERVER_FLAGS_REPORT_BYTES = 16 << 10 };
 
-/* The caller fills the first two members and zeroes the rest. The model points into it afterwards. */
+/* The caller fills the first three members and zeroes the rest. The model points into it afterwards. */
 struct server_flags {
     struct opts_rest rest;          /* after `--` */
+    bool keeps_others;              /* the stored flags stay, but for those that are given again */
     bool is_explicit[SETTINGS_MAX]; /* by row: the same command or file gives that setting, which then wins */
     bool is_set[SETTINGS_MAX];      /* by a flag. The chat template may be a file's path */
     bool is_news;                   /* the report is worth printing */

@@ -466,10 +466,10 @@ static void judge_canary(struct judge *judge, uint32_t share)
     } else {
         SAY(judge->result.detail,
             "%" PRIu64 " requests on the new version, %" PRIu64 " on the old one; no signal is worse",
-            test->requests[SIDE_CANDIDATE], test->requests[SIDE_OTHERS]);
+            sequential_requests(test, SIDE_CANDIDATE), sequential_requests(test, SIDE_OTHERS));
     }
     if (finding.result != SEQUENTIAL_GOOD) {
-        lack_requests(judge, test->requests[SIDE_CANDIDATE] + test->requests[SIDE_OTHERS],
+        lack_requests(judge, sequential_requests(test, SIDE_CANDIDATE) + sequential_requests(test, SIDE_OTHERS),
                       MAX_OF(sequential_missing(test, ppm_of(share)), (uint64_t)1),
                       sequential_missing(&(struct sequential_test){0}, ppm_of(share)));
     } else if (judge->control->time_s < ends_s) {
@@ -492,11 +492,18 @@ static void describe_cost(struct fsm_result *result, const struct control_speed 
     const uint64_t *tokens = speed->cache_tokens;
     SAY(result->detail, "%s", result->detail[0] != '\0' ? "; " : "");
     if (finding->cost > 0) {
-        SAY(result->detail, "the same work takes %.2f times the old version's %s time (%.2f to %.2f)", finding->cost,
-            speed->has_gpus ? "GPU" : "compute", finding->low, finding->high);
+        SAY(result->detail, "%s takes %.2f times the old version's %s time (%.2f to %.2f)",
+            speed->has_requests ? "a request" : "a token", finding->cost, speed->has_gpus ? "GPU" : "compute",
+            finding->low, finding->high);
     } else {
         SAY(result->detail, "its cost is not known: %s",
             speed->obstacle != NULL ? speed->obstacle : "too little work so far");
+    }
+    if (finding->cost > 0 && speed->has_requests) {
+        SAY(result->detail, ": it computes %.2f times the prompt tokens, and writes %.2f times the output, ",
+            finding->computed, finding->written);
+        SAY(result->detail, finding->token > 0 ? "at %.2f times the cost of a token" : "at an unknown cost of a token",
+            finding->token);
     }
     const double caches = tokens[SIDE_OTHERS] > 0 ? (double)tokens[SIDE_CANDIDATE] / (double)tokens[SIDE_OTHERS] : 0;
     if (caches > 0 && (caches < 0.9 || caches > 1.1)) {

@@ -109,7 +109,10 @@ struct control_speed control_speeds_compare(const struct control *control, const
     } else if (specs[SIDE_CANDIDATE] != NULL && !draft_alike(specs[SIDE_CANDIDATE], specs[SIDE_OTHERS])) {
         speed.obstacle = "the versions differ in --draft or --speculation";
     } else if (specs[SIDE_CANDIDATE] != NULL) {
-        speed.finding = speed_test_find(sums, gpus[SIDE_CANDIDATE] / gpus[SIDE_OTHERS]);
+        const struct speed_tokens *tokens = signals_tokens(&control->signals, specs[SIDE_OTHERS]->name, rollout->trial);
+        speed.has_requests = rollout_step(&rollout->state)->phase == ROLLOUT_CANARY;
+        speed.finding =
+            speed_test_find(sums, speed.has_requests ? tokens : NULL, gpus[SIDE_CANDIDATE] / gpus[SIDE_OTHERS]);
     }
     return speed;
 }

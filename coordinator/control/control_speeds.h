@@ -10,6 +10,7 @@
 struct control_speed {
     struct speed_finding finding;
     const char *obstacle;              /* why more traffic would not tell; NULL: it may */
+    bool has_requests;                 /* it is of the same requests, as in a canary; otherwise of the same tokens */
     bool has_gpus;                     /* the new version does */
     uint64_t cache_tokens[SIDE_COUNT]; /* for each GPU; 0: not known */
 };

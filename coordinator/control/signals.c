@@ -26,6 +26,7 @@ struct comparison {
     struct heard head;
     uint64_t serial, begun_us;
     struct sequential_test test;
+    struct speed_tokens tokens[SIDE_COUNT];
 };
 
 void signals_free(struct signals *signals)
@@ -80,6 +81,21 @@ static uint64_t count_once(struct signals *signals, const struct comparison *com
     return 1;
 }
 
+/* A chat that has just changed sides computes its whole prompt once, which says nothing about the version. So on both sides, the tokens
+ * of a chat that began earlier count only from its second report on. */
+static void count_requests(struct signals *signals, struct comparison *comparison, const struct proto_signals_row *row,
+                           enum sequential_side side)
+{
+    const uint64_t once = count_once(signals, comparison, row, SIGNAL_COUNT);
+    const bool has_moved = row->is_continued && once > 0;
+    sequential_count_requests(&comparison->test, side, once);
+    comparison->test.more_requests[side] += row->count - MIN_OF(once, row->count);
+    if (!has_moved && row->computed_tokens + row->written_tokens > 0) {
+        speed_tokens_add(&comparison->tokens[side], row->chat != 0 ? row->chat >> 1 : signals->rows++, row->count,
+                         row->computed_tokens, row->written_tokens);
+    }
+}
+
 static void take_row(struct signals *signals, const struct proto_signals_row *row, uint64_t now_us)
 {
     char name[FSM_NAME_MAX + 1];
@@ -91,13 +107,15 @@ static void take_row(struct signals *signals, const struct proto_signals_row *ro
         comparison->begun_us = now_us;
     }
     const enum sequential_side side = row->is_candidate ? SIDE_CANDIDATE : SIDE_OTHERS;
-    if (row->signals != 1U << SIGNAL_FEEDBACK) { /* that comes after its request was counted */
-        sequential_count_requests(&comparison->test, side, count_once(signals, comparison, row, SIGNAL_COUNT));
+    const bool is_request = row->signals != 1U << SIGNAL_FEEDBACK; /* that comes after its request was counted */
+    if (is_request) {
+        count_requests(signals, comparison, row, side);
     }
     for (enum quality_signal signal = 0; signal < SIGNAL_COUNT; signal++) {
         if ((row->signals >> signal & 1) != 0) {
-            sequential_count_events(&comparison->test, side, (uint32_t)row->share_ppm, signal,
-                                    count_once(signals, comparison, row, signal));
+            const uint64_t once = count_once(signals, comparison, row, signal);
+            sequential_count_events(&comparison->test, side, (uint32_t)row->share_ppm, signal, once);
+            comparison->test.more_events[signal][side] += is_request ? row->count - MIN_OF(once, row->count) : 0;
         }
     }
 }
@@ -114,14 +132,25 @@ void signals_take(struct signals *signals, const struct proto_signals_report *re
     sender->number = MAX_OF(sender->number, report->number);
 }
 
-const struct sequential_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
-                                           uint64_t trial)
+static const struct comparison *find(const struct signals *signals, struct bytes model, struct bytes alias,
+                                     uint64_t trial)
 {
-    static const struct sequential_test empty;
+    static const struct comparison empty;
     char name[FSM_NAME_MAX + 1];
     name_comparison(model, alias, trial, name);
     const struct comparison *comparison = fsm_table_find(&signals->comparisons, name);
-    return comparison != NULL ? &comparison->test : &empty;
+    return comparison != NULL ? comparison : &empty;
+}
+
+const struct sequential_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
+                                           uint64_t trial)
+{
+    return &find(signals, model, alias, trial)->test;
+}
+
+const struct speed_tokens *signals_tokens(const struct signals *signals, struct bytes model, uint64_t trial)
+{
+    return find(signals, model, (struct bytes){0}, trial)->tokens;
 }
 
 void signals_restart(struct signals *signals, struct bytes model, struct bytes alias, uint64_t trial,

@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "coordinator/state/fsm.h"
-#include "sched/release/sequential_test.h"
+#include "sched/release/speed_test.h"
 
 enum {
     SIGNALS_COMPARISONS_MAX = 8192, /* one more replaces the one that was heard of longest ago, */
@@ -26,6 +26,7 @@ struct signals {
     struct fsm_table comparisons, senders;
     uint64_t *seen; /* [SIGNALS_SEEN]; NULL: none so far */
     uint64_t begun; /* comparisons */
+    uint64_t rows;  /* that were of no chat */
 };
 
 void signals_free(struct signals *signals); /* and it is as at first */
@@ -34,6 +35,8 @@ void signals_take(struct signals *signals, const struct proto_signals_report *re
 /* The test of a comparison, as signals_row names it; an empty one if nothing was reported. Valid until the next change. */
 const struct sequential_test *signals_test(const struct signals *signals, struct bytes model, struct bytes alias,
                                            uint64_t trial);
+/* The tokens of a canary's requests, for each side. */
+const struct speed_tokens *signals_tokens(const struct signals *signals, struct bytes model, uint64_t trial);
 /* Starts that test again, if it began before `before_us`. */
 void signals_restart(struct signals *signals, struct bytes model, struct bytes alias, uint64_t trial,
                      uint64_t before_us);

@@ -134,6 +134,7 @@ enum gate_verdict prepare_gate_model(struct router *router, struct request *requ
         openai_missing(error, "model");
         return GATE_REFUSE;
     }
+    signals_name_chat(router, request);
     const struct proto_view_model *entry = choose_model(router, caller.key, request, &model);
     if (entry == NULL) {
         return refuse_model(model, error);

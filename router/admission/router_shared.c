@@ -47,14 +47,6 @@ void shared_close(struct router *router)
 
 /* ---- what may be shared */
 
-static bool has_one_answer(const struct stream *stream)
-{
-    const struct openai_request *asked = &stream->request->asked;
-    const bool has_scores = asked->scores > 0 || asked->best_of > asked->n;
-    return asked->kind == OPENAI_EMBEDDING || (!asked->only_scores && !has_scores && asked->thinking_budget == 0 &&
-                                               (asked->sampling.temperature == 0 || asked->sampling.has_seed));
-}
-
 /* False: the question is too long to be one. */
 static bool write_key(const struct stream *stream, uint8_t out[STREAM_SHARED_KEY_BYTES])
 {
@@ -136,7 +128,7 @@ void shared_begin(struct router *router, struct request *request)
         struct stream *stream = request->streams[i];
         tokens += stream_weight(stream);
         stream->shared.is_on = request->path->is_cacheable && tokens <= KEYED_TOKENS_MAX &&
-                               !request->shared.wants_no_copy && has_one_answer(stream) &&
+                               !request->shared.wants_no_copy && stream_has_one_answer(stream) &&
                                write_key(stream, stream->shared.key);
         const bool takes = stream->shared.is_on && shared_takes_others(request);
         const bool is_kept = takes && shared_find_answer(router, stream) != NULL;

@@ -16,7 +16,6 @@
 #include "router/selection/router_regions.h"
 #include "router/selection/router_traffic.h"
 #include "router/selection/router_versions.h"
-#include "text/chat/message.h"
 
 enum { BYTES_PER_TOKEN = 4 };
 
@@ -314,32 +313,14 @@ bool targets_end_overflow(struct router *router, struct request *request)
     return returns;
 }
 
-/* All turns of a conversation have the same texts before the first answer. */
-static uint64_t name_conversation(const struct request *request, bool *is_continued)
-{
-    const struct json *messages = json_get(request->asked.context, "messages");
-    uint64_t name = crypto_mark(request->keys.tenant_secret, bytes_of_text(request->model));
-    size_t at = 0;
-    for (; at < json_count(messages) && !message_is(json_at(messages, at), "assistant"); at++) {
-        const struct json *content = json_get(json_at(messages, at), "content");
-        for (size_t i = 0; i < MAX_OF(json_count(content), (size_t)1); i++) {
-            const struct bytes text =
-                json_string(json_count(content) > 0 ? json_get(json_at(content, i), "text") : content);
-            name = hash_xx64(text.data, text.length, name);
-        }
-    }
-    *is_continued = at < json_count(messages);
-    return name;
-}
-
 static void overflow(struct router *router, struct request *request, const struct proto_view_model *entry,
                      double target_s)
 {
     struct router_model *own = router_model(router, request->host);
     const struct router_model *provider = map_get(&router->models_by_name, entry->name);
     const bool is_awake = view_model(&router->view, bytes_of_text(request->host))->rest == PROTO_REST_AWAKE;
-    bool is_continued;
-    const uint64_t conversation = name_conversation(request, &is_continued);
+    const bool is_continued = request->signals.is_continued;
+    const uint64_t conversation = hash_xx64(request->model, strlen(request->model), request->signals.beginning);
     struct overflowed *slot = overflowed_slot(router, conversation);
     const bool is_cached_there = is_continued && slot->conversation == conversation && router->now_us < slot->until_us;
     const double limit_s = (is_continued ? 1 : overflow_shares[request->class]) * target_s;

@@ -3,7 +3,7 @@
 
 #include "router/openai/openai_tier.h"
 
-enum { NOTABLE_US = 1000000 };
+enum { NOTABLE_US = 1000000, GROUP_TOKENS = 16 };
 
 static void open_tier(const struct router *router, struct router_model *model, enum fair_class tier)
 {
@@ -92,13 +92,20 @@ uint64_t waits_so_far_us(const struct router *router, const struct request *requ
     return is_waiting(request) ? router->now_us - request->arrived_us : request->story.wait_us;
 }
 
-/* No server says which streams it has preempted. Such a stream gets nothing, while its replica has a queue and makes steps. */
+/* No server says which streams it has preempted. Such a stream gets nothing, while its replica has a queue and makes steps. One whose
+ * client does not stream may get a group of tokens for so many steps. */
 void waits_find_preempted(const struct router *router)
 {
     LIST_FOR_EACH (node, &router->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, node);
         const struct replica *replica = stream->state == STREAM_STREAMING ? stream->replica : NULL;
-        if (replica != NULL && has_queue(replica) && replica->step_us > stream->heard_us + 2ULL * NOTABLE_US) {
+        if (replica == NULL || !has_queue(replica)) {
+            continue;
+        }
+        const uint64_t token_us = (stream->heard_us - MIN_OF(stream->request->access.first_us, stream->heard_us)) /
+                                  MAX_OF(stream_new_tokens(stream), 1U);
+        const uint64_t group_us = stream->request->asked.stream ? 0 : GROUP_TOKENS * token_us;
+        if (replica->step_us > stream->heard_us + group_us + 2ULL * NOTABLE_US) {
             story_explain_gap(stream, "preempted");
         }
     }

@@ -61,7 +61,9 @@ void request_rewind(struct request *request)
     request->purchase = (struct request_purchase){0};
     request->asked.passed.relayed_as = (struct bytes){0};
     request->adapter = (struct request_adapter){0};
-    request->signals = (struct request_signals){.alias = request->signals.alias};
+    const struct request_signals named = request->signals;
+    request->signals = (struct request_signals){
+        .is_continued = named.is_continued, .beginning = named.beginning, .chat = named.chat, .alias = named.alias};
     request->watch = (struct request_watch){0};
     request->events.is_on = false; /* they derive from its ID, which follows its model and version */
     request->asked.sampling = request->admission.sampling;

@@ -615,6 +615,14 @@ bool stream_can(const struct stream *stream, unsigned abilities)
     return (stream->abilities & abilities) != 0;
 }
 
+bool stream_has_one_answer(const struct stream *stream)
+{
+    const struct openai_request *asked = &stream->request->asked;
+    const bool has_scores = asked->scores > 0 || asked->best_of > asked->n;
+    return asked->kind == OPENAI_EMBEDDING || (!asked->only_scores && !has_scores && asked->thinking_budget == 0 &&
+                                               (asked->sampling.temperature == 0 || asked->sampling.has_seed));
+}
+
 bool stream_is_suspect(const struct stream *stream)
 {
     const struct request_failover *failover = &stream->request->failover;

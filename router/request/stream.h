@@ -226,6 +226,8 @@ bool stream_can(const struct stream *stream, unsigned abilities); /* any of them
 /* Whether failover_decide lets it go on elsewhere. */
 bool stream_may_leave(const struct stream *stream, enum failover_cause cause);
 bool stream_is_suspect(const struct stream *stream);
+/* Asked again, it would get the same answer, which the response cache could keep. */
+bool stream_has_one_answer(const struct stream *stream);
 /* Nothing happens to it any more: it ended, or the request did. */
 bool stream_is_over(const struct stream *stream);
 /* By its own ids the stream is over already, though nobody said so (the engine died in between). NULL: it is not. */

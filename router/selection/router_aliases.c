@@ -105,9 +105,8 @@ const struct proto_view_model *aliases_draw(const struct router *router, const s
     if (parts.count == 0) {
         return NULL;
     }
-    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     struct rng rng;
-    rng_init(&rng, together.length > 0 ? crypto_mark(request->keys.tenant_secret, together) : request->seed);
+    rng_init(&rng, request->signals.chat != 0 ? request->signals.chat : request->seed);
     size_t i = 0;
     for (uint64_t drawn = rng_below(&rng, parts.weights); i + 1 < parts.count && drawn >= parts.list[i].weight; i++) {
         drawn -= parts.list[i].weight;

@@ -13,6 +13,7 @@
 #include "router/selection/router_aliases.h"
 #include "router/selection/router_versions.h"
 #include "sched/release/sequential_test.h"
+#include "text/chat/message.h"
 
 enum {
     VERSIONS_MAX = 4 * CAPACITY_MODELS, /* those of a view, and as many that are gone */
@@ -165,7 +166,8 @@ struct comparisons {
 
 static uint64_t hash_row(const struct proto_signals_row *row, uint64_t seed)
 {
-    const uint64_t numbers[] = {row->trial, row->share_ppm, row->is_candidate, row->chat, row->signals};
+    const uint64_t numbers[] = {row->trial, row->share_ppm, row->is_candidate,
+                                row->chat,  row->signals,   row->is_continued};
     return hash_xx64(numbers, sizeof(numbers), version_key(row->alias, version_key(row->model, seed)));
 }
 
@@ -209,7 +211,8 @@ static struct bytes copy_name(char to[97], struct bytes name)
     return bytes_of_text(to);
 }
 
-static void report(struct router *router, const struct comparisons *comparisons, uint64_t chat, unsigned signals)
+/* `end` has the chat, the signals and the tokens. */
+static void report(struct router *router, const struct comparisons *comparisons, const struct proto_signals_row *end)
 {
     struct map *rows = &router->signals.rows;
     if (rows->count + comparisons->count > ROWS_MAX) {
@@ -217,8 +220,9 @@ static void report(struct router *router, const struct comparisons *comparisons,
     }
     for (size_t i = 0; i < comparisons->count; i++) {
         struct proto_signals_row told = comparisons->rows[i];
-        told.chat = chat;
-        told.signals = signals;
+        told.chat = end->chat;
+        told.signals = end->signals;
+        told.is_continued = end->is_continued;
         const uint64_t key = hash_row(&told, 0);
         struct row *row = map_get_u64(rows, key);
         if (row == NULL) {
@@ -229,6 +233,8 @@ static void report(struct router *router, const struct comparisons *comparisons,
             CHECK(map_put_u64(rows, key, row) == STATUS_OK);
         }
         row->told.count += row->told.count < UINT32_MAX;
+        row->told.computed_tokens += end->computed_tokens;
+        row->told.written_tokens += end->written_tokens;
     }
 }
 
@@ -324,6 +330,39 @@ static uint64_t chat_of(const uint8_t *secret, uint32_t unit)
 
 /* ---- requests */
 
+/* All turns of a conversation have the same texts before the first answer. 0: the request has no messages. */
+static uint64_t name_beginning(const struct request *request, bool *is_continued)
+{
+    const struct json *messages = json_get(request->asked.context, "messages");
+    uint64_t name = crypto_mark(request->keys.tenant_secret, BYTES_LITERAL("conversation"));
+    size_t at = 0;
+    for (; at < json_count(messages) && !message_is(json_at(messages, at), "assistant"); at++) {
+        const struct json *content = json_get(json_at(messages, at), "content");
+        for (size_t i = 0; i < MAX_OF(json_count(content), (size_t)1); i++) {
+            const struct bytes text =
+                json_string(json_count(content) > 0 ? json_get(json_at(content, i), "text") : content);
+            name = hash_xx64(text.data, text.length, name);
+        }
+    }
+    *is_continued = at < json_count(messages);
+    return at > 0 ? name : 0;
+}
+
+/* A question that is asked again and again begins no conversation. Otherwise all of its requests would go to one version. */
+void signals_name_chat(struct router *router, struct request *request)
+{
+    struct request_signals *named = &request->signals;
+    const struct bytes key = json_string(json_get(request->asked.root, "prompt_cache_key"));
+    named->chat = named->beginning = name_beginning(request, &named->is_continued);
+    if (key.length > 0) {
+        named->chat = crypto_mark(request->keys.tenant_secret, key);
+    } else if (!named->is_continued) {
+        uint32_t *last = &router->signals.beginnings[named->beginning % COUNT_OF(router->signals.beginnings)];
+        named->chat = *last == named->beginning >> 32 ? 0 : named->beginning;
+        *last = (uint32_t)(named->beginning >> 32);
+    }
+}
+
 static void write_id(struct request *request, uint64_t first_half)
 {
     (void)format_into(request->answer_id + strlen(request->answer_id) - ID_DIGITS, ID_DIGITS + 1,
@@ -342,11 +381,10 @@ void signals_begin(struct router *router, struct request *request, const struct 
         return;
     }
     struct comparisons comparisons;
-    const struct bytes chat = json_string(json_get(request->asked.root, "prompt_cache_key"));
     counts->is_used = drawn->has_version = true;
     drawn->shares = find_comparisons(router, key, request->model, drawn, &comparisons);
-    drawn->has_chat = comparisons.count > 0 && chat.length > 0;
-    drawn->unit = (uint32_t)(drawn->has_chat ? crypto_mark(request->keys.tenant_secret, chat) : halves[1]);
+    drawn->has_chat = comparisons.count > 0 && drawn->chat != 0;
+    drawn->unit = (uint32_t)(drawn->has_chat ? drawn->chat : halves[1]);
     write_id(request, (halves[0] << ALIAS_BITS | drawn->alias) << SHARES_BITS | drawn->shares);
     if (request->batch_charge != NULL) {
         signals_exclude(request);
@@ -401,7 +439,15 @@ void signals_end(struct router *router, struct request *request, const struct op
     if (find_comparisons(router, has_key ? caller.key : NULL, request->model, drawn, &comparisons) != drawn->shares) {
         comparisons.count = drawn->canary.trial != 0; /* the request itself knows that share */
     }
-    report(router, &comparisons, drawn->has_chat ? chat_of(request->keys.tenant_secret, drawn->unit) : 0, signals);
+    struct proto_signals_row end = {.chat = drawn->has_chat ? chat_of(request->keys.tenant_secret, drawn->unit) : 0,
+                                    .signals = signals,
+                                    .is_continued = drawn->is_continued};
+    for (size_t i = 0; error == NULL && i < request->streams_count; i++) {
+        const struct stream *stream = request->streams[i];
+        end.computed_tokens += stream_input_tokens(stream) - MIN_OF(stream->cached_tokens, stream_input_tokens(stream));
+        end.written_tokens += stream_new_tokens(stream);
+    }
+    report(router, &comparisons, &end);
 }
 
 /* ---- feedback */
@@ -458,7 +504,8 @@ static bool take_feedback(struct router *router, const struct view_caller *calle
         count_signals(counts, 1U << SIGNAL_FEEDBACK);
         drawn.canary = versions_canary(router, counts->model, counts->version);
         if (find_comparisons(router, caller->key, counts->model, &drawn, &comparisons) == drawn.shares) {
-            report(router, &comparisons, chat_of(secret, drawn.unit), 1U << SIGNAL_FEEDBACK);
+            report(router, &comparisons,
+                   &(struct proto_signals_row){.chat = chat_of(secret, drawn.unit), .signals = 1U << SIGNAL_FEEDBACK});
         }
     }
     return true;

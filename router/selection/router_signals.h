@@ -23,6 +23,8 @@ void signals_tick(struct router *router);
 void signals_taken(struct router *router, const struct proto_signals_taken *taken);
 void signals_print(const struct router *router, struct buf *out); /* in Prometheus' text format */
 
+/* Before anything is drawn for the request: finds the chat that it belongs to, by its prompt_cache_key or else by its beginning. */
+void signals_name_chat(struct router *router, struct request *request);
 /* The request has its version: marks its answer's id. */
 void signals_begin(struct router *router, struct request *request, const struct proto_view_key *key);
 /* It is not evidence in any comparison: a batch's line, or a copy of another request's answer. Before its id is sent. */

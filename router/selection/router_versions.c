@@ -144,12 +144,11 @@ void versions_give(struct request *request, const struct proto_view_model *versi
     }
 }
 
-/* Requests with the same prompt_cache_key draw alike. */
+/* The turns of a chat draw alike. */
 static uint64_t draw_below(const struct request *request, uint64_t salt, uint64_t end)
 {
-    const struct bytes together = json_string(json_get(request->asked.root, "prompt_cache_key"));
     struct rng rng;
-    rng_init(&rng, ~(together.length > 0 ? crypto_mark(request->keys.tenant_secret, together) : request->seed) ^ salt);
+    rng_init(&rng, ~(request->signals.chat != 0 ? request->signals.chat : request->seed) ^ salt);
     return rng_below(&rng, end);
 }
 
@@ -171,6 +170,14 @@ static const struct proto_view_model *draw_canary(const struct router *router, c
     return version;
 }
 
+/* Not all nodes may have the files of a version on trial. */
+static const struct proto_view_model *proven(const struct router *router, const struct proto_view_model *version)
+{
+    const struct proto_view_model *old =
+        version->on_trial ? versions_find(router, version->name, version->fallback) : NULL;
+    return old != NULL ? old : version;
+}
+
 static const struct proto_view_model *draw(const struct router *router, const struct request *request,
                                            const struct proto_view_model *current)
 {
@@ -180,10 +187,13 @@ static const struct proto_view_model *draw(const struct router *router, const st
     for (size_t i = 0; i < view->formers_count; i++) {
         formers += part_of(router, request->host, &view->formers[i], within);
     }
-    if (formers == 0) {
-        return current;
+    if (formers == 0) { /* its links may be down for a moment, and a trial without its files won't serve */
+        const struct router_model *words = router_words(router, request->host, current->weights);
+        return words != NULL && words->texts.state == WORDS_FAILED ? proven(router, current) : current;
     }
-    uint64_t drawn = draw_below(request, 0, formers + part_of(router, request->host, current, within));
+    /* As in a canary, so a chat that has reached the new version stays there. */
+    const size_t all = formers + part_of(router, request->host, current, within);
+    uint64_t drawn = (999 - draw_below(request, current->version, 1000)) * all / 1000;
     for (size_t i = 0; i < view->formers_count; i++) {
         const size_t part = part_of(router, request->host, &view->formers[i], within);
         if (drawn < part) {
@@ -192,14 +202,6 @@ static const struct proto_view_model *draw(const struct router *router, const st
         drawn -= part;
     }
     return current;
-}
-
-/* Not all nodes may have the files of a version on trial. */
-static const struct proto_view_model *proven(const struct router *router, const struct proto_view_model *adapter)
-{
-    const struct proto_view_model *old =
-        adapter->on_trial ? versions_find(router, adapter->name, adapter->fallback) : NULL;
-    return old != NULL ? old : adapter;
 }
 
 /* A rollout may begin before the last change has reached every region. `host` itself, unless only an earlier version serves. */

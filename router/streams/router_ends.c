@@ -177,7 +177,7 @@ static void end(struct router *router, struct request *request, unsigned http_st
         overload_end(router, request, http_status);
         traffic_end(router, request, http_status);
         recent_request(router, request, http_status, error);
-        shapes_add(&router->shapes, request, router->now_us);
+        shapes_add(&router->shapes, request, &router->view, http_status == 499, router->now_us);
     }
     access_tell_request(request, http_status, router->now_us);
     tell_spans(router, request, http_status);

@@ -80,8 +80,8 @@ static double log_odds_of_rare(double events, double requests)
 /* How much log-odds each of the two ways to GOOD still lacks. */
 static double rare_lacks(const struct sequential_test *test, size_t signal)
 {
-    return log(GOOD_ODDS) -
-           log_odds_of_rare((double)test->events[signal][SIDE_CANDIDATE], (double)test->requests[SIDE_CANDIDATE]);
+    const uint64_t events = test->events[signal][SIDE_CANDIDATE] + test->more_events[signal][SIDE_CANDIDATE];
+    return log(GOOD_ODDS) - log_odds_of_rare((double)events, (double)sequential_requests(test, SIDE_CANDIDATE));
 }
 
 static double equal_lacks(const struct sequential_test *test, size_t signal)

@@ -14,7 +14,8 @@
  *           of that with the share of the requests that were counted in place of s, in case one side has shed some
  *   GOOD    for every signal L(2) ≤ 1/40, or the candidate's rate is shown to be under 1 %; 408 clean requests do that
  *
- * Requests must be drawn independently. The turns of a chat are not, so the caller counts a chat once for each signal. Pure. */
+ * Requests must be drawn independently. The turns of a chat are not, so the caller counts a chat once for each signal. Only
+ * the candidate's own rate is of all turns, so that a few agents can pass a step. Pure. */
 #ifndef SHOAL_SCHED_RELEASE_SEQUENTIAL_TEST_H
 #define SHOAL_SCHED_RELEASE_SEQUENTIAL_TEST_H
 
@@ -45,6 +46,9 @@ struct sequential_test {
     uint64_t requests[SIDE_COUNT];
     uint64_t events[SIGNAL_COUNT][SIDE_COUNT];
     double log_ratios[SIGNAL_COUNT][SEQUENTIAL_RATIOS]; /* log L(r) */
+    /* What the counts above leave out, since its chat has been counted: */
+    uint64_t more_requests[SIDE_COUNT];
+    uint64_t more_events[SIGNAL_COUNT][SIDE_COUNT];
 };
 
 /* What a result rests on. */
@@ -58,6 +62,12 @@ void sequential_count_requests(struct sequential_test *test, enum sequential_sid
 /* Bad events of requests that had the chance `share_ppm` of going to the candidate. */
 void sequential_count_events(struct sequential_test *test, enum sequential_side side, uint32_t share_ppm,
                              enum quality_signal signal, uint64_t count);
+
+/* With all turns of its chats. */
+static inline uint64_t sequential_requests(const struct sequential_test *test, enum sequential_side side)
+{
+    return test->requests[side] + test->more_requests[side];
+}
 
 struct sequential_finding sequential_judge(const struct sequential_test *test);
 /* About how many more requests, of both sides together, a result of GOOD needs at this share if the sides are equal. 0: none. */

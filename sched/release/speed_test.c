@@ -4,16 +4,21 @@
 #include <math.h>
 #include <string.h>
 
-#define WARM_UP_S      5.0 /* of a replica's first work, which has pauses for compilations */
-#define BLOCK_S        1.0
-#define MEMORY_BLOCKS  120.0
-#define LEAST_BLOCKS   20.0
-#define SETTLED_BLOCKS 70.0
-#define NOISE_LEAST    0.02 /* of a block's time */
-#define RIDGE          1e-9
-#define SIGMAS         3.0
-#define HOSTS_DIFFER   0.05
-#define ERROR_MOST     0.15
+#define WARM_UP_S        5.0 /* of a replica's first work, which has pauses for compilations */
+#define BLOCK_S          1.0
+#define MEMORY_BLOCKS    120.0
+#define LEAST_BLOCKS     20.0
+#define SETTLED_BLOCKS   70.0
+#define NOISE_LEAST      0.02 /* of a block's time */
+#define RIDGE            1e-9
+#define SIGMAS           3.0
+#define HOSTS_DIFFER     0.05
+#define ERROR_MOST       0.15
+#define LEAST_REQUESTS   50.0 /* on each side */
+#define SETTLED_REQUESTS 400.0
+#define UNKNOWN_CHEAPER  1.5 /* the bounds of a token's cost that the work does not tell */
+#define UNKNOWN_DEARER   10.0
+#define TOKEN_SIGMAS     2.5
 
 enum { TIME = RATING_TERMS };
 
@@ -121,7 +126,7 @@ static struct estimate reprice(const struct speed_sums *doer, const struct speed
                     : (struct estimate){0, INFINITY};
 }
 
-struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], double gpus)
+static struct speed_finding compare_speeds(const struct speed_sums sums[SIDE_COUNT], double gpus)
 {
     const double blocks = fmin(sums[SIDE_OTHERS].blocks, sums[SIDE_CANDIDATE].blocks);
     if (blocks < LEAST_BLOCKS) {
@@ -146,7 +151,90 @@ struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], d
     if (count < 1) {
         return (struct speed_finding){0};
     }
-    return (struct speed_finding){gpus * exp(sum / count), gpus * exp(low), gpus * exp(high), blocks >= SETTLED_BLOCKS};
+    const double cost = gpus * exp(sum / count);
+    return (struct speed_finding){cost, gpus * exp(low), gpus * exp(high), blocks >= SETTLED_BLOCKS, cost, 1, 1};
+}
+
+/* ---- the tokens of a request */
+
+void speed_tokens_add(struct speed_tokens *tokens, uint64_t chat, uint64_t requests, uint64_t computed,
+                      uint64_t written)
+{
+    struct speed_group *group = &tokens->groups[chat % SPEED_GROUPS];
+    group->requests += (double)requests;
+    group->computed += (double)computed;
+    group->written += (double)written;
+}
+
+/* Of the old version's time. The price is fitted to both sides, since one with a good cache computes too little to show it. */
+static double share_of_prompts(const struct speed_sums sums[SIDE_COUNT])
+{
+    const double *old = sums[SIDE_OTHERS].totals;
+    struct speed_sums both = sums[SIDE_OTHERS];
+    speed_sums_add(&both, &sums[SIDE_CANDIDATE]);
+    const struct fit fit = fit_of(&both);
+    const double prompts_s = fit.prices_s[RATING_PREFILL_TOKENS] * old[RATING_PREFILL_TOKENS] +
+                             fit.prices_s[RATING_PREFILL_KV] * old[RATING_PREFILL_KV];
+    return old[RATING_DECODE_TOKENS] > 0 ? fmin(fmax(prompts_s / dot(fit.prices_s, old), 0), 1) : 1;
+}
+
+/* It has the tokens of one request, and the number of all. */
+static struct speed_group mean_of(const struct speed_tokens *tokens)
+{
+    struct speed_group all = {0};
+    for (const struct speed_group *it = tokens->groups; it < tokens->groups + SPEED_GROUPS; it++) {
+        all = (struct speed_group){all.requests + it->requests, all.computed + it->computed, all.written + it->written};
+    }
+    const double requests = fmax(all.requests, 1);
+    return (struct speed_group){all.requests, fmax(all.computed / requests, 1), fmax(all.written / requests, 1)};
+}
+
+/* What a request of one side costs at these prices of a token. */
+static struct estimate price_request(const struct speed_tokens *tokens, struct speed_group price)
+{
+    const struct speed_group mean = mean_of(tokens);
+    const double each = price.computed * mean.computed + price.written * mean.written;
+    double squares = 0;
+    double groups = 0;
+    for (const struct speed_group *it = tokens->groups; it < tokens->groups + SPEED_GROUPS; it++) {
+        squares += pow(price.computed * it->computed + price.written * it->written - each * it->requests, 2);
+        groups += it->requests > 0;
+    }
+    /* The divisor makes up for how little a few groups say about their spread. */
+    return (struct estimate){log(each),
+                             groups > 2 ? sqrt(squares * groups / (groups - 2)) / (each * mean.requests) : 1};
+}
+
+struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], const struct speed_tokens *tokens,
+                                     double gpus)
+{
+    struct speed_finding speed = compare_speeds(sums, gpus);
+    if (tokens == NULL || fmin(sums[SIDE_OTHERS].blocks, sums[SIDE_CANDIDATE].blocks) < LEAST_BLOCKS) {
+        return speed;
+    }
+    /* If each side's requests are all alike, and unlike the other's, no price can be told apart. Far more tokens still decide. */
+    if (speed.cost <= 0) {
+        speed = (struct speed_finding){.cost = gpus, .low = gpus / UNKNOWN_CHEAPER, .high = gpus * UNKNOWN_DEARER};
+    }
+    const struct speed_group old = mean_of(&tokens[SIDE_OTHERS]);
+    const struct speed_group new = mean_of(&tokens[SIDE_CANDIDATE]);
+    const double requests = fmin(old.requests, new.requests);
+    if (requests < LEAST_REQUESTS) {
+        return (struct speed_finding){0};
+    }
+    const double prompts = share_of_prompts(sums);
+    const struct speed_group price = {.computed = prompts / old.computed, .written = (1 - prompts) / old.written};
+    const struct estimate before = price_request(&tokens[SIDE_OTHERS], price);
+    const struct estimate after = price_request(&tokens[SIDE_CANDIDATE], price);
+    const double margin = TOKEN_SIGMAS * hypot(before.error, after.error);
+    const double cost = speed.cost * exp(after.log - before.log);
+    return (struct speed_finding){.cost = cost,
+                                  .low = cost / exp(hypot(log(speed.cost / speed.low), margin)),
+                                  .high = cost * exp(hypot(log(speed.high / speed.cost), margin)),
+                                  .is_settled = speed.is_settled && requests >= SETTLED_REQUESTS,
+                                  .token = speed.token,
+                                  .computed = new.computed / old.computed,
+                                  .written = new.written / old.written};
 }
 
 enum sequential_result speed_test_judge(const struct speed_finding *finding, double cost_max)

@@ -1,6 +1,7 @@
-/* sched/release/speed_test: what the same work costs under a new version of a model, relative to the old one.
+/* sched/release/speed_test: what the same requests cost under a new version of a model, relative to the old one. That is what a token
+ * costs, times the tokens that a request needs.
  *
- * Latency can't tell, since a canary has another load. So each replica reports the work that it has done and the time that this took.
+ * Latency can't tell the first, since a canary has another load. So each replica reports the work that it has done and the time that this took.
  * A least-squares fit over blocks of about a second gives each version's price for each term of sched/rating. That makes two ratios:
  *
  *   the new version's time, over that of the same work at the old prices
@@ -8,7 +9,11 @@
  *
  * Prices that were fitted to small batches say little about large ones, and the fit's variance shows that. A ratio counts unless it is
  * far less certain than the other. The interval covers all that count, with three standard errors, and with a margin for the difference
- * between equal hosts. Pure. */
+ * between equal hosts.
+ *
+ * Both versions get the same mix of requests, so the routers' counts tell the second: the prompt tokens that a request computes, and the
+ * tokens that it writes. They weigh as prompts and answers do in the old version's time. A chat's turns are alike, so chats are dealt
+ * into groups, and the error is read from how the groups differ. Pure. */
 #ifndef SHOAL_SCHED_RELEASE_SPEED_TEST_H
 #define SHOAL_SCHED_RELEASE_SPEED_TEST_H
 
@@ -36,13 +41,29 @@ struct speed_watch {
 void speed_watch_see(struct speed_watch *watch, const struct rating_work *work, double seconds);
 void speed_sums_add(struct speed_sums *sum, const struct speed_sums *more);
 
-struct speed_finding {
-    double cost, low, high; /* 0: the work so far does not tell */
-    bool is_settled;        /* more of it would hardly narrow the interval */
+enum { SPEED_GROUPS = 32 };
+
+/* Of one version's requests. Zeroed at first. */
+struct speed_tokens {
+    struct speed_group {
+        double requests, computed, written;
+    } groups[SPEED_GROUPS];
 };
 
-/* `gpus` is the ratio of the GPUs of a new replica to those of an old one. */
-struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], double gpus);
+/* Requests that depend on one another must have the same `chat`. */
+void speed_tokens_add(struct speed_tokens *tokens, uint64_t chat, uint64_t requests, uint64_t computed,
+                      uint64_t written);
+
+struct speed_finding {
+    double cost, low, high;   /* 0: the work so far does not tell */
+    bool is_settled;          /* more of it would hardly narrow the interval */
+    double token;             /* the factors: what a token costs, or 0 if that is not known, */
+    double computed, written; /* and how many a request has */
+};
+
+/* `gpus` is the ratio of the GPUs of a new replica to those of an old one. Without `tokens`, it is the cost of the same tokens. */
+struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], const struct speed_tokens *tokens,
+                                     double gpus);
 /* An interval on one side of the limit decides at once, and otherwise the estimate of a settled finding. But an estimate is never
  * WORSE while its interval includes 1: on hosts whose speed varies, an equal replica with less load can look dearer. */
 enum sequential_result speed_test_judge(const struct speed_finding *finding, double cost_max);

@@ -60,7 +60,7 @@ def test_deploy_takes_a_servers_flags(tmp_path, tiny_model):
 def test_every_command_of_advise_works(tmp_path, tiny_model, kind):
     with running(tmp_path, tiny_model, kind, "--replicas", 1, "--", SLOTS[kind]) as cluster:
         commands = advice_for(cluster)
-        assert len(commands) == 10, commands
+        assert len(commands) == 12, commands
         for command in sorted(commands):
             if "--keep-warm" in command:  # which is advised only for a model that has been woken
                 cluster.shoal("model set", cluster.model_name, "--replicas", "0..1")

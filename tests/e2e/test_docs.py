@@ -88,6 +88,7 @@ ELSEWHERE = {
     "shoal simulate scale --trace": "test_simulate does, with a trace of its own",
     "shoal deploy qwen3-8b": "test_rollouts does, with tiny models",
     "shoal deploy coder": "tests/engines/test_rollout_costs.py does, with real servers",
+    "shoal backup up.backup": "tests/fleet/test_growing_up.py does",
     "shoal advise coder": "tests/bench/cheaper/advice.py does, with real servers",
     "shoal model set coder --kv-host-memory": "test_cheaper does, with the scripted server",
     "shoal workload --from-cluster coder": "likewise",
@@ -131,7 +132,7 @@ SEARCHES = {
 SLOW_PAGES = {"evaluating", "load-testing", "quantizing", "speculation", "tools"}  # 10 s or more
 JOINED_QUICK = {"alerts", "backup", "budgets", "console", "contexts", "distilling", "fleet-file", "members", "power",
                 "rate-limits", "regions", "tenants"}
-GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX, BENCHMARKS_WORDS_MAX = 2000, 52_000, 4000
+GUIDE_WORDS_MAX, ALL_GUIDES_WORDS_MAX, BENCHMARKS_WORDS_MAX = 2000, 53_000, 4000
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 

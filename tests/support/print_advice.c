@@ -22,7 +22,13 @@ int main(int argc, char **argv)
                                      .replicas = 1,
                                      .engine_args = arguments,
                                      .engine_args_count = (size_t)argc - 3};
-    struct advised advised = {.model = &model, .fleet = {.replicas = 1, .pool_tokens = 4096}};
+    struct advised advised = {.model = &model,
+                              .fleet = {.replicas = 1, .pool_tokens = 4096},
+                              .missing = "",
+                              .period_s = 60,
+                              .time.held_s = 60,
+                              .wastes = {PART_IDLE, PART_ANSWERED},
+                              .wastes_count = 2};
     for (int lever = 0; lever < ADVICE_LEVERS; lever++) {
         advised.advice.changes[advised.advice.changes_count++] =
             (struct advice_change){.lever = lever, .value = values[lever], .replicas = 1, .mean_s = 1};

@@ -37,7 +37,7 @@ The script's key slots, which is read at the start, is how many streams it compu
 vLLM has --data-parallel-size ranks (scripted_rank.py), each with its own slots, cache and metrics. With the script's key pool_tokens,
 which is read at the start, a rank evicts and preempts; without it, the cache of 65,536 tokens never runs out. While the key
 endless_prompts is set, only probes get a first token. With the key hybrid, a cache hit must end where an earlier prompt ended.
-No hit is longer than cached_max tokens.
+No hit is longer than cached_max tokens, and with --no-enable-prefix-caching there is none.
 
 With --enable-sleep-mode and VLLM_SERVER_DEV_MODE, vLLM sleeps and wakes, in sleep_s and wake_s. Asleep it is healthy, but requests
 hang; it tells that its cache is gone only with the next request, or with never_clears not at all.
@@ -707,7 +707,7 @@ class Vllm(WithWorker):
         if self.script.get("hybrid"):
             cached = max((BLOCK * count for count, key in enumerate(keys[:cached // BLOCK], 1) if key in self.prompt_ends), default=0)
             self.prompt_ends.update(keys[-1:])
-        return min(cached, self.script.get("cached_max", cached))
+        return 0 if "--no-enable-prefix-caching" in self.flags else min(cached, self.script.get("cached_max", cached))
 
     async def run(self, body, prompt, sampling, choice, adapter=None):
         """The events of either endpoint. `choice` writes a group of ids in its format."""

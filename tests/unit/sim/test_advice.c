@@ -6,10 +6,14 @@
 
 #include <cmocka.h>
 
+#include <math.h>
+
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rng.h"
 #include "sim/advice.h"
+#include "sim/buying.h"
+#include "sim/gpu_time.h"
 
 enum { SECOND_US = 1000000, SPAN_S = 120, DOCUMENTS = 12, DOCUMENT_BLOCKS = 10 };
 
@@ -46,7 +50,7 @@ static struct advice advise(struct traffic traffic, struct replay_fleet fleet)
                                          .hashes = hashes[rng_below(&rng, DOCUMENTS)],
                                          .hashes_count = traffic.has_documents ? DOCUMENT_BLOCKS : 0};
     }
-    assert_int_equal(recorded_make(shapes, count, 0, &recorded, NULL), STATUS_OK);
+    assert_int_equal(recorded_make(shapes, count, &recorded, NULL), STATUS_OK);
     const struct replay replay = replay_choose(&recorded, fleet.replicas, false, 2);
     const double mean_s = replay_play(&replay, &fleet, 1).mean_s;
     for (size_t i = 0; i < count; i++) {
@@ -55,10 +59,13 @@ static struct advice advise(struct traffic traffic, struct replay_fleet fleet)
         request->ttft_s = request->wake_s + 0.1;
         request->total_s = request->wake_s + mean_s;
     }
-    advice_find(
-        &(struct advice_question){
-            .recorded = &recorded, .fleet = fleet, .has_lever = {true, true, true, true, true}, .ttft_s = 2},
-        &advice);
+    advice_find(&(struct advice_question){.recorded = &recorded,
+                                          .fleet = fleet,
+                                          .has_lever = {true, true, true, true, true},
+                                          .may_shrink = true,
+                                          .may_grow = true,
+                                          .ttft_s = 2},
+                &advice);
     recorded_free(&recorded);
     mem_free(shapes);
     return advice;
@@ -119,7 +126,7 @@ static void turns_are_linked_but_not_by_a_common_system_prompt(void **state)
     for (size_t i = 0; i < COUNT_OF(shapes); i++) {
         shapes[i].output_tokens = 10;
     }
-    assert_int_equal(recorded_make(shapes, COUNT_OF(shapes), 0, &recorded, NULL), STATUS_OK);
+    assert_int_equal(recorded_make(shapes, COUNT_OF(shapes), &recorded, NULL), STATUS_OK);
     for (size_t i = 0; i < COUNT_OF(shapes); i++) {
         assert_int_equal(recorded.requests[i].follower, followers[i]);
         assert_int_equal(recorded.requests[i].repeated_tokens, repeated[i]);
@@ -127,9 +134,69 @@ static void turns_are_linked_but_not_by_a_common_system_prompt(void **state)
     recorded_free(&recorded);
 }
 
+/* Two replicas are held for three hours. In the first, one of them has a request of 10 s every 20 s, of which a prompt takes 1 s. */
+static void the_parts_add_up_and_a_night_is_quiet(void **state)
+{
+    (void)state;
+    static struct proto_shape shapes[180];
+    struct recorded recorded;
+    struct gpu_time time;
+    for (size_t i = 0; i < COUNT_OF(shapes); i++) {
+        shapes[i] =
+            (struct proto_shape){.came_us = 20 * i * SECOND_US,
+                                 .prompt_tokens = 500,
+                                 .output_tokens = 100,
+                                 .total_ms = 10000,
+                                 .replicas = 2,
+                                 .was_left = i % 3 == 0,
+                                 .answer = i % 3 == 1 ? 7 : 0,
+                                 .tenant = i % 3 == 0 || i % 2 == 0 ? BYTES_LITERAL("shop") : BYTES_LITERAL("bank")};
+    }
+    assert_int_equal(recorded_make(shapes, COUNT_OF(shapes), &recorded, NULL), STATUS_OK);
+    gpu_time_find(&(struct gpu_question){.recorded = &recorded,
+                                         .until_us = UINT64_C(10800) * SECOND_US,
+                                         .prices_s.of[RATING_PREFILL_TOKENS] = 0.002,
+                                         .replicas_least = 2,
+                                         .rests_after_s = 1800},
+                  &time);
+    static const double expected_s[PARTS] = {
+        [PART_IDLE] = 19800, [PART_ANSWERED] = 590, [PART_LEFT] = 600, [PART_USEFUL] = 610};
+    for (enum gpu_part part = 0; part < PARTS; part++) {
+        assert_true(fabs(time.parts[part].seconds - expected_s[part]) < 0.01);
+    }
+    assert_true(fabs(time.held_s - 21600) < 0.01);
+    assert_true(fabs(time.quiet_s - 2 * (10800 - 3580 - 1800)) < 0.01);
+    assert_string_equal(time.parts[PART_LEFT].tenant, "shop");
+    assert_string_equal(time.parts[PART_USEFUL].key, "");
+    recorded_free(&recorded);
+}
+
+/* The prompts take 1.7 s in each second, and a replica is given 0.85. */
+static void what_the_replicas_cannot_do_is_bought(void **state)
+{
+    (void)state;
+    static struct proto_shape shapes[10000];
+    for (size_t i = 0; i < COUNT_OF(shapes); i++) {
+        shapes[i] = (struct proto_shape){.came_us = i * SECOND_US / 10, .prompt_tokens = 1700};
+    }
+    const struct buying_question question = {
+        shapes,
+        COUNT_OF(shapes),
+        {.slots = 8, .pool_tokens = 150000, .prices_s.of[RATING_PREFILL_TOKENS] = 1e-4},
+        provider_price_of(&(struct proto_view_model){.price_input = 3}),
+        2};
+    for (uint32_t replicas = 0; replicas <= 2; replicas++) {
+        const struct buying bought = buying_with(&question, replicas);
+        assert_true(fabs(bought.share - (1 - replicas / 2.0)) < 0.01);
+        assert_true(fabs(bought.amount / (3 * 1700 * 10000) - bought.share) < 1e-6);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_parts_add_up_and_a_night_is_quiet),
+        cmocka_unit_test(what_the_replicas_cannot_do_is_bought),
         cmocka_unit_test(a_sound_fleet_and_one_with_little_traffic_get_no_advice),
         cmocka_unit_test(the_first_advice_names_the_waste),
         cmocka_unit_test(most_of_twenty_idle_replicas_can_go),

@@ -20,7 +20,7 @@ static void a_report_and_a_chat_count_once(void **state)
 {
     (void)state;
     struct signals signals = {0};
-    struct proto_signals_row row = {BYTES_LITERAL("m"), none, 7, 100000, true, 0, 1U << SIGNAL_EMPTY, 5};
+    struct proto_signals_row row = {BYTES_LITERAL("m"), none, 7, 100000, true, 0, 1U << SIGNAL_EMPTY, 5, 0, 0, false};
     tell(&signals, 1, 1, row);
     tell(&signals, 1, 1, row);
     tell(&signals, 2, 1, row); /* the router has restarted */
@@ -40,6 +40,25 @@ static void a_report_and_a_chat_count_once(void **state)
     signals_restart(&signals, row.model, none, 7, UINT64_MAX);
     tell(&signals, 1, 4, row);
     assert_int_equal(signals_test(&signals, row.model, none, 7)->events[SIGNAL_FEEDBACK][SIDE_CANDIDATE], 1);
+    signals_free(&signals);
+}
+
+/* Eight agents come to the new version in the middle of their conversations, and each computes its context once. */
+static void later_turns_pass_a_step_and_a_move_is_no_cost(void **state)
+{
+    (void)state;
+    struct signals signals = {0};
+    double computed = 0;
+    for (uint64_t turn = 0; turn < 8 * 52; turn++) {
+        tell(&signals, 1, turn + 1,
+             (struct proto_signals_row){BYTES_LITERAL("m"), none, 7, 500000, true, 2 * (turn % 8) + 1, 0, 1,
+                                        turn < 8 ? 50000 : 100, 20, true});
+    }
+    assert_int_equal(sequential_judge(signals_test(&signals, BYTES_LITERAL("m"), none, 7)).result, SEQUENTIAL_GOOD);
+    for (size_t i = 0; i < SPEED_GROUPS; i++) {
+        computed += signals_tokens(&signals, BYTES_LITERAL("m"), 7)[SIDE_CANDIDATE].groups[i].computed;
+    }
+    assert_int_equal((uint64_t)computed, 8 * 51 * 100);
     signals_free(&signals);
 }
 
@@ -127,7 +146,7 @@ static void fail_often(struct world *world, const char *name)
         tell(&world->control.signals, 1, ++world->number,
              (struct proto_signals_row){bytes_of_text(name), BYTES_LITERAL("best"),
                                         fsm_model(&world->fsm, name)->spec->version, 500000, i > 0, 0,
-                                        i == 2 ? 1U << SIGNAL_EMPTY : 0, counts[i]});
+                                        i == 2 ? 1U << SIGNAL_EMPTY : 0, counts[i], 0, 0, false});
     }
     step(world);
 }
@@ -186,6 +205,7 @@ static void the_worse_model_of_an_alias_is_demoted_for_a_day(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(later_turns_pass_a_step_and_a_move_is_no_cost),
         cmocka_unit_test(a_report_and_a_chat_count_once),
         cmocka_unit_test(chats_that_fail_as_a_whole_raise_no_false_alarm),
         cmocka_unit_test(the_worse_model_of_an_alias_is_demoted_for_a_day),
