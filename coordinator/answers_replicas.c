@@ -230,6 +230,7 @@ void answers_add_replicas(struct proto_status *status, const struct fsm *fsm, co
         add_other_weights(row, fsm, control, replica, &first, arena);
         const struct control_engine *head = replica->stages_count > 0 ? control_engine(control, replica, 0) : NULL;
         add_load(row, head);
+        row->listed_name = bytes_of_text(fsm_listed_name(fsm, replica));
         if (head != NULL && row->has_load) {
             row->pulled_tokens = head->pulled_tokens;
             row->pool_tokens = head->pool_tokens;

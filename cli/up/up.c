@@ -206,7 +206,8 @@ static enum status start(struct up *up, struct error *error)
         (status = start_supervisor(up, error)) != STATUS_OK || (status = up_wait_for_leader(up, error)) != STATUS_OK ||
         (status = up_put_addresses(up, error)) != STATUS_OK || (status = up_put_access(up, error)) != STATUS_OK ||
         (status = up_wait_for_nodes(up, error)) != STATUS_OK || (status = up_put_model(up, error)) != STATUS_OK ||
-        (status = up_wait_for_replicas(up, error)) != STATUS_OK) {
+        (status = up_wait_for_replicas(up, error)) != STATUS_OK ||
+        (status = up_put_listed_name(up, error)) != STATUS_OK) {
         return status;
     }
     struct hosts hosts;

@@ -31,6 +31,7 @@ struct up_options {
 struct up {
     const struct up_options *options;
     char *dir;
+    bool has_added;  /* its model, in this run */
     bool is_new;     /* the folder had no cluster before */
     bool runs;       /* its supervisor did already when we began */
     bool was_logged; /* an earlier `up` got as far as the model */
@@ -99,6 +100,8 @@ MUST_CHECK enum status up_put_addresses(struct up *up, struct error *error);
 /* A model that only embeds leaves `shoal chat` with the one that it had. */
 MUST_CHECK enum status up_put_chat(struct up *up, struct error *error);
 MUST_CHECK enum status up_put_model(struct up *up, struct error *error);
+/* A new model without aliases also answers to the name that its attached server lists, which that server's clients send. */
+MUST_CHECK enum status up_put_listed_name(struct up *up, struct error *error);
 /* Its change was withdrawn: up.json gets the settings that the model has again. */
 MUST_CHECK enum status up_keep_withdrawn(struct up *up, struct error *error);
 /* Takes away the model that was served before, since there is no room for both; says so first, and lets its answers end

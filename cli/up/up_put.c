@@ -154,6 +154,7 @@ static enum status add_model(struct up *up, const struct proto_wanted *wanted, s
     enum status status = apply_options(up, wanted, &lists, &command.model, error); /* beyond up.json */
     status = status == STATUS_OK ? model_pipeline_check(NULL, &command.model, error) : status;
     status = status == STATUS_OK ? server_flags_take_advice(&lists.flags, &command.model, "", error) : status;
+    up->has_added = true;
     command.model.memory_bytes = up->replica_bytes;
     command.model.created_s = clock_wall_us() / 1000000;
     return status == STATUS_OK ? propose_model(up, &command, error) : status;
@@ -246,6 +247,41 @@ enum status up_put_model(struct up *up, struct error *error)
     up->asked.is_logged = true;
     status = home_up_write(up->dir, &up->asked, error);
     return status == STATUS_OK ? write_client(up, error) : status;
+}
+
+enum status up_put_listed_name(struct up *up, struct error *error)
+{
+    const struct bytes name = bytes_of_text(up->asked.model_name);
+    const struct proto_status *cluster;
+    const struct proto_wanted *wanted;
+    char listed[256] = "";
+    if (!up->has_added) {
+        return STATUS_OK;
+    }
+    enum status status = operator_status(up->channel, up_ms_left(up), &cluster, error);
+    for (size_t i = 0; status == STATUS_OK && listed[0] == '\0' && i < cluster->rows_count; i++) {
+        if (bytes_equal(cluster->rows[i].model, name)) {
+            (void)bytes_to_text(listed, sizeof(listed), cluster->rows[i].listed_name);
+        }
+    }
+    if (listed[0] == '\0' || (status = ask_wanted(up, &wanted, error)) != STATUS_OK) {
+        return status;
+    }
+    const struct proto_view_model *model = manage_find_model(wanted, name);
+    if (model == NULL || model->aliases_count > 0 || bytes_is(name, listed)) {
+        return STATUS_OK;
+    }
+    struct proto_name alias = {bytes_of_text(listed)};
+    struct proto_view_model *after = settings_clone(model); /* it outlives the answer */
+    struct proto_cmd_model_put command = {.model = *after, .expected_index = model->changed_index};
+    command.model.changed_index = 0;
+    command.model.aliases = &alias;
+    command.model.aliases_count = 1;
+    if (propose_model(up, &command, &(struct error){0}) == STATUS_OK) { /* a path, for one, is no alias */
+        fprintf(stderr, "%s also answers to its server's name, %s\n", up->asked.model_name, listed);
+    }
+    mem_free(after);
+    return STATUS_OK;
 }
 
 enum status up_keep_withdrawn(struct up *up, struct error *error)

@@ -1,18 +1,24 @@
 """The record of traffic, host memory and schedules, with the scripted vLLM. tests/bench/cheaper judges the advice on the real one."""
 
+import contextlib
 import datetime
 import json
+import os
 import random
+import signal
 import subprocess
 import zoneinfo
 from pathlib import Path
 
+import openai
 import pytest
 
-from tests.e2e.cluster import BIN, wait_for
+from tests.e2e.cluster import BIN, Cluster, wait_for
+from tests.e2e.fleet import free_port
 from tests.e2e.members import join_operator
 from tests.e2e.model_changes import await_one_version, settings
 from tests.e2e.scripted_cluster import running
+from tests.support.scripted_server import install
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +85,18 @@ def test_up_and_add_size_the_host_memory(tmp_path, tiny_model):
         assert settings(cluster)["kv_host_mib"] > 128
         assert "auto is" in cluster.shoal("up", "--kv-host-memory=auto").stderr
         assert "auto is" in cluster.shoal("model add", tiny_model, "--name=other", "--engine=vllm", "--kv-host-memory=auto", "--detach").stderr
+
+
+def test_the_clients_of_an_attached_server_keep_its_name(tmp_path, tiny_model):
+    flags = ["serve", tiny_model, "--enable-scale-out", "--served-model-name", "chat", "--host", "127.0.0.1", "--port", str(port := free_port())]
+    with subprocess.Popen([install(tmp_path, "vllm"), *flags], stdout=subprocess.PIPE, start_new_session=True) as server, contextlib.ExitStack() as stack:
+        stack.callback(os.killpg, server.pid, signal.SIGKILL)
+        assert server.stdout.readline().startswith(b"listening")
+        attached = Cluster(tmp_path / "state", tiny_model, "--nodes", 1, "--coordinators", 1, "--engine", "vllm", "--url", f"http://127.0.0.1:{port}").up()
+        stack.callback(attached.down)
+        client = openai.OpenAI(base_url=attached.url, api_key=attached.api_key, max_retries=0)
+        wait_for("the router to know it", lambda: "chat" in [model.id for model in client.models.list()])
+        assert client.completions.create(model="chat", prompt="Count", max_tokens=2).usage.completion_tokens == 2
 
 
 def test_replicas_follow_the_clocks_of_their_schedule(cluster):
