@@ -277,7 +277,7 @@ enum status up_put_listed_name(struct up *up, struct error *error)
     command.model.changed_index = 0;
     command.model.aliases = &alias;
     command.model.aliases_count = 1;
-    if (propose_model(up, &command, &(struct error){0}) == STATUS_OK) { /* a path, for one, is no alias */
+    if (propose_model(up, &command, &(struct error){0}) == STATUS_OK) { /* the leader refuses a path */
         fprintf(stderr, "%s also answers to its server's name, %s\n", up->asked.model_name, listed);
     }
     mem_free(after);

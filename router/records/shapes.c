@@ -104,7 +104,9 @@ static void hash_blocks(const struct stream *stream, struct shape *shape)
         const size_t block = (size_t)shape->hashes_count - shape->samples_count + i;
         shape->hashes[shape->hashes_count + i] = (uint32_t)mark(request, sample_block(stream, block, seed));
     }
-    if (stream_within(stream)[0] == '\0' && stream->prompt_tokens > 0 && stream_has_one_answer(stream)) {
+    const bool may_be_kept =
+        request->path->is_cacheable && !request->shared.wants_no_copy && stream_has_one_answer(stream);
+    if (may_be_kept && stream_within(stream)[0] == '\0') {
         shape->answer =
             mark(request, hash_xx64(stream->ids.data + hashed, (stream->ids.count - hashed) * sizeof(uint32_t), chain));
     }

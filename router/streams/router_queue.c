@@ -486,7 +486,7 @@ void queues_run(struct router *router)
 struct clock {
     const char *within;
     struct prospect prospect; /* of any version, since a new request can be drawn again */
-    const void *suspect; /* whose turn it is; NULL: nobody's */
+    const void *suspect;      /* whose turn it is; NULL: nobody's */
 };
 
 static struct clock clock_of(const struct router *router, const char *model, const char *within)

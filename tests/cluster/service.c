@@ -201,7 +201,8 @@ static enum verdict_excuse excuse_of(const struct client_request *request, enum 
         return faults_is_lost(router) ? VERDICT_ROUTER : VERDICT_NO_ENGINE;
     }
     const bool is_full = offer != ENGINES_FREE || clients_may_be_blocked(client->tenant);
-    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full) || has_waited_out_limit(request, room)) {
+    if ((is_full && has_backlog(request)) || was_rightly_shed(request, is_full) ||
+        has_waited_out_limit(request, room)) {
         return VERDICT_OVERLOAD;
     }
     return room == LIMITS_WITHHELD ? VERDICT_LEASE : VERDICT_STRICT;

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import BIN, ROOT, wait_for
-from tests.e2e.model_changes import await_one_version
+from tests.e2e.model_changes import await_one_version, settings
 from tests.e2e.scripted_cluster import running
 
 SLOTS = {"vllm": "--max-num-seqs=8", "sglang": "--max-running-requests=8"}
@@ -53,6 +53,19 @@ def advice_for(cluster):
 def test_deploy_takes_a_servers_flags(tmp_path, tiny_model):
     with running(tmp_path, tiny_model, "vllm", "--replicas", 1) as cluster:
         follow(cluster, next(command for command in advice_for(cluster) if "--max-num-seqs=64" in command))
+
+
+def test_one_flag_is_changed_and_the_last_one_removed(tmp_path, tiny_model):
+    def flags(*words):
+        cluster.shoal("model set", cluster.model_name, "--detach", *words)
+        return settings(cluster).get("engine_args", [])
+
+    with running(tmp_path, tiny_model, "vllm", "--replicas", 1, "--", "--max-num-seqs", 8, "--no-enable-prefix-caching") as cluster:
+        assert flags("--keep-flags", "--", "--max_num_seqs=16") == ["--no-enable-prefix-caching", "--max-num-seqs=16"]
+        await_one_version(cluster)
+        assert flags("--keep-flags", "--", "--enable-prefix-caching") == ["--max-num-seqs=16", "--enable-prefix-caching"]
+        await_one_version(cluster)
+        assert flags("--engine-arg=") == []
 
 
 @pytest.mark.long

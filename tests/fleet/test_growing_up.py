@@ -33,7 +33,7 @@ def test_keys_budgets_and_usage_move_to_the_fleet(machines, tiny_model):  # noqa
     def as_alice(*words):
         return machines.on("h1", "runuser", "--login", "alice", "--command", shlex.join(["shoal", *words]))
 
-    machines.on("h1", "useradd", "--create-home", "alice")
+    machines.on("h1", "useradd", "--create-home", "--home-dir", "/srv/alice", "alice")
     shutil.copy(tiny_model, machines.file_of("h1", "/srv/tiny.gguf")).chmod(0o644)
     as_alice("up", "--model", "/srv/tiny.gguf", "--nodes", "1", "--listen", "0.0.0.0:8000", "--plain-http")
     as_alice("tenant", "add", "team")
@@ -44,9 +44,9 @@ def test_keys_budgets_and_usage_move_to_the_fleet(machines, tiny_model):  # noqa
     machines.on("h1", "runuser", "--login", "alice", "--command", f"set -e\n{ON_MACHINE}")
 
     shutil.copy(tiny_model, machines.desk / "tiny.gguf")
-    shutil.copy(machines.file_of("h1", "/home/alice/backup.key"), machines.desk)
+    shutil.copy(machines.file_of("h1", "/srv/alice/backup.key"), machines.desk)
     (machines.desk / "backups").mkdir()
-    shutil.copy(machines.file_of("h1", "/home/alice/up.backup"), machines.desk / "backups")
+    shutil.copy(machines.file_of("h1", "/srv/alice/up.backup"), machines.desk / "backups")
     machines.write_inventory({"coordinators": ["h1"], "routers": ["h1"], "workers": ["h1", "h2"]})
     for line in AT_DESK.splitlines():
         words = shlex.split(line, comments=True)
