@@ -189,6 +189,12 @@ static struct speed_group mean_of(const struct speed_tokens *tokens)
     return (struct speed_group){all.requests, fmax(all.computed / requests, 1), fmax(all.written / requests, 1)};
 }
 
+/* Of two that are independent. */
+static double add_errors(double one, double other)
+{
+    return sqrt(one * one + other * other);
+}
+
 /* What a request of one side costs at these prices of a token. */
 static struct estimate price_request(const struct speed_tokens *tokens, struct speed_group price)
 {
@@ -226,11 +232,11 @@ struct speed_finding speed_test_find(const struct speed_sums sums[SIDE_COUNT], c
     const struct speed_group price = {.computed = prompts / old.computed, .written = (1 - prompts) / old.written};
     const struct estimate before = price_request(&tokens[SIDE_OTHERS], price);
     const struct estimate after = price_request(&tokens[SIDE_CANDIDATE], price);
-    const double margin = TOKEN_SIGMAS * hypot(before.error, after.error);
+    const double margin = TOKEN_SIGMAS * add_errors(before.error, after.error);
     const double cost = speed.cost * exp(after.log - before.log);
     return (struct speed_finding){.cost = cost,
-                                  .low = cost / exp(hypot(log(speed.cost / speed.low), margin)),
-                                  .high = cost * exp(hypot(log(speed.high / speed.cost), margin)),
+                                  .low = cost / exp(add_errors(log(speed.cost / speed.low), margin)),
+                                  .high = cost * exp(add_errors(log(speed.high / speed.cost), margin)),
                                   .is_settled = speed.is_settled && requests >= SETTLED_REQUESTS,
                                   .token = speed.token,
                                   .computed = new.computed / old.computed,

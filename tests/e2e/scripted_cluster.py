@@ -1,12 +1,13 @@
 """A cluster whose engines are scripted stand-ins for vLLM, SGLang or llama-server."""
 
 import os
+import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
 import openai
 
-from tests.e2e.cluster import Cluster, is_alive, wait_for
+from tests.e2e.cluster import BIN, Cluster, is_alive, wait_for
 from tests.support import scripted_server
 
 NODES = ("n1", "n2")
@@ -50,6 +51,13 @@ def running(folder, model, kind, *options):
     finally:
         cluster.down()
     wait_for("the end of the servers", lambda: not any(map(is_alive, processes)))
+
+
+def in_shell(command, folder):
+    """As a user pastes it."""
+    environment = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}", "SHOAL_DIR": str(folder), "XDG_STATE_HOME": str(folder)}
+    return subprocess.Popen(["sh", "-c", f"exec {command}"], env=environment, cwd=folder, text=True,
+                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
 def processes_of(engine):

@@ -1,7 +1,6 @@
 """The commands that shoal prints as advice work as they are printed."""
 
 import json
-import os
 import re
 import subprocess
 
@@ -9,7 +8,7 @@ import pytest
 
 from tests.e2e.cluster import BIN, ROOT, wait_for
 from tests.e2e.model_changes import await_one_version, settings
-from tests.e2e.scripted_cluster import running
+from tests.e2e.scripted_cluster import in_shell, running
 
 SLOTS = {"vllm": "--max-num-seqs=8", "sglang": "--max-running-requests=8"}
 # What stands for a user's value in a message.
@@ -18,13 +17,6 @@ VALUES = {"N": "2", "SIZE": "1GiB", "TIME": "1h", "AMOUNT": "1", "INDEX": "1", "
 INCOMPLETE = re.compile(r'is missing|needs a (value|target)|required|name the model|: pass |^Usage|(not|no context|no command) "?x\b')
 # These would start or fetch something, so they are only parsed.
 LOCAL = {"up", "selftest", "pull", "run", "quantize", "distill", "login", "preflight", "api", "ui", "simulate"}
-
-
-def in_shell(command, folder):
-    """As a user pastes it."""
-    environment = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}", "SHOAL_DIR": str(folder), "XDG_STATE_HOME": str(folder)}
-    return subprocess.Popen(["sh", "-c", f"exec {command}"], env=environment, cwd=folder, text=True,
-                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
 def follow(cluster, command):

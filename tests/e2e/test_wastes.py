@@ -13,8 +13,8 @@ import pytest
 
 from tests.e2e.cluster import wait_for
 from tests.e2e.rollouts import Traffic
+from tests.e2e.scripted_cluster import in_shell
 from tests.e2e.shared_gpu import SharedGpu
-from tests.e2e.test_advice import in_shell
 
 pytestmark = pytest.mark.long
 

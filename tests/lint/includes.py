@@ -79,7 +79,7 @@ LAYERS = {
     "proto": ". exchange foreign tool".split(),
     "sched": ". release quota engine routing placement".split(),
     "worker/engine/compute": "types . cpu encoder decoder cuda".split(),
-    "cli": "common client local chat bench capacity run optimise tenants models cluster inspect preflight manifest api up selftest".split(),
+    "cli": "common client local chat bench run optimise tenants models capacity cluster inspect preflight manifest api up selftest".split(),
     "operate": ". cost manifest".split(),
     "coordinator": "state control dry_run accounting".split(),
     "coordinator/control": "members .".split(),
