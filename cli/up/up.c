@@ -25,7 +25,7 @@
 #include "net/proc.h"
 #include "worker/kinds/policy.h"
 
-enum { POLL_MS = 50, ANSWER_MIN_MS = 500, TRIES = 4 };
+enum { POLL_MS = 50, ANSWER_MIN_MS = 5000, TRIES = 4 };
 
 static const double END_TIMEOUT_S = 20;
 

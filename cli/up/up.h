@@ -54,7 +54,7 @@ struct up {
 void up_say(const struct up *up, const char *text);
 void up_pause(void);
 bool up_is_late(const struct up *up);
-/* For one question: at the very deadline, too, there is time for an answer, which then says what is missing. */
+/* For one question. At the very deadline, too, the leader has the 5 s that other commands give it: its answer says what is missing. */
 uint64_t up_ms_left(const struct up *up);
 
 /* up_folder.c: CONFLICT: the folder holds the keys of a cluster that `up` did not create there. */
