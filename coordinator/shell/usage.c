@@ -23,8 +23,7 @@ static bool may_tell(const struct member *from, const struct proto_usage_report 
     bool may = bytes_equal(report->router, name) && report->ledger.length == SHELL_LEDGER_BYTES;
     for (size_t i = 0; i < report->rows_count && may; i++) {
         const struct proto_usage_row *row = &report->rows[i];
-        const bool is_keyless = row->key.length == 0 || bytes_is(row->key, "idle");
-        may = from->role == MEMBER_NODE ? bytes_equal(row->node, name) && row->tenant.length == 0 && is_keyless
+        may = from->role == MEMBER_NODE ? bytes_equal(row->node, name) && row->tenant.length + row->key.length == 0
                                         : row->node.length == 0;
     }
     return may;
@@ -51,6 +50,10 @@ void shell_take_usage(struct shell *shell, const struct member *from, uint64_t c
     if (report->number <= fsm_usage_number(&shell->fsm, report->ledger) || awaits_hour(shell, report)) {
         shell_tell_taken(shell, channel, report->ledger);
         return;
+    }
+    for (struct proto_usage_row *row = report->rows; row < report->rows + report->rows_count; row++) {
+        row->key = row->is_idle && from->role == MEMBER_NODE ? BYTES_LITERAL("idle") : row->key;
+        row->is_idle = false;
     }
     const struct proto_cmd_usage command = {.ledger = report->ledger,
                                             .router = report->router,

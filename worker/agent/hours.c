@@ -196,7 +196,7 @@ bool hours_report(struct hours *hours, uint64_t now_us, struct proto_usage_row *
     for (size_t i = 0; i < hours->batch_count; i++) {
         const struct hours_row *row = &hours->batch[i];
         rows[i] = (struct proto_usage_row){.hour = row->hour,
-                                           .key = bytes_of_text(row->is_held ? "idle" : ""),
+                                           .is_idle = row->is_held,
                                            .model = bytes_of_text(row->model),
                                            .input_tokens = row->input_tokens,
                                            .output_tokens = row->output_tokens,

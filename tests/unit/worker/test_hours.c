@@ -69,12 +69,13 @@ static void take_up(struct world *world, const struct proto_usage_report *report
     for (size_t i = 0; i < report->rows_count; i++) {
         const struct proto_usage_row *row = &report->rows[i];
         assert_true(bytes_equal(row->node, BYTES_LITERAL("n1")));
+        assert_int_equal(row->tenant.length + row->key.length, 0); /* a leader refuses a node's batch with either */
         assert_in_range(row->hour, HOUR, HOUR + 3);
         assert_int_equal(row->node_from_us, world->hours_us[row->hour - HOUR]);
         world->hours_us[row->hour - HOUR] += row->node_us;
         if (row->model.length == 0) {
             world->idle_us += row->node_us;
-        } else if (row->key.length > 0) {
+        } else if (row->is_idle) {
             world->held_us[row->model.data[0] - 'a'] += row->node_us;
         } else {
             world->busy_us[row->model.data[0] - 'a'] += row->node_us;
