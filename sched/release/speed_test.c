@@ -20,7 +20,13 @@
 #define UNKNOWN_DEARER   10.0
 #define TOKEN_SIGMAS     2.5
 
-enum { TIME = RATING_TERMS };
+enum { TIME = RATING_TERMS, BATCH_TOKENS, BATCH_KV };
+
+/* Columns of the sums. */
+static const size_t terms[RATING_TERMS] = {RATING_STEPS, RATING_PREFILL_TOKENS, RATING_PREFILL_KV, RATING_DECODE_TOKENS,
+                                           RATING_DECODE_KV};
+static const size_t instruments[RATING_TERMS] = {TIME, RATING_PREFILL_TOKENS, RATING_PREFILL_KV, BATCH_TOKENS,
+                                                 BATCH_KV};
 
 static void add_scaled(struct speed_sums *sum, double kept, const struct speed_sums *more)
 {
@@ -40,11 +46,11 @@ void speed_sums_add(struct speed_sums *sum, const struct speed_sums *more)
 
 void speed_watch_see(struct speed_watch *watch, const struct rating_work *work, double seconds)
 {
-    double now[SPEED_COLUMNS] = {[TIME] = seconds};
+    double now[TIME + 1] = {[TIME] = seconds};
     struct speed_sums block = {.blocks = 1};
     bool goes_on = watch->last[TIME] >= WARM_UP_S;
     memcpy(now, work->of, sizeof(work->of));
-    for (size_t i = 0; i < SPEED_COLUMNS; i++) {
+    for (size_t i = 0; i <= TIME; i++) {
         block.totals[i] = now[i] - watch->last[i];
         goes_on &= block.totals[i] >= 0;
     }
@@ -55,6 +61,12 @@ void speed_watch_see(struct speed_watch *watch, const struct rating_work *work, 
     if (!goes_on) {
         return;
     }
+    const double batch = block.totals[RATING_DECODE_TOKENS] / fmax(block.totals[RATING_STEPS], 1);
+    const double batch_kv = block.totals[RATING_DECODE_KV] / fmax(block.totals[RATING_STEPS], 1);
+    block.totals[BATCH_TOKENS] = (watch->batch + batch) / 2 * block.totals[TIME];
+    block.totals[BATCH_KV] = (watch->batch_kv + batch_kv) / 2 * block.totals[TIME];
+    watch->batch = batch;
+    watch->batch_kv = batch_kv;
     for (size_t i = 0; i < SPEED_COLUMNS; i++) {
         for (size_t j = 0; j < SPEED_COLUMNS; j++) {
             block.products[i][j] = block.totals[i] * block.totals[j] / block.totals[TIME];
@@ -63,19 +75,23 @@ void speed_watch_see(struct speed_watch *watch, const struct rating_work *work, 
     add_scaled(&watch->sums, 1 - 1 / MEMORY_BLOCKS, &block);
 }
 
-/* Solves the normal equations for `right`, by Gauss-Jordan elimination. A term that the work lacks gets a huge variance. */
-static void solve(const struct speed_sums *sums, const double right[RATING_TERMS], double out[RATING_TERMS])
+/* Solves the equations of these columns of the products for `right`, by Gauss-Jordan elimination. A term that the work lacks gets a huge
+ * variance. */
+static void solve(const struct speed_sums *sums, const size_t *down, const size_t *across,
+                  const double right[RATING_TERMS], double out[RATING_TERMS])
 {
-    double rows[RATING_TERMS][SPEED_COLUMNS];
+    double rows[RATING_TERMS][TIME + 1];
     for (size_t i = 0; i < RATING_TERMS; i++) {
-        memcpy(rows[i], sums->products[i], sizeof(rows[i]));
+        for (size_t j = 0; j < RATING_TERMS; j++) {
+            rows[i][j] = sums->products[down[i]][across[j]];
+        }
         rows[i][i] += RIDGE * fmax(rows[i][i], 1);
         rows[i][TIME] = right[i];
     }
     for (size_t pivot = 0; pivot < RATING_TERMS; pivot++) {
         for (size_t i = 0; i < RATING_TERMS; i++) {
             const double factor = i != pivot ? rows[i][pivot] / rows[pivot][pivot] : 0;
-            for (size_t j = 0; j < SPEED_COLUMNS; j++) {
+            for (size_t j = 0; j <= TIME; j++) {
                 rows[i][j] -= factor * rows[pivot][j];
             }
         }
@@ -94,6 +110,18 @@ static double dot(const double *left, const double *right)
     return sum;
 }
 
+/* The sum over the blocks of the square of these columns, weighed so. */
+static double sum_squares(const struct speed_sums *sums, const size_t *columns, const double weights[RATING_TERMS])
+{
+    double sum = 0;
+    for (size_t i = 0; i < RATING_TERMS; i++) {
+        for (size_t j = 0; j < RATING_TERMS; j++) {
+            sum += weights[i] * weights[j] * sums->products[columns[i]][columns[j]];
+        }
+    }
+    return sum;
+}
+
 struct fit {
     double prices_s[RATING_TERMS];
     double variance; /* of a second's time */
@@ -102,8 +130,13 @@ struct fit {
 static struct fit fit_of(const struct speed_sums *sums)
 {
     struct fit fit;
-    solve(sums, sums->products[TIME], fit.prices_s);
-    const double unexplained = sums->products[TIME][TIME] - dot(fit.prices_s, sums->products[TIME]);
+    double times[RATING_TERMS];
+    for (size_t i = 0; i < RATING_TERMS; i++) {
+        times[i] = sums->products[TIME][instruments[i]];
+    }
+    solve(sums, instruments, terms, times, fit.prices_s);
+    const double unexplained = sums->products[TIME][TIME] - 2 * dot(fit.prices_s, sums->products[TIME]) +
+                               sum_squares(sums, terms, fit.prices_s);
     fit.variance = fmax(unexplained / (sums->blocks - RATING_TERMS), NOISE_LEAST * NOISE_LEAST);
     return fit;
 }
@@ -117,9 +150,9 @@ static struct estimate reprice(const struct speed_sums *doer, const struct speed
 {
     const struct fit fit = fit_of(other);
     double leverage[RATING_TERMS];
-    solve(other, doer->totals, leverage);
+    solve(other, terms, instruments, doer->totals, leverage);
     const double priced_s = dot(fit.prices_s, doer->totals);
-    const double variance = fit.variance * fabs(dot(leverage, doer->totals)) / (priced_s * priced_s) +
+    const double variance = fit.variance * fabs(sum_squares(other, instruments, leverage)) / (priced_s * priced_s) +
                             fit_of(doer).variance / doer->totals[TIME];
     const bool is_sound = priced_s > 0 && isfinite(priced_s) && isfinite(variance);
     return is_sound ? (struct estimate){log(priced_s / doer->totals[TIME]), sqrt(variance)}

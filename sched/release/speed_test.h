@@ -2,7 +2,10 @@
  * costs, times the tokens that a request needs.
  *
  * Latency can't tell the first, since a canary has another load. So each replica reports the work that it has done and the time that this took.
- * A least-squares fit over blocks of about a second gives each version's price for each term of sched/rating. That makes two ratios:
+ * A fit over blocks of about a second gives each version's price for each term of sched/rating. Least squares would be biased: in a slow
+ * second, a host makes fewer steps with more prompts in each, so steps would look cheap, and a replica with small batches dear. So the fit
+ * uses instrumental variables, which that second's speed hardly moves: the time, the prompts that came, and the mean batch of this block
+ * and the one before. That makes two ratios:
  *
  *   the new version's time, over that of the same work at the old prices
  *   the old version's work at the new prices, over its time
@@ -22,7 +25,7 @@
 #include "sched/rating.h"
 #include "sched/release/sequential_test.h"
 
-enum { SPEED_COLUMNS = RATING_TERMS + 1 /* the last has the time */ };
+enum { SPEED_COLUMNS = RATING_TERMS + 3 /* then the time, and two instruments */ };
 
 /* Fading sums over blocks. Zeros: there are none. */
 struct speed_sums {
@@ -33,7 +36,8 @@ struct speed_sums {
 
 /* Of one replica. Zeroed at first. */
 struct speed_watch {
-    double last[SPEED_COLUMNS]; /* of its record, where the next block begins */
+    double last[RATING_TERMS + 1]; /* of its record, where the next block begins */
+    double batch, batch_kv;        /* the streams of a step in the last block, and their tokens */
     struct speed_sums sums;
 };
 

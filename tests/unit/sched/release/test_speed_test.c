@@ -83,6 +83,7 @@ static void run_until(struct replica *replica, struct rng *rng, double spread, d
 struct outcome {
     unsigned results[3]; /* for each sequential_result */
     unsigned covered;    /* runs whose interval has the true cost */
+    double token_logs;   /* the sum of the logarithms of a token's cost */
 };
 
 enum cause { BY_SPEED, BY_CACHE, BY_LENGTH };
@@ -132,6 +133,7 @@ static void roll_out(uint64_t seed, enum cause cause, double times, double gpus,
         }
     }
     out->results[result]++;
+    out->token_logs += finding.token > 0 ? log(finding.token) : 0;
     out->covered += finding.low <= times * gpus && times * gpus <= finding.high;
 }
 
@@ -179,6 +181,15 @@ static void noisy_hosts_seldom_change_a_verdict(void **state)
     assert_true(roll_out_many(BY_SPEED, 1.4, 1, NOISY).results[SEQUENTIAL_WORSE] >= 95);
 }
 
+/* Least squares reads 1.07 here. */
+static void less_load_does_not_look_dearer_on_noisy_hosts(void **state)
+{
+    (void)state;
+    const struct outcome outcome = roll_out_many(BY_SPEED, 1, 1, NOISY);
+    print_message("on the mean, an equal version reads %.3f\n", exp(outcome.token_logs / RUNS));
+    assert_true(fabs(outcome.token_logs / RUNS) < 0.03);
+}
+
 static void a_version_that_may_be_equal_is_not_rolled_back(void **state)
 {
     (void)state;
@@ -207,6 +218,7 @@ int main(void)
         cmocka_unit_test(an_equal_version_passes),
         cmocka_unit_test(a_faster_version_on_twice_the_gpus_may_be_dearer),
         cmocka_unit_test(noisy_hosts_seldom_change_a_verdict),
+        cmocka_unit_test(less_load_does_not_look_dearer_on_noisy_hosts),
         cmocka_unit_test(a_version_that_may_be_equal_is_not_rolled_back),
         cmocka_unit_test(nothing_is_said_of_a_version_without_work),
     };
