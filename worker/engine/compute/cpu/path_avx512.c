@@ -7,12 +7,14 @@
 
 #include "worker/engine/compute/cpu/kernels.h"
 
+#include "worker/engine/compute/cpu/blocks_avx512.h"
+
 #include "worker/engine/compute/cpu/sixes_avx512.h"
 
 const struct backend *cpu_table_avx512(void)
 {
     static const struct backend table =
-        KERNEL_TABLE("avx512", sixes_quantize, sixes_matmul, SIX_TILE_BYTES, SIXES_TOKENS_MIN);
+        KERNEL_TABLE("avx512", sixes_quantize, sixes_matmul, SIX_TILE_BYTES, BLOCKS_TOKENS_MIN);
     return &table;
 }
 #else

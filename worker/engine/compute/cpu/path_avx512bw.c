@@ -7,12 +7,12 @@
 
 #include "worker/engine/compute/cpu/kernels.h"
 
-#include "worker/engine/compute/cpu/fours_avx512.h"
+#include "worker/engine/compute/cpu/blocks_avx512.h"
 
 const struct backend *cpu_table_avx512bw(void)
 {
     static const struct backend table =
-        KERNEL_TABLE("avx512bw", fours_quantize, fours_matmul, FOUR_TILE_BYTES, FOURS_TOKENS_MIN);
+        KERNEL_TABLE("avx512bw", sixes_quantize, blocks_matmul, SIX_TILE_BYTES, BLOCKS_TOKENS_MIN);
     return &table;
 }
 #else

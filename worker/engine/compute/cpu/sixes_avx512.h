@@ -2,96 +2,49 @@
  * path_avx512.c, behind kernels.h.
  *
  * Some blocks of two packs become bytes and floats once for many tokens. The activations of six tokens lie in memory in
- * the order in which they are read: rows that are a power of two apart would push each other out of the caches.
- *
- * The instructions want one factor without a sign. Here that is the activation, plus 128, and the weights are less their
- * offset. What this adds to a sum, 128 · Σ w, is the same for all tokens, and the sums begin with its negative. */
+ * the order in which they are read: rows that are a power of two apart would push each other out of the caches. */
 #ifndef SHOAL_WORKER_ENGINE_COMPUTE_CPU_SIXES_AVX512_H
 #define SHOAL_WORKER_ENGINE_COMPUTE_CPU_SIXES_AVX512_H
 
 enum {
-    SIX = 6,
-    SIXES_TOKENS_MIN = 10, /* fewer don't pay for the unpacking */
+    SIXES_TOKENS_MIN = 40, /* fewer do better block by block */
     SIXES_GROUPS = 43,     /* of tokens at most, whose sums are kept at a time */
-    SIXES_BLOCKS = 8,      /* of weights that are bytes at a time */
-    SIXES_LINE = 64
-};
-
-/* A block of six tokens in backend_act.tiles, where those of a row follow one another. */
-struct six {
-    _Alignas(SIXES_LINE) uint8_t q[SIX][BACKEND_BLOCK]; /* plus 128 */
-    float d[SIX], dsum[SIX];
-};
-
-enum { SIX_TILE_BYTES = 3 * sizeof(struct six) }; /* 16 tokens touch no more */
-
-/* A block of one pack. */
-struct sixes_block {
-    struct wide wide;                          /* its q are signed: the offset is off */
-    _Alignas(SIXES_LINE) uint8_t start[2][64]; /* −128 · Σ q of each output, for each part that is summed apart */
+    SIXES_BLOCKS = 8       /* of weights that are bytes at a time */
 };
 
 /* Some blocks of two packs, and what to ask memory for while they are multiplied. */
 struct sixes_round {
-    struct sixes_block weights[SIXES_BLOCKS][2];
+    struct wide weights[SIXES_BLOCKS][2];
     size_t count;
     const struct six *next_tokens;  /* `count` blocks of them */
     const uint8_t *next_weights[2]; /* `count` lines of each */
 };
 
-static void sixes_quantize(const struct backend_act *act, size_t token, const float *x)
+KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct wide *to)
 {
-    kernel_quantize(act, token, x);
-    if (act->tiles == NULL)
-        return;
-    const size_t blocks = act->columns / BACKEND_BLOCK, t = token % SIX;
-    struct six *six = (struct six *)(void *)act->tiles + token / SIX * blocks;
-    for (size_t at = token * blocks; at < (token + 1) * blocks; at++, six++) {
-        const __m256i q = _mm256_loadu_si256((const __m256i *)(const void *)(act->q + at * BACKEND_BLOCK));
-        _mm256_storeu_si256((__m256i *)(void *)six->q[t], _mm256_xor_si256(q, _mm256_set1_epi8(-128)));
-        six->d[t] = act->d[at];
-        six->dsum[t] = act->dsum[at];
-    }
-}
-
-KERNEL_INLINE void sixes_unpack(const struct type_form form, const uint8_t *data, size_t block, struct sixes_block *to)
-{
-    const int parts = type_parts(form), groups = 8 / parts;
-    widen(form, data, block, &to->wide);
+    widen(form, data, block, to);
     KERNEL_UNROLL
-    for (int part = 0; part < parts; part++) {
-        __m512i sums = _mm512_setzero_si512();
-        KERNEL_UNROLL
-        for (int i = groups * part; i < groups * (part + 1); i++) {
-            const __m512i q = form.bits == 8 ? vi_load(to->wide.packed + 64 * i)
-                                             : _mm512_sub_epi8(wide_numbers(form, to->wide.packed, i),
-                                                               _mm512_set1_epi8((char)form.offset));
-            vi_store(to->wide.q[i], q);
-            sums = dots_add(form, sums, _mm512_set1_epi8(-128), q);
-        }
-        vi_store(to->start[part], _mm512_sub_epi32(_mm512_setzero_si512(), sums));
-    }
+    for (int i = 0; i < 8; i++)
+        vi_store(to->q[i], dots_numbers(form, to->packed, i));
 }
 
 /* The sums of one part of a block, as floats. A broadcast of four activations serves both packs. */
-KERNEL_INLINE void sixes_dots(const struct type_form form, const struct sixes_block w[2], const struct six *six,
+KERNEL_INLINE void sixes_dots(const struct type_form form, const struct wide w[2], const struct six *six,
                               const int part, vf16 found[2][SIX][2])
 {
     const int groups = 8 / type_parts(form);
     __m512i sums[2][SIX];
     KERNEL_UNROLL
-    for (int t = 0; t < SIX; t++) {
-        sums[0][t] = vi_load(w[0].start[part]);
-        sums[1][t] = vi_load(w[1].start[part]);
-    }
+    for (int t = 0; t < SIX; t++)
+        sums[0][t] = sums[1][t] = sixes_begin(form, six, (size_t)t, part);
     KERNEL_UNROLL
     for (int i = groups * part; i < groups * (part + 1); i++) {
-        const __m512i q_0 = vi_load(w[0].wide.q[i]), q_1 = vi_load(w[1].wide.q[i]);
+        const __m512i q_0 = vi_load(w[0].q[i]), q_1 = vi_load(w[1].q[i]);
         KERNEL_UNROLL
         for (int t = 0; t < SIX; t++) {
             const __m512i a = broadcast_4(six->q[t] + 4 * i);
-            sums[0][t] = dots_add(form, sums[0][t], a, q_0);
-            sums[1][t] = dots_add(form, sums[1][t], a, q_1);
+            sums[0][t] = dots_add(form, sums[0][t], q_0, a);
+            sums[1][t] = dots_add(form, sums[1][t], q_1, a);
         }
     }
     KERNEL_UNROLL
@@ -108,10 +61,10 @@ KERNEL_INLINE vf16 sixes_scaled(const struct type_form form, vf16 total, const s
     return form.minimum ? vf_fma(vf_load(w->m), vf_set1(six->dsum[t]), total) : total;
 }
 
-KERNEL_INLINE void sixes_read_ahead(const struct sixes_round *round, size_t b)
+KERNEL_INLINE void sixes_read_ahead(const struct type_form form, const struct sixes_round *round, size_t b)
 {
     KERNEL_UNROLL
-    for (size_t at = 0; at < sizeof(struct six); at += SIXES_LINE)
+    for (size_t at = 0; at < sixes_bytes_read(form); at += SIXES_LINE)
         __builtin_prefetch((const uint8_t *)(round->next_tokens + b) + at);
     __builtin_prefetch(round->next_weights[0] + b * SIXES_LINE, 0, 2);
     __builtin_prefetch(round->next_weights[1] + b * SIXES_LINE, 0, 2);
@@ -128,15 +81,15 @@ KERNEL_INLINE void sixes_tile(const struct type_form form, const struct sixes_ro
         total[1][t] = acc_1[t];
     }
     for (size_t b = 0; b < round->count; b++, six++) {
-        const struct sixes_block *w = round->weights[b];
-        sixes_read_ahead(round, b);
+        const struct wide *w = round->weights[b];
+        sixes_read_ahead(form, round, b);
         KERNEL_UNROLL
         for (int part = 0; part < type_parts(form); part++)
             sixes_dots(form, w, six, part, found);
         KERNEL_UNROLL
         for (int t = 0; t < SIX; t++) {
-            total[0][t] = sixes_scaled(form, total[0][t], &w[0].wide, six, t, found[0][t]);
-            total[1][t] = sixes_scaled(form, total[1][t], &w[1].wide, six, t, found[1][t]);
+            total[0][t] = sixes_scaled(form, total[0][t], &w[0], six, t, found[0][t]);
+            total[1][t] = sixes_scaled(form, total[1][t], &w[1], six, t, found[1][t]);
         }
     }
     KERNEL_UNROLL
@@ -151,8 +104,9 @@ KERNEL_INLINE void sixes_pair(const struct type_form form, const struct backend_
                               size_t groups)
 {
     const size_t blocks = call->matrix->columns / BACKEND_BLOCK, pack_bytes = call->matrix->pack_bytes;
+    const size_t stride = sixes_stride(call->act);
     const uint8_t *data = call->matrix->data + pack * pack_bytes;
-    const struct six *tiles = (const struct six *)(const void *)call->act->tiles + group * blocks;
+    const struct six *tiles = (const struct six *)(const void *)call->act->tiles + group * stride;
     struct sixes_round round;
     vf16 acc[2][SIXES_GROUPS * SIX];
     for (size_t t = 0; t < groups * SIX; t++)
@@ -164,8 +118,8 @@ KERNEL_INLINE void sixes_pair(const struct type_form form, const struct backend_
         for (size_t i = 0; i < 2 * round.count; i++)
             sixes_unpack(form, data + i % 2 * pack_bytes, block + i / 2, &round.weights[i / 2][i % 2]);
         for (size_t g = 0; g < groups; g++) {
-            const struct six *six = tiles + g * blocks + block;
-            round.next_tokens = g + 1 < groups ? six + blocks : tiles + (is_last ? 0 : block + SIXES_BLOCKS);
+            const struct six *six = tiles + g * stride + block;
+            round.next_tokens = g + 1 < groups ? six + stride : tiles + (is_last ? 0 : block + SIXES_BLOCKS);
             /* A block has a line for each of its bits, and less than one more. */
             round.next_weights[0] = next + MIN_OF(g, (size_t)form.bits) * SIXES_BLOCKS * SIXES_LINE;
             round.next_weights[1] = round.next_weights[0] + pack_bytes;
@@ -214,7 +168,7 @@ static void sixes_matmul(const struct backend_matmul *call, size_t first, size_t
         }
     }
     if (paired < last)
-        kernel_matmul(call, paired, last);
+        blocks_matmul(call, paired, last);
 }
 
 #endif
