@@ -16,7 +16,7 @@ import yaml
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs/reference/ansible.md"
-ROLES = ("model", "host", "coordinator", "router", "worker", "gpu", "engine", "firewall", "monitoring", "backup")
+ROLES = ("model", "host", "coordinator", "router", "api", "worker", "gpu", "engine", "firewall", "monitoring", "backup")
 HEAD = """# Ansible variables
 
 <!-- Generated from the roles' argument_specs by tools/reference. Do not edit. -->
