@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/input/money.h"
 #include "base/mem.h"
 #include "coordinator/control/control_demand.h"
 #include "coordinator/control/control_power.h"
@@ -15,8 +16,6 @@
 #include "sched/placement/place.h"
 
 enum { BUDGETS_MAX = 256 };
-
-static const double AMOUNTS_PER_UNIT = 1e10;
 
 static const char *state_of(const struct fsm_node *node)
 {
@@ -90,7 +89,7 @@ static void tell_prices(const struct fsm *fsm, struct metrics *out)
         if (node->price_hour != 0) {
             metric_set(metrics_gauge(out, "shoal_node_hour_price",
                                      "hourly price of the node, in the currency of the prices", "node", node->name),
-                       (double)node->price_hour / AMOUNTS_PER_UNIT);
+                       (double)node->price_hour / MONEY_UNIT);
         }
     }
 }

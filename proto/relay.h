@@ -7,7 +7,7 @@
  * for a member that is silent or too old. A coordinator answers for itself, also without a leader. Nobody keeps anything for the
  * operator, who repeats a lost question and asks for one bounded part at a time: so a slow reader holds nothing up.
  *
- * A router may take the operator's place for one question: requests_ask, to a router.
+ * A router may take the operator's place for two questions to a router: requests_ask and shapes_ask.
  *
  * A new question needs its two messages, a branch in the member's relay_respond, and perhaps a row in fsm_rights.c. */
 #ifndef SHOAL_PROTO_RELAY_H

@@ -11,6 +11,8 @@
 enum { DAY_S = 86400, DAYS = 7, WORD_BYTES = 32, REPLICAS_MAX = 4096 };
 enum { LEAD_LEAST_S = 60, LEAD_UNKNOWN_S = 600, LEAD_MOST_S = 7200 };
 
+const char *const schedule_days[DAYS] = {"mon", "tue", "wed", "thu", "fri", "sat", "sun"};
+
 /* ---- reading */
 
 /* Takes what stands before the first of the marks, and that mark. */
@@ -29,9 +31,8 @@ static struct bytes take_until(struct bytes *text, const char *marks)
 /* DAYS: it is none. */
 static unsigned day_of(struct bytes word)
 {
-    static const char *const names[DAYS] = {"mon", "tue", "wed", "thu", "fri", "sat", "sun"};
     unsigned day = 0;
-    while (day < DAYS && (word.length != 3 || strncasecmp((const char *)word.data, names[day], 3) != 0)) {
+    while (day < DAYS && (word.length != 3 || strncasecmp((const char *)word.data, schedule_days[day], 3) != 0)) {
         day++;
     }
     return day;

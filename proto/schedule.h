@@ -16,6 +16,8 @@
 
 enum { SCHEDULE_WINDOWS_MAX = 16, SCHEDULE_ZONE_BYTES = 64, SCHEDULE_WEEK_S = 7 * 86400 };
 
+extern const char *const schedule_days[7]; /* from "mon" */
+
 struct schedule_range {
     uint32_t least, most;
 };

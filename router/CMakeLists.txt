@@ -9,5 +9,5 @@ set(console_js console/elements.js console/words.js console/data.js console/part
 shoal_embed(console console router/console/console_files.h html css js svg json)
 
 shoal_room(router SOURCES ${router_sources} ${CMAKE_CURRENT_BINARY_DIR}/console_files.c
-    LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_oidc shoal_problems shoal_proto shoal_sched)
+    LIBS shoal_base shoal_model shoal_text shoal_grammar shoal_eval shoal_oidc shoal_problems shoal_traffic shoal_proto shoal_sched)
 add_subdirectory(shell)

@@ -276,10 +276,10 @@ enum status router_tell_requests(struct router *router, const struct proto_reque
     return recent_answer(router, ask, out, error);
 }
 
-enum status router_tell_shapes(struct router *router, const struct proto_shapes_ask *ask, struct buf *out,
-                               struct error *error)
+enum status router_tell_shapes(struct router *router, const struct proto_shapes_ask *ask, uint64_t wall_us,
+                               struct buf *out, struct error *error)
 {
-    return shapes_answer(&router->shapes, ask, out, error);
+    return shapes_answer(&router->shapes, ask, wall_us, out, error);
 }
 
 void router_note_unread(struct router *router, const struct api_http *http, const struct openai_error *error)

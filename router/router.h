@@ -56,9 +56,9 @@ void router_report_counts(struct router *router, struct proto_router_report *out
 /* The caller frees out->unreached and out->findings. */
 void router_report_unreached(const struct router *router,
                              struct proto_router_report *out); /* the caller frees out->counts */
-/* Appends a REQUESTS frame. */
-MUST_CHECK enum status router_tell_shapes(struct router *router, const struct proto_shapes_ask *ask, struct buf *out,
-                                          struct error *error);
+/* These append a SHAPES and a REQUESTS frame. */
+MUST_CHECK enum status router_tell_shapes(struct router *router, const struct proto_shapes_ask *ask, uint64_t wall_us,
+                                          struct buf *out, struct error *error);
 MUST_CHECK enum status router_tell_requests(struct router *router, const struct proto_requests_ask *ask,
                                             struct buf *out, struct error *error);
 /* The shell has refused a request by itself. */

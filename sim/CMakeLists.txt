@@ -1,2 +1,2 @@
 # The simulator: real decisions on a virtual clock.
-shoal_room(sim LIBS shoal_proto shoal_sched shoal_base m)
+shoal_room(sim LIBS shoal_traffic shoal_proto shoal_sched shoal_base m)

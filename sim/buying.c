@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#include "sim/gpu_time.h"
+#include "traffic/gpu_time.h"
 
 #define USED_MOST    0.85 /* of the replicas' time, since they are never evenly full */
 #define TARGET_SHARE 0.8  /* at which routers overflow the default tier */

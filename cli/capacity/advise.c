@@ -5,10 +5,12 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/input/money.h"
 #include "base/input/value.h"
 #include "base/mem.h"
 #include "base/os/progress.h"
 #include "cli/capacity/advise_wastes.h"
+#include "cli/capacity/advise_weeks.h"
 #include "cli/capacity/deployed.h"
 #include "cli/capacity/traffic.h"
 #include "cli/common/command.h"
@@ -17,15 +19,12 @@
 #include "operate/money.h"
 #include "proto/files.h"
 #include "proto/settings.h"
-#include "sched/input/terms.h"
 #include "sim/buying.h"
 #include "worker/kinds/flags.h"
 
 #define SERVERS_GPU_SHARE 0.9 /* that vLLM and SGLang take for weights and KV blocks */
 
 enum { SERVERS_STEP_TOKENS = 8192, OWN_STEP_TOKENS = 512 };
-
-#define MONEY_UNIT 1e10
 
 struct advise_options {
     struct manage_options manage; /* the first, as its rows want it */
@@ -35,8 +34,9 @@ struct advise_options {
 struct advising {
     ARRAY(struct advised) models;
     ARRAY(struct provider_price) prices; /* for each of them, its provider's; zeros: it has none */
+    ARRAY(struct period) periods;        /* likewise */
     struct provider_price given;
-    uint64_t since_us;
+    uint64_t length_us; /* of --since; 0: none */
     struct traffic_routers routers;
     struct progress_line line;
     const struct advised *current;
@@ -62,29 +62,23 @@ static uint32_t argument_or(const struct proto_view_model *model, enum advice_le
     return otherwise;
 }
 
-/* Its replicas count alike, with the mean of their ratings. */
+/* Its replicas count alike. */
 static void take_replicas(const struct proto_status *status, struct advised *it)
 {
     struct replay_fleet *fleet = &it->fleet;
-    struct rating_work sum_s = {{0}};
-    double rated = 0;
     for (const struct proto_status_row *row = status->rows; row < status->rows + status->rows_count; row++) {
         if (!bytes_is(row->role, "replica") || !bytes_equal(row->model, it->model->name) || !row->has_load ||
             row->is_retired) {
             continue;
         }
-        const struct rating_work prices_s = terms_taken(&row->prices);
         fleet->replicas++;
         fleet->slots = MAX_OF(fleet->slots, (uint32_t)row->slots);
         fleet->pool_tokens = MAX_OF(fleet->pool_tokens, row->pool_tokens);
         fleet->host_tokens = MAX_OF(fleet->host_tokens, row->host_tokens);
-        rating_add(&sum_s, &prices_s);
-        rated += row->prices.steps > 0;
         it->is_changing |= row->on_trial || row->is_outdated;
     }
-    for (size_t term = 0; rated > 0 && term < RATING_TERMS; term++) {
-        fleet->prices_s.of[term] = sum_s.of[term] / rated;
-    }
+    it->holder = gpu_holder_of(it->model, status);
+    fleet->prices_s = it->holder.prices_s;
     fleet->is_proxied = settings_are_foreign(it->model);
     fleet->step_tokens = argument_or(it->model, ADVICE_STEP, fleet->is_proxied ? SERVERS_STEP_TOKENS : OWN_STEP_TOKENS);
 }
@@ -165,6 +159,7 @@ static enum status gather(struct manage *manage, const char *name, struct advisi
         struct deployed deployed = {0};
         *it = (struct advised){.model = settings_clone(model), .missing = advising->routers.missing};
         *ARRAY_PUSH(&advising->prices) = price_for(advising, state, model);
+        period_begin(ARRAY_PUSH(&advising->periods), model, cluster);
         take_replicas(cluster, it);
         bool is_deployed =
             deployed_of(state, (const char *)it->model->name.data, &deployed, &(struct error){0}) == STATUS_OK;
@@ -172,7 +167,7 @@ static enum status gather(struct manage *manage, const char *name, struct advisi
         it->token_bytes = token_bytes_of(state, it);
     }
     return name == NULL || advising->models.count > 0
-               ? STATUS_OK
+               ? weeks_plan(manage, state, advising->models.items, advising->models.count, error)
                : manage_unknown("model", name, state->models, sizeof(state->models[0]), state->models_count, error);
 }
 
@@ -221,9 +216,9 @@ static void play_changes(struct advising *advising, struct advised *it, const st
 }
 
 /* From no replica up, until next to nothing is bought and today's size has been passed. */
-static void price_sizes(struct advised *it, const struct traffic *traffic, struct provider_price price)
+static void price_sizes(struct advised *it, const struct period *period, struct provider_price price)
 {
-    const struct buying_question question = {traffic->shapes.items, traffic->shapes.count, it->fleet, price,
+    const struct buying_question question = {period->shapes.items, period->shapes.count, it->fleet, price,
                                              (double)settings_ttft_ms(it->model) / 1e3};
     const uint32_t step = 1 + it->fleet.replicas / (ADVISE_SIZES_MAX / 2);
     for (uint32_t replicas = 0; it->sizes_count < ADVISE_SIZES_MAX; replicas += step) {
@@ -237,29 +232,27 @@ static void price_sizes(struct advised *it, const struct traffic *traffic, struc
 }
 
 static enum status judge(struct manage *manage, struct advising *advising, struct advised *it,
-                         const struct traffic *traffic, struct error *error)
+                         const struct period *period, struct error *error)
 {
     const struct proto_view_model *model = it->model;
     const struct provider_price price = advising->prices.items[it - advising->models.items];
-    const struct gpu_question question = {.recorded = &traffic->recorded,
-                                          .since_us = traffic->since_us,
-                                          .until_us = traffic->since_us + (uint64_t)(1e6 * it->period_s),
-                                          .prices_s = it->fleet.prices_s,
-                                          .replicas_least = (uint32_t)settings_replicas_min(model),
-                                          .rests_after_s =
-                                              (double)(model->idle_s > 0 ? model->idle_s : SETTING_IDLE_S)};
-    enum status status = STATUS_OK;
-    gpu_time_find(&question, &it->time);
+    struct recorded recorded;
+    enum status status = recorded_make(period->served.items, period->served.count, &recorded, error);
+    gpu_time_find(&it->holder, period, &it->time);
     wastes_find(it);
     it->takes_host_memory = advise_flag(model, ADVICE_STEP) != NULL &&
                             (settings_are_attached(model) || settings_offload_fault(model) == NULL);
-    if (it->takes_host_memory && !settings_are_attached(model) && it->time.parts[PART_COMPUTED].seconds > 0) {
+    if (status == STATUS_OK && it->takes_host_memory && !settings_are_attached(model) &&
+        it->time.parts[PART_COMPUTED].seconds > 0) {
         status = model_memory_find_host(manage->channel, model, &it->host_mib_most, error);
     }
-    play_changes(advising, it, &traffic->recorded);
+    if (status == STATUS_OK) {
+        play_changes(advising, it, &recorded);
+    }
+    recorded_free(&recorded);
     if (price.usual.input > 0 && it->fleet.prices_s.of[RATING_STEPS] > 0 && it->missing[0] == '\0' &&
-        traffic->shapes.count >= ADVICE_REQUESTS_LEAST) {
-        price_sizes(it, traffic, price);
+        period->shapes.count >= ADVICE_REQUESTS_LEAST) {
+        price_sizes(it, period, price);
     }
     return status;
 }
@@ -267,18 +260,17 @@ static enum status judge(struct manage *manage, struct advising *advising, struc
 static enum status advise_one(struct manage *manage, struct advising *advising, struct advised *it, struct error *error)
 {
     const struct proto_view_model *model = it->model;
-    struct traffic traffic = {.setup = it->is_changing ? 0 : settings_setup(model, model->version),
-                              .since_us = MAX_OF(advising->since_us, 1000000 * model->created_s)};
-    enum status status = traffic_fetch(manage, &advising->routers, (const char *)model->name.data, &traffic, error);
-    const uint64_t last_us = traffic.shapes.count > 0 ? traffic.shapes.items[traffic.shapes.count - 1].came_us : 0;
-    it->since_s = traffic.since_us / 1000000;
-    it->period_s = (double)(MAX_OF(MAX_OF(clock_wall_us(), last_us), traffic.since_us + 1) - traffic.since_us) / 1e6;
-    it->requests = traffic.recorded.trace.count;
+    struct period *period = &advising->periods.items[it - advising->models.items];
+    period->length_us = advising->length_us;
+    enum status status = traffic_fetch(manage, &advising->routers, (const char *)model->name.data, period, error);
+    it->since_s = period->since_us / 1000000;
+    it->period_s = period_seconds(period);
+    it->requests = period->served.count;
     find_obstacle(it);
     if (status == STATUS_OK && it->obstacle.status == STATUS_OK) {
-        status = judge(manage, advising, it, &traffic, error);
+        status = judge(manage, advising, it, period, error);
     }
-    traffic_free(&traffic);
+    period_free(period);
     return status;
 }
 
@@ -327,8 +319,7 @@ static enum status read_options(const struct advise_options *options, struct adv
     if (options->since != NULL && !value_duration(options->since, VALUE_SECOND_US, &length_s)) {
         return error_set(error, STATUS_INVALID, "--since must be a duration, such as 30m, not %s", options->since);
     }
-    out->since_us =
-        options->since != NULL ? clock_wall_us() - 1000000 * MIN_OF(length_s, clock_wall_us() / 1000000) : 0;
+    out->length_us = options->since != NULL ? MAX_OF(1000000 * MIN_OF(length_s, (uint64_t)UINT32_MAX), (uint64_t)1) : 0;
     if (given[0] == NULL && (given[1] != NULL || given[2] != NULL)) {
         return error_set(error, STATUS_INVALID, "a provider's prices need --buy-input");
     }
@@ -364,6 +355,7 @@ static enum status advise(struct manage *manage, struct error *error)
     }
     ARRAY_FREE(&advising.models);
     ARRAY_FREE(&advising.prices);
+    ARRAY_FREE(&advising.periods);
     traffic_free_routers(&advising.routers);
     return status;
 }

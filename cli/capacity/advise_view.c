@@ -227,6 +227,8 @@ static void write_change(const struct advised *advised, const struct advice_chan
     }
 }
 
+enum { PIECES_MAX = (int)PARTS + (int)ADVICE_LEVERS };
+
 /* One numbered piece of advice. */
 struct piece {
     enum gpu_part waste;                /* PARTS: it is about none */
@@ -234,7 +236,7 @@ struct piece {
 };
 
 /* The wastes come first, each with the change that cures it. Returns their number. */
-static size_t list_pieces(const struct advised *advised, struct piece out[PARTS + ADVICE_LEVERS])
+static size_t list_pieces(const struct advised *advised, struct piece out[PIECES_MAX])
 {
     size_t count = 0;
     for (; count < advised->wastes_count; count++) {
@@ -340,7 +342,7 @@ static void print_parts(const struct advised *advised)
         const double share = time->parts[part].seconds / time->held_s;
         if (share >= 0.005) {
             printf("    %3.0f %%  %-*.*s  %s\n", 100 * share, BAR_MOST, (int)lround(BAR_MOST * share),
-                   "####################", waste_words[part].what);
+                   "####################", gpu_part_words[part].what);
         }
     }
 }
@@ -369,7 +371,7 @@ static void print_sizes(const struct advised *advised)
 
 void advise_print(const struct advised *advised)
 {
-    struct piece pieces[PARTS + ADVICE_LEVERS];
+    struct piece pieces[PIECES_MAX];
     const size_t count = list_pieces(advised, pieces);
     bool has_trials = false;
     struct buf text;
@@ -420,7 +422,7 @@ static void add_text(struct json_writer *json, const char *key, struct buf *text
 
 static void add_pieces(const struct advised *advised, struct buf *text, struct json_writer *json)
 {
-    struct piece pieces[PARTS + ADVICE_LEVERS];
+    struct piece pieces[PIECES_MAX];
     const size_t count = list_pieces(advised, pieces);
     struct buf command;
     buf_init(&command, TEXT_BYTES);
@@ -428,7 +430,7 @@ static void add_pieces(const struct advised *advised, struct buf *text, struct j
     for (const struct piece *piece = pieces; piece < pieces + count; piece++) {
         const struct advice_change *change = piece->change;
         json_begin_object(json, NULL);
-        json_add_optional(json, "waste", bytes_of_text(piece->waste != PARTS ? waste_words[piece->waste].name : ""));
+        json_add_optional(json, "waste", bytes_of_text(piece->waste != PARTS ? gpu_part_words[piece->waste].name : ""));
         json_add_optional(json, "lever", bytes_of_text(change != NULL ? lever_names[change->lever] : ""));
         if (change != NULL) {
             json_add_count(json, "value", change->value);
@@ -456,7 +458,7 @@ static void add_costs(const struct advised *advised, struct json_writer *json)
     json_begin_object(json, "parts");
     for (enum gpu_part part = 0; part < PARTS; part++) {
         const struct gpu_share *share = &advised->time.parts[part];
-        json_begin_object(json, waste_words[part].name);
+        json_begin_object(json, gpu_part_words[part].name);
         json_add_fixed(json, "gpu_s", gpus_of(advised, 1) * share->seconds, 1);
         json_add_optional(json, "tenant", bytes_of_text(share->tenant));
         json_add_optional(json, "key", bytes_of_text(share->key));

@@ -1,11 +1,12 @@
-/* cli/capacity/advise_view: sim/advice, sim/gpu_time and sim/buying in words, with the commands that follow them. */
+/* cli/capacity/advise_view: sim/advice, traffic/gpu_time and sim/buying in words, with the commands that follow them. */
 #ifndef SHOAL_CLI_CAPACITY_ADVISE_VIEW_H
 #define SHOAL_CLI_CAPACITY_ADVISE_VIEW_H
 
 #include "base/amounts.h"
 #include "base/json/writer.h"
 #include "sim/advice.h"
-#include "sim/gpu_time.h"
+#include "sim/week.h"
+#include "traffic/gpu_time.h"
 
 enum { ADVISE_SIZES_MAX = 16, ADVISE_MONTH_HOURS = 730 };
 
@@ -15,6 +16,7 @@ enum { ADVISE_SIZES_MAX = 16, ADVISE_MONTH_HOURS = 730 };
 /* One model. */
 struct advised {
     struct proto_view_model *model; /* from settings_clone */
+    struct gpu_holder holder;
     struct replay_fleet fleet;
     bool is_changing;       /* to another version */
     bool takes_host_memory; /* for its prefix cache */
@@ -28,6 +30,7 @@ struct advised {
     size_t requests;     /* that its replicas had in it */
     const char *missing; /* as in traffic_routers */
     struct gpu_time time;
+    struct week_plan week;
     enum gpu_part wastes[PARTS];
     size_t wastes_count;
     struct advice advice;

@@ -11,14 +11,11 @@
 
 enum { ANSWERS_KEPT_S = 3600 };
 
-const struct waste_words waste_words[PARTS] = {
-    [PART_IDLE] = {"idle", "Held, and idle"},
-    [PART_COMPUTED] = {"computed_before", "Prompts that had been computed before"},
-    [PART_ALIKE] = {"alike", "Prompts that are alike but for their beginning"},
-    [PART_ANSWERED] = {"answered_before", "Answers that had been given before"},
-    [PART_LEFT] = {"left", "Work for clients that had left"},
-    [PART_USEFUL] = {"useful", "Useful prompts and answers"},
-};
+/* The week's usage knows more than the routers' record, which has a day at most. */
+static bool has_week_plan(const struct advised *advised)
+{
+    return advised->week.saved > WASTE_LEAST;
+}
 
 /* Idle time between requests is the headroom for the TTFT target, unless a play finds that fewer replicas would do. */
 double wastes_seconds(const struct advised *advised, enum gpu_part part)
@@ -30,17 +27,22 @@ double wastes_seconds(const struct advised *advised, enum gpu_part part)
         const bool is_cured = part == PART_ANSWERED && advised->model->keep_answers_s >= ANSWERS_KEPT_S;
         return has_traffic && !is_cured ? seconds : 0;
     }
-    if (advised->missing[0] != '\0' || settings_replicas_min(advised->model) == 0) {
+    if (advised->missing[0] != '\0' || settings_replicas_min(advised->model) == 0 ||
+        advised->model->schedule.length > 0) {
         return 0;
+    }
+    if (has_week_plan(advised)) {
+        return advised->week.saved * (double)settings_replicas_min(advised->model) * advised->period_s;
     }
     return !has_traffic && seconds >= IDLE_MOST * time->held_s ? seconds : time->quiet_s;
 }
 
 void wastes_find(struct advised *advised)
 {
-    for (enum gpu_part part = 0; part < PART_USEFUL && advised->period_s >= ADVICE_SPAN_LEAST_S; part++) {
+    for (enum gpu_part part = 0; part < PART_USEFUL; part++) {
+        const bool is_known = advised->period_s >= ADVICE_SPAN_LEAST_S || (part == PART_IDLE && has_week_plan(advised));
         const double seconds = wastes_seconds(advised, part);
-        if (seconds <= WASTE_LEAST * advised->time.held_s) {
+        if (!is_known || seconds <= WASTE_LEAST * advised->time.held_s) {
             continue;
         }
         size_t at = advised->wastes_count++;
@@ -61,7 +63,7 @@ void wastes_describe(const struct advised *advised, enum gpu_part part, struct b
 {
     const struct gpu_share *share = &advised->time.parts[part];
     const double seconds = wastes_seconds(advised, part);
-    buf_printf(out, "%s: %.0f %% of its GPU time", waste_words[part].what, 100 * seconds / advised->time.held_s);
+    buf_printf(out, "%s: %.0f %% of its GPU time", gpu_part_words[part].what, 100 * seconds / advised->time.held_s);
     if (advised->price_hour > 0) {
         buf_printf(out, ", or %s a month", ADVISE_MONTH(advised->price_hour * seconds / advised->period_s));
     }
@@ -93,6 +95,19 @@ static void cure_cache(const struct advised *advised, struct buf *text, struct b
     }
 }
 
+static void cure_by_schedule(const struct advised *advised, struct buf *text, struct buf *command)
+{
+    const struct week_plan *week = &advised->week;
+    buf_printf(text, "By its hourly usage, it needs %u of its %u replicas outside of ", week->least,
+               week->busy.range.least);
+    week_write_window(&week->busy, text);
+    buf_append_text(text, " UTC. It would still grow with its load.");
+    advise_begin_command(advised, "model set", command);
+    buf_printf(command, " --replicas %u..%u --schedule 'UTC ", week->least, week->busy.range.most);
+    week_write_window(&week->busy, command);
+    buf_printf(command, " %u..%u'", week->busy.range.least, week->busy.range.most);
+}
+
 void wastes_cure(const struct advised *advised, enum gpu_part part, struct buf *text, struct buf *command)
 {
     if (part == PART_COMPUTED) {
@@ -109,6 +124,8 @@ void wastes_cure(const struct advised *advised, enum gpu_part part, struct buf *
         buf_append_text(command, " --response-cache 1h");
     } else if (settings_are_attached(advised->model)) {
         buf_append_text(text, "Stop some of its servers, or let shoal run them.");
+    } else if (has_week_plan(advised) && advised->week.busy.days != 0) {
+        cure_by_schedule(advised, text, command);
     } else {
         buf_append_text(text, "Let it rest while nobody asks. The first request then waits for its start.");
         advise_begin_command(advised, "model set", command);

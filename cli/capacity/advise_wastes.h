@@ -1,14 +1,8 @@
-/* cli/capacity/advise_wastes: which parts of a model's GPU time (sim/gpu_time) are waste, and the remedy of each. Pure. */
+/* cli/capacity/advise_wastes: which parts of a model's GPU time (traffic/gpu_time) are waste, and the remedy of each. Pure. */
 #ifndef SHOAL_CLI_CAPACITY_ADVISE_WASTES_H
 #define SHOAL_CLI_CAPACITY_ADVISE_WASTES_H
 
 #include "cli/capacity/advise_view.h"
-
-struct waste_words {
-    const char *name; /* in JSON */
-    const char *what;
-};
-extern const struct waste_words waste_words[PARTS];
 
 /* Lists those that take over a tenth of the time, the largest first. */
 void wastes_find(struct advised *advised);

@@ -1,14 +1,13 @@
 /* cli/capacity/deployed.c: see deployed.h. */
 #include "cli/capacity/deployed.h"
 
+#include "base/input/money.h"
 #include "base/mem.h"
 #include "cli/client/home.h"
 #include "cli/client/operator_dir.h"
 #include "proto/stage_price.h"
 
 enum { TIMEOUT_MS = 10000 };
-
-#define MONEY_UNIT 1e10
 
 static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica)
 {

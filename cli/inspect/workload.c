@@ -10,6 +10,7 @@
 #include "cli/common/command.h"
 #include "cli/common/workload_options.h"
 #include "sim/profile.h"
+#include "sim/recorded.h"
 
 #define DEFAULT_S 60.0
 
@@ -127,26 +128,30 @@ static enum status write_recorded(struct manage *manage, struct error *error)
     const struct proto_wanted *wanted;
     const struct proto_status *cluster;
     struct traffic_routers routers = {0};
-    struct traffic traffic = {0};
+    struct period period;
+    struct recorded recorded = {.requests = NULL};
     enum status status = manage_wanted_without_keys(manage, &wanted, error);
     if (status == STATUS_OK && manage_find_model(wanted, bytes_of_text(options->model)) == NULL)
         return manage_unknown("model", options->model, wanted->models, sizeof(wanted->models[0]), wanted->models_count,
                               error);
+    period_begin(&period, NULL, NULL);
     status = status == STATUS_OK ? manage_status(manage, &cluster, error) : status;
     status = status == STATUS_OK ? traffic_find_routers(cluster, &routers, error) : status;
-    status = status == STATUS_OK ? traffic_fetch(manage, &routers, options->model, &traffic, error) : status;
+    status = status == STATUS_OK ? traffic_fetch(manage, &routers, options->model, &period, error) : status;
+    status = status == STATUS_OK ? recorded_make(period.served.items, period.served.count, &recorded, error) : status;
     if (status == STATUS_OK && routers.missing[0] != '\0')
         fprintf(stderr, "Warning: %s\n", routers.missing);
-    if (status == STATUS_OK && traffic.recorded.trace.count == 0)
+    if (status == STATUS_OK && recorded.trace.count == 0)
         status = error_set(error, STATUS_NOT_FOUND,
                            "the routers have recorded no request of %s; those of an adapter count for its base",
                            options->model);
     if (status == STATUS_OK) {
-        struct workload *workload = workload_new(&(struct workload_config){.trace = &traffic.recorded.trace});
+        struct workload *workload = workload_new(&(struct workload_config){.trace = &recorded.trace});
         status = write_workload(workload, &(struct workload_play){0}, options->output, error);
         workload_free(workload);
     }
-    traffic_free(&traffic);
+    recorded_free(&recorded);
+    period_free(&period);
     traffic_free_routers(&routers);
     return status;
 }

@@ -85,11 +85,12 @@ static void on_relay_ask(struct shell *shell, const struct member *from, const s
     }
 }
 
-/* For its web console, a router may ask routers for their requests. */
+/* For its web console, a router may ask routers for their requests and their record of traffic. */
 static bool may_relay(const struct member *from, const struct proto_relay_ask *ask)
 {
+    const unsigned question = proto_peek_opcode(ask->question);
     return from->role == MEMBER_OPERATOR || (from->role == MEMBER_ROUTER && ask->role == PROTO_MEMBER_ROUTER &&
-                                             proto_peek_opcode(ask->question) == PROTO_REQUESTS_ASK);
+                                             (question == PROTO_REQUESTS_ASK || question == PROTO_SHAPES_ASK));
 }
 
 bool shell_inspect(struct shell *shell, const struct member *from, uint64_t channel, struct proto_message *message)

@@ -20,6 +20,7 @@
 enum { TEXT_BYTES = 512, LINE_BYTES = 8192, NAMED_MAX = 3, LATE_ONE_IN = 100 /* targets are for 99 % */ };
 enum { UNDELIVERED_S = 10, TOKEN_ID_BYTES = 6 };
 enum { CRITICAL_ONE_IN = 10 }; /* a tenant or a model with more failed requests is failing */
+enum { LEFT_LEAST = 60 };      /* people stop a few answers */
 
 #define TEXT(bytes)  bytes_to_text((char[TEXT_BYTES]){0}, TEXT_BYTES, bytes)
 #define COUNT(count) amounts_count(count, (char[AMOUNTS_COUNT_BYTES]){0})
@@ -37,6 +38,7 @@ enum kind {
     BLOCK,
     QUARANTINE,
     FAILED,
+    LEFT,
     LATE,
     BATCH,
     PULL,
@@ -62,6 +64,7 @@ static const struct problem_kind kinds[] = {[COORDINATOR] = {"coordinator", "Coo
                                             [BLOCK] = {"blocked_key", NULL, false},
                                             [QUARANTINE] = {"quarantine", NULL, false},
                                             [FAILED] = {"failed_requests", NULL, false},
+                                            [LEFT] = {"clients_left", NULL, false},
                                             [LATE] = {"late_requests", "Model", false},
                                             [BATCH] = {"stalled_batch", "Model", false},
                                             [PULL] = {"kv_transfer", "Replica", true},
@@ -261,7 +264,7 @@ static bool is_failing(const struct status_model *model)
 static void check_tenant(struct search *search, struct proto_request_count *counts, size_t count)
 {
     const struct bytes tenant = counts[0].tenant;
-    uint64_t all = 0, failed = 0, named = 0;
+    uint64_t all = 0, failed = 0, left = 0, named = 0;
     bool has_failing_model = false;
     struct buf ends;
     buf_init(&ends, LINE_BYTES);
@@ -270,6 +273,7 @@ static void check_tenant(struct search *search, struct proto_request_count *coun
         const bool has_failed = is_failure(search, one);
         has_failing_model |= has_failed && is_failing(status_models_find(&search->models, one->model));
         all += one->count;
+        left += status_models_class(one) == REQUESTS_CANCELLED ? one->count : 0;
         failed += has_failed ? one->count : 0;
         if (has_failed && one->count > 0 && named++ < NAMED_MAX) {
             buf_printf(&ends, "%s%" PRIu64 "%s%s (%s)", named > 1 ? ", " : "", one->status,
@@ -282,6 +286,12 @@ static void check_tenant(struct search *search, struct proto_request_count *coun
                   failed, has_failing_model || failed > all / CRITICAL_ONE_IN),
             "%s%s: %s of %s requests failed in the last 5 min: %s%s", tenant.length > 0 ? "Tenant " : "Unknown tenants",
             TEXT(tenant), COUNT(failed), COUNT(all), buf_text(&ends), named > NAMED_MAX ? " and others" : "");
+    }
+    if (left >= LEFT_LEAST && left > all / 2 && tenant.length > 0) {
+        add(search, ABOUT(LEFT, tenant, "requests --tenant @", NULL, left),
+            "Tenant %s: clients left %s of %s requests in the last 5 min; their timeout may be too "
+            "short",
+            TEXT(tenant), COUNT(left), COUNT(all));
     }
     buf_free(&ends);
 }

@@ -6,12 +6,11 @@
 
 #include "base/check.h"
 #include "base/format.h"
+#include "base/input/money.h"
 #include "base/json/json.h"
 #include "base/mem.h"
 
 enum { KEY_BYTES = sizeof(((struct total *)0)->tenant) + sizeof(((struct total *)0)->model) };
-
-static const double AMOUNTS_PER_UNIT = 1e10;
 
 void totals_init(struct totals *totals)
 {
@@ -157,7 +156,7 @@ void totals_print(const struct totals *totals, struct buf *out)
         if (is_shown(totals, i)) {
             print_head(out, "shoal_cost_total", &totals->list[i]);
             buf_append_text(out, "} ");
-            json_write_number(out, (double)totals->list[i].amount / AMOUNTS_PER_UNIT);
+            json_write_number(out, (double)totals->list[i].amount / MONEY_UNIT);
             buf_append_u8(out, '\n');
         }
     }

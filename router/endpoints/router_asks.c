@@ -10,6 +10,7 @@
 #include "base/utf8.h"
 #include "proto/json.h"
 #include "router/console/console_costs.h"
+#include "router/console/console_gpu_time.h"
 #include "router/console/console_reasons.h"
 #include "router/core/router_counts.h"
 #include "router/core/router_recent.h"
@@ -33,6 +34,7 @@ enum { FOLLOW_US = 2000000, FOLLOW_ROWS = 2048, FOLLOW_PAGES = 1024 };
 struct peer {
     char name[65];
     bool has_answered;
+    struct period_source source;
 };
 
 struct ask {
@@ -51,9 +53,10 @@ struct ask {
     /* Of usage. On the wire it has number × FOLLOW_PAGES + pages, so that a page that comes twice counts once. */
     size_t pages, rows;
     struct console_costs costs;
-    /* Of requests: */
+    /* Of questions to all routers: */
     struct peer *peers;
-    size_t peers_count, peer_next, peers_answered;
+    size_t peers_count, peer_next, peers_answered, peers_failed;
+    struct console_gpu_time gpu_time;
 };
 
 struct asks {
@@ -74,6 +77,7 @@ static void forget(struct router *router, struct ask *ask)
     router->asks->count--;
     buf_free(&ask->body);
     console_costs_free(&ask->costs);
+    period_free(&ask->gpu_time.period);
     mem_free(ask->peers);
     mem_free(ask);
 }
@@ -89,28 +93,43 @@ static struct ask *find(const struct router *router, uint64_t number)
     return NULL;
 }
 
+static bool is_for_routers(const struct ask *ask)
+{
+    return ask->question.opcode == PROTO_REQUESTS_ASK || ask->question.opcode == PROTO_SHAPES_ASK;
+}
+
+static void ask_peer(struct router *router, struct ask *ask, size_t at)
+{
+    const struct peer *peer = &ask->peers[at];
+    struct buf question;
+    if (ask->question.opcode == PROTO_SHAPES_ASK) {
+        ask->question.any.shapes_ask = (struct proto_shapes_ask){
+            .model = bytes_of_text(ask->model), .before = peer->source.before, .bytes = peer->source.room_bytes};
+    }
+    buf_init(&question, PROTO_FRAME_BYTES_MAX);
+    CHECK(proto_encode(&question, ask->question.opcode, &ask->question.any, NULL) == STATUS_OK);
+    actions_ask_leader(router->actions, PROTO_RELAY_ASK,
+                       &(struct proto_relay_ask){.request = ask->number * PEERS_MAX + at,
+                                                 .role = PROTO_MEMBER_ROUTER,
+                                                 .name = bytes_of_text(peer->name),
+                                                 .question = buf_bytes(&question)});
+    buf_free(&question);
+}
+
 static void ask_peers(struct router *router, struct ask *ask, size_t count)
 {
-    struct buf question;
-    buf_init(&question, PROTO_FRAME_BYTES_MAX);
-    CHECK(proto_encode(&question, PROTO_REQUESTS_ASK, &ask->question.any, NULL) == STATUS_OK);
     for (; count > 0 && ask->peer_next < ask->peers_count; ask->peer_next++) {
-        const struct proto_relay_ask relay = {.request = ask->number * PEERS_MAX + ask->peer_next,
-                                              .role = PROTO_MEMBER_ROUTER,
-                                              .name = bytes_of_text(ask->peers[ask->peer_next].name),
-                                              .question = buf_bytes(&question)};
         if (!ask->peers[ask->peer_next].has_answered) {
-            actions_ask_leader(router->actions, PROTO_RELAY_ASK, &relay);
+            ask_peer(router, ask, ask->peer_next);
             count--;
         }
     }
-    buf_free(&question);
 }
 
 static void send_question(struct router *router, struct ask *ask)
 {
     ask->asked_us = router->now_us;
-    if (ask->question.opcode == PROTO_REQUESTS_ASK) {
+    if (is_for_routers(ask)) {
         ask->peer_next = 0;
         ask_peers(router, ask, PEERS_AT_ONCE);
     } else {
@@ -188,6 +207,8 @@ static bool read_ask(const struct router_event *event, const struct api_call *ca
                                                         .model = bytes_of_text(ask->model),
                                                         .only_failed = only == 1,
                                                         .only_slow = only == 2};
+    } else if (ask->question.opcode == PROTO_SHAPES_ASK) {
+        return true; /* each router gets its own */
     } else if (read_question(event, call, &any->usage_ask, error)) {
         any->usage_ask.key = bytes_of_text(ask->key);
         any->usage_ask.nodes = only != 0;
@@ -403,11 +424,19 @@ static void take_budgets(struct router *router, struct ask *ask, struct proto_bu
     send_body(router, ask);
 }
 
-/* ---- requests: {"parts": [each router's answer], "routers": how many were asked} */
+/* ---- questions to all routers
+ *
+ *   requests   {"parts": [each router's answer], "routers": how many were asked}
+ *   GPU time   {the members of console_gpu_time, "answered": how many routers did, "routers"} */
 
-static void send_requests(struct router *router, struct ask *ask)
+static void send_gathered(struct router *router, struct ask *ask)
 {
-    json_end(&ask->json);
+    if (ask->question.opcode == PROTO_SHAPES_ASK) {
+        console_gpu_time_write(&ask->gpu_time, 1000000 * router->wall_s, &ask->json);
+        json_add_count(&ask->json, "answered", ask->peers_answered - ask->peers_failed);
+    } else {
+        json_end(&ask->json);
+    }
     json_add_count(&ask->json, "routers", ask->peers_count);
     json_end(&ask->json);
     send_body(router, ask);
@@ -421,18 +450,26 @@ static void find_peers(struct router *router, struct ask *ask, const struct prot
             (void)bytes_to_text(ask->peers[ask->peers_count++].name, sizeof(ask->peers->name), status->rows[i].name);
         }
     }
-    ask->question.any.requests_ask.count =
-        MAX_OF(CONSOLE_REQUESTS_MAX / MAX_OF(ask->peers_count, (size_t)1), (size_t)ROUTER_REQUESTS_MIN);
+    const size_t routers = MAX_OF(ask->peers_count, (size_t)1);
     ask->json = json_writer_of(&ask->body, JSON_COMPACT);
     json_begin_object(&ask->json, NULL);
-    json_begin_array(&ask->json, "parts");
+    if (ask->question.opcode == PROTO_SHAPES_ASK) {
+        const struct proto_view_model *model = view_model(&router->view, bytes_of_text(ask->model));
+        console_gpu_time_begin(&ask->gpu_time, model, status);
+        for (size_t i = 0; i < ask->peers_count; i++) {
+            ask->peers[i].source.room_bytes = CONSOLE_RECORD_BYTES / routers;
+        }
+    } else {
+        ask->question.any.requests_ask.count = MAX_OF(CONSOLE_REQUESTS_MAX / routers, (size_t)ROUTER_REQUESTS_MIN);
+        json_begin_array(&ask->json, "parts");
+    }
     send_question(router, ask);
 }
 
-void asks_requests(struct router *router, const struct router_event *event, const struct api_call *call,
-                   const struct proto_status *status)
+void asks_routers(struct router *router, const struct router_event *event, const struct api_call *call,
+                  enum proto_opcode opcode, const struct proto_status *status)
 {
-    struct ask *ask = begin(router, event, call, PROTO_REQUESTS_ASK);
+    struct ask *ask = begin(router, event, call, opcode);
     if (ask != NULL && status->rows_count > 0) { /* or else when the first one arrives */
         find_peers(router, ask, status);
     }
@@ -452,24 +489,48 @@ static void keep_own(const struct ask *ask, struct proto_requests *found)
     found->requests_count = count;
 }
 
-static void take_relay(struct router *router, const struct proto_relay *relay, struct arena *arena)
+static void take_requests(struct router *router, struct ask *ask, struct bytes frame, struct arena *arena)
 {
-    struct ask *ask = find_asking(router, relay->request / PEERS_MAX, PROTO_REQUESTS_ASK);
-    const size_t at = relay->request % PEERS_MAX;
     struct proto_message found;
-    if (ask == NULL || at >= ask->peers_count || ask->peers[at].has_answered) {
-        return;
-    }
-    ask->peers[at].has_answered = true;
-    if (proto_decode(relay->answer, arena, &found, NULL) == STATUS_OK && found.opcode == PROTO_REQUESTS) {
+    if (proto_decode(frame, arena, &found, NULL) == STATUS_OK && found.opcode == PROTO_REQUESTS) {
         if (ask->key[0] != '\0') {
             keep_own(ask, &found.any.requests);
         }
         console_reasons_redact(&router->view, &found, arena);
         proto_json(json_add_raw(&ask->json, NULL), "requests", &found.any.requests);
     }
+}
+
+/* False: that router has further pages. */
+static bool take_shapes(struct router *router, struct ask *ask, size_t at, struct bytes frame)
+{
+    struct period_source *source = &ask->peers[at].source;
+    const uint64_t before = source->before;
+    if (period_take(&ask->gpu_time.period, source, frame, NULL) != STATUS_OK) {
+        ask->peers_failed++;
+        return true;
+    }
+    if (!source->is_done && source->before != before) {
+        ask_peer(router, ask, at);
+    }
+    return source->is_done;
+}
+
+static void take_relay(struct router *router, const struct proto_relay *relay, struct arena *arena)
+{
+    struct ask *ask = find(router, relay->request / PEERS_MAX);
+    const size_t at = relay->request % PEERS_MAX;
+    if (ask == NULL || at >= ask->peers_count || ask->peers[at].has_answered) {
+        return;
+    }
+    if (ask->question.opcode == PROTO_REQUESTS_ASK) {
+        take_requests(router, ask, relay->answer, arena);
+    } else if (!take_shapes(router, ask, at, relay->answer)) {
+        return;
+    }
+    ask->peers[at].has_answered = true;
     if (++ask->peers_answered == ask->peers_count) {
-        send_requests(router, ask);
+        send_gathered(router, ask);
     } else {
         ask_peers(router, ask, 1);
     }
@@ -483,7 +544,7 @@ bool asks_take(struct router *router, struct proto_message *answer, struct arena
     struct ask *ask = NULL;
     LIST_FOR_EACH (node, &router->asks->list) {
         ask = LIST_ENTRY(node, struct ask, node);
-        if (answer->opcode == PROTO_STATUS && ask->question.opcode == PROTO_REQUESTS_ASK && ask->peers == NULL) {
+        if (answer->opcode == PROTO_STATUS && is_for_routers(ask) && ask->peers == NULL) {
             find_peers(router, ask, &any->status);
         }
     }
@@ -508,7 +569,7 @@ void asks_tick(struct router *router)
         struct ask *ask = LIST_ENTRY(node, struct ask, node);
         const bool is_late = router->now_us - ask->since_us >= ASK_LIMIT_US;
         if (is_late && ask->peers_answered > 0) {
-            send_requests(router, ask);
+            send_gathered(router, ask);
         } else if (is_late && ask->pages > 0) {
             send_usage(router, ask);
         } else if (is_late) {

@@ -1,5 +1,5 @@
 /* router/endpoints/router_asks: what clients ask that only the leading coordinator can answer: what their key has used, and
- * for the web console costs, budgets, events and, through the leader, every router's recent requests.
+ * for the web console costs, budgets, events and, through the leader, every router's recent requests and record of traffic.
  *
  * The question goes out, and again every half second, since leaders change; after ASK_LIMIT_US without an answer the client
  * gets a 503, or the requests of those routers that have answered. ASKS_MAX may be open at once; above that, 503 at once.
@@ -12,9 +12,9 @@
 
 void asks_open(struct router *router);
 api_handler asks_usage, asks_budgets, asks_events;
-/* Of the routers in `status`, or in the next one if that is all zero. */
-void asks_requests(struct router *router, const struct router_event *event, const struct api_call *call,
-                   const struct proto_status *status);
+/* REQUESTS_ASK or SHAPES_ASK, to the routers in `status`, or in the next one if that is all zero. */
+void asks_routers(struct router *router, const struct router_event *event, const struct api_call *call,
+                  enum proto_opcode opcode, const struct proto_status *status);
 void asks_answered(struct router *router, const struct proto_usage *usage);
 /* False: it is not an answer to a client's question. */
 bool asks_take(struct router *router, struct proto_message *answer, struct arena *arena);

@@ -285,7 +285,13 @@ void console_fleet(struct router *router, const struct router_event *event, cons
 void console_requests(struct router *router, const struct router_event *event, const struct api_call *call)
 {
     watch(router);
-    asks_requests(router, event, call, &answer_of(router->console, STATUS)->status);
+    asks_routers(router, event, call, PROTO_REQUESTS_ASK, &answer_of(router->console, STATUS)->status);
+}
+
+void console_gpu_time(struct router *router, const struct router_event *event, const struct api_call *call)
+{
+    watch(router);
+    asks_routers(router, event, call, PROTO_SHAPES_ASK, &answer_of(router->console, STATUS)->status);
 }
 
 void console_tenants(struct router *router, const struct router_event *event, const struct api_call *call)

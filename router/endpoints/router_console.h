@@ -12,7 +12,7 @@ enum { CONSOLE_ASK_US = 2000000, CONSOLE_WATCH_US = 30000000 };
 
 void console_open(struct router *router);
 api_handler console_home, console_page, console_file;
-api_handler console_key, console_fleet, console_models, console_requests, console_tenants;
+api_handler console_key, console_fleet, console_gpu_time, console_models, console_requests, console_tenants;
 void console_take(struct router *router, struct bytes frame); /* of ROUTER_REPORT */
 void console_tick(struct router *router);
 void console_close(struct router *router);

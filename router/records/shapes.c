@@ -174,11 +174,13 @@ void shapes_add(struct shapes *shapes, const struct request *request, const stru
     }
 }
 
-enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes_ask *ask, struct buf *out,
-                          struct error *error)
+enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes_ask *ask, uint64_t wall_us,
+                          struct buf *out, struct error *error)
 {
     const uint64_t model = hash_xx64(ask->model.data, ask->model.length, 0);
-    struct proto_shapes answer = {.complete_since_us = shapes->complete_since_us};
+    struct proto_shapes answer = {.complete_since_us = shapes->complete_since_us, .now_us = wall_us};
+    const uint64_t bytes_most =
+        ask->bytes > 0 ? MIN_OF(ask->bytes, (uint64_t)RELAY_ANSWER_BYTES_MAX) : RELAY_ANSWER_BYTES_MAX;
     ARRAY(struct proto_shape) told = {0};
     size_t bytes = WIRE_BYTES;
     if (shapes->bytes_max == 0) {
@@ -190,7 +192,7 @@ enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes
             continue;
         }
         bytes += WIRE_BYTES + (size_t)WIRE_HASH_BYTES * ((size_t)shape->hashes_count + shape->samples_count);
-        if (bytes > RELAY_ANSWER_BYTES_MAX || told.count == ANSWER_SHAPES_MAX) {
+        if ((bytes > bytes_most && told.count > 0) || told.count == ANSWER_SHAPES_MAX) {
             answer.before = shape->number + 1;
             continue;
         }

@@ -1,4 +1,4 @@
-/* router/records/shapes: a router's record of its recent traffic, for `shoal advise` and `shoal workload --from-cluster`.
+/* router/records/shapes: a router's record of its recent traffic, for `shoal advise`, `shoal workload --from-cluster` and the console.
  *
  * A shape has a request's times and lengths, and hashes that show which prompts begin alike. It names its tenant and key, and has no
  * text. The hashes are keyed with the tenant's secret, so all routers agree on them, and nobody else can test a guess. A tenant with a
@@ -27,7 +27,7 @@ void shapes_free(struct shapes *shapes);
 void shapes_add(struct shapes *shapes, const struct request *request, const struct view *view, bool was_left,
                 uint64_t now_us);
 /* Appends a SHAPES frame with as many as fit. UNSUPPORTED: the record is switched off. */
-MUST_CHECK enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes_ask *ask, struct buf *out,
-                                     struct error *error);
+MUST_CHECK enum status shapes_answer(const struct shapes *shapes, const struct proto_shapes_ask *ask, uint64_t wall_us,
+                                     struct buf *out, struct error *error);
 
 #endif

@@ -8,6 +8,7 @@
 #include "base/array.h"
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/input/money.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "router/request/request.h"
@@ -15,8 +16,6 @@
 
 /* Of opentelemetry/proto/trace/v1: enum SpanKind and StatusCode. */
 enum { KIND_INTERNAL = 1, KIND_SERVER = 2, STATUS_CODE_ERROR = 2 };
-
-static const double AMOUNTS_PER_UNIT = 1e10;
 
 struct trace_span {
     size_t choice;
@@ -328,9 +327,8 @@ static void write_facts(struct json_writer *json, const struct spans *spans, con
         write_integer(json, "gen_ai.request.seed", request->seed);
     }
     if (request->account.amount > 0) {
-        write_real(json, "shoal.cost", (double)request->account.amount / AMOUNTS_PER_UNIT);
-        write_real(json, "llm.cost.total",
-                   (double)request->account.amount / AMOUNTS_PER_UNIT); /* OpenInference's name */
+        write_real(json, "shoal.cost", (double)request->account.amount / MONEY_UNIT);
+        write_real(json, "llm.cost.total", (double)request->account.amount / MONEY_UNIT); /* OpenInference's name */
     }
     if (access->user[0] != '\0') {
         write_text(json, "user.id", access->user);

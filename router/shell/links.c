@@ -119,7 +119,7 @@ void links_close(struct shell *shell)
 static enum status respond(void *router, const struct proto_message *question, struct buf *answer, struct error *error)
 {
     if (question->opcode == PROTO_SHAPES_ASK) {
-        return router_tell_shapes(router, &question->any.shapes_ask, answer, error);
+        return router_tell_shapes(router, &question->any.shapes_ask, clock_wall_us(), answer, error);
     }
     return question->opcode == PROTO_REQUESTS_ASK
                ? router_tell_requests(router, &question->any.requests_ask, answer, error)

@@ -19,7 +19,7 @@ MARKUP = "<script>"
 PAGES = {"overview": "Replicas ready", "models": "serving", "nodes": "Coordinators and routers", "costs": "Budgets",
          "changes": "Created tenant", "playground": "Requests are real", "requests": "Latest", "events": "placed",
          "replicas": "KV cache", "tenants": "wall", "tenants?name=platform": "Rate limits", "batches": "Unfinished",
-         "nodes?name=n1": "Memory placed", "replicas?name=tiny/1": "Runs on"}
+         "nodes?name=n1": "Memory placed", "replicas?name=tiny/1": "Runs on", "models?name=tiny": "Held, and idle"}
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +88,7 @@ def test_the_files_need_no_key_and_have_a_strict_policy(cluster):
 
 def test_only_a_view_key_sees_the_fleet(cluster):
     counted = cluster.metric("shoal_model_requests_total")
-    for path in ("/ui/fleet", "/ui/costs", "/ui/costs?nodes=1", "/ui/events"):
+    for path in ("/ui/fleet", "/ui/costs", "/ui/costs?nodes=1", "/ui/events", "/ui/gpu-time?model=tiny", "/ui/gpu-time?model=none"):
         assert [ask(cluster.base + path, key)[0] for key in (None, "wrong", cluster.api_key, cluster.view_key)] == [401, 401, 403, 200]
     for path in ("requests", "tenants", "budgets", "batches", "models"):
         assert [ask(f"{cluster.base}/ui/{path}", key)[0] for key in (None, cluster.api_key)] == [401, 200]
@@ -113,6 +113,9 @@ def test_the_sums_are_of_all_routers_and_tenants(cluster):
     report = wait_for("both tenants' usage", costs)
     assert sum(row["amount"] for row in report) == sum(row["input_tokens"] + row["output_tokens"] for row in report) * 10**7
     assert json.loads(ask(f"{cluster.base}/v1/usage", cluster.view_key)[2])["data"] == []
+    spent = read(cluster, "gpu-time?model=tiny")
+    assert (spent["requests"], spent["answered"], spent["routers"]) == (2, 2, 2)
+    assert sum(part["seconds"] for part in spent["parts"]) == pytest.approx(spent["held_s"], abs=0.01) and spent["held_s"] > 0
 
 
 def test_lists_are_filtered_and_paged(cluster):

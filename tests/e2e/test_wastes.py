@@ -9,9 +9,10 @@ import signal
 import string
 import time
 
+import openai
 import pytest
 
-from tests.e2e.cluster import wait_for
+from tests.e2e.cluster import Cluster, wait_for
 from tests.e2e.rollouts import Traffic
 from tests.e2e.scripted_cluster import in_shell
 from tests.e2e.shared_gpu import SharedGpu
@@ -62,12 +63,16 @@ def loads(cluster):
 
 
 def play(cluster, asks):
-    """For as long as `advise` needs."""
+    """For as long as `advise` needs. Returns the seconds, and each model's number of answers."""
     began = time.monotonic()
     with contextlib.ExitStack() as stack:
-        traffic = [stack.enter_context(Traffic(ask)) for ask in asks]
+        traffic = [stack.enter_context(Traffic(ask)) for ask in asks.values()]
         wait_for("enough traffic", lambda: time.monotonic() - began > 33 and min(len(one.answers) for one in traffic) > 70, 120, 0.5)
-    return time.monotonic() - began
+    return time.monotonic() - began, {name: len(one.answers) for name, one in zip(asks, traffic, strict=True)}
+
+
+def busy_s(found):
+    return found["held_gpu_s"] - found["parts"]["idle"]["gpu_s"]
 
 
 def test_each_waste_is_named_first_and_its_command_cures_it(cluster):
@@ -75,7 +80,7 @@ def test_each_waste_is_named_first_and_its_command_cures_it(cluster):
     asks = loads(cluster)
     for name in ("unused", *asks):
         cluster.add(name, "--replicas", 2 if name == "unused" else 1, *(CACHE_OFF if name == "off" else ()))
-    seconds = play(cluster, asks.values())
+    seconds, answers = play(cluster, asks)
     found = advice(cluster, "--since", f"{seconds:.0f}s")
     print(cluster.shoal("advise").stdout)
 
@@ -89,6 +94,13 @@ def test_each_waste_is_named_first_and_its_command_cures_it(cluster):
     assert found["unused"]["advice"][0]["saved_per_hour"] == pytest.approx(10)
     assert f"{2 * GPU_MONTH:,} a month" in cluster.shoal("advise", "unused").stdout
 
+    view_key = cluster.shoal("key create", "--tenant", "default", "--scope", "view").stdout.strip()
+    for name in ("off", "stamped", "asked", "left"):
+        shown = cluster.client.with_options(api_key=view_key).get(f"{cluster.url.removesuffix('/v1')}/ui/gpu-time?model={name}", cast_to=object)
+        waste = found[name]["advice"][0]["waste"]
+        assert {part["name"]: part["seconds"] for part in shown["parts"]}[waste] == pytest.approx(found[name]["parts"][waste]["gpu_s"], rel=0.1)
+    assert [problem["names"] for problem in cluster.status()["problems"] if problem["kind"] == "clients_left"] == [["hasty"]]
+
     for name in ("unused", "asked", "off"):
         command = found[name]["advice"][0]["command"]
         with in_shell(command, cluster.folder) as process:
@@ -97,8 +109,16 @@ def test_each_waste_is_named_first_and_its_command_cures_it(cluster):
                 cluster.shoal("deploy", "promote", name)
             said = process.communicate()[0]
         assert process.returncode == 0, f"{command}\n{said}"
-    after = advice(cluster)
-    assert not [name for name in ("unused", "asked", "off") if after[name]["advice"] and after[name]["advice"][0]["waste"] != "idle"], after
+    cured = {name: asks[name] for name in ("asked", "off")}
+    seconds_after, answers_after = play(cluster, cured)
+    after = advice(cluster, "--since", f"{seconds_after:.0f}s")
+    for name in cured:  # in GPU-seconds for each answer
+        predicted = found[name]["advice"][0]["saved_gpus"] * seconds / answers[name]
+        gained = busy_s(found[name]) / answers[name] - busy_s(after[name]) / answers_after[name]
+        print(f"{name}: an answer saves {gained:.3f} s, and {predicted:.3f} s were predicted")
+        assert gained == pytest.approx(predicted, rel=0.25), name
+    assert after["unused"]["advice"] == after["off"]["advice"] == [], after
+    assert [piece["waste"] for piece in after["asked"]["advice"]] == ["idle"]  # the response cache has left its GPU nothing to do
     assert "max-num-seqs=16" in cluster.shoal("export").stdout and "no-enable" not in cluster.shoal("export").stdout
 
 
@@ -162,3 +182,35 @@ def test_conversations_stay_with_their_version_and_a_few_pass_a_step(cluster):
     assert len({version for versions in conversations for version in versions}) == 2
     changes = [sum(one != other for one, other in itertools.pairwise(versions)) for versions in conversations]
     assert max(changes) <= 1 and sum(changes) <= 2 * len(traffic)  # when the canary begins, and when it ends
+
+
+def test_a_week_of_usage_gives_a_schedule(tmp_path, tiny_model, monkeypatch):
+    """The clocks are set ahead to a Tuesday at 10:30 UTC, and then to the Thursday at 03:30 of the next week."""
+    now_s = int(time.time())
+    tuesday_s = (5 * 86400 + 37800 - now_s) % (7 * 86400)
+
+    def start(ahead_s):
+        monkeypatch.setenv("SHOAL_CLOCK_AHEAD_S", str(ahead_s))
+        return cluster.up()
+
+    def ask():
+        return json.loads(cluster.shoal("advise", cluster.model_name, "-o", "json").stdout)["advice"]
+
+    cluster = Cluster(tmp_path, tiny_model, "--nodes", 2, "--coordinators", 1)
+    try:
+        client = openai.OpenAI(base_url=start(tuesday_s).url, api_key=cluster.api_key, max_retries=0)
+        client.completions.create(model=cluster.model_name, prompt="They swim", max_tokens=8)
+        wait_for("its usage", lambda: json.loads(cluster.shoal("cost", "-o", "json").stdout)["total"]["requests"] == 1)
+        assert ask() == []
+        cluster.down()
+        start(tuesday_s + 9 * 86400 - 7 * 3600)
+        print(cluster.shoal("advise").stdout)
+        piece, = ask()
+        assert piece["command"].endswith("--replicas 0..2 --schedule 'UTC tue 10:00-11:00 2..2'")
+        assert piece["saved_gpus"] == pytest.approx(2 * 167 / 168, abs=0.01)
+        with in_shell(piece["command"], cluster.folder) as process:
+            said = process.communicate()[0]
+        assert process.returncode == 0, said
+        assert ask() == []
+    finally:
+        cluster.down()

@@ -33,6 +33,7 @@ ROOMS = {
     "oidc/provider": {"base", "proto", "hub", "oidc"},
     "sched": {"base"},
     "sched/input": {"base", "proto", "sched"},
+    "traffic": {"base", "proto", "sched", "sched/input"},
     "net": {"base"},
     "fabric": {"base"},
     "fabric/ucx": {"base", "fabric"},
@@ -40,7 +41,7 @@ ROOMS = {
     "coordinator": {"base", "proto", "sched", "sched/input", "worker/kinds"},
     "coordinator/consensus": {"base", "proto", "sched"},
     "coordinator/shell": {"base", "proto", "net", "hub", "oidc", "oidc/provider", "coordinator", "coordinator/consensus"},
-    "router": {"base", "proto", "sched", "grammar", "eval", "model", "oidc", "problems"} | TEXT,
+    "router": {"base", "proto", "sched", "grammar", "eval", "model", "oidc", "problems", "traffic"} | TEXT,
     "router/shell": {"base", "eval", "model", "proto", "net", "hub", "hub/swarm", "router"},
     "worker/kinds": {"base", "proto", "sched"},
     "worker/agent": {"base", "proto", "sched"},
@@ -58,13 +59,13 @@ ROOMS = {
     "worker/shell": {"base", "model", "proto", "net", "fabric", "sched", "sched/input", "grammar", "worker/kinds", "worker/engine/links",
                      "worker/proxy", "worker/proxy/shell"} | ENGINE,
     "optimise": {"base", "model"} | TEXT | ENGINE,
-    "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "worker/agent"} | ENGINE,
+    "sim": {"base", "proto", "sched", "coordinator", "coordinator/consensus", "router", "traffic", "worker/agent"} | ENGINE,
     "bench": {"base", "sim"},
     "bench/shell": {"base", "net", "sim", "bench"},
     "operate": {"base", "proto", "sched", "net", "hub", "oidc", "router"},
     "api": {"base", "proto", "net", "hub", "oidc", "oidc/provider", "router", "operate"},
     "cli": {"base", "bench", "bench/shell", "model", "hub", "grammar", "eval", "proto", "net", "fabric", "sched", "sim", "router",
-            "optimise", "problems", "operate", "api", "sched/input", "worker/kinds"} | TEXT | ENGINE,
+            "optimise", "problems", "traffic", "operate", "api", "sched/input", "worker/kinds"} | TEXT | ENGINE,
 }
 # The router's API dialects besides OpenAI's. Only their table, router/dialects, may include them.
 DIALECTS = ["responses", "anthropic", "kserve"]

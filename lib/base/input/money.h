@@ -7,6 +7,8 @@
 
 enum { MONEY_BYTES = 32, MONEY_DECIMALS = 10 };
 
+#define MONEY_UNIT 1e10 /* the amount of one unit of the currency */
+
 /* Decimals that an amount needs to be exact, at least two. */
 size_t money_decimals(uint64_t amount);
 /* With so many decimals, or more where the amount would not be exact; returns `out`. */

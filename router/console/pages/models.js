@@ -137,6 +137,20 @@ function limitCard(replicas, name) {
   return ready.length > 0 && card("What limits it", command(`shoal advise ${word(name)}`), facts([title ?? "Nothing now", text ?? "Its replicas have room for more requests."]));
 }
 
+const GPU_TIME_MS = 60000, PART_COLORS = { idle: "c5", computed_before: "c2", alike: "c1", answered_before: "c0", left: "c3", useful: "c4" };
+
+function gpuTimeCard(name) {
+  const { data } = use("ui/gpu-time", { model: name }, { every: GPU_TIME_MS }), colorOf = (part) => `--color:var(--${PART_COLORS[part.name]})`;
+  if (!data?.held_s || !data.answered) return null;
+  const parts = data.parts.filter((part) => part.seconds >= 0.005 * data.held_s), silent = data.routers - data.answered;
+  return card("Where its GPU time went", command(`shoal advise ${word(name)}`), h(".body",
+    h(".shares", parts.map((part) => h("i", { title: part.what, style: `${colorOf(part)};flex:${part.seconds}` }))),
+    h("ul.legend", parts.map((part) => h("li", h("i", { style: colorOf(part) }), `${part.what} `, h("b", percent(part.seconds / data.held_s)),
+      part.tenant && part.name !== "useful" && [", mostly for ", tenantLink(part.tenant)]))),
+    h("small", `By ${plural(data.requests, "request")}, from ${ago(data.since_s)} until now.`,
+      silent > 0 && ` Those of ${plural(silent, "router")} are missing, so more seems idle than was.`)));
+}
+
 function modelPage(fleet, name) {
   const model = modelsOf(fleet).find((other) => other.name === name), task = use("ui/models", {}, { every: SLOW_POLL_MS }).data?.[name];
   if (!model) return [h(".card", empty("There is no such model.")), eventsCard(name)];
@@ -147,6 +161,7 @@ function modelPage(fleet, name) {
     problemsCard(failureProblems(fleet, model.counts)),
     decisions(fleet, name),
     !model.base && limitCard(fleet.replicas?.rows ?? [], name),
+    !model.base && gpuTimeCard(name),
     holdingsCard(fleet, name),
     !model.base && replicasCard(fleet.replicas),
     latencyCharts(fleet),

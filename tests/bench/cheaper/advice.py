@@ -40,6 +40,7 @@ def long_prompts(every_s):
 
 FLEETS = {  # the lever that cures it, its servers, and its load
     "agents": ("cache", Setup(1, pace={"pool_tokens": 32000}), lambda dice: agents(dice, 10, 5000, LOAD_S)),
+    "three-replicas": ("cache", Setup(3, pace={"pool_tokens": 32000}), lambda dice: agents(dice, 22, 5000, LOAD_S)),
     "documents": ("cache", Setup(1, pace={"pool_tokens": 20000}), documents),
     "two-slots": ("slots", Setup(1, flags=("--max-num-seqs=2",)), chats(0.65)),
     "agents-slots": ("slots", Setup(1, flags=("--max-num-seqs=4",)), lambda dice: agents(dice, 16, 1500, LOAD_S)),

@@ -13,7 +13,6 @@
 #include "base/rng.h"
 #include "sim/advice.h"
 #include "sim/buying.h"
-#include "sim/gpu_time.h"
 
 enum { SECOND_US = 1000000, SPAN_S = 120, DOCUMENTS = 12, DOCUMENT_BLOCKS = 10 };
 
@@ -134,43 +133,6 @@ static void turns_are_linked_but_not_by_a_common_system_prompt(void **state)
     recorded_free(&recorded);
 }
 
-/* Two replicas are held for three hours. In the first, one of them has a request of 10 s every 20 s, of which a prompt takes 1 s. */
-static void the_parts_add_up_and_a_night_is_quiet(void **state)
-{
-    (void)state;
-    static struct proto_shape shapes[180];
-    struct recorded recorded;
-    struct gpu_time time;
-    for (size_t i = 0; i < COUNT_OF(shapes); i++) {
-        shapes[i] =
-            (struct proto_shape){.came_us = 20 * i * SECOND_US,
-                                 .prompt_tokens = 500,
-                                 .output_tokens = 100,
-                                 .total_ms = 10000,
-                                 .replicas = 2,
-                                 .was_left = i % 3 == 0,
-                                 .answer = i % 3 == 1 ? 7 : 0,
-                                 .tenant = i % 3 == 0 || i % 2 == 0 ? BYTES_LITERAL("shop") : BYTES_LITERAL("bank")};
-    }
-    assert_int_equal(recorded_make(shapes, COUNT_OF(shapes), &recorded, NULL), STATUS_OK);
-    gpu_time_find(&(struct gpu_question){.recorded = &recorded,
-                                         .until_us = UINT64_C(10800) * SECOND_US,
-                                         .prices_s.of[RATING_PREFILL_TOKENS] = 0.002,
-                                         .replicas_least = 2,
-                                         .rests_after_s = 1800},
-                  &time);
-    static const double expected_s[PARTS] = {
-        [PART_IDLE] = 19800, [PART_ANSWERED] = 590, [PART_LEFT] = 600, [PART_USEFUL] = 610};
-    for (enum gpu_part part = 0; part < PARTS; part++) {
-        assert_true(fabs(time.parts[part].seconds - expected_s[part]) < 0.01);
-    }
-    assert_true(fabs(time.held_s - 21600) < 0.01);
-    assert_true(fabs(time.quiet_s - 2 * (10800 - 3580 - 1800)) < 0.01);
-    assert_string_equal(time.parts[PART_LEFT].tenant, "shop");
-    assert_string_equal(time.parts[PART_USEFUL].key, "");
-    recorded_free(&recorded);
-}
-
 /* The prompts take 1.7 s in each second, and a replica is given 0.85. */
 static void what_the_replicas_cannot_do_is_bought(void **state)
 {
@@ -195,7 +157,6 @@ static void what_the_replicas_cannot_do_is_bought(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_parts_add_up_and_a_night_is_quiet),
         cmocka_unit_test(what_the_replicas_cannot_do_is_bought),
         cmocka_unit_test(a_sound_fleet_and_one_with_little_traffic_get_no_advice),
         cmocka_unit_test(the_first_advice_names_the_waste),

@@ -126,6 +126,7 @@ static void test_requests_add_up_by_tenant_and_model(void **state)
     count("m", "fine", 200, "", 98);
     count("m", "a;b", 503, "overloaded", 7);
     count("m", "fine", 499, "cancelled", 50);
+    count("m", "hasty", 499, "cancelled", 70);
     count("", "a;b", 429, "insufficient_quota", 4);
     count("m", "a;b", 200, "slow", 2);
     char *text = view(&(struct status_look){0});
@@ -135,6 +136,8 @@ static void test_requests_add_up_by_tenant_and_model(void **state)
         "PROBLEMS\n"
         "! Tenant a;b: 16 of 18 requests failed in the last 5 min: 429 insufficient_quota (9), 503 overloaded (7)\n"
         "    shoal requests --failed --tenant 'a;b'\n"
+        "! Tenant hasty: clients left 70 of 70 requests in the last 5 min; their timeout may be too short\n"
+        "    shoal requests --tenant hasty\n"
         "! Model m: 2 of 100 responses missed their TTFT target in the last 5 min\n"
         "    shoal requests --slow --model m\n\n"));
     assert_non_null(strstr(text, " 98     2    5    7\n"));

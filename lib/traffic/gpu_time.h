@@ -1,4 +1,4 @@
-/* sim/gpu_time: where a model's GPU time went, in parts that add up to what its replicas held. Nothing is simulated.
+/* traffic/gpu_time: where a model's GPU time went, in parts that add up to what its replicas held. Nothing is simulated.
  *
  * A replica is busy while it has a request, and otherwise idle. Of the busy time, each prompt takes what its computed tokens cost at the
  * replicas' rated speed. The answers share the rest by their tokens. A request's time then goes to the first of these that fits:
@@ -10,20 +10,25 @@
  *   USEFUL     the rest
  *
  * Times are in seconds of one replica. Pure. */
-#ifndef SHOAL_SIM_GPU_TIME_H
-#define SHOAL_SIM_GPU_TIME_H
+#ifndef SHOAL_TRAFFIC_GPU_TIME_H
+#define SHOAL_TRAFFIC_GPU_TIME_H
 
 #include "sched/rating.h"
-#include "sim/recorded.h"
+#include "traffic/period.h"
 
 enum gpu_part { PART_IDLE, PART_COMPUTED, PART_ALIKE, PART_ANSWERED, PART_LEFT, PART_USEFUL, PARTS };
 
-struct gpu_question {
-    const struct recorded *recorded;
-    uint64_t since_us, until_us;
-    struct rating_work prices_s;
-    uint32_t replicas_least; /* that it keeps without requests, */
-    double rests_after_s;    /* once it has had none for so long */
+struct gpu_part_words {
+    const char *name; /* in JSON */
+    const char *what;
+};
+extern const struct gpu_part_words gpu_part_words[PARTS];
+
+/* A model. */
+struct gpu_holder {
+    struct rating_work prices_s; /* the mean of its replicas' ratings */
+    uint32_t replicas_least;     /* that it keeps without requests, */
+    double rests_after_s;        /* once it has had none for so long */
 };
 
 struct gpu_time {
@@ -35,7 +40,8 @@ struct gpu_time {
     } parts[PARTS];
 };
 
-void gpu_time_find(const struct gpu_question *question, struct gpu_time *out);
+struct gpu_holder gpu_holder_of(const struct proto_view_model *model, const struct proto_status *status);
+void gpu_time_find(const struct gpu_holder *holder, const struct period *period, struct gpu_time *out);
 /* What the tokens of a prompt cost that were not cached. */
 double gpu_time_of_prompt(const struct rating_work *prices_s, const struct proto_shape *shape);
 
