@@ -131,12 +131,23 @@ static uint32_t fewer_replicas(const struct search *search, const struct replay_
     return may_shrink && is_enough(search, *fleet, most) ? fewest(search, fleet, 1, most) : fleet->replicas;
 }
 
-/* Its times are the measured ones, changed as much as the play's. */
-static void add_change(struct search *search, struct advice_change change, const struct replay_outcome *outcome)
+/* The measured time, changed as much as the play's. */
+static double scaled_s(const struct search *search, const struct replay_outcome *outcome)
 {
-    const struct replay_outcome *measured = &search->out->measured;
-    change.mean_s = outcome->mean_s * measured->mean_s / search->played.mean_s;
-    if (change.replicas < search->fleet.replicas || change.mean_s <= (1 - GAIN_LEAST) * measured->mean_s) {
+    return outcome->mean_s * search->out->measured.mean_s / search->played.mean_s;
+}
+
+/* Whether a full cache thrashes is a matter of chance, so a play that missed less often than the replicas did says nothing about their
+ * speed. With room in the cache, they are played as they were rated. */
+static double with_cache_s(const struct search *search, struct replay_fleet fleet)
+{
+    fleet.prices_s = search->question->fleet.prices_s;
+    return play(search, &fleet, 1).mean_s;
+}
+
+static void add_change(struct search *search, struct advice_change change)
+{
+    if (change.replicas < search->fleet.replicas || change.mean_s <= (1 - GAIN_LEAST) * search->out->measured.mean_s) {
         search->out->changes[search->out->changes_count++] = change;
     }
 }
@@ -172,7 +183,8 @@ static void try_lever(struct search *search, enum advice_lever lever, uint32_t r
     if (change.value != 0) {
         const uint32_t replicas = fewer_replicas(search, &chosen);
         change.replicas = replicas <= (1 - GAIN_LEAST) * replicas_today ? replicas : chosen.replicas;
-        add_change(search, change, &best);
+        change.mean_s = lever == ADVICE_CACHE ? with_cache_s(search, chosen) : scaled_s(search, &best);
+        add_change(search, change);
     }
 }
 
@@ -194,7 +206,8 @@ static uint32_t try_replicas(struct search *search)
     }
     if (fleet.replicas != search->fleet.replicas) {
         const struct replay_outcome outcome = play(search, &fleet, 1);
-        add_change(search, (struct advice_change){ADVICE_REPLICAS, fleet.replicas, fleet.replicas, 0}, &outcome);
+        add_change(search,
+                   (struct advice_change){ADVICE_REPLICAS, fleet.replicas, fleet.replicas, scaled_s(search, &outcome)});
     }
     return MIN_OF(fleet.replicas, search->fleet.replicas);
 }

@@ -19,7 +19,7 @@ MARKUP = "<script>"
 PAGES = {"overview": "Replicas ready", "models": "serving", "nodes": "Coordinators and routers", "costs": "Budgets",
          "changes": "Created tenant", "playground": "Requests are real", "requests": "Latest", "events": "placed",
          "replicas": "KV cache", "tenants": "wall", "tenants?name=platform": "Rate limits", "batches": "Unfinished",
-         "nodes?name=n1": "Memory placed", "replicas?name=tiny/1": "Runs on", "models?name=tiny": "Held, and idle"}
+         "nodes?name=n1": "Memory placed", "replicas?name=tiny/1": "Runs on"}
 
 
 @pytest.fixture(scope="module")
@@ -273,7 +273,7 @@ def test_the_file_of_shoal_ui_signs_in_and_every_page_fits_a_phone(tab, cluster)
     for page, text in {**PAGES, f"models?model={cluster.model_name}": "Price per million"}.items():
         tab.go(page, text)
         assert not tab.value("[...document.querySelectorAll('html, .scroll')].filter(e => e.scrollWidth > e.clientWidth).length"), page
-    tab.shows("What limits it", "shoal advise")
+    tab.shows("What limits it", "shoal advise", "Where its GPU time went", "Held, and idle")
 
 
 @pytest.mark.long

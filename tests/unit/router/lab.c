@@ -443,6 +443,7 @@ void lab_load(struct lab *lab, size_t engine, bool draining)
                                     .incarnation = it->incarnation,
                                     .step = it->stands_still ? it->step : ++it->step,
                                     .running = it->running,
+                                    .waiting = it->waiting,
                                     .batch_streams = it->slots_now,
                                     .step_base_s = it->step_base_s,
                                     .step_token_s = 1e-3,

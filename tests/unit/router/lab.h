@@ -61,7 +61,7 @@ struct lab_engine {
     uint64_t incarnation;
     uint64_t step;
     bool stands_still; /* its loads tell the same step */
-    uint64_t running;
+    uint64_t running, waiting;
     bool failed; /* as its loads say, and */
     uint64_t isolated, asks_receipt;
     uint64_t receipt; /* the number in the last one */

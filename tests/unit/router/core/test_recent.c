@@ -111,6 +111,24 @@ static void a_gap_has_its_cause_while_it_lasts_and_after_its_client_has_left(voi
     }
 }
 
+/* Tokens come 300 ms apart, so a group of them would take longer than the gap. */
+static void a_gap_beside_a_queue_is_a_preemption_unless_tokens_come_in_groups(void **state)
+{
+    struct lab *lab = *state;
+    lab->engines[0].waiting = lab->engines[1].waiting = 1;
+    for (int streams = 0; streams < 2; streams++) {
+        const uint64_t request =
+            lab_complete(lab, "abcd", streams ? "\"max_tokens\":9,\"stream\":true" : "\"max_tokens\":9");
+        for (size_t i = 0; i < 4; i++) {
+            lab_pass(lab, 300000);
+            lab_tokens(lab, lab_where(lab, request), request, i, "x");
+        }
+        lab_pass(lab, 4000000);
+        lab_client(lab, request, ROUTER_CLIENT_GONE);
+        assert_is(take(lab).gap_cause, streams ? "preempted" : "engine");
+    }
+}
+
 static void a_wait_in_vain_counts(void **state)
 {
     struct lab *lab = *state;
@@ -327,6 +345,7 @@ int main(void)
         TEST(a_servers_refusal_of_images_is_not_recorded),
         TEST(a_key_is_searched_before_the_list_is_cut),
         TEST(a_gap_has_its_cause_while_it_lasts_and_after_its_client_has_left),
+        TEST(a_gap_beside_a_queue_is_a_preemption_unless_tokens_come_in_groups),
         TEST(a_wait_in_vain_counts),
         TEST(a_refusal_names_its_gate),
         TEST(a_prompt_that_is_too_long_is_not_output),
