@@ -180,6 +180,9 @@ static void try_lever(struct search *search, enum advice_lever lever, uint32_t r
             break;
         }
     }
+    if (change.value != 0 && lever == ADVICE_CACHE) { /* faster conversations grow further, and would fill it again */
+        change.value = move(search, lever, 2, &chosen);
+    }
     if (change.value != 0) {
         const uint32_t replicas = fewer_replicas(search, &chosen);
         change.replicas = replicas <= (1 - GAIN_LEAST) * replicas_today ? replicas : chosen.replicas;
