@@ -31,7 +31,7 @@ void period_begin(struct period *period, const struct proto_view_model *model, c
 /* Takes a SHAPES frame. A page that comes twice counts once. */
 MUST_CHECK enum status period_take(struct period *period, struct period_source *source, struct bytes frame,
                                    struct error *error);
-/* `wall_us` stands in for the clocks of routers of 0.8.0, which don't send theirs. */
+/* `wall_us` is only for 0.8.0, whose routers don't send their time. */
 void period_end(struct period *period, uint64_t wall_us);
 double period_seconds(const struct period *period);
 void period_free(struct period *period); /* zeros are fine */
