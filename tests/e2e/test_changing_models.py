@@ -56,8 +56,10 @@ def test_changes_that_cannot_work_are_withdrawn(cluster, tmp_path):
     assert typo.returncode == 6 and "the change was withdrawn" in typo.stderr and "No such file" in typo.stderr, typo.stderr
     assert huge.returncode == 6 and "the change was withdrawn" in huge.stderr and "GiB" in huge.stderr, huge.stderr
     assert "would be withdrawn" in huge.stderr
-    # The memory is what engines last reported, which differs by a page between them.
-    assert settings(cluster) == before | {"memory_bytes": pytest.approx(before["memory_bytes"], rel=0.01)}
+    # The leader lets its estimate of the memory lag by up to a twentieth, and makes it exact when an agent finds no room.
+    after = settings(cluster)
+    assert before["memory_bytes"] <= after["memory_bytes"] <= before["memory_bytes"] * 21 // 20
+    assert after == before | {"memory_bytes": after["memory_bytes"]}
     assert [cluster.engine(node) for node in ("n1", "n2")] == engines
     assert "was withdrawn" in cluster.shoal("status").stdout
     assert "the cluster" in cluster.shoal("history", "-n", 1).stdout
