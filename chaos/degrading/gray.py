@@ -1,11 +1,9 @@
-"""The phases of chaos/degrade in which nothing dies for good: four scripted servers (servers.py) fall sick behind shoal or SGLang's gateway."""
+"""The phases of chaos/degrade in which nothing dies for good: four scripted servers (servers.py) fall sick behind shoal or another gateway."""
 import asyncio
 import contextlib
 import itertools
 import json
 import random
-import socket
-import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,6 +13,7 @@ from urllib.parse import urlsplit
 from chaos.degrading.servers import Server, Sickness
 from chaos.degrading.verdict import quantile
 from tests.e2e.cluster import Cluster
+from tests.support.gateways import gateway
 from tests.support.scripted_server import byte_ids
 from tests.support.tiny_model import TinyModel
 
@@ -61,11 +60,6 @@ CASES = {
 DEFAULT_CASES = ["slow", "wrong", "retries"]
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])
-
-
 @dataclass
 class Result:
     case: Case
@@ -94,7 +88,7 @@ class Result:
 
 
 class Play:
-    """`gateway` is the Python that has SGLang's gateway, which then stands in shoal's place."""
+    """`gateway` names one of tests/support/gateways.py, which then stands in shoal's place."""
 
     def __init__(self, folder: Path, case: Case, gateway: str = "") -> None:
         self.folder, self.case, self.gateway, self.random = folder, case, gateway, random.Random(1)
@@ -117,11 +111,8 @@ class Play:
             self.ask_sdk = Sdks(self.url, self.keys[0], self.case.good_s, self.case.tokens).ask
 
     def start_gateway(self, stack: contextlib.ExitStack, urls: list[str]) -> None:
-        self.url = f"http://127.0.0.1:{(port := free_port())}/v1"
-        process = stack.enter_context(subprocess.Popen([
-            self.gateway, "-m", "sglang_router.launch_router", "--policy=cache_aware", "--log-level=error", "--host=127.0.0.1", f"--port={port}",
-            "--prometheus-host=127.0.0.1", f"--prometheus-port={free_port()}", "--worker-urls", *urls], stdout=subprocess.DEVNULL))
-        stack.callback(process.kill)
+        server = stack.enter_context(gateway(self.gateway, [urlsplit(url).port or 0 for url in urls]))
+        self.url = f"http://127.0.0.1:{server.port}/v1"
 
     async def attempt(self, key: str, prompt: str) -> str:
         body = json.dumps({"model": "fish", "prompt": prompt, "max_tokens": self.case.tokens, "stream": True})

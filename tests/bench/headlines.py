@@ -27,7 +27,7 @@ import tempfile
 import time
 import traceback
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -41,11 +41,12 @@ from tests.bench.other_engines import fetched  # noqa: E402
 from tests.bench.router import neighbours, router, turns  # noqa: E402
 from tests.bench.routing import peers as routing  # noqa: E402
 from tests.e2e.cluster import BIN  # noqa: E402
+from tests.support.gateways import TITLES  # noqa: E402
 
 PROGRAMS = ["e2e_programs", "bench_engine", "bench_commits", "bench_load", "bench_stub"]
 CHATS = "mooncake-conversation-first20min.jsonl.gz"
 TRACES = [CHATS, "AzureLLMInferenceTrace_code.csv.gz", "servegen-language-m-small.tar.gz"]
-SGLANG, VLLM = "SGLang's gateway", "Bare vLLM, asked in turn"
+VLLM = "Bare vLLM, asked in turn"
 BUSY_CORES = 0.2  # more than an idle machine uses
 SAME = 1.05  # a ratio below this is noise
 
@@ -74,6 +75,12 @@ def tool(name: str) -> str:
     return str(fetched("fetch-test-tool", name))
 
 
+def beside_gateways(what: str, form: str, ours: float, figures: Mapping[str, float], less_is_better: bool = False) -> Row:
+    """The peer is the better of SMG and vllm-router."""
+    peer = (min if less_is_better else max)(TITLES, key=lambda title: figures[title])
+    return Row(what, form, ours, peer, figures[peer], less_is_better)
+
+
 def simulate(*words: object) -> dict[str, Any]:
     """By policy."""
     lines = subprocess.check_output([str(word) for word in (BIN / "shoal", "simulate", *words, "-o", "json")], text=True)
@@ -82,15 +89,14 @@ def simulate(*words: object) -> dict[str, Any]:
 
 
 def measure_kill(_options: Namespace) -> Iterator[Row]:
-    whole = other_engines.kill(Namespace(sglang_router=tool("sglang-router")))
-    yield Row("Streams that finish when one of two servers is killed", f"{{}} of {other_engines.KILL_STREAMS}",
-              whole["shoal"], SGLANG, whole["sglang-router"])
+    whole = other_engines.kill(Namespace())
+    yield beside_gateways("Streams that finish when one of two servers is killed", f"{{}} of {other_engines.KILL_STREAMS}", whole["shoal"], whole)
 
 
 def measure_cache(_options: Namespace) -> Iterator[Row]:
-    tokens = other_engines.cache(Namespace(rounds=None, tiny=True, sglang_router=tool("sglang-router")))
-    yield Row("Chat history found in the caches of four servers", "{:.0f} %", 100 * tokens["shoal"] / tokens["possible"],
-              SGLANG, 100 * tokens["sglang-router"] / tokens["possible"])
+    tokens = other_engines.cache(Namespace(rounds=None, tiny=True))
+    shares = {name: 100 * count / tokens["possible"] for name, count in tokens.items()}
+    yield beside_gateways("Chat history found in the caches of four servers", "{:.0f} %", shares["shoal"], shares)
 
 
 def measure_routing(options: Namespace) -> Iterator[Row]:
@@ -131,31 +137,31 @@ def measure_overhead(_options: Namespace) -> Iterator[Row]:
 
 
 def measure_requests(_options: Namespace) -> Iterator[Row]:
-    asked = Namespace(model=Path(fetched("fetch-model")), rounds=5, seconds=2, nginx=None, haproxy=tool("haproxy"),
-                      sglang=tool("sglang-router"), litellm=None)
+    asked = Namespace(model=Path(fetched("fetch-model")), rounds=5, seconds=2, nginx=None, haproxy=tool("haproxy"), litellm=None)
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {router.OTHER_CORE})
     try:
         found = router.measure_requests(asked)
     finally:
         os.sched_setaffinity(0, cores)
-    yield Row("Requests/s of a router on one core", "{:,.0f}", found["shoal"]["rate"], SGLANG, found["sglang"]["rate"])
+    rates = {name: figures["rate"] for name, figures in found.items()}
+    yield beside_gateways("Requests/s of a router on one core", "{:,.0f}", rates["shoal"], rates)
 
 
 def measure_turn(_options: Namespace) -> Iterator[Row]:
-    ms, small = turns.measure_all(Namespace(model=Path(fetched("fetch-model")), programs=[BIN], rounds=7, dynamo=None), ["later", "small"])
-    yield Row("CPU time to route a chat of 1 KB to another server, with the proxy", "{:.2f} ms", small[f"both of {BIN}"],
-              SGLANG, small["sglang-router"], less_is_better=True)
-    yield Row("The same with `--pass chat`", "{:.2f} ms", small[f"both of {BIN}, passed"], SGLANG, small["sglang-router"], less_is_better=True)
-    yield Row("CPU time to route a coding agent's turn of 375 KB", "{:.1f} ms", ms[f"both of {BIN}"],
-              SGLANG, ms["sglang-router"], less_is_better=True)
-    yield Row("That turn with `--pass chat`", "{:.1f} ms", ms[f"both of {BIN}, passed"], SGLANG, ms["sglang-router"], less_is_better=True)
+    turn, small = turns.measure_all(Namespace(model=Path(fetched("fetch-model")), programs=[BIN], rounds=7, dynamo=None), ["later", "small"])
+    for what, form, ms, side in (("CPU time to route a chat of 1 KB to another server, with the proxy", "{:.2f} ms", small, ""),
+                                 ("The same with `--pass chat`", "{:.2f} ms", small, ", passed"),
+                                 ("CPU time to route a coding agent's turn of 375 KB", "{:.1f} ms", turn, ""),
+                                 ("That turn with `--pass chat`", "{:.1f} ms", turn, ", passed")):
+        yield beside_gateways(what, form, ms[f"both of {BIN}{side}"], ms, less_is_better=True)
 
 
 def measure_neighbours(_options: Namespace) -> Iterator[Row]:
-    worst = neighbours.measure_all(Namespace(seeds=24, seconds=3, sglang=tool("sglang-router")))
-    for what, ours, theirs in zip(("p99 TTFT", "gap between tokens"), *worst):
-        yield Row(f"Added {what} beside another tenant's largest requests", "{:,.0f} ms", ours, SGLANG, theirs, less_is_better=True)
+    worst = neighbours.measure_all(Namespace(seeds=24, seconds=3))
+    for at, what in enumerate(("p99 TTFT", "gap between tokens")):
+        ms = {name: both[at] for name, both in worst.items()}
+        yield beside_gateways(f"Added {what} beside another tenant's largest requests", "{:,.0f} ms", ms["shoal"], ms, less_is_better=True)
 
 
 def peer_of(program: str) -> str:

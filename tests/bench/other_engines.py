@@ -1,6 +1,6 @@
 """other_engines: what shoal costs and gains in front of another project's server.
 
-    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [tokens] [cache] [kill] [share] [--rounds N] [--tiny] [--sglang-router PYTHON]
+    .venv/bin/python tests/bench/other_engines.py [overhead] [runner] [tokens] [cache] [kill] [share] [--rounds N] [--tiny]
 
 overhead  tokens/s and time to the first token through shoal, against the same server asked directly. It is a scripted vLLM
           that takes 10 ms for each token, as a GPU would
@@ -8,16 +8,17 @@ runner    shoal-engine's processor time for the tokens of a scripted server that
 tokens    processor time of proxy and router for 2,000 tokens/s that come one at a time: from 12 streams, and from 60, whose
           tokens the proxy gathers
 cache     cached tokens of chats of many turns on four llama-servers: shoal's routing against round robin, and
-          against sglang-router in its cache-aware mode if --sglang-router names a Python that has it. With --tiny the model
+          against the cache-aware policies of SMG and vllm-router. With --tiny the model
           is a tiny one, whose prompts take as little time as a large one's on a GPU
 kill      six streams on two llama-servers, one of which is killed once all have a token: how many get all their tokens,
-          through shoal and through sglang-router
+          through shoal, SMG and vllm-router
 share     16 clients saturate two llama-servers with new prompts: how each server is rated, and how many requests it gets
 
 Each comparison is made within one run; the two sides of a timed one take turns. SHOAL_BIN names the programs.
 """
 
 import argparse
+import functools
 import http.client
 import json
 import os
@@ -45,6 +46,7 @@ sys.path.insert(0, str(ROOT))
 from tests.e2e.cluster import Cluster, wait_for  # noqa: E402
 from tests.engines.servers import descendants  # noqa: E402
 from tests.support import scripted_server  # noqa: E402
+from tests.support.gateways import GATEWAYS, gateway  # noqa: E402
 
 CHATS, TURNS, TURN_TOKENS, AT_ONCE = 12, 6, 48, 4
 KILL_STREAMS, KILL_TOKENS = 6, 24
@@ -217,25 +219,15 @@ def listening(stack, *command):
     return port, process
 
 
-def sglang_words(ports, policy="cache_aware"):
-    return ["-m", "sglang_router.launch_router", "--policy", policy, "--log-level", "warn", "--prometheus-host", "127.0.0.1",
-            "--prometheus-port", str(free_port()), "--worker-urls", *(f"http://127.0.0.1:{port}" for port in ports)]
-
-
-def sglang_serves(port, workers):
-    return (get(port, "/readiness") or {}).get("healthy_workers") == workers
-
-
 @contextmanager
-def without_shoal(model, count, sglang_router, *policy):
-    """New servers: the ports to ask, which is that router's if there is one, and their processes."""
+def without_shoal(model, count, package, *policy):
+    """New servers: the ports to ask, which is that gateway's if there is one, and their processes."""
     with ExitStack() as stack:
         ports, servers = zip(*(listening(stack, fetched("fetch-engine", "llama.cpp"), "--model", model, "--offline", "--no-ui",
                                          *(word for pair in LLAMA_FLAGS.items() for word in pair)) for _ in range(count)))
         wait_for("the servers", lambda: all(get(port, "/health") for port in ports), 300)
-        if sglang_router:
-            ports = [listening(stack, sglang_router, *sglang_words(ports, *policy))[0]]
-            wait_for("sglang-router", lambda: sglang_serves(ports[0], count), 300)
+        if package:
+            ports = [stack.enter_context(gateway(package, ports, *policy)).port]
         yield ports, servers
 
 
@@ -244,8 +236,8 @@ def ask_port(port, prompt, tokens, *begun):
                 {"model": "unknown", "prompt": prompt, "max_tokens": tokens}, {}, *begun)
 
 
-def cached_without_shoal(model, rounds, sglang_router=None):
-    with without_shoal(model, 4, sglang_router) as (ports, _):
+def cached_without_shoal(model, rounds, package=None):
+    with without_shoal(model, 4, package) as (ports, _):
         return play_chats(rounds, lambda number, prompt: cached_in(ask_port(ports[number % len(ports)], prompt, 1)))
 
 
@@ -257,8 +249,7 @@ def cache(options):
         with llama_servers(model, 4, "--shared-cache", "on") as cluster:
             counts = {"shoal": play_chats(rounds, lambda _, prompt: cached_in(ask_shoal(cluster, prompt, 1)))}
         counts["round robin"] = cached_without_shoal(model, rounds)
-        if options.sglang_router:
-            counts["sglang-router"] = cached_without_shoal(model, rounds, options.sglang_router)
+        counts |= {title: cached_without_shoal(model, rounds, package) for package, (title, _) in GATEWAYS.items()}
     counts["possible"] = rounds * CHATS * TURN_TOKENS * sum(range(TURNS))
     for name, count in counts.items():
         print(f"cache: {name}: {count} tokens, {count / counts['possible']:.1%} of the possible, "
@@ -285,9 +276,9 @@ def kill(options):
     with llama_servers(model, 2) as cluster:
         counts = {"shoal": whole_streams(lambda *what: ask_shoal(cluster, *what), *descendants(cluster.engine("n1")))}
         assert cluster.metric("shoal_streams_resumed_total") > 0, "the server had no stream when it was killed"
-    if options.sglang_router:
-        with without_shoal(model, 2, options.sglang_router, "round_robin") as ((port,), servers):
-            counts["sglang-router"] = whole_streams(lambda *what: ask_port(port, *what), servers[0].pid)
+    for package, (title, _) in GATEWAYS.items():
+        with without_shoal(model, 2, package, "round_robin") as ((port,), servers):
+            counts[title] = whole_streams(functools.partial(ask_port, port), servers[0].pid)
     for name, count in counts.items():
         print(f"kill: {name}: {count} of {KILL_STREAMS} streams are whole")
     return counts
@@ -310,7 +301,6 @@ def main():
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--tiny", action="store_true")
-    parser.add_argument("--sglang-router", metavar="PYTHON")
     options = parser.parse_args()
     if set(options.parts) - set(parts):
         parser.error(f"the parts are {', '.join(parts)}")

@@ -20,7 +20,7 @@ def resident_mib(pid: int) -> float:
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS")) / 1024
 
 
-def tiny_model(folder: Path) -> Path:
+def tiny_model(folder: Path, *options: str) -> Path:
     path = folder / "tiny.gguf"
-    subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", path], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([sys.executable, ROOT / "tests/support/tiny_model.py", path, *options], check=True, stdout=subprocess.DEVNULL)
     return path

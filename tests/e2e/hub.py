@@ -6,6 +6,7 @@ ignored, wrong bytes, refusals, mirrors without this or that. Every request is k
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import json
 import ssl
@@ -24,6 +25,12 @@ def git_digest(data: bytes) -> str:
     return hashlib.sha1(b"blob %d\0" % len(data) + data).hexdigest()
 
 
+@functools.lru_cache(8)  # a benchmark asks for many ranges of a large file
+def etag(data: bytes) -> str:
+    return hashlib.md5(data).hexdigest()
+
+
+@functools.lru_cache(8)
 def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest() if len(data) >= LARGE else git_digest(data)
 
@@ -128,7 +135,7 @@ class Handler(BaseHTTPRequestHandler):
         if first or last:
             self.send_header("Content-Range", f"bytes {first}-{first + len(body) - 1}/{len(data)}")
         self.send_header("Content-Length", str(len(body)))
-        self.send_header("ETag", f'"{hashlib.md5(data).hexdigest()}"')
+        self.send_header("ETag", f'"{etag(data)}"')
         self.end_headers()
         if self.command == "HEAD":
             return None

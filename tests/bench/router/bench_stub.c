@@ -174,7 +174,7 @@ static void bytes_came(void *context, struct bytes data)
     struct client *client = context;
     enum http1_result result = http1_feed(client->http1, data);
     result = result == HTTP1_HEAD ? http1_skip_body(client->http1) : result;
-    if (result == HTTP1_BAD) { /* SGLang's gateway tries gRPC, too */
+    if (result == HTTP1_BAD) { /* SMG tries gRPC, too */
         tcp_close(client->tcp);
     }
     if (result != HTTP1_REQUEST) {

@@ -1,11 +1,11 @@
 """neighbours: how much one tenant's large requests delay the streams of a second tenant.
 
-    .venv/bin/python tests/bench/router/neighbours.py [--seeds 40] [--seconds 5] [--sglang VENV/bin/python]
+    .venv/bin/python tests/bench/router/neighbours.py [--seeds 40] [--seconds 5]
 
 Each seed draws a request of tests/e2e/large_requests.py, which another process sends again and again. Prints by how much the second
 tenant's p99 TTFT and longest gap between tokens grow, for each seed and at worst. SHOAL_BIN names the programs.
 
-SGLang's gateway gets the same requests, but its stub (bench_stub) gives only short answers. Paths that it lacks get 404.
+SMG and vllm-router get the same requests, but their stub (bench_stub) gives only short answers. Paths that they lack get 404.
 """
 
 import argparse
@@ -18,9 +18,10 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 
-from tests.bench.router.router import StubbedFleet, proxy
+from tests.bench.router.router import StubbedFleet
 from tests.e2e.instant_fleet import TOKENS, InstantFleet, second_tenant, send
 from tests.e2e.large_requests import draw
+from tests.support.gateways import all_gateways
 
 STEP_US = 5000  # as in instant_engine
 
@@ -60,27 +61,23 @@ def measure(name: str, port: int, options: argparse.Namespace) -> tuple[float, f
     return max(ttfts), max(gaps)
 
 
-def measure_all(options: argparse.Namespace) -> list[tuple[float, float]]:
-    """The worst growth of TTFT and of the gap, in ms: shoal's, and then the gateway's."""
+def measure_all(options: argparse.Namespace) -> dict[str, tuple[float, float]]:
+    """The worst growth of TTFT and of the gap, in ms, for shoal and each gateway."""
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         fleet = InstantFleet(folder)
         stack.callback(fleet.stop)
-        worst = [measure("shoal", fleet.router_port, options)]
-        if options.sglang:
-            (folder / "peer").mkdir()
-            stubbed = StubbedFleet(folder / "peer", folder / "tiny", TOKENS, STEP_US)
-            stack.callback(stubbed.stop)
-            gateway = stack.enter_context(proxy("sglang", options.sglang, folder, stubbed.stub_port))
-            worst.append(measure("SGLang's gateway", gateway.port, options))
-    return worst
+        worst = {"shoal": measure("shoal", fleet.router_port, options)}
+        (folder / "peer").mkdir()
+        stubbed = StubbedFleet(folder / "peer", folder / "tiny", TOKENS, STEP_US)
+        stack.callback(stubbed.stop)
+        return worst | {name: measure(name, server.port, options) for name, server in all_gateways(stack, [stubbed.stub_port]).items()}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=int, default=40)
     parser.add_argument("--seconds", type=float, default=5, help="for each seed")
-    parser.add_argument("--sglang", metavar="PROGRAM")
     measure_all(parser.parse_args())
 
 

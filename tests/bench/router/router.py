@@ -1,11 +1,10 @@
-"""router: what a request and a token cost the router, beside nginx and haproxy as plain proxies, SGLang's gateway and LiteLLM's.
+"""router: what a request and a token cost the router, beside nginx and haproxy as plain proxies, SMG, vllm-router and LiteLLM.
 
     .venv/bin/python tests/bench/router/router.py [--only requests,latency,tokens,refusals] [--litellm VENV/bin/litellm]
-                                                  [--sglang VENV/bin/python]
 
 Whoever is measured has one core; the clients (bench_load) and what stands behind everybody (bench_stub) share another. All take turns
 in one run, and medians of the rounds are printed. A proxy that isn't installed is left out. SHOAL_BIN names the programs.
-SGLang's gateway routes by its cache-aware policy, with one worker thread and without a log of requests.
+SMG and vllm-router route by their cache-aware policies, with one worker thread and without a log of requests.
 
     requests   64 connections send chats of 1 KB as fast as they are answered
     latency    the same at half the slowest one's rate, at random moments; less what the stub takes when it is asked directly
@@ -15,7 +14,6 @@ SGLang's gateway routes by its cache-aware policy, with one worker thread and wi
 
 import argparse
 import contextlib
-import dataclasses
 import json
 import os
 import shutil
@@ -30,9 +28,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT))
 
-from tests.bench.other_engines import sglang_serves, sglang_words  # noqa: E402
 from tests.e2e.cluster import BIN, wait_for  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
+from tests.support.gateways import Server, all_gateways  # noqa: E402
 
 TEXT = "@@@@@@@@ " + "It was a bright cold day in April, and the clocks were striking thirteen. " * 12
 MEASURED_CORE, OTHER_CORE = sorted(os.sched_getaffinity(0))[:2]
@@ -64,16 +62,8 @@ listen all
     litellm_params: {{model: openai/tiny, api_base: "http://127.0.0.1:{behind}/v1", api_key: none}}
 general_settings: {{master_key: {key}}}
 """,
-    "sglang": "",
-    "smg": "",
 }
 Figures = dict[str, float]
-
-
-@dataclasses.dataclass
-class Server:
-    pid: int
-    port: int
 
 
 class StubbedFleet(Fleet):
@@ -113,15 +103,12 @@ def proxy(name: str, program: str, folder: Path, behind: int) -> Iterator[Server
     port, file = free_port(), folder / f"{name}.yaml"
     file.write_text(CONFIGURATIONS[name].format(folder=folder, port=port, behind=behind, key=KEYS["default"]))
     words = {"nginx": ["-p", str(folder), "-c", str(file)], "haproxy": ["-f", str(file)],
-             "sglang": [*sglang_words([behind]), "--host", "127.0.0.1", "--port", str(port)],
-             "smg": ["-m", "smg.launch_router", "--backend", "vllm", "--disable-tokenizer-autoload", *sglang_words([behind])[2:],
-                     "--host", "127.0.0.1", "--port", str(port)],
              "litellm": ["--config", str(file), "--host", "127.0.0.1", "--port", str(port), "--telemetry", "False"]}[name]
     with open(folder / f"{name}.out", "wb") as log:
         process = subprocess.Popen([program, *words], stdout=log, stderr=log,
-                                   env={**os.environ, "LITELLM_LOCAL_MODEL_COST_MAP": "True", "TOKIO_WORKER_THREADS": "1"})
+                                   env={**os.environ, "LITELLM_LOCAL_MODEL_COST_MAP": "True"})
     try:
-        wait_for(f"{name} to listen", lambda: sglang_serves(port, 1) if name in ("sglang", "smg") else listens(port), 120)
+        wait_for(f"{name} to listen", lambda: listens(port), 120)
         yield Server(process.pid, port)
     finally:
         process.terminate()
@@ -137,7 +124,9 @@ def servers(options: argparse.Namespace, proxies: list[str], tokens: int, step_u
         stack.callback(fleet.stop)
         found = {"shoal": Server(fleet.processes["r1"].pid, fleet.router_port)}
         for name in proxies:
-            if getattr(options, name):
+            if name == "gateways":
+                found |= all_gateways(stack, [fleet.stub_port])
+            elif getattr(options, name):
                 found[name] = stack.enter_context(proxy(name, getattr(options, name), folder, fleet.stub_port))
         for server in found.values():
             pin(server.pid)
@@ -168,22 +157,22 @@ def in_turns(all_of: dict[str, Server], rounds: int, request: Path, connections:
 
 
 def measure_requests(options: argparse.Namespace) -> dict[str, Figures]:
-    with servers(options, ["nginx", "haproxy", "sglang", "litellm"], 8, 0) as (all_of, request):
+    with servers(options, ["nginx", "haproxy", "gateways", "litellm"], 8, 0) as (all_of, request):
         found = in_turns(all_of, options.rounds, request, CONNECTIONS, options.seconds)
     for name, figures in found.items():
-        print(f"{name:8} {figures['rate']:8.0f} requests/s, {figures['cpu_us']:7.1f} µs of CPU each; shoal has "
+        print(f"{name:11} {figures['rate']:8.0f} requests/s, {figures['cpu_us']:7.1f} µs of CPU each; shoal has "
               f"{found['shoal']['rate'] / figures['rate']:.2f} times its rate, {figures['cpu_us'] / found['shoal']['cpu_us']:.2f} by CPU time")
     return found
 
 
 def measure_latency(options: argparse.Namespace) -> None:
-    with servers(options, ["nginx", "haproxy", "sglang"], 8, 0) as (all_of, request):
+    with servers(options, ["nginx", "haproxy", "gateways"], 8, 0) as (all_of, request):
         rate = min(load(server, request, CONNECTIONS, options.seconds)["rate"] for server in all_of.values()) / 2
         found = in_turns(all_of, options.rounds, request, CONNECTIONS, options.seconds, rate)
     direct = found.pop("stub")
     print(f"at {rate:.0f} requests/s the stub takes p50 {direct['served_p50_us']:.0f} µs, p99 {direct['served_p99_us']:.0f} µs")
     for name, figures in found.items():
-        print(f"{name:8} adds p50 {figures['served_p50_us'] - direct['served_p50_us']:.0f} µs, "
+        print(f"{name:11} adds p50 {figures['served_p50_us'] - direct['served_p50_us']:.0f} µs, "
               f"p99 {figures['served_p99_us'] - direct['served_p99_us']:.0f} µs")
 
 
@@ -191,7 +180,7 @@ def measure_tokens(options: argparse.Namespace) -> None:
     with servers(options, ["haproxy"], STREAM_TOKENS, STEP_US) as (all_of, request):
         found = in_turns(all_of, options.rounds, request, STREAMS, 1)
     for name, figures in found.items():
-        print(f"{name:8} {STREAMS * STREAM_TOKENS / figures['served_p50_us'] * 1e6:8.0f} tokens/s, "
+        print(f"{name:11} {STREAMS * STREAM_TOKENS / figures['served_p50_us'] * 1e6:8.0f} tokens/s, "
               f"{figures['cpu_us'] / STREAM_TOKENS:.2f} µs of CPU each")
 
 

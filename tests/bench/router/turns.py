@@ -1,4 +1,4 @@
-"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy, SMG and SGLang's gateway.
+"""turns: what a coding agent's turn costs the router and an engine's proxy, in processor time beside HAProxy, SMG and vllm-router.
 
     tests/isolated .venv/bin/python tests/bench/router/turns.py --model MODEL [--only later,marks,...] [--dynamo PYTHON] [PROGRAMS ...]
 
@@ -16,7 +16,7 @@ A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365
     messages, responses   later turns through those APIs; the peers get the same conversation as a chat
     socket  later turns of Responses over a WebSocket, each with the tools and the new items; the peers get the whole chat
 
-The gateway leaves rendering and tokenizing to the server. With --dynamo "$(tools/fetch-test-tool ai-dynamo)" and a Hugging Face folder as MODEL,
+The gateways leave rendering and tokenizing to the server. With --dynamo "$(tools/fetch-test-tool ai-dynamo)" and a Hugging Face folder as MODEL,
 Dynamo's front end is measured, too, and so is the whole path with what a server in Python then has to do (turns_peers.py).
 """
 
@@ -49,6 +49,7 @@ from tests.bench.other_engines import fetched, get  # noqa: E402
 from tests.bench.router.router import TEXT, cpu_us, proxy, threads_of  # noqa: E402
 from tests.e2e.cluster import BIN, wait_for  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
+from tests.support.gateways import TITLES, all_gateways  # noqa: E402
 
 TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS = 90, 80, 3000, 8, 40
 CODE = "".join(path.read_text() for path in sorted((ROOT / "lib/model").rglob("*.c")))
@@ -87,7 +88,7 @@ class Stub(http.server.BaseHTTPRequestHandler):
             super().handle()
 
     def log_message(self, *_: Any) -> None:
-        """SGLang's gateway tries gRPC, too."""
+        """SMG tries gRPC, too."""
 
     def do_GET(self) -> None:
         self.reply({"/version": '{"version": "0.35.0"}', "/v1/models": '{"data": [{"id": "tiny", "max_model_len": 1000000}]}',
@@ -95,6 +96,8 @@ class Stub(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path == "/tokenize" and not self.router_port:  # only passed requests come
+            return self.reply("{}")
         if self.path == "/tokenize":
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.router_port)) as router:
                 tokens = json.loads(post(router, "/tokenize", body))["tokens"]
@@ -206,7 +209,7 @@ def print_whole_path(options: argparse.Namespace, ms: dict[str, float]) -> None:
     rendering = 1000 * (time.thread_time() - begin)
     words = [options.dynamo, Path(__file__).with_name("turns_peers.py"), options.model]
     tokenizing, reading = json.loads(subprocess.check_output(words, input=text.encode()))
-    print(f"== later, with the server's part\n{ms['sglang-router'] + rendering + tokenizing:7.1f} ms  sglang-router")
+    print(f"== later, with the server's part\n{min(ms[title] for title in TITLES) + rendering + tokenizing:7.1f} ms  the better gateway")
     for programs in options.programs:
         print(f"{ms[f'both of {programs}'] + reading:7.1f} ms  both of {programs}")
 
@@ -277,9 +280,10 @@ def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dic
             spend(port, pids, preparing, workload)
             runs[-1] |= spend(port, pids, measured, workload)
     print(f"== {workload}: {len(measured[0]) / 1000:.0f} KB")
+    best = min(TITLES, key=lambda title: statistics.median(run[title] for run in runs))
     for name in (name for name in runs[0] if not name.endswith(WAKES)):
         print(f"{statistics.median(run[name] for run in runs):7.3f} ms {statistics.median(run[name + WAKES] for run in runs):5.1f} wake-ups "
-              f"{statistics.median(run[name] / run['sglang-router'] for run in runs):6.2f} times the gateway  {name}", flush=True)
+              f"{statistics.median(run[name] / run[best] for run in runs):6.2f} times {best}  {name}", flush=True)
     return {name: statistics.median(run[name] for run in runs) for name in runs[0]}
 
 
@@ -290,9 +294,8 @@ def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         haproxy = stack.enter_context(proxy("haproxy", fetched("fetch-test-tool", "haproxy"), folder, stub.server_port))
-        sglang = stack.enter_context(proxy("sglang", fetched("fetch-test-tool", "sglang-router"), folder, stub.server_port))
-        smg = stack.enter_context(proxy("smg", fetched("fetch-test-tool", "smg"), folder, stub.server_port))
-        sides = {haproxy.port: {"HAProxy": haproxy.pid}, sglang.port: {"sglang-router": sglang.pid}, smg.port: {"SMG": smg.pid}}
+        peers = {"HAProxy": haproxy} | all_gateways(stack, [stub.server_port])
+        sides = {server.port: {name: server.pid} for name, server in peers.items()}
         if options.dynamo:
             sides |= stack.enter_context(dynamo(options, folder))
         for programs, is_passed in itertools.product(options.programs, (False, True)):

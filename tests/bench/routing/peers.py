@@ -20,6 +20,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(ROOT))
+
+from tests.support.gateways import GATEWAYS  # noqa: E402
+
 MODEL = "https://huggingface.co/HuggingFaceTB/SmolLM2-135M-Instruct/resolve/main/"
 CHATS, CODE, SYNTHETIC = "mooncake-conversation-first20min.jsonl.gz", "AzureLLMInferenceTrace_code.csv.gz", "mooncake-synthetic.jsonl.gz"
 ROUNDS, FIGURES = 3, ("p50", "p90", "p99", "turns", "turn_p90", "late")
@@ -55,11 +59,6 @@ DYNAMO = {
     "dynamo-wspt-1": "--router-prefill-load-scale 4 --router-queue-threshold 1 --router-queue-policy wspt",
     "dynamo-wspt-4": "--router-prefill-load-scale 4 --router-queue-threshold 4 --router-queue-policy wspt",
     "thunderagent": "--router-policy-config agents.yaml --router-session-affinity-ttl-secs 1800 --router-session-affinity-mode soft",
-}
-# Each one's package has its name. SMG is the successor of SGLang's gateway.
-GATEWAYS = {
-    "smg": "-m smg.launch_router --backend vllm --disable-tokenizer-autoload",
-    "vllm-router": "-m vllm_router.launch_router",
 }
 
 

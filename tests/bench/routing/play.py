@@ -25,8 +25,9 @@ from pathlib import Path
 import aiohttp
 import tokenizers
 
-from tests.bench.routing.peers import DYNAMO, GATEWAYS, SETTINGS
+from tests.bench.routing.peers import DYNAMO, SETTINGS
 from tests.bench.routing.servers import BLOCK, SLOTS, STEP_TOKENS, Server, publish_as_vllm, serve_http
+from tests.support.gateways import GATEWAYS
 
 ROUTERS_PORT, SERVERS_PORT, METRICS_PORT = 22200, 22300, 22400
 TICK_S, PATIENCE_S = 0.05, 180  # a request without a token so long after the last arrival counts as refused
@@ -91,7 +92,7 @@ async def start_gateway(stack, folder):
     for number, server in enumerate(servers):
         await serve_http(server, words, None, SERVERS_PORT + number)
     return launch(stack, folder, lambda number: [
-        gateway_python, *GATEWAYS[router].split(), "--policy", "cache_aware", "--log-level", "error", "--host", "127.0.0.1",
+        gateway_python, *GATEWAYS[router][1].split(), "--policy", "cache_aware", "--log-level", "error", "--host", "127.0.0.1",
         "--port", ROUTERS_PORT + number, "--prometheus-host", "127.0.0.1", "--prometheus-port", METRICS_PORT + number,
         "--max-tree-size", 2**26 // setting.scale, "--worker-urls", *(f"http://127.0.0.1:{SERVERS_PORT + at}" for at in range(len(servers)))])
 
