@@ -456,6 +456,12 @@ static bool is_same(double a, double b)
     return fabs(a - b) <= 1e-9 * a;
 }
 
+/* More work arrives than the replicas can do, so their queues grow for as long as the load lasts. */
+static bool grows(const struct search *search, uint32_t replicas, double load, double slowness)
+{
+    return load * slowness * search->work > replicas;
+}
+
 /* Each is played once. NULL: the search has been ended. */
 static const struct capacity_run *run(struct search *search, uint32_t replicas, double load, double slowness,
                                       bool may_cut)
@@ -479,7 +485,7 @@ static const struct capacity_run *run(struct search *search, uint32_t replicas, 
     simulate((struct judging){question, &search->requests, search->warm_up, .late_max = (size_t)late_max,
                               .weight = search->weight},
              played, search->speed * load * played * out->part / replicas, next);
-    next->is_growing = load * slowness * search->work > replicas;
+    next->is_growing = grows(search, replicas, load, slowness);
     next->passes = next->passes && !next->is_growing;
     return next;
 }
@@ -543,7 +549,7 @@ static void find_headroom(struct search *search)
     while (!search->is_ended && carried < CAPACITY_HEADROOM_MAX &&
            (failed <= 0 || failed > carried * (1 + PRECISION))) {
         const double load = failed > 0 ? sqrt(carried * failed) : fmin(carried * stride, CAPACITY_HEADROOM_MAX);
-        if (passes(search, out->replicas, load, 1))
+        if (!grows(search, out->replicas, load, 1) && passes(search, out->replicas, load, 1))
             carried = load;
         else
             failed = load;

@@ -72,11 +72,15 @@ static bool stands_for(const struct hold_replica *replica, const struct hold_str
            (key->parent == stream->seat.key->parent && fair_is_heavy(key) == fair_is_heavy(stream->seat.key));
 }
 
-static uint64_t count_own_waiters(const struct hold_replica *replica, const struct hold_stream *stream)
+/* It stops at `enough`, since every held stream asks at every tick. */
+static uint64_t count_own_waiters(const struct hold_replica *replica, const struct hold_stream *stream, double enough)
 {
     uint64_t own = 0;
     LIST_FOR_EACH (node, &replica->sent) {
         own += stands_for(replica, STREAM_OF(node), stream);
+        if ((double)own >= enough) {
+            break;
+        }
     }
     return own;
 }
@@ -84,9 +88,10 @@ static uint64_t count_own_waiters(const struct hold_replica *replica, const stru
 /* Whoever has no stream at a full replica when a slot is freed loses the turn. So beside others a holder needs twice as many. */
 static bool has_enough_waiters(const struct hold_replica *replica, const struct hold_stream *stream)
 {
-    const uint64_t own = count_own_waiters(replica, stream);
+    const double waiters = slot_waiters(replica, stream);
+    const uint64_t own = count_own_waiters(replica, stream, 2 * waiters);
     const bool has_rivals = route_load_streams(replica->load) > replica->load->report.decode_streams + own + 1;
-    return (double)own >= (has_rivals ? 2 : 1) * slot_waiters(replica, stream);
+    return (double)own >= (has_rivals ? 2 : 1) * waiters;
 }
 
 bool hold_has_enough(const struct hold_replica *replica, const struct hold_stream *stream)
@@ -103,7 +108,7 @@ bool hold_has_enough(const struct hold_replica *replica, const struct hold_strea
     if (!hold_has_slot(replica)) {
         return has_enough_waiters(replica, stream);
     }
-    return stream->is_impatient && count_own_waiters(replica, stream) >= SLOT_WAITERS_LEAST;
+    return stream->is_impatient && count_own_waiters(replica, stream, SLOT_WAITERS_LEAST) >= SLOT_WAITERS_LEAST;
 }
 
 static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned)
