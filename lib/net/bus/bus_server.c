@@ -353,7 +353,9 @@ static bool server_drain(void *owner)
     if (server->closing) {
         return false;
     }
-    read_monitor(server);
+    if (server->monitor->has_news) { /* asking it costs system calls at every frame */
+        read_monitor(server);
+    }
     if (server->beat_due) {
         count_beat(server);
     }

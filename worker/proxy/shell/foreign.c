@@ -20,6 +20,12 @@
 
 enum { TICK_MS = 50, STOP_GRACE_US = 2000000 /* between SIGTERM and SIGKILL */, CALLS_MAX = 1 << 18 };
 
+static void on_waking(struct loop_timer *timer)
+{
+    const struct foreign *foreign = timer->context;
+    foreign->config.wake->woken(foreign->config.wake);
+}
+
 static void on_gathered(struct loop_timer *timer)
 {
     struct foreign *foreign = timer->context;
@@ -237,6 +243,7 @@ static void join(void *state)
     map_free(&foreign->calls);
     loop_timer_close(&foreign->timer);
     loop_timer_close(&foreign->gathering);
+    loop_timer_close(&foreign->waking);
     loop_release(foreign->config.loop, foreign, mem_free);
 }
 
@@ -255,6 +262,7 @@ struct foreign *foreign_start(const struct foreign_config *config, uint16_t *lin
     list_init(&foreign->snapshots);
     loop_timer_init(config->loop, &foreign->timer, foreign, on_tick);
     loop_timer_init(config->loop, &foreign->gathering, foreign, on_gathered);
+    loop_timer_init(config->loop, &foreign->waking, foreign, on_waking);
     CHECK(uv_queue_work(&config->loop->uv, &foreign->opening, open_model, on_model_opened) == 0);
     if (config->options->stages > 1) {
         struct error error = {0};

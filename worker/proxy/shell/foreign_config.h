@@ -13,7 +13,7 @@ struct foreign_config {
     const struct kind *kind;
     struct loop *loop;
     struct bus *bus;
-    struct loop_wake *wake; /* it is sent when there are reports */
+    struct loop_wake *wake; /* its callback runs when there are reports */
     struct peers *peers;    /* NULL: no KV transfer */
 };
 

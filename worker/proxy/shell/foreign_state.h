@@ -40,7 +40,7 @@ struct foreign {
     uint64_t kill_at_us;
     uint64_t ticks;
     bool owes_start; /* the child has exited, and the next one is to have no KV transfer */
-    struct loop_timer timer, gathering;
+    struct loop_timer timer, gathering, waking;
     bool is_gathering;
     struct proxy *proxy;            /* NULL in a stage that follows */
     struct grammar_maker *grammars; /* NULL until READY was reported */
@@ -63,10 +63,11 @@ static inline bool foreign_is_attached(const struct foreign *foreign)
     return foreign->config.options->url != NULL;
 }
 
+/* The shell takes its reports when this turn of the loop has read all that came, so that they leave in one message. */
 static inline void foreign_wake_shell(struct foreign *foreign)
 {
     foreign->has_news = true;
-    loop_wake_send(foreign->config.wake);
+    loop_timer_start(&foreign->waking, 0, 0);
 }
 
 /* foreign_state.c. `error` is NULL where it ends as it was told to. */
