@@ -109,13 +109,14 @@ static bool is_usable(const struct admin *admin, const struct provider *provider
 static struct json *post_as(const struct admin *admin, struct provider *provider, const struct method *method,
                             const char *endpoint, struct bytes fields, struct error *error)
 {
-    char header[HEADER_BYTES] = "Authorization: Basic ";
-    struct buf pair, form;
-    buf_init(&pair, sizeof(header) * 2 / 3);
+    struct buf header, pair, form;
+    buf_init(&header, HEADER_BYTES);
+    buf_init(&pair, HEADER_BYTES * 2 / 3);
     hub_http_append_path(&pair, admin->options.client_id, true);
     buf_append_u8(&pair, ':');
     hub_http_append_path(&pair, admin->secret, true);
-    crypto_base64(header + strlen(header), pair.data, pair.length);
+    buf_append_text(&header, "Authorization: Basic ");
+    crypto_base64(&header, buf_bytes(&pair));
     buf_init(&form, FORM_BYTES_MAX);
     buf_append_bytes(&form, bytes_trim_start(fields, "&"));
     if (method->has_id) {
@@ -124,7 +125,9 @@ static struct json *post_as(const struct admin *admin, struct provider *provider
     if (method->has_secret) {
         add(&form, "client_secret", admin->secret);
     }
-    struct json *answer = provider_ask(provider, endpoint, buf_bytes(&form), method->has_header ? header : NULL, error);
+    struct json *answer =
+        provider_ask(provider, endpoint, buf_bytes(&form), method->has_header ? buf_text(&header) : NULL, error);
+    buf_free(&header);
     buf_free(&pair);
     buf_free(&form);
     return answer;
@@ -258,25 +261,28 @@ static struct json *ask_userinfo(struct provider *provider, const struct token *
 static bool add_groups(const struct admin_call *call, struct provider *provider, const struct token *token,
                        const char *access, struct buf *session)
 {
-    char encoded[CLAIMS_BYTES_MAX * 4 / 3 + 8], signature[HEX_BYTES];
+    char signature[HEX_BYTES];
     const char *fault = token_groups_fault(token, call->issuer);
     if (fault == NULL || fault == token_overage || call->issuer->groups.length == 0) {
         return true;
     }
     struct token info = {.claims = ask_userinfo(provider, token, access)};
     const struct json *groups = token_groups(&info, call->issuer);
-    struct buf claims;
+    struct buf claims, encoded;
     buf_init(&claims, CLAIMS_BYTES_MAX);
+    buf_init(&encoded, 2 * (size_t)CLAIMS_BYTES_MAX);
     if (groups != NULL) {
         struct json_writer json = json_writer_of(&claims, JSON_COMPACT);
         json_begin_object(&json, NULL);
         json_write_value(json_add_raw(&json, (const char *)call->issuer->groups.data), groups);
         json_end(&json);
-        crypto_base64(encoded, claims.data, claims.length);
-        buf_printf(session, "~%s%s", sign(call->admin, buf_bytes(session), bytes_of_text(encoded), signature), encoded);
+        crypto_base64(&encoded, buf_bytes(&claims));
+        buf_printf(session, "~%s%s", sign(call->admin, buf_bytes(session), buf_bytes(&encoded), signature),
+                   buf_text(&encoded));
     }
     const bool fits = !claims.overflow;
     buf_free(&claims);
+    buf_free(&encoded);
     token_free(&info);
     return fits;
 }

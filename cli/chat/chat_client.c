@@ -281,17 +281,16 @@ enum status chat_attach(struct chat *chat, const char *path, struct error *error
     if (status == STATUS_OK && image_file_read(buf_bytes(&file), &image, &why) != STATUS_OK)
         status = error_set(error, STATUS_INVALID, "%s: %s", path, why.text);
     if (status == STATUS_OK) {
-        char *text = mem_alloc(crypto_base64_bytes(file.length));
-        crypto_base64(text, file.data, file.length);
         buf_append_text(&chat->images, chat->images.length > 0 ? ", " : "");
         struct json_writer json = json_writer_of(&chat->images, JSON_SPACED);
         json_begin_object(&json, NULL);
         json_add_text(&json, "type", "image_url");
         json_begin_object(&json, "image_url");
-        buf_printf(json_add_raw(&json, "url"), "\"data:image/%s;base64,%s\"", image.type, text);
+        buf_printf(json_add_raw(&json, "url"), "\"data:image/%s;base64,", image.type);
+        crypto_base64(&chat->images, buf_bytes(&file));
+        buf_append_u8(&chat->images, '"');
         json_end(&json);
         json_end(&json);
-        mem_free(text);
         chat->messages.max = BODY_BYTES_MAX;
     }
     buf_free(&file);

@@ -4,6 +4,8 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include "base/crypto.h"
 
+#include <limits.h>
+#include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <sodium.h>
 #include <string.h>
@@ -136,11 +138,6 @@ enum status crypto_unhex(uint8_t *out, size_t out_length, const char *hex)
     return STATUS_OK;
 }
 
-size_t crypto_base64_bytes(size_t length)
-{
-    return sodium_base64_encoded_len(length, sodium_base64_VARIANT_ORIGINAL);
-}
-
 size_t crypto_unbase64(void *out, size_t out_size, const char *text, size_t length)
 {
     size_t made = 0;
@@ -148,9 +145,12 @@ size_t crypto_unbase64(void *out, size_t out_size, const char *text, size_t leng
                                                                                                                   : 0;
 }
 
-void crypto_base64(char *out, const void *data, size_t length)
+void crypto_base64(struct buf *out, struct bytes data)
 {
-    sodium_bin2base64(out, crypto_base64_bytes(length), data, length, sodium_base64_VARIANT_ORIGINAL);
+    CHECK(data.length <= INT_MAX / 2);
+    uint8_t *to = buf_reserve(out, (data.length + 2) / 3 * 4);
+    if (to != NULL)
+        out->length += (size_t)EVP_EncodeBlock(to, data.data, (int)data.length);
 }
 
 void crypto_curve_keypair(uint8_t public_key[CURVE_KEY_BYTES], uint8_t secret_key[CURVE_KEY_BYTES])

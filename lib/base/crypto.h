@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "base/status.h"
 
@@ -49,10 +50,8 @@ bool crypto_equal(const void *a, const void *b, size_t length); /* constant time
 void crypto_wipe(void *data, size_t length);
 void crypto_hex(char *out, const void *data, size_t length); /* out: 2 * length + 1 bytes */
 MUST_CHECK enum status crypto_unhex(uint8_t *out, size_t out_length,
-                                    const char *hex); /* exactly 2 * out_length digits */
-/* out: crypto_base64_bytes(length), with a zero at the end. */
-size_t crypto_base64_bytes(size_t length);
-void crypto_base64(char *out, const void *data, size_t length);
+                                    const char *hex);   /* exactly 2 * out_length digits */
+void crypto_base64(struct buf *out, struct bytes data); /* appends */
 /* Returns the length; 0: the text is not base64, or too long for `out`. */
 size_t crypto_unbase64(void *out, size_t out_size, const char *text, size_t length);
 /* A CURVE25519 key pair as libzmq's CURVE takes it, raw and as Z85 text (40 characters and a zero). */

@@ -120,6 +120,23 @@ enum status image_file_read(struct bytes file, struct image_file *out, struct er
                      "the file is not a PNG, JPEG, WebP or GIF image; convert it to one of these");
 }
 
+/* Decodes groups of four digits, which is all that most texts have. Returns how many there were. `values` are plus one. */
+static size_t unbase64_groups(struct bytes text, const uint8_t values[256], uint8_t *to)
+{
+    size_t groups = 0;
+    for (const uint8_t *at = text.data; groups < text.length / 4; groups++, at += 4, to += 3) {
+        const uint32_t bits =
+            (values[at[0]] - 1U) << 18 | (values[at[1]] - 1U) << 12 | (values[at[2]] - 1U) << 6 | (values[at[3]] - 1U);
+        if (bits >> 24 != 0) {
+            break;
+        }
+        to[0] = (uint8_t)(bits >> 16);
+        to[1] = (uint8_t)(bits >> 8);
+        to[2] = (uint8_t)bits;
+    }
+    return groups;
+}
+
 bool image_file_unbase64(struct bytes text, struct buf *out)
 {
     static const uint8_t digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -130,9 +147,10 @@ bool image_file_unbase64(struct bytes text, struct buf *out)
     text = bytes_trim_end(text, "=" BYTES_BLANKS);
     buf_init(out, text.length / 4 * 3 + 3);
     uint8_t *to = buf_reserve(out, out->max);
-    size_t length = 0;
+    const size_t groups = unbase64_groups(text, values, to);
+    size_t length = 3 * groups;
     uint32_t bits = 0, count = 0;
-    for (size_t i = 0; i < text.length; i++) {
+    for (size_t i = 4 * groups; i < text.length; i++) {
         const uint32_t value = values[text.data[i]];
         if (value != 0) {
             bits = bits << 6 | (value - 1);

@@ -159,6 +159,7 @@ class Handler(BaseHTTPRequestHandler):
 
 class Server(ThreadingHTTPServer):
     daemon_threads = True
+    request_queue_size = 64  # a download opens 32 connections at once
 
     def __init__(self, hub: Hub, name: str, tls: ssl.SSLContext | None = None) -> None:
         super().__init__((hub.address, 0), Handler)

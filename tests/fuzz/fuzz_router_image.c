@@ -20,10 +20,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t length)
     }
     (void)image_file_unbase64(input, &decoded);
     buf_free(&decoded);
-    char *text = mem_alloc(crypto_base64_bytes(length));
-    crypto_base64(text, data, length);
-    CHECK(image_file_unbase64(bytes_of_text(text), &decoded) && bytes_equal(buf_bytes(&decoded), input));
+    struct buf text;
+    buf_init(&text, 2 * length + 4);
+    crypto_base64(&text, bytes_of(data, length));
+    CHECK(image_file_unbase64(buf_bytes(&text), &decoded) && bytes_equal(buf_bytes(&decoded), input));
     buf_free(&decoded);
-    mem_free(text);
+    buf_free(&text);
     return 0;
 }

@@ -44,10 +44,11 @@ void submit_upload_add(struct submit_upload *upload, const struct proto_image *i
     if (all->count < IMAGES_MAX && all->bytes + file.length <= IMAGES_BYTES_MAX && file.length > 0 &&
         file.length <= IMAGE_BYTES_MAX && image->digest.length == IMAGE_DIGEST_BYTES && type_of(image->type) != NULL &&
         (image->data.length > 0 || has_digest(file, image->digest))) {
-        char *base64 = mem_alloc(crypto_base64_bytes(file.length));
-        crypto_base64(base64, file.data, file.length);
+        struct buf base64;
+        buf_init(&base64, 2 * (size_t)IMAGE_BYTES_MAX);
+        crypto_base64(&base64, file);
         memcpy(all->digests[all->count], image->digest.data, IMAGE_DIGEST_BYTES);
-        all->list[all->count++] = (struct kind_image){.type = type_of(image->type), .base64 = bytes_of_text(base64)};
+        all->list[all->count++] = (struct kind_image){.type = type_of(image->type), .base64 = buf_bytes(&base64)};
         all->bytes += file.length;
     }
     buf_free(&upload->pieces);

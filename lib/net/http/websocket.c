@@ -87,16 +87,14 @@ static void write_handshake(struct buf *out, const struct http_request *opening,
     const struct bytes key = http_request_header(opening, "Sec-WebSocket-Key");
     struct crypto_sha1 sha;
     uint8_t digest[20];
-    char proof[32];
     crypto_sha1_init(&sha);
     crypto_sha1_update(&sha, key.data, key.length);
     crypto_sha1_update(&sha, suffix, sizeof(suffix) - 1);
     crypto_sha1_final(&sha, digest);
-    crypto_base64(proof, digest, sizeof(digest));
-    buf_printf(out,
-               "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: "
-               "%s\r\n%s\r\n",
-               proof, headers);
+    buf_append_text(
+        out, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: ");
+    crypto_base64(out, bytes_of(digest, sizeof(digest)));
+    buf_printf(out, "\r\n%s\r\n", headers);
 }
 
 struct websocket *websocket_accept(const struct http_request *opening, const char *headers, size_t message_bytes_max,

@@ -55,14 +55,6 @@ static void write_number(struct buf *out, float value)
     buf_printf(out, "%.9g", (double)value);
 }
 
-static void write_base64(struct buf *out, const uint8_t *data, size_t length)
-{
-    char *text = mem_new_array(char, crypto_base64_bytes(length));
-    crypto_base64(text, data, length);
-    buf_append_text(out, text);
-    mem_free(text);
-}
-
 /* What makes the first `count` numbers of length 1. */
 static double scale_of(const float *vector, size_t count)
 {
@@ -126,7 +118,7 @@ static void write_embedding(struct buf *out, size_t index, struct openai_vector 
                base64 ? "\"" : "[");
     openai_write_vector(base64 ? &bytes : out, vector.values, vector.length, asked, base64);
     if (base64)
-        write_base64(out, bytes.data, bytes.length);
+        crypto_base64(out, buf_bytes(&bytes));
     buf_append_text(out, base64 ? "\"}" : "]}");
     buf_free(&bytes);
 }

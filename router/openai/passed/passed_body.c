@@ -220,12 +220,13 @@ static void digest_until(struct writing *it, size_t end)
     it->digested_bytes = end;
 }
 
-/* vLLM's cache of media ignores the salt, and goes by `uuid`. In the body's digest, that name stands for the medium. */
-static void end_medium(struct writing *it, size_t from)
+/* vLLM's cache of media ignores the salt, and goes by `uuid`. In the body's digest, that name stands for the medium.
+ * `identity` is the medium, or its digest. */
+static void end_medium(struct writing *it, size_t from, struct bytes identity)
 {
     uint8_t hash[CRYPTO_HASH_BYTES];
     char name[2 * sizeof(hash) + 1];
-    crypto_keyed_digest(hash, it->asked->cache_key, written_since(it, from));
+    crypto_keyed_digest(hash, it->asked->cache_key, identity);
     digest_until(it, from);
     it->digested_bytes = it->json.out->length;
     crypto_hex(name, hash, sizeof(hash));
@@ -243,17 +244,14 @@ static bool is_image(const struct writing *it, const struct json *text)
 
 static void write_image(struct writing *it, const struct openai_image *image)
 {
-    char *base64 = mem_alloc(crypto_base64_bytes(image->file.length));
-    crypto_base64(base64, image->file.data, image->file.length);
     json_add_text(&it->json, "type", "image_url");
     json_begin_object(&it->json, "image_url");
     struct buf *url = json_add_raw(&it->json, "url");
     buf_append_u8(url, '"');
     buf_printf(url, "data:image/%s;base64,", image->type);
-    buf_append_text(url, base64);
+    crypto_base64(url, buf_bytes(&image->file));
     buf_append_u8(url, '"');
     json_end(&it->json);
-    mem_free(base64);
 }
 
 /* A part without `text` is audio or video. */
@@ -265,10 +263,11 @@ static void write_part(struct writing *it, const struct json *part, const struct
         const char *type = json_text(json_get(part, "type"));
         json_add_text(&it->json, "type", type);
         json_write_value(json_add_raw(&it->json, type), json_get(part, type));
-        end_medium(it, from);
+        end_medium(it, from, written_since(it, from));
     } else if (is_image(it, text)) {
-        write_image(it, &it->asked->images.items[it->images++]);
-        end_medium(it, from);
+        const struct openai_image *image = &it->asked->images.items[it->images++];
+        write_image(it, image);
+        end_medium(it, from, bytes_of(image->digest, sizeof(image->digest)));
     } else {
         json_add_text(&it->json, "type", "text");
         add_prompt_value(it, "text", text);
