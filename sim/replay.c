@@ -13,6 +13,13 @@
 #define STRETCH_LEAST_S 90.0
 #define EFFORT_MOST     8e6 /* of one play, in prompt tokens: about a second */
 
+/* Over PCIe, a token of a model of 8B to 70B is copied in about a tenth of the time that computing it takes. A server begins a copy
+ * in one step, and notices its end in another. */
+#define COPY_OF_PREFILL 0.1
+#define COPY_STEPS      2
+
+#define FURTHER SIZE_MAX /* a turn that was not recorded */
+
 enum { REPLICAS_MOST = 4, STRETCH_REQUESTS = 300, CACHE_TOKENS_MOST = 1 << 24 };
 
 static double effort_of(const struct trace_request *request)
@@ -67,7 +74,8 @@ struct replay replay_choose(const struct recorded *recorded, uint32_t replicas, 
 struct tally {
     const struct replay *replay;
     const struct replay_fleet *fleet;
-    ARRAY(size_t) played; /* the recorded index of each request of a play */
+    ARRAY(size_t) played; /* the recorded index of each request of a play, or FURTHER */
+    size_t unended;       /* of the recorded ones */
     ARRAY(double) ttfts_s;
     double total_s, late;
 };
@@ -115,58 +123,104 @@ struct replay_outcome replay_measured(const struct replay *replay, const struct 
 
 /* ---- a play */
 
-/* Takes whole conversations, so evenly that they have the share of the effort. Returns each request's follower, for mem_free. */
-static uint32_t *sample(struct tally *tally, double share, struct trace *out)
+struct sampling {
+    struct trace trace;
+    ARRAY(uint32_t) followers;
+    double steps, tokens; /* of all answers, and what their streams hold in those steps together */
+};
+
+/* SIZE_MAX: the stretch has none. */
+static size_t next_turn(const struct replay *replay, size_t index)
+{
+    const size_t follower = replay->recorded->requests[index].follower;
+    return follower != 0 && follower < replay->end ? follower : SIZE_MAX;
+}
+
+static void add_turn(struct tally *tally, struct sampling *out, struct trace_request request, size_t index,
+                     bool follows)
+{
+    if (follows) {
+        out->followers.items[out->trace.count - 1] = (uint32_t)out->trace.count;
+    }
+    ARRAY_RESERVE(out->trace.requests, out->trace.capacity, out->trace.count + 1);
+    out->trace.requests[out->trace.count++] = request;
+    *ARRAY_PUSH(&out->followers) = 0;
+    *ARRAY_PUSH(&tally->played) = index;
+    tally->unended += index != FURTHER;
+    out->steps += request.new_tokens;
+    out->tokens += (request.prompt_tokens + request.new_tokens / 2.0) * request.new_tokens;
+}
+
+/* A conversation that had not ended with the stretch repeats its last turn, until it has `turns_most`. Without that, one that was
+ * starved would leave a faster fleet after its few turns, and the others would seem to have the fleet to themselves. */
+static void add_conversation(struct tally *tally, size_t first, size_t turns_most, struct sampling *out)
 {
     const struct replay *replay = tally->replay;
-    const struct trace *trace = &replay->recorded->trace;
-    const struct recorded_request *requests = replay->recorded->requests;
-    uint32_t *followers = mem_new_array(uint32_t, replay->end - replay->first);
+    const struct trace_request *asked = replay->recorded->trace.requests;
+    struct trace_request request = {0};
+    double since_s = asked[replay->first].at_s;
+    size_t turns = 0;
+    for (size_t i = first; i != SIZE_MAX; i = next_turn(replay, i)) {
+        request = asked[i];
+        request.at_s = fmax(request.at_s - since_s, 0);
+        since_s = asked[i].at_s + replay->recorded->requests[i].total_s;
+        add_turn(tally, out, request, i, turns++ > 0);
+    }
+    const bool goes_on = turns > 1 && since_s + request.at_s > asked[replay->end - 1].at_s;
+    const double growth =
+        goes_on ? fmax((double)request.prompt_tokens - asked[first].prompt_tokens, 0) / (double)(turns - 1) : 0;
+    for (size_t further = 1; goes_on && turns + further <= turns_most; further++) {
+        add_turn(tally, out, request, FURTHER, true);
+        out->tokens +=
+            growth * (double)further * request.new_tokens; /* the real one would take more room in each turn */
+    }
+}
+
+/* Takes whole conversations, so evenly that they have the share of the effort. */
+static void sample(struct tally *tally, double share, struct sampling *out)
+{
+    const struct replay *replay = tally->replay;
     bool *is_met = mem_new_array(bool, replay->end - replay->first);
+    ARRAY(size_t) taken = {0};
+    size_t turns_most = 0;
     double owed = 0;
     for (size_t first = replay->first; first < replay->end; first++) {
         double effort = 0;
-        for (size_t i = first; i < replay->end && !is_met[i - replay->first];
-             i = requests[i].follower != 0 ? requests[i].follower : SIZE_MAX) {
+        size_t turns = 0;
+        for (size_t i = first; i != SIZE_MAX && !is_met[i - replay->first]; i = next_turn(replay, i), turns++) {
             is_met[i - replay->first] = true;
-            effort += effort_of(&trace->requests[i]);
+            effort += effort_of(&replay->recorded->trace.requests[i]);
         }
+        turns_most = MAX_OF(turns_most, turns);
         owed += share * effort;
-        if (effort <= 0 || (owed < effort / 2 && out->count > 0)) {
-            continue;
-        }
-        owed -= effort;
-        double since_s = trace->requests[replay->first].at_s;
-        for (size_t i = first; i < replay->end; i = requests[i].follower != 0 ? requests[i].follower : SIZE_MAX) {
-            struct trace_request request = trace->requests[i];
-            request.at_s = fmax(request.at_s - since_s, 0);
-            since_s = trace->requests[i].at_s + requests[i].total_s;
-            followers[out->count] =
-                requests[i].follower != 0 && requests[i].follower < replay->end ? (uint32_t)out->count + 1 : 0;
-            ARRAY_RESERVE(out->requests, out->capacity, out->count + 1);
-            out->requests[out->count++] = request;
-            *ARRAY_PUSH(&tally->played) = i;
+        if (effort > 0 && (owed >= effort / 2 || taken.count == 0)) {
+            owed -= effort;
+            *ARRAY_PUSH(&taken) = first;
         }
     }
+    for (size_t i = 0; i < taken.count; i++) {
+        add_conversation(tally, taken.items[i], turns_most, out);
+    }
+    ARRAY_FREE(&taken);
     mem_free(is_met);
-    return followers;
 }
 
-/* A host tier makes the cache larger, but streams still run in the pool. The time of its copies is left out. */
-static struct calibration replica_of(const struct replay_fleet *fleet, const struct tally *tally)
+/* A host tier makes the cache larger, but streams still run in the pool. A prompt waits for its copy from there, and has its room in the
+ * pool meanwhile. */
+static struct calibration replica_of(const struct replay_fleet *fleet, const struct sampling *sampled)
 {
-    const struct recorded *recorded = tally->replay->recorded;
     const double *prices_s = fleet->prices_s.of;
-    double tokens = 0;
-    double steps = 0;
-    for (size_t i = 0; i < tally->played.count; i++) {
-        const struct trace_request *request = &recorded->trace.requests[tally->played.items[i]];
-        tokens += (request->prompt_tokens + request->new_tokens / 2.0) * request->new_tokens;
-        steps += request->new_tokens;
+    double copy_s = 0;
+    double fit = INFINITY;
+    if (fleet->host_tokens > fleet->pool_tokens && sampled->steps > 0) {
+        const double length = sampled->tokens / sampled->steps;
+        const double answer_s = prices_s[RATING_STEPS] * sampled->steps / (double)sampled->trace.count;
+        copy_s = COPY_STEPS * prices_s[RATING_STEPS] + COPY_OF_PREFILL * length * prices_s[RATING_PREFILL_TOKENS];
+        fit = (double)fleet->pool_tokens / length * answer_s / fmax(answer_s + copy_s, 1e-9);
     }
-    const double fit = fleet->host_tokens > fleet->pool_tokens ? (double)fleet->pool_tokens * steps / tokens : INFINITY;
     return (struct calibration){
-        .speed.terms_s = {[SIM_PREFILL_STEP] = prices_s[RATING_STEPS],
+        .speed.terms_s = {[SIM_LATENCY] = copy_s,
+                          [SIM_PREFILL_STEP] = prices_s[RATING_STEPS],
                           [SIM_PREFILL_TOKEN] = prices_s[RATING_PREFILL_TOKENS],
                           [SIM_PREFILL_KV] = prices_s[RATING_PREFILL_KV],
                           [SIM_DECODE_STEP] = prices_s[RATING_STEPS],
@@ -180,28 +234,32 @@ static struct calibration replica_of(const struct replay_fleet *fleet, const str
 static bool on_end(void *context, size_t index, double first_s, double last_s)
 {
     struct tally *tally = context;
-    count(tally, tally->played.items[index], first_s, last_s);
-    return true;
+    if (tally->played.items[index] != FURTHER) {
+        count(tally, tally->played.items[index], first_s, last_s);
+        tally->unended--;
+    }
+    return tally->unended > 0;
 }
 
 struct replay_outcome replay_play(const struct replay *replay, const struct replay_fleet *fleet, double speed)
 {
     const uint32_t replicas = MIN_OF(fleet->replicas, replay->replicas_most);
     struct tally tally = {.replay = replay, .fleet = fleet};
-    struct trace trace = {.parts = replay->recorded->trace.parts, .parts_count = replay->recorded->trace.parts_count};
+    struct sampling sampled = {
+        .trace = {.parts = replay->recorded->trace.parts, .parts_count = replay->recorded->trace.parts_count}};
     struct replay_outcome outcome = {.mean_s = 0};
-    uint32_t *followers = sample(&tally, (double)replicas / fleet->replicas, &trace);
-    const struct calibration replica = replica_of(fleet, &tally);
+    sample(&tally, (double)replicas / fleet->replicas, &sampled);
+    const struct calibration replica = replica_of(fleet, &sampled);
     struct sim_config config = calibration_config(&replica, replicas, 0);
     config.is_proxied = fleet->is_proxied;
     config.hold_s = HOLD_CACHES_S;
     config.speed = speed;
-    config.followers = followers;
+    config.followers = sampled.followers.items;
     config.on_end = on_end;
     config.context = &tally;
-    sim_routes(&config, &trace, POLICY_SHOAL, &outcome.result);
+    sim_routes(&config, &sampled.trace, POLICY_SHOAL, &outcome.result);
     sum_up(&tally, &outcome);
-    mem_free(trace.requests);
-    mem_free(followers);
+    mem_free(sampled.trace.requests);
+    ARRAY_FREE(&sampled.followers);
     return outcome;
 }

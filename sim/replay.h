@@ -1,6 +1,7 @@
 /* sim/replay: plays a stretch of recorded traffic on sim/routes, with settings that may differ from the real ones.
  *
- * A conversation's turn follows its last answer after the client's own pause, so a faster fleet gets the same requests sooner. To take
+ * A conversation's turn follows its last answer after the client's own pause, so a faster fleet gets the same requests sooner.
+ * Conversations that had not ended go on beside them. To take
  * about a second, a large fleet is played as a few replicas with their share of the conversations. The stretch's first third fills the
  * caches, and is not judged. Pure. */
 #ifndef SHOAL_SIM_REPLAY_H

@@ -1,6 +1,7 @@
 """advice.py [FLEET…]: plants one waste in a fleet of paced vLLM servers, follows the first advice, and compares the gain with its prediction.
 
-A fleet passes if the advice names its waste, and a request's mean time afterwards is within a quarter of the predicted one.
+A fleet passes if the advice names its waste, a request's mean time afterwards is within a quarter of the predicted one, and no
+further advice follows.
 A sound fleet passes if it gets no advice. Each takes about four minutes. Exit status: 0 passed, 1 failed.
 """
 
@@ -112,7 +113,9 @@ def holds(name):
             return lever is None and found["verdict"] == "nothing"
         follow(cluster, change)
         after_s = mean_s(play(cluster, load, seed=2))
-    return is_as_predicted(name, change, before_s, after_s)
+        further = json.loads(cluster.shoal("advise", cluster.model_name, "-o", "json").stdout)["advice"]
+    print(f"{name}: asked again, it advises {[one['command'] for one in further]}")
+    return is_as_predicted(name, change, before_s, after_s) and not further
 
 
 if __name__ == "__main__":

@@ -133,6 +133,44 @@ static void turns_are_linked_but_not_by_a_common_system_prompt(void **state)
     recorded_free(&recorded);
 }
 
+/* Five agents have a turn every 2 s. Five more have two turns, the second of which takes `second_s`. */
+static double play_agents(double second_s)
+{
+    enum { AGENTS = 10, TURNS = 30, BLOCKS = 4 + TURNS };
+    static uint32_t hashes[AGENTS][BLOCKS];
+    static struct proto_shape shapes[AGENTS * TURNS];
+    struct replay_fleet fleet = h100;
+    struct recorded recorded;
+    size_t count = 0;
+    for (uint32_t i = 0; i < AGENTS * BLOCKS; i++) {
+        hashes[i / BLOCKS][i % BLOCKS] = i + 1;
+    }
+    for (uint32_t turn = 0; turn < TURNS; turn++) {
+        for (uint32_t agent = 0; agent < (turn < 2 ? AGENTS : AGENTS / 2); agent++) {
+            shapes[count++] = (struct proto_shape){.came_us = (uint64_t)(20 * turn + agent) * SECOND_US / 10,
+                                                   .prompt_tokens = 512 * (4 + turn) + 10,
+                                                   .output_tokens = 40,
+                                                   .hashes = hashes[agent],
+                                                   .hashes_count = 4 + turn};
+        }
+    }
+    assert_int_equal(recorded_make(shapes, count, &recorded, NULL), STATUS_OK);
+    for (size_t i = 0; i < count; i++) {
+        recorded.requests[i].total_s = i >= AGENTS + AGENTS / 2 && i < (size_t)2 * AGENTS ? second_s : 1;
+    }
+    fleet.slots = 3;
+    const struct replay replay = replay_choose(&recorded, 1, false, 2);
+    const double mean_s = replay_play(&replay, &fleet, 1).mean_s;
+    recorded_free(&recorded);
+    return mean_s;
+}
+
+static void conversations_that_were_starved_go_on_in_a_play(void **state)
+{
+    (void)state;
+    assert_true(play_agents(58) > 1.3 * play_agents(1));
+}
+
 /* The prompts take 1.7 s in each second, and a replica is given 0.85. */
 static void what_the_replicas_cannot_do_is_bought(void **state)
 {
@@ -162,6 +200,7 @@ int main(void)
         cmocka_unit_test(the_first_advice_names_the_waste),
         cmocka_unit_test(most_of_twenty_idle_replicas_can_go),
         cmocka_unit_test(turns_are_linked_but_not_by_a_common_system_prompt),
+        cmocka_unit_test(conversations_that_were_starved_go_on_in_a_play),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
