@@ -26,11 +26,11 @@ static bool read_one_prompt(struct openai_prompt *prompt, const char *name, cons
         return openai_wrong_type(error, name, "a string or an array of token ids", openai_kind_name(value));
     }
     for (size_t i = 0; i < json_count(value); i++) {
-        char param[OPENAI_PARAM_MAX];
-        (void)snprintf(param, sizeof(param), "%.64s[%zu]", name, i);
         int64_t id;
-        if (!openai_read_integer(&id, 0, UINT32_MAX, param, json_at(value, i), error)) {
-            return false;
+        if (!openai_read_integer(&id, 0, UINT32_MAX, name, json_at(value, i), error)) {
+            char param[OPENAI_PARAM_MAX]; /* writing it for every id would take longer than reading them */
+            (void)snprintf(param, sizeof(param), "%.64s[%zu]", name, i);
+            return openai_read_integer(&id, 0, UINT32_MAX, param, json_at(value, i), error);
         }
     }
     prompt->ids = value;
