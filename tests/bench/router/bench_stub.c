@@ -19,6 +19,7 @@ enum { EPOCH = 10, STREAMS_MAX = 4096, IDS_MAX = 256, CONTEXT = 1 << 16, FIRST_I
 
 #define HEAD "{\"id\":\"chatcmpl-0123456789abcdef01234567\",\"created\":1800000000,\"model\":\"tiny\",\"object\":"
 
+static const char models[] = "{\"object\":\"list\",\"data\":[{\"id\":\"tiny\",\"object\":\"model\"}]}";
 static const char whole[] =
     HEAD "\"chat.completion\",\"choices\":[{\"index\":0,\"finish_reason\":\"length\",\"message\":{\"role\":"
          "\"assistant\",\"content\":\"Winston Smith slipped quickly through the glass doors\"}}],\"usage\":{"
@@ -180,12 +181,13 @@ static void bytes_came(void *context, struct bytes data)
     if (result != HTTP1_REQUEST) {
         return;
     }
-    const bool streams = stub.step_us > 0;
+    const bool lists = bytes_is(http1_target(client->http1), "/v1/models"); /* SMG routes only to listed models */
+    const bool streams = stub.step_us > 0 && !lists;
     const struct http1_answer answer = {.status = 200,
                                         .content_type = streams ? "text/event-stream" : "application/json",
                                         .keep_alive = true,
                                         .chunked = streams,
-                                        .body = streams ? (struct bytes){0} : bytes_of_text(whole)};
+                                        .body = streams ? (struct bytes){0} : bytes_of_text(lists ? models : whole)};
     buf_clear(&stub.out);
     http1_write_answer(&stub.out, &answer);
     write_out(client);

@@ -34,18 +34,24 @@ def measure_pull(folder: Path, has: dict[str, str]) -> Iterator[Row]:
 
 
 def measure_quantize(folder: Path, has: dict[str, str]) -> Iterator[Row]:
-    made, peer = folder / "made.gguf", Path(has["llama"], "llama-quantize")
+    """`shoal quantize` always measures its file against the original, on about 3,400 tokens. So one row has the peer do that, too."""
+    made, text, logits, threads = folder / "made.gguf", folder / "text.txt", folder / "logits", ["-t", THREADS]
+    text.write_text(prose(5000))
 
-    def quantize(*words: object) -> float:
+    def ours(model: Path, kind: str) -> float:
         made.unlink(missing_ok=True)
-        return seconds_of(lambda: run(*words))
+        return seconds_of(lambda: run(SHOAL, "quantize", model, "--quick", "--type", kind, "-o", made))
 
-    for weights, shape in SHAPES.items():
+    def theirs(model: Path, kind: str, measures: bool) -> None:
+        run(Path(has["llama"], "llama-quantize"), model, made, kind, THREADS)
+        for words in (["-m", model, "-f", text, "--chunks", 7], ["-m", made, "--kl-divergence"]) if measures else ():
+            run(Path(has["llama"], "llama-perplexity"), *words, "--kl-divergence-base", logits, "-b", 512, *threads)
+
+    for (weights, shape), kind in zip(SHAPES.items(), ("Q8_0", "Q4_K_M"), strict=True):
         model = tiny_model(folder, "--type", "F16", "--context", "2048", *shape.split())
-        for kind in "Q8_0", "Q4_K_M":
-            yield beside(f"`quantize --quick` of {weights} weights to {kind}",
-                         functools.partial(quantize, SHOAL, "quantize", model, "--quick", "--type", kind, "-o", made),
-                         {peer.name: functools.partial(quantize, peer, model, made, kind, THREADS)})
+        for peer, measures in ("llama-quantize, which measures nothing", False), ("llama-quantize and llama-perplexity", True):
+            yield beside(f"`quantize --quick` of {weights} weights to {kind}", functools.partial(ours, model, kind),
+                         {peer: functools.partial(theirs, model, kind, measures)})
 
 
 def measure_eval(folder: Path, has: dict[str, str]) -> Iterator[Row]:
@@ -61,7 +67,7 @@ def measure_capacity(folder: Path, has: dict[str, str]) -> Iterator[Row]:
     saved = folder / "calibration.json"
     with cluster_with(folder, has["chat"], "--context", 2048) as (cluster, _):
         cluster.shoal("capacity", "--rate", 1, "--prompt", 200, "--answer", 20, "--ttft", "20s", "--save", saved, timeout=600)
-    for rate in 2, 200:
+    for rate in 2, 20:
         load = ["--rate", rate, "--for", "10m", "--prompt", "100..300", "--answer", "10..30"]
         yield beside(f"`capacity` for {rate} requests a second", functools.partial(run, SHOAL, "capacity", "--calibration", saved, "--ttft", "20s", *load),
                      {"one simulation of the load": functools.partial(run, SHOAL, "simulate", "routes", "--policy", "shoal", "--replicas", rate, *load)},

@@ -28,7 +28,7 @@ class Row:
     ours_s: float
     other: str
     theirs_s: float
-    is_floor: bool = False  # the other side does only a part of the work, so the ratio can't exceed 1
+    is_floor: bool = False  # the other side is shoal, doing only a part of the work
 
     @property
     def ratio(self) -> float:
