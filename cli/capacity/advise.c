@@ -117,8 +117,7 @@ static void find_obstacle(struct advised *it)
         obstacle = "its replicas are being replaced; ask again when that is over";
     } else if (it->requests >= ADVICE_REQUESTS_LEAST && it->fleet.replicas > 0 &&
                (it->fleet.prices_s.of[RATING_STEPS] <= 0 || it->fleet.slots == 0)) {
-        obstacle =
-            "its replicas have not reported their speed, which takes some traffic, and agents of shoal 0.8.0 or later";
+        obstacle = "its replicas have not reported their speed, which takes some traffic";
     }
     if (obstacle != NULL) {
         (void)error_set(&it->obstacle, STATUS_UNSUPPORTED, "%s", obstacle);
@@ -238,7 +237,6 @@ static enum status judge(struct manage *manage, struct advising *advising, struc
     const struct provider_price price = advising->prices.items[it - advising->models.items];
     struct recorded recorded;
     enum status status = recorded_make(period->served.items, period->served.count, &recorded, error);
-    gpu_time_find(&it->holder, period, &it->time);
     wastes_find(it);
     it->takes_host_memory = advise_flag(model, ADVICE_STEP) != NULL &&
                             (settings_are_attached(model) || settings_offload_fault(model) == NULL);
@@ -266,6 +264,9 @@ static enum status advise_one(struct manage *manage, struct advising *advising, 
     it->since_s = period->since_us / 1000000;
     it->period_s = period_seconds(period);
     it->requests = period->served.count;
+    if (!settings_are_of_provider(model)) {
+        gpu_time_find(&it->holder, period, &it->time);
+    }
     find_obstacle(it);
     if (status == STATUS_OK && it->obstacle.status == STATUS_OK) {
         status = judge(manage, advising, it, period, error);

@@ -25,11 +25,14 @@ const struct gpu_part_words gpu_part_words[PARTS] = {
 
 struct gpu_holder gpu_holder_of(const struct proto_view_model *model, const struct proto_status *status)
 {
-    struct gpu_holder holder = {.replicas_least = (uint32_t)settings_replicas_min(model),
-                                .rests_after_s = (double)(model->idle_s > 0 ? model->idle_s : SETTING_IDLE_S)};
+    struct gpu_holder holder = {.rests_after_s = (double)(model->idle_s > 0 ? model->idle_s : SETTING_IDLE_S)};
     double rated = 0;
     for (const struct proto_status_row *row = status->rows; row < status->rows + status->rows_count; row++) {
-        if (row->prices.steps > 0 && row->has_load && !row->is_retired && bytes_equal(row->model, model->name)) {
+        if (!bytes_is(row->role, "replica") || !bytes_equal(row->model, model->name)) {
+            continue;
+        }
+        holder.replicas_least += row->node.length > 0 && holder.replicas_least < settings_replicas_min(model);
+        if (row->prices.steps > 0 && row->has_load && !row->is_retired) {
             const struct rating_work prices_s = terms_taken(&row->prices);
             rating_add(&holder.prices_s, &prices_s);
             rated++;

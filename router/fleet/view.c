@@ -26,6 +26,7 @@ void view_init(struct view *view)
     map_init(&view->tenants, VIEW_ENTRIES_MAX);
     map_init(&view->models, VIEW_ENTRIES_MAX);
     map_init(&view->repositories, VIEW_ENTRIES_MAX);
+    map_init(&view->placed, VIEW_ENTRIES_MAX);
     map_init(&view->allowances, VIEW_ENTRIES_MAX);
 }
 
@@ -35,6 +36,7 @@ void view_free(struct view *view)
     former_keys_free(&view->former);
     map_free(&view->models);
     map_free(&view->repositories);
+    map_free(&view->placed);
     map_free(&view->allowances);
     map_free(&view->tenants);
     map_free(&view->keys);
@@ -112,6 +114,11 @@ static bool index_entries(struct view *view)
         char name[ALLOWANCE_NAME_BYTES];
         status = map_put(&view->allowances, allowance_name(now->allowances[i].owner, now->allowances[i].model, name),
                          &now->allowances[i]);
+    }
+    for (size_t i = 0; i < now->replicas_count && status == STATUS_OK; i++) {
+        const struct proto_view_replica *replica = &now->replicas[i];
+        const uintptr_t placed = (uintptr_t)map_get(&view->placed, replica->model) + 1;
+        status = replica->node.length > 0 ? map_put(&view->placed, replica->model, (void *)placed) : STATUS_OK;
     }
     for (size_t i = now->models_count; i-- > 0 && status == STATUS_OK;) {
         status = index_model(view, &now->models[i]) ? STATUS_OK : STATUS_LIMIT;
@@ -437,6 +444,11 @@ const struct proto_view_model *view_model(const struct view *view, struct bytes 
 {
     const struct view_called *first = view_called(view, name);
     return first != NULL ? first->model : NULL;
+}
+
+size_t view_placed(const struct view *view, const struct proto_view_model *model)
+{
+    return (uintptr_t)map_get(&view->placed, model->name);
 }
 
 const struct view_called *view_called(const struct view *view, struct bytes name)

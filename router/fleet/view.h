@@ -36,6 +36,7 @@ struct view {
     struct map models;       /* name or alias → struct view_called */
     struct map repositories; /* the last part of a repository's name → struct view_called */
     size_t bases_count;      /* models that are not adapters */
+    struct map placed;       /* a model's name → how many of its replicas have a node */
     struct map allowances;   /* allowance_name → struct proto_view_allowance */
     bool has_patterns;       /* an alias has a star */
     bool has_shared;         /* several models have the same alias */
@@ -94,6 +95,7 @@ struct bytes view_only_model(const struct view *view, const struct proto_view_ke
 bool view_key_may_use(const struct proto_view_key *key, const struct proto_view_model *model);
 const struct proto_view_model *view_model(const struct view *view, struct bytes name);
 const struct view_called *view_called(const struct view *view, struct bytes name); /* NULL: none is */
+size_t view_placed(const struct view *view, const struct proto_view_model *model); /* replicas that have a node */
 /* The model whose replicas run that one: an adapter's base, or else itself. NULL: the base is gone, or `model` is NULL. */
 const struct proto_view_model *view_host(const struct view *view, const struct proto_view_model *model);
 /* Whether the key may use that model, or an adapter of it. */

@@ -161,7 +161,7 @@ void shapes_add(struct shapes *shapes, const struct request *request, const stru
         shape->number = ++shapes->last;
         shape->model = hash_xx64(host->name.data, host->name.length, 0);
         shape->setup = settings_setup(host, shape->was_bought ? host->version : stream->version);
-        shape->replicas = (uint16_t)host->replicas;
+        shape->replicas = (uint16_t)MIN_OF(view_placed(view, host), (size_t)SHAPE_REPLICAS_MAX);
         shape->was_left = was_left;
         shapes->bytes += bytes_of_shape(shape);
         list_push_back(&shapes->all, &shape->node);

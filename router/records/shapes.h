@@ -9,7 +9,7 @@
 #include "base/list.h"
 #include "proto/proto.h"
 
-enum { SHAPE_BLOCK_TOKENS = 512 };
+enum { SHAPE_BLOCK_TOKENS = 512, SHAPE_REPLICAS_MAX = 4096 };
 
 struct request;
 struct view;

@@ -110,6 +110,10 @@ uint64_t purchases_advanced(const struct receipt *receipt); /* the most that its
 bool purchases_may_be_capped(const struct client_request *request); /* by a budget of all tenants */
 void purchases_check_bill(uint64_t billed);                         /* of the provider's model */
 
+/* gpu_time.c: what `shoal advise` says that models held. */
+void gpu_time_look(void);
+void gpu_time_check(void); /* once all clients have stopped */
+
 /* charges.c: bills. */
 void charges_look(void);
 struct receipt charges_priced(struct receipt receipt); /* with its amounts */

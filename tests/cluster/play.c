@@ -296,6 +296,7 @@ void script_play(const struct script *script, uint64_t seed, const char *models)
     batches_check_progress();
     batches_collect();
     oracles_check_charges();
+    gpu_time_check();
     oracles_check_exports();
     verdict->end_us = os.now_us;
     verdict->fingerprint = rng_u64(&os.rng);

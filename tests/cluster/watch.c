@@ -448,6 +448,7 @@ static void look(void *subject, uint64_t count)
     engines_look();
     limits_look();
     charges_look();
+    gpu_time_look();
     purchases_look();
     oracles_check_settles();
     features_look();
