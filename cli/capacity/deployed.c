@@ -9,13 +9,24 @@
 
 enum { TIMEOUT_MS = 10000 };
 
-static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica)
+static double gpus_of(const struct proto_fleet *fleet, const struct proto_view_stage *stage, bool may_share)
+{
+    struct stage_holders holders = {{0}};
+    for (size_t n = 0; may_share && n < fleet->replicas_count; n++)
+        for (size_t i = 0; i < fleet->replicas[n].stages_count; i++)
+            if (bytes_equal(fleet->replicas[n].stages[i].node, stage->node))
+                stage_holders_add(&holders, fleet->replicas[n].stages[i].devices);
+    return stage_gpus(&holders, stage->devices);
+}
+
+static double price_of(const struct proto_fleet *fleet, const struct proto_view_replica *replica, bool may_share)
 {
     double price = 0;
     for (const struct proto_view_node *node = fleet->nodes; node < fleet->nodes + fleet->nodes_count; node++)
         for (size_t i = 0; i < replica->stages_count; i++)
             if (bytes_equal(replica->stages[i].node, node->name))
-                price += stage_price(node->price_hour, node->devices_count, node->copies, replica->stages[i].devices);
+                price += stage_price(node->price_hour, node->devices_count, node->copies,
+                                     gpus_of(fleet, &replica->stages[i], may_share));
     return price / MONEY_UNIT;
 }
 
@@ -37,7 +48,7 @@ enum status deployed_of(const struct proto_fleet *fleet, const char *name, struc
         if (!bytes_equal(at->model, model->name) || at->state != PROTO_REPLICA_READY || at->leaving ||
             at->retired_index != 0)
             continue;
-        const double price = price_of(fleet, at);
+        const double price = price_of(fleet, at, model->gpu_memory_mib > 0);
         out->replicas++;
         out->pool_tokens = at->pool_tokens;
         out->context_tokens = at->context_tokens;

@@ -353,25 +353,41 @@ static void time_starts(struct control *control, const struct fsm *fsm, uint64_t
     }
 }
 
-static double price_of(const struct fsm *fsm, const struct fsm_replica *replica)
+/* For each node, in the state's order; for mem_free. */
+static struct stage_holders *count_holders(const struct fsm *fsm)
+{
+    struct stage_holders *holders = mem_new_array(struct stage_holders, fsm->nodes.count + 1);
+    for (size_t i = 0; i < fsm->replicas.count; i++) {
+        const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
+        for (size_t j = 0; j < replica->stages_count; j++) {
+            stage_holders_add(&holders[fsm_table_bound(&fsm->nodes, replica->stages[j].node)],
+                              replica->stages[j].devices);
+        }
+    }
+    return holders;
+}
+
+static double price_of(const struct fsm *fsm, const struct stage_holders *holders, const struct fsm_replica *replica)
 {
     double price = 0;
     for (size_t i = 0; i < replica->stages_count; i++) {
         const struct fsm_node *node = fsm_node(fsm, replica->stages[i].node);
         if (node != NULL) {
-            price += stage_price(node->price_hour, node->devices_count, node->copies, replica->stages[i].devices);
+            const double gpus =
+                stage_gpus(&holders[fsm_table_bound(&fsm->nodes, replica->stages[i].node)], replica->stages[i].devices);
+            price += stage_price(node->price_hour, node->devices_count, node->copies, gpus);
         }
     }
     return price;
 }
 
 static void count_replica(const struct control *control, const struct fsm *fsm, const struct fsm_replica *replica,
-                          struct scaled *model, uint64_t now_us)
+                          const struct stage_holders *holders, struct scaled *model, uint64_t now_us)
 {
     struct census *census = &model->census;
     const bool is_lost = replica->state == PROTO_REPLICA_LOST, is_placed = replica->stages_count > 0 && !is_lost;
     census->placed += is_placed;
-    census->price_hour += is_placed ? price_of(fsm, replica) : 0;
+    census->price_hour += is_placed ? price_of(fsm, holders, replica) : 0;
     census->stuck += !is_placed || replica->state == PROTO_REPLICA_FAILED;
     if (replica->state != PROTO_REPLICA_READY || replica->leaving || fsm_replica_rests(fsm, replica)) {
         return;
@@ -611,14 +627,16 @@ static void sample_all(struct control *control, const struct fsm *fsm, uint64_t 
     struct scaling *scaling = &control->scaling;
     const struct silence silence = find_silence(control, fsm, now_us);
     struct control_survey survey = control_survey(control, fsm, false);
+    struct stage_holders *holders = count_holders(fsm);
     sum_up_routers(scaling, now_us);
     for (size_t i = 0; i < fsm->replicas.count; i++) {
         const struct fsm_replica *replica = FSM_AT(fsm->replicas, fsm_replica, i);
         struct scaled *model = fsm_table_find(&scaling->models, replica->model);
         if (model != NULL) {
-            count_replica(control, fsm, replica, model, now_us);
+            count_replica(control, fsm, replica, holders, model, now_us);
         }
     }
+    mem_free(holders);
     for (size_t i = 0; i < scaling->models.count; i++) {
         struct scaled *model = FSM_AT(scaling->models, scaled, i);
         const struct proto_view_model now = as_scheduled(control, model, fsm_model(fsm, model->name)->spec);

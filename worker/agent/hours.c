@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "proto/stage_price.h"
 
 static const uint64_t HOUR_US = 3600000000, STEADY_US = 100000, TELL_US = 300000000, FIRST_US = 1000000,
                       PATIENCE_MAX_US = 64000000;
@@ -78,12 +79,9 @@ static uint64_t gpus_of(const struct agent *agent, const struct agent_engine *en
 }
 
 /* Of the node's GPUs; 0: it has none. */
-static double part_of(const struct agent *agent, const struct agent_engine *engine, const unsigned *holders)
+static double part_of(const struct agent *agent, const struct agent_engine *engine, const struct stage_holders *holders)
 {
-    double gpus = 0;
-    for (uint64_t left = gpus_of(agent, engine); left != 0; left &= left - 1) {
-        gpus += 1.0 / holders[__builtin_ctzll(left)];
-    }
+    const double gpus = stage_gpus(holders, gpus_of(agent, engine));
     return agent->devices_count > 0 ? gpus / (double)agent->devices_count : 0;
 }
 
@@ -94,16 +92,14 @@ void hours_look(struct hours *hours, const struct agent *agent, uint64_t now_us,
     /* The clock on the wall makes whole hours of them, unless somebody sets it. */
     const uint64_t passed_us = now_us - hours->mono_us, by_wall_us = wall_us - hours->wall_us;
     const bool is_steady = by_wall_us + STEADY_US >= passed_us && by_wall_us <= passed_us + STEADY_US;
-    unsigned holders[64] = {0}; /* of each GPU */
+    struct stage_holders holders = {{0}};
     for (size_t i = 0; i < agent->engines_count; i++) {
-        for (uint64_t left = gpus_of(agent, agent->engines[i]); left != 0; left &= left - 1) {
-            holders[__builtin_ctzll(left)]++;
-        }
+        stage_holders_add(&holders, gpus_of(agent, agent->engines[i]));
     }
     pass(hours, "", 1, is_steady ? by_wall_us : passed_us, wall_us);
     for (size_t i = 0; i < agent->engines_count; i++) {
         const struct agent_engine *engine = agent->engines[i];
-        const double part = part_of(agent, engine, holders);
+        const double part = part_of(agent, engine, &holders);
         if (part > 0) {
             pass(hours, engine->running.model, part, is_steady ? by_wall_us : passed_us, wall_us);
         }
