@@ -10,7 +10,8 @@
 #include "sched/input/terms.h"
 #include "traffic/repeats.h"
 
-#define ANSWER_KEPT_US (3600 * UINT64_C(1000000))
+#define ANSWER_KEPT_US  (3600 * UINT64_C(1000000))
+#define RATING_OFF_MOST 1.5 /* beyond that, prompts have waited for something else */
 
 typedef double request_parts[PARTS];
 
@@ -66,24 +67,6 @@ static void count_held(const struct gpu_holder *holder, const struct period *per
     }
 }
 
-static double count_busy(const struct period *period)
-{
-    struct map latest; /* by replica, its request that ends last so far */
-    uint64_t busy_us = 0;
-    map_init(&latest, SIZE_MAX);
-    for (struct proto_shape *shape = period->served.items; shape < period->served.items + period->served.count;
-         shape++) {
-        const struct proto_shape *last = map_get_u64(&latest, shape->replica);
-        const uint64_t from_us = MAX_OF(shape->came_us + 1000 * shape->wake_ms, last != NULL ? end_us(last) : 0);
-        if (end_us(shape) > from_us) {
-            busy_us += end_us(shape) - from_us;
-            CHECK(map_put_u64(&latest, shape->replica, shape) == STATUS_OK);
-        }
-    }
-    map_free(&latest);
-    return (double)busy_us / 1e6;
-}
-
 double gpu_time_of_prompt(const struct rating_work *prices_s, const struct proto_shape *shape)
 {
     const uint64_t cached = MIN_OF(shape->cached_tokens, shape->prompt_tokens);
@@ -91,6 +74,39 @@ double gpu_time_of_prompt(const struct rating_work *prices_s, const struct proto
     rating_count(&work, RATING_PREFILL_TOKENS, cached, shape->prompt_tokens - cached);
     return work.of[RATING_PREFILL_TOKENS] * prices_s->of[RATING_PREFILL_TOKENS] +
            work.of[RATING_PREFILL_KV] * prices_s->of[RATING_PREFILL_KV];
+}
+
+struct busy {
+    double seconds;
+    double prompts_factor; /* the time that prompts took, over their rated one */
+};
+
+/* A long prompt that found its replica idle has been timed: its first token came after its computation and one step. */
+static struct busy count_busy(const struct gpu_holder *holder, const struct period *period)
+{
+    const double step_s = holder->prices_s.of[RATING_STEPS];
+    struct map latest; /* by replica, its request that ends last so far */
+    uint64_t busy_us = 0;
+    double timed_s = 0;
+    double rated_s = 0;
+    map_init(&latest, SIZE_MAX);
+    for (struct proto_shape *shape = period->served.items; shape < period->served.items + period->served.count;
+         shape++) {
+        const struct proto_shape *last = map_get_u64(&latest, shape->replica);
+        const uint64_t from_us = MAX_OF(shape->came_us + 1000 * shape->wake_ms, last != NULL ? end_us(last) : 0);
+        const double prompt_s = gpu_time_of_prompt(&holder->prices_s, shape);
+        if (from_us == shape->came_us && shape->ttft_ms > 0 && prompt_s > step_s) {
+            timed_s += (double)shape->ttft_ms / 1e3 - step_s;
+            rated_s += prompt_s;
+        }
+        if (end_us(shape) > from_us) {
+            busy_us += end_us(shape) - from_us;
+            CHECK(map_put_u64(&latest, shape->replica, shape) == STATUS_OK);
+        }
+    }
+    map_free(&latest);
+    return (struct busy){(double)busy_us / 1e6,
+                         rated_s > 0 ? fmin(fmax(timed_s / rated_s, 1 / RATING_OFF_MOST), RATING_OFF_MOST) : 1};
 }
 
 /* Notes it for the later ones. */
@@ -120,7 +136,19 @@ static double count_alike(struct map *samples, struct proto_shape *shape, uint64
     return tokens;
 }
 
-static void divide_requests(const struct gpu_holder *holder, const struct period *period, double busy_s,
+/* Hashes show only whole blocks. A repeated prefix that was missed ends somewhere in the next one, so on average in its middle. */
+static double count_again(const struct proto_shape *shape, uint64_t repeated)
+{
+    if (repeated <= shape->cached_tokens) {
+        return 0;
+    }
+    const uint64_t unknown = repeated % REPEATS_BLOCK_TOKENS == 0
+                                 ? MIN_OF(shape->prompt_tokens - repeated, (uint64_t)REPEATS_BLOCK_TOKENS)
+                                 : 0;
+    return (double)(repeated - shape->cached_tokens) + (double)unknown / 2;
+}
+
+static void divide_requests(const struct gpu_holder *holder, const struct period *period, struct busy busy,
                             request_parts *out)
 {
     struct repeats repeats = repeats_find(period->served.items, period->served.count);
@@ -132,8 +160,9 @@ static void divide_requests(const struct gpu_holder *holder, const struct period
         prompts_s += gpu_time_of_prompt(&holder->prices_s, &period->served.items[i]);
         written += (double)period->served.items[i].output_tokens;
     }
-    const double scale = prompts_s > 0 && (prompts_s > busy_s || written < 1) ? busy_s / prompts_s : 1;
-    const double token_s = (busy_s - scale * prompts_s) / fmax(written, 1);
+    const bool take_all = prompts_s > 0 && (busy.prompts_factor * prompts_s > busy.seconds || written < 1);
+    const double scale = take_all ? busy.seconds / prompts_s : busy.prompts_factor;
+    const double token_s = (busy.seconds - scale * prompts_s) / fmax(written, 1);
     map_init(&answers, SIZE_MAX);
     map_init(&samples, SIZE_MAX);
     for (size_t i = 0; i < period->served.count; i++) {
@@ -142,7 +171,7 @@ static void divide_requests(const struct gpu_holder *holder, const struct period
         const double prompt_s = scale * gpu_time_of_prompt(&holder->prices_s, shape);
         const double all_s = prompt_s + token_s * (double)shape->output_tokens;
         const double computed = fmax((double)(shape->prompt_tokens - cached), 1);
-        const double again = fmax((double)repeats.of[i].tokens - (double)cached, 0);
+        const double again = count_again(shape, repeats.of[i].tokens);
         const double alike = fmin(count_alike(&samples, shape, repeats.of[i].tokens), computed - again);
         if (shape->was_left || was_answered(&answers, shape)) {
             out[i][shape->was_left ? PART_LEFT : PART_ANSWERED] = all_s;
@@ -181,7 +210,9 @@ void gpu_time_find(const struct gpu_holder *holder, const struct period *period,
     request_parts *parts = mem_new_array(request_parts, period->served.count + 1);
     *out = (struct gpu_time){.held_s = 0};
     count_held(holder, period, out);
-    divide_requests(holder, period, fmin(count_busy(period), out->held_s), parts);
+    struct busy busy = count_busy(holder, period);
+    busy.seconds = fmin(busy.seconds, out->held_s);
+    divide_requests(holder, period, busy, parts);
     out->parts[PART_IDLE].seconds = out->held_s;
     for (enum gpu_part part = PART_IDLE + 1; part < PARTS; part++) {
         struct gpu_share *share = &out->parts[part];

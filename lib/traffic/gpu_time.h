@@ -1,7 +1,7 @@
 /* traffic/gpu_time: where a model's GPU time went, in parts that add up to what its replicas held. Nothing is simulated.
  *
  * A replica is busy while it has a request, and otherwise idle. Of the busy time, each prompt takes what its computed tokens cost at the
- * replicas' rated speed. The answers share the rest by their tokens. A request's time then goes to the first of these that fits:
+ * replicas' rated speed, corrected by the prompts that found a replica idle. The answers share the rest by their tokens. A request's time then goes to the first of these that fits:
  *
  *   LEFT       all of it     its client left before the end
  *   ANSWERED   all of it     the same question got the same answer within the hour before

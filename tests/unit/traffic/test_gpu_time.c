@@ -46,8 +46,34 @@ static void the_parts_add_up_and_a_night_is_quiet(void **state)
     assert_string_equal(time.parts[PART_USEFUL].key, "");
 }
 
+/* No cache has the prompts, which begin alike. They are rated at 1 s, and take 1.2 s. */
+static void prompts_count_as_they_were_timed(void **state)
+{
+    (void)state;
+    static uint32_t hashes[] = {7};
+    static struct proto_shape shapes[11];
+    struct gpu_time time;
+    for (size_t i = 0; i < COUNT_OF(shapes); i++) {
+        shapes[i] = (struct proto_shape){.came_us = 10 * i * SECOND_US,
+                                         .prompt_tokens = 1000,
+                                         .output_tokens = 10,
+                                         .ttft_ms = 1300,
+                                         .total_ms = 2200,
+                                         .replicas = 1,
+                                         .hashes = hashes,
+                                         .hashes_count = 1};
+    }
+    gpu_time_find(
+        &(struct gpu_holder){.prices_s.of = {[RATING_STEPS] = 0.1, [RATING_PREFILL_TOKENS] = 0.001},
+                             .replicas_least = 1},
+        &(struct period){.until_us = UINT64_C(110) * SECOND_US, .served = {.items = shapes, .count = COUNT_OF(shapes)}},
+        &time);
+    assert_true(fabs(time.parts[PART_COMPUTED].seconds - 10 * 1.2 * (512 + 488 / 2.0) / 1000) < 0.01);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(the_parts_add_up_and_a_night_is_quiet)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(prompts_count_as_they_were_timed),
+                                       cmocka_unit_test(the_parts_add_up_and_a_night_is_quiet)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
