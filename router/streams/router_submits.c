@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/crypto.h"
 #include "base/recall.h"
 #include "router/admission/router_overload.h"
 #include "router/request/record.h"
@@ -56,12 +55,6 @@ void submits_send(struct router *router, struct stream *stream, struct replica *
     message.deadline_ms = overload_left_ms(router, stream);
     record_attach(stream, &message, &note);
     stream->request->path->submit(router, stream, replica, &message);
-    uint8_t digest[IMAGE_DIGEST_BYTES];
-    if (message.body_bytes > 0 && stream->request->has_media && (replica->features & PROTO_FEATURE_BODY_BYTES) == 0) {
-        const struct bytes body = buf_bytes(&stream_body(stream)->bytes); /* an older proxy checks all of it */
-        crypto_blake2b(digest, (struct bytes){0}, &body, 1);
-        message.body_digest = bytes_of(digest, sizeof(digest));
-    }
     uint8_t name[RECALL_NAME_BYTES], key[sizeof(stream->request->keys.salted)];
     memcpy(key, stream->request->keys.salted, sizeof(key));
     prefix_renew_key(key, replica->cache_generation);

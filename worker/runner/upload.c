@@ -79,11 +79,8 @@ static bool name_images(struct images *images, const struct proto_submit *submit
 bool submit_upload_claim(struct submit_upload *upload, const struct proto_submit *submit)
 {
     const bool is_its_own = upload->stream == submit->stream && upload->attempt == submit->attempt;
-    if (submit->body_bytes > 0) {
-        return is_its_own && upload->pieces.length == submit->body_bytes;
-    }
     if (submit->body_digest.length > 0) {
-        return upload->pieces.length > 0 && has_digest(buf_bytes(&upload->pieces), submit->body_digest);
+        return is_its_own && submit->body_bytes > 0 && upload->pieces.length == submit->body_bytes;
     }
     return submit->images == 0 || (is_its_own && name_images(upload->images, submit));
 }

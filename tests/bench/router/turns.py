@@ -12,6 +12,8 @@ A conversation starts with 90 tools and 80 calls with results of 3 KB, about 365
     marks   the same with four cache_control marks
     many    the next turns of 40 conversations that have the same tools
     small   chats of 1 KB
+    crowd   the same, 32 at once
+    idle    a second without requests, after the workloads before it
     token   each token of a stream that is alone, and gets one every 2 ms
     messages, responses   later turns through those APIs; the peers get the same conversation as a chat
     socket  later turns of Responses over a WebSocket, each with the tools and the new items; the peers get the whole chat
@@ -36,6 +38,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -51,10 +54,10 @@ from tests.e2e.cluster import BIN, wait_for  # noqa: E402
 from tests.e2e.fleet import KEYS, Fleet, free_port  # noqa: E402
 from tests.support.gateways import TITLES, all_gateways  # noqa: E402
 
-TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS = 90, 80, 3000, 8, 40
+TOOLS, CALLS, RESULT_BYTES, ANSWER_TOKENS, CONVERSATIONS, CROWD = 90, 80, 3000, 8, 40, 32
 CODE = "".join(path.read_text() for path in sorted((ROOT / "lib/model").rglob("*.c")))
 PROSE = " ".join((ROOT / "LICENSE").read_text().split())
-WORKLOADS = ("first", "later", "marks", "many", "small", "token", "messages", "responses", "socket")
+WORKLOADS = ("first", "later", "marks", "many", "small", "crowd", "idle", "token", "messages", "responses", "socket")
 SLOW_TOKENS, SLOW_STEP_S, WAKES = 100, 0.002, ": wake-ups"
 ENGINE_TAG, PASS_TAG = 41, 48  # of view_model
 MARK = {"cache_control": {"type": "ephemeral"}}
@@ -223,8 +226,10 @@ def rounds_of(workload: str) -> Iterator[tuple[list[bytes], list[bytes]]]:
             yield [], [next(conversation(new_tools())) for _ in range(5)]
         elif workload == "many":
             yield [next(turns) for turns in many if number == 0], [next(turns) for turns in many]
-        elif workload == "small":
-            yield [], [body_of([{"role": "user", "content": f"{random.random()} {TEXT}"}]) for _ in range(200)]
+        elif workload in ("small", "crowd"):
+            yield [], [body_of([{"role": "user", "content": f"{random.random()} {TEXT}"}]) for _ in range(200 if workload == "small" else 640)]
+        elif workload == "idle":
+            yield [], []
         elif workload == "token":
             yield [], [body_of([{"role": "user", "content": f"{random.random()}"}], max_tokens=SLOW_TOKENS) for _ in range(2)]
         else:
@@ -244,11 +249,16 @@ def spend(port: int, pids: dict[str, int], bodies: list[bytes], workload: str) -
     is_shoal, api = len(pids) == 2, "chat/completions"
     if is_shoal and workload in ("messages", "responses"):
         api, bodies = workload, [translated(body, workload) for body in bodies]
-    before = spent_by(pids)
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-        for body in bodies:
-            post(connection, f"/v1/{api}", body)
-    time.sleep(0.03)  # what they do after an answer counts, too
+
+    def send(some: list[bytes]) -> None:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+            for body in some:
+                post(connection, f"/v1/{api}", body)
+
+    before, clients = spent_by(pids), CROWD if workload == "crowd" else 1
+    with ThreadPoolExecutor(clients) as pool:
+        list(pool.map(send, (bodies[first::clients] for first in range(clients))))
+    time.sleep(1 if workload == "idle" else 0.03)  # what they do after an answer counts, too
     count = max(len(bodies), 1) * (SLOW_TOKENS if workload == "token" else 1)
     return {name: (value - before[name]) / count for name, value in spent_by(pids).items()}
 
@@ -277,18 +287,20 @@ def measure(workload: str, sides: dict[int, dict[str, int]], rounds: int) -> dic
             if workload == "socket" and len(pids) == 2:
                 runs[-1] |= spend_on_socket(port, pids, preparing, measured)
                 continue
-            spend(port, pids, preparing, workload)
+            if preparing:
+                spend(port, pids, preparing, workload)
             runs[-1] |= spend(port, pids, measured, workload)
-    print(f"== {workload}: {len(measured[0]) / 1000:.0f} KB")
+    print(f"== {workload}: {max(map(len, measured), default=0) / 1000:.0f} KB")
     best = min(TITLES, key=lambda title: statistics.median(run[title] for run in runs))
     for name in (name for name in runs[0] if not name.endswith(WAKES)):
         print(f"{statistics.median(run[name] for run in runs):7.3f} ms {statistics.median(run[name + WAKES] for run in runs):5.1f} wake-ups "
-              f"{statistics.median(run[name] / run[best] for run in runs):6.2f} times {best}  {name}", flush=True)
+              f"{statistics.median(run[name] / max(run[best], 1e-3) for run in runs):6.2f} times {best}  {name}", flush=True)
     return {name: statistics.median(run[name] for run in runs) for name in runs[0]}
 
 
 def measure_all(options: argparse.Namespace, workloads: list[str]) -> list[dict[str, float]]:
     random.seed(1)
+    http.server.ThreadingHTTPServer.request_queue_size = 2 * CROWD
     stub = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Stub)
     threading.Thread(target=stub.serve_forever, daemon=True).start()
     with contextlib.ExitStack() as stack:

@@ -416,12 +416,13 @@ void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint
         block->ranks |= ranks;
         last = block;
     }
-    mirror->has_images |= image_tokens > 0;
     size_t images_end = image_tokens > 0 ? ids_count : 0;
     while (images_end > 0 && !image_is_id(ids[images_end - 1]))
         images_end--;
-    if (images_end > 0 && images_end <= held * PREFIX_BLOCK_TOKENS)
+    if (images_end > 0 && images_end <= held * PREFIX_BLOCK_TOKENS) {
         find(mirror, hashes[(images_end - 1) / PREFIX_BLOCK_TOKENS])->image_tokens = image_tokens;
+        mirror->has_images = true;
+    }
     route_chain_keep(&chain, mirror->chains, ids, ids_count);
     route_chain_free(&chain);
 }

@@ -10,7 +10,7 @@
 #include "base/crypto.h"
 #include "worker/runner/upload.h"
 
-static bool is_claimed(bool tells_length, uint64_t attempt, const char *first, const char *second)
+static bool is_claimed(uint64_t attempt, const char *first, const char *second)
 {
     const struct bytes body = BYTES_LITERAL("one two");
     uint8_t digest[IMAGE_DIGEST_BYTES];
@@ -18,10 +18,8 @@ static bool is_claimed(bool tells_length, uint64_t attempt, const char *first, c
     struct submit_upload upload = {0};
     submit_upload_add(&upload, &(struct proto_image){.stream = 1, .attempt = attempt, .data = bytes_of_text(first)});
     submit_upload_add(&upload, &(struct proto_image){.stream = 1, .attempt = attempt, .data = bytes_of_text(second)});
-    const struct proto_submit submit = {.stream = 1,
-                                        .attempt = 2,
-                                        .body_digest = bytes_of(digest, sizeof(digest)),
-                                        .body_bytes = tells_length ? body.length : 0};
+    const struct proto_submit submit = {
+        .stream = 1, .attempt = 2, .body_digest = bytes_of(digest, sizeof(digest)), .body_bytes = body.length};
     const bool is_whole = submit_upload_claim(&upload, &submit);
     submit_upload_free(&upload);
     return is_whole;
@@ -30,11 +28,9 @@ static bool is_claimed(bool tells_length, uint64_t attempt, const char *first, c
 static void only_a_whole_body_is_claimed(void **state)
 {
     (void)state;
-    for (int tells_length = 0; tells_length < 2; tells_length++) {
-        assert_true(is_claimed(tells_length, 2, "one ", "two"));
-        assert_false(is_claimed(tells_length, 2, "", "two"));
-        assert_false(is_claimed(tells_length, 1, "six ", "two"));
-    }
+    assert_true(is_claimed(2, "one ", "two"));
+    assert_false(is_claimed(2, "", "two"));
+    assert_false(is_claimed(1, "six ", "two"));
 }
 
 int main(void)
