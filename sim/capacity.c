@@ -492,6 +492,8 @@ static const struct capacity_run *run(struct search *search, uint32_t replicas, 
 
 static bool passes(struct search *search, uint32_t replicas, double load, double slowness)
 {
+    if (grows(search, replicas, load, slowness)) /* such plays take longest, and can't pass */
+        return false;
     const struct capacity_run *result = run(search, replicas, load, slowness, true);
     return result != NULL && result->passes;
 }
@@ -549,7 +551,7 @@ static void find_headroom(struct search *search)
     while (!search->is_ended && carried < CAPACITY_HEADROOM_MAX &&
            (failed <= 0 || failed > carried * (1 + PRECISION))) {
         const double load = failed > 0 ? sqrt(carried * failed) : fmin(carried * stride, CAPACITY_HEADROOM_MAX);
-        if (!grows(search, out->replicas, load, 1) && passes(search, out->replicas, load, 1))
+        if (passes(search, out->replicas, load, 1))
             carried = load;
         else
             failed = load;
