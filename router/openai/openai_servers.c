@@ -266,8 +266,8 @@ static const char *split(const char *path, char outer[OPENAI_PARAM_MAX])
 static const struct json *get_path(const struct json *root, const char *path)
 {
     char outer[OPENAI_PARAM_MAX];
-    const char *inner = split(path, outer);
-    const struct json *value = inner != NULL ? json_get(json_get(root, outer), inner) : json_get(root, outer);
+    const char *inner = strchr(path, '.') != NULL ? split(path, outer) : NULL;
+    const struct json *value = inner != NULL ? json_get(json_get(root, outer), inner) : json_get(root, path);
     const bool is_empty = json_kind(value) == JSON_ARRAY && json_count(value) == 0;
     return is_empty || json_kind(value) == JSON_NULL ? NULL : value;
 }
