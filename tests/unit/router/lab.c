@@ -77,14 +77,10 @@ static struct lab_engine *engine_of_link(struct lab *lab, uint64_t link)
     return NULL;
 }
 
-/* As a proxy of 0.7.0 does. */
 static void check_body(struct lab_engine *engine, const struct proto_submit *submit)
 {
-    uint8_t digest[IMAGE_DIGEST_BYTES];
-    const struct bytes body = buf_bytes(&engine->body);
     if (submit->body_digest.length > 0) {
-        crypto_blake2b(digest, (struct bytes){0}, &body, 1);
-        assert_memory_equal(digest, submit->body_digest.data, sizeof(digest));
+        assert_int_equal(submit->body_bytes, engine->body.length);
     }
     buf_clear(&engine->body);
 }

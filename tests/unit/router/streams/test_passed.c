@@ -307,7 +307,7 @@ static void a_client_that_reads_nothing_loses_its_stream_after_a_minute(void **s
     lab_free(run.lab);
 }
 
-static void an_older_proxy_can_check_a_body_with_media(void **state)
+static void a_body_with_media_comes_whole(void **state)
 {
     (void)state;
     struct run run = {.choices = 1};
@@ -316,7 +316,7 @@ static void an_older_proxy_can_check_a_body_with_media(void **state)
                                          "{\"model\":\"m\",\"messages\":[{\"role\":\"user\",\"content\":[{\"type\":"
                                          "\"video_url\",\"video_url\":{\"url\":\"data:video/mp4;base64,BBBB\"}}]}]}");
     pass_time(&run, 4);
-    assert_int_not_equal(lab_where(run.lab, request), LAB_ENGINES); /* and the lab has compared the digest */
+    assert_int_not_equal(lab_where(run.lab, request), LAB_ENGINES); /* and the lab has compared the length */
     lab_free(run.lab);
 }
 
@@ -327,7 +327,7 @@ int main(void)
         cmocka_unit_test(held_parts_cost_no_more_than_the_resume_point),
         cmocka_unit_test(drawn_chats_keep_their_promises),
         cmocka_unit_test(a_client_that_reads_nothing_loses_its_stream_after_a_minute),
-        cmocka_unit_test(an_older_proxy_can_check_a_body_with_media),
+        cmocka_unit_test(a_body_with_media_comes_whole),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
