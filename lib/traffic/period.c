@@ -35,6 +35,12 @@ static void end_after(struct period *period, uint64_t time_us)
     }
 }
 
+/* Its router's clock was ahead then, and has been set back since. */
+static bool is_ahead(const struct proto_shapes *told, uint64_t time_us)
+{
+    return told->now_us != 0 && time_us > told->now_us;
+}
+
 enum status period_take(struct period *period, struct period_source *source, struct bytes frame, struct error *error)
 {
     const struct bytes kept = bytes_of(arena_dup(&period->arena, frame.data, frame.length), frame.length);
@@ -49,6 +55,9 @@ enum status period_take(struct period *period, struct period_source *source, str
     }
     for (size_t i = 0; i < told->shapes_count; i++) {
         const struct proto_shape *shape = &told->shapes[i];
+        if (is_ahead(told, shape->came_us)) {
+            continue;
+        }
         *ARRAY_PUSH(&period->shapes) = *shape;
         ended_us = shape->came_us + 1000 * shape->total_ms;
         if (period->setup != 0 && shape->setup != 0 && shape->setup != period->setup) {
@@ -57,7 +66,9 @@ enum status period_take(struct period *period, struct period_source *source, str
     }
     source->room_bytes -= MIN_OF(frame.length, source->room_bytes);
     source->before = told->before;
-    begin_after(period, source->room_bytes == 0 && told->before != 0 ? ended_us : told->complete_since_us);
+    const bool is_cut = told->before != 0 ? source->room_bytes == 0 : is_ahead(told, told->complete_since_us);
+    const uint64_t complete_us = is_ahead(told, told->complete_since_us) ? 0 : told->complete_since_us;
+    begin_after(period, is_cut ? ended_us : complete_us);
     end_after(period, told->now_us);
     source->is_done = told->before == 0 || ended_us <= period->since_us;
     return STATUS_OK;
