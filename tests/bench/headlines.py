@@ -151,7 +151,7 @@ def measure_requests(_options: Namespace) -> Iterator[Row]:
 def measure_turn(_options: Namespace) -> Iterator[Row]:
     turn, small = turns.measure_all(Namespace(model=Path(fetched("fetch-model")), programs=[BIN], rounds=7, dynamo=None), ["later", "small"])
     for what, form, ms, side in (("CPU time to route a chat of 1 KB to another server, with the proxy", "{:.2f} ms", small, ""),
-                                 ("The same with `--pass chat`", "{:.2f} ms", small, ", passed"),
+                                 ("CPU time to pass a chat of 1 KB with `--pass chat`", "{:.2f} ms", small, ", passed"),
                                  ("CPU time to route a coding agent's turn of 375 KB", "{:.1f} ms", turn, ""),
                                  ("That turn with `--pass chat`", "{:.1f} ms", turn, ", passed")):
         yield beside_gateways(what, form, ms[f"both of {BIN}{side}"], ms, less_is_better=True)
