@@ -8,7 +8,6 @@
 #include "base/mem.h"
 
 #define BATCH_WEIGHT 1e-12 /* nothing, but one can divide by it */
-#define REFILL_S     15.0  /* over which its freed room goes to others; routers take turns to fill it */
 #define RECENT_S     5.0   /* over which a holder's recent_s fades */
 #define OWED_S       1.0   /* of prompts that a lower tier has had beyond its last one, which it repays */
 
@@ -166,7 +165,6 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
     const struct fair_holder *light = first_light(parent, NULL, NULL);
     uint32_t lightest = UINT32_MAX;
     uint64_t demands[2] = {0}; /* of the other keys, and of those that want far more */
-    parent->light_streams = 0;
     LIST_FOR_EACH (node, &parent->children) {
         struct fair_holder *child = CHILD_OF(node);
         const double held_s = account->is_full ? seconds * share_of(account, child->streams, (double)child->tokens) : 0;
@@ -179,9 +177,6 @@ static void pass_children(struct fair *account, struct fair_holder *parent, doub
             child->usage_s = fmin(child->usage_s, parent->level_s + owed_s);
         }
         child->recent_s = child->recent_s * fmax(1 - seconds / RECENT_S, 0) + held_s;
-        const double left = child->is_lower ? 0 : fmax(child->kept_tokens - (double)child->tokens, 0);
-        child->kept_tokens = (double)child->tokens + left * fmax(1 - seconds / REFILL_S, 0);
-        parent->light_streams += fair_is_heavy(child) ? 0 : child->streams;
         demands[wants_far_more(child)] += child->seats > 0 ? demand_of(child) : 0;
         lightest = child->waiting > 0 ? MIN_OF(lightest, demand_of(child)) : lightest;
         if (child->waiting > 0 && child != light && !fair_is_heavy(child)) {
@@ -320,10 +315,8 @@ void fair_leave(struct fair_seat *seat)
     }
     account->freed_s = (seat->state & FAIR_HOLDS) != 0 ? account->now_s : account->freed_s;
     account->keys -= seat->key->seats == 1;
-    const double end_tokens = seat->tokens;
     fair_set(seat, FAIR_RESTS, 0);
     for (struct fair_holder *holder = seat->key; holder != NULL; holder = holder->parent) {
-        holder->end_tokens += seat->has_begun ? (end_tokens - holder->end_tokens) / (holder->streams + 1) : 0;
         if (--holder->seats > 0) {
             continue;
         }
@@ -352,9 +345,8 @@ static double price_s(const struct fair_holder *holder, const struct fair_seat *
 static double turn_s(const struct fair_holder *holder, const struct fair_seat *seat)
 {
     const struct fair *account = seat->account;
-    const double growth = fmax(holder->streams * holder->end_tokens - (double)holder->tokens, 0);
     const double held_s =
-        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens + growth) : 0;
+        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens) : 0;
     return holder->usage_s + held_s / holder->weight + (holder->is_lower ? price_s(holder, seat) : 0);
 }
 
@@ -510,7 +502,7 @@ static double kept_by_others(const struct fair_holder *parent, const struct fair
     double kept = 0;
     LIST_FOR_EACH (node, &parent->children) {
         const struct fair_holder *other = CHILD_OF(node);
-        const double held = other != own ? other->kept_tokens : 0;
+        const double held = other != own ? (double)other->tokens : 0;
         kept += fmin(held, fmax(share * other->weight, other->is_lower ? 0 : held / MAX_OF(other->streams, 1U)));
     }
     return kept;

@@ -67,7 +67,7 @@ void coordinators_answered(struct coordinators *coordinators, size_t index, cons
     } else if (index == coordinators->leader) {
         coordinators->led_us = 0;
     }
-    const uint64_t asked_us = same->sequence != 0 ? MIN_OF(same->sequence, now_us) : now_us;
+    const uint64_t asked_us = MIN_OF(same->sequence, now_us);
     if (same->contact_ms < asked_us / 1000) { /* else it never was in contact, or before this machine started */
         coordinators->fresh_us = MAX_OF(coordinators->fresh_us, asked_us - same->contact_ms * 1000);
     }

@@ -40,8 +40,7 @@ void coordinators_removed(struct coordinators *coordinators, size_t index);
 /* The question could not even be sent: somebody else at once. */
 void coordinators_unsent(struct coordinators *coordinators, size_t index);
 /* Its answer. same->sequence is the time of the question, as coordinators_ask had it: an answer that waited in a socket,
- * as after this process was stopped, is as old as its question. Coordinators of release 44adf0e tell neither that nor
- * their contact: theirs is taken for fresh. */
+ * as after this process was stopped, is as old as its question. */
 void coordinators_answered(struct coordinators *coordinators, size_t index, const struct proto_view_same *same,
                            uint64_t now_us);
 /* The time by which keys, files and batches expire: this host's, `own_s`, unless that is far from the cluster's. */

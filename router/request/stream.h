@@ -131,7 +131,7 @@ struct stream {
     uint64_t reasoning_tokens;
     size_t text_from;       /* of its ids: the first that has some of its text, and not of a thinking section alone */
     uint64_t cached_tokens; /* of the prompt, as the first attempt that brought ids found them */
-    bool cached_known;      /* it came with those ids; engines of release 44adf0e tell it at the end */
+    bool cached_known;      /* it came with those ids */
     float *vector;          /* an embedding, a score, or each class's probability */
     size_t vector_length;
     struct json *details; /* what a result has besides numbers: a label, or a transcription */

@@ -43,14 +43,6 @@ void pause_find_urgent(struct fair *account)
     }
 }
 
-/* If other light keys hold much of the replica, a pause only moves the wait to another of them, and wastes a prefill. */
-static bool holds_much(const struct fair_seat *holder, const struct fair_seat *waiter, double times)
-{
-    const struct fair_holder *side = fair_side(holder, waiter);
-    const double others = (double)side->parent->light_streams - waiter->key->streams;
-    return fair_compete(holder, waiter) && (times <= 1 || side->streams >= times * others);
-}
-
 bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *waiter, double times)
 {
     if (times <= 1 && is_urgent(waiter)) {
@@ -64,7 +56,7 @@ bool pause_outweighs(const struct fair_seat *holder, const struct fair_seat *wai
                (!is_owed_to_flex(holder, waiter) &&
                 fair_share(holder, waiter, false) >= fair_share(waiter, holder, false));
     }
-    return holds_much(holder, waiter, times) &&
+    return fair_compete(holder, waiter) &&
            fair_share(holder, waiter, false) >= times * fair_share(waiter, holder, true);
 }
 

@@ -6,8 +6,7 @@
  *   of any other key, in the          if no room has freed for PAUSE_OTHER_S, twice what the waiter's side will
  *     waiter's tier or a lower one    and it can be computed again in that
  *
- * Flex keeps its ninth beside the default tier, whoever waits. A key is paused for another of its tenant only if it also holds twice as much
- * as the other light keys together (sched/fair).
+ * Flex keeps its ninth beside the default tier, whoever waits. A tenant's light keys (sched/fair) are not paused for each other.
  * The lowest tier is paused first, then the largest holder, then its youngest stream. Within a tier, streams whose answers a pause would
  * change come last. A stream that was paused runs for a multiple of what
  * that may have cost before it is paused again, so it finishes. One above flex stands still for PAUSE_MAX_S in all: after half of that it

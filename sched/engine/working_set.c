@@ -18,7 +18,7 @@
 #define PROVEN_US      240e6 /* of holding, for a cache's worth of misses, and at most */
 #define DOUBLING_US    120e6 /* in which the room doubles afterwards */
 
-enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, MEAN_OF_CONVERSATIONS = 16, REWRITTEN_BLOCKS = 1 };
+enum { PREFIXES = 1 << 15, MEAN_OF_TURNS = 128, REWRITTEN_BLOCKS = 1 };
 enum { QUEUED_TIMES = 8, SMALL_PARTS = 16 /* at least so many small requests fit into the cache */ };
 
 void working_set_init(struct working_set *set)
@@ -42,9 +42,9 @@ void working_set_free(struct working_set *set)
     mem_free(set->prefixes);
 }
 
-static void add_to_mean(struct working_mean *mean, double value, double count_max)
+static void add_to_mean(struct working_mean *mean, double value)
 {
-    mean->count = fmin(mean->count + 1, count_max);
+    mean->count = fmin(mean->count + 1, MEAN_OF_TURNS);
     mean->value += (value - mean->value) / mean->count;
 }
 
@@ -88,13 +88,10 @@ static struct conversation *take_continued(struct working_set *set, const uint64
             continue;
         }
         if (!is_small(set, conversation)) {
-            if (!conversation->has_returned) {
-                add_to_mean(&set->returns, 1, MEAN_OF_CONVERSATIONS);
-            }
             add_pause(set, own_tokens(conversation), now_us - conversation->ended_us, waited_us);
             set->returned_tokens += own_tokens(conversation);
-            add_to_mean(&set->tokens, own_tokens(conversation), MEAN_OF_TURNS);
-            add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS, MEAN_OF_TURNS);
+            add_to_mean(&set->tokens, own_tokens(conversation));
+            add_to_mean(&set->turn_tokens, (double)(blocks - 1 - i) * PREFIX_BLOCK_TOKENS);
         }
         const uint32_t known = (uint32_t)(i + 1) * PREFIX_BLOCK_TOKENS;
         const bool is_timely = now_us - conversation->ended_us <= waited_us + set->timely_us;
@@ -183,7 +180,7 @@ void working_set_end(struct working_set *set, uint64_t name, uint32_t answer_tok
         conversation->tokens += answer_tokens;
         conversation->ended_us = now_us;
         if (conversation->has_returned && !is_small(set, conversation)) {
-            add_to_mean(&set->answer_tokens, answer_tokens, MEAN_OF_TURNS);
+            add_to_mean(&set->answer_tokens, answer_tokens);
         }
     }
 }
@@ -201,9 +198,6 @@ static void add_tenant(struct working_set_report *report, uint32_t tenant)
 
 static void forget(struct working_set *set, struct conversation *conversation)
 {
-    if (!conversation->has_returned && !is_small(set, conversation)) {
-        add_to_mean(&set->returns, 0, MEAN_OF_CONVERSATIONS);
-    }
     fair_leave(&conversation->seat);
     mem_free(map_remove_u64(&set->conversations, conversation->name));
 }
@@ -287,8 +281,6 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         struct conversation *conversation = LIST_ENTRY(node, struct conversation, seat.node);
         const uint64_t pause_us = conversation->running > 0 ? 0 : now_us - conversation->ended_us;
         const double tokens = own_tokens(conversation);
-        /* Holding itself keeps conversations from returning, and too low a share would let in several times the room. */
-        const double weight = conversation->has_returned || set->proven_until_us != 0 ? 1 : set->returns.value;
         if (conversation->has_returned && !is_small(set, conversation)) {
             returned += tokens;
             add_tenant(out, (uint32_t)conversation->seat.claim.tenant);
@@ -296,10 +288,10 @@ void working_set_report(struct working_set *set, uint64_t pool_tokens, const str
         if (pause_us > WORKING_SET_MEMORY_US) {
             forget(set, conversation);
         } else if ((double)pause_us <= active_us) {
-            present += weight * tokens;
+            present += tokens;
             out->warm_tokens += conversation->has_returned && pauses_are_short ? own_tokens(conversation) : 0;
             fair_set(&conversation->seat, FAIR_HOLDS,
-                     (uint32_t)(weight * (is_small(set, conversation) ? tokens : fmax(tokens, set->tokens.value))));
+                     (uint32_t)(is_small(set, conversation) ? tokens : fmax(tokens, set->tokens.value)));
         } else {
             fair_set(&conversation->seat, FAIR_RESTS, 0);
             conversation->is_surplus = false;

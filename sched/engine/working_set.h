@@ -5,8 +5,8 @@
  * about three times the usual pause afterwards, at most WORKING_SET_PAUSE_US.
  *
  * A conversation counts with its tokens beyond the prefix that it shares with others. Unless it is small beside them, it is going to
- * grow, so it counts at least as much as returning ones have on average. One that has not returned yet counts with the share of first
- * turns that lately did. With that it holds a seat in an account (sched/fair), which gives each tier, tenant and key its room. Whoever holds
+ * grow, so it counts at least as much as returning ones have on average. With that
+ * it holds a seat in an account (sched/fair), which gives each tier, tenant and key its room. Whoever holds
  * less than its share has room even in a full cache. The youngest conversations of a key that then holds clearly more than its
  * share are *surplus*: they lose their seats, and their next turns need room like new conversations. So is one that came in
  * while it was small, and finds no room when it grows.
@@ -32,8 +32,6 @@ enum {
     WORKING_SET_MAX = 4096,
     WORKING_SET_PAUSE_US = 30000000,
     WORKING_SET_MEMORY_US = 120000000,
-    WORKING_SET_SMALL_PARTS =
-        64, /* so many small requests fit into the cache of a replica that does not tell their size */
     WORKING_SET_HOLDERS_MAX = 64
 };
 
@@ -43,7 +41,7 @@ struct working_set {
     uint32_t *prefixes;       /* hashes of first turns' blocks; a newer one takes the slot of an older one */
     struct working_mean {
         double value, count;
-    } tokens, turn_tokens, answer_tokens, returns;  /* small conversations count in no mean */
+    } tokens, turn_tokens, answer_tokens;           /* small conversations count in no mean */
     struct working_mean log_pause_us, log_client_s; /* the second is without the wait in a router */
     uint64_t proven_until_us; /* misses justify holding until then, and the room grows afterwards; 0: nobody is held */
     double missed_tokens;     /* that returning turns should have found cached: since the last report, */

@@ -4,14 +4,12 @@
 #include <math.h>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "sched/rating.h"
 #include "sched/routing/hold_parts.h"
 
 enum {
     LOOKS_MAX = 16,   /* in one walk, at streams that stay held */
     PASSED_MAX = 128, /* held streams in one walk */
-    COMING_STRIDE = 256,
     SLOT_WAITERS_LEAST = 2,
     SKIPPED_MAX = 4 /* streams of one adapter at a replica */
 };
@@ -111,13 +109,6 @@ bool hold_has_enough(const struct hold_replica *replica, const struct hold_strea
     return stream->is_impatient && count_own_waiters(replica, stream, SLOT_WAITERS_LEAST) >= SLOT_WAITERS_LEAST;
 }
 
-static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned)
-{
-    candidate->streams += planned->streams;
-    candidate->queued_tokens += planned->tokens;
-    candidate->last.queued_kv_tokens += planned->kv_tokens;
-}
-
 /* An idle replica to take instead of waiting for the best; ROUTE_NONE: waiting is still better. */
 static size_t find_idle(const struct hold_question *question, size_t best)
 {
@@ -175,7 +166,6 @@ static void add_own_knowledge(const struct hold_question *question)
     const struct cost_model *fastest = NULL, *slowest = NULL; /* of the ratings that hold */
     for (size_t i = 0; i < question->count; i++) {
         struct route_candidate *it = &question->candidates[i];
-        add_planned(it, &question->replicas[i]->planned);
         it->overdue_s = hold_overdue_s(question->replicas[i], question->stream, question->now_us);
         if (bias_of(question, i) == HOLD_TRUE) {
             slowest = slowest == NULL || it->last.cost.token_s > slowest->token_s ? &it->last.cost : slowest;
@@ -202,22 +192,6 @@ static void take_best(const struct hold_question *question, size_t best, enum ho
     stream->reason = reason;
 }
 
-/* Many questions about one new document are little more work than one. */
-static void find_coming(const struct hold_question *question)
-{
-    struct hold_stream *stream = question->stream;
-    uint64_t hash = stream->tenant;
-    stream->has_queued = true;
-    for (size_t end = COMING_STRIDE; end < question->ids_count; end += COMING_STRIDE) {
-        hash = hash_xx64(question->ids + end - COMING_STRIDE, COMING_STRIDE * sizeof(*question->ids), hash);
-        uint32_t *slot = &question->prefixes->coming[hash % HOLD_COMING];
-        if (end > stream->cached_tokens) {
-            stream->coming_tokens = *slot == (uint32_t)(hash >> 32) ? end : stream->coming_tokens;
-            *slot = (uint32_t)(hash >> 32);
-        }
-    }
-}
-
 size_t hold_pick(const struct hold_question *question)
 {
     struct hold_stream *stream = question->stream;
@@ -235,9 +209,6 @@ size_t hold_pick(const struct hold_question *question)
     }
     const bool has_waited = stream->reason == HOLD_CACHES; /* it takes its room before another does */
     take_best(question, best, question->candidates[best].is_crowded ? HOLD_CACHES : HOLD_NONE);
-    if (!stream->has_queued && !hold_is_idle(question->replicas[best])) {
-        find_coming(question);
-    }
     if (stream->reason == HOLD_CACHES || has_waited || !hold_has_enough(question->replicas[best], stream)) {
         return best;
     }
@@ -245,7 +216,6 @@ size_t hold_pick(const struct hold_question *question)
     idle = idle != ROUTE_NONE ? idle : find_turn(question, best);
     if (idle == ROUTE_NONE) {
         stream->reason = HOLD_BACKLOG;
-        question->candidates[best].coming_tokens = stream->coming_tokens;
         question->candidates[best].overtaking = 0; /* few do, in the router */
         return best;
     }
@@ -266,15 +236,8 @@ bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream,
     return walk->offered != NULL && (may_look || walk->offered == best) && !hold_has_enough(walk->offered, stream);
 }
 
-bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due)
+bool hold_pass(struct hold_walk *walk, const struct hold_stream *stream, bool was_due)
 {
-    if (stream->reason == HOLD_BACKLOG) {
-        const uint64_t end = stream->cached_tokens + stream->tokens;
-        const uint64_t from = MIN_OF(MAX_OF(stream->cached_tokens, stream->coming_tokens), end), tokens = end - from;
-        best->planned.streams++;
-        best->planned.tokens += tokens;
-        best->planned.kv_tokens += cost_kv_tokens(from, tokens);
-    }
     walk->looks[stream->reason] += was_due;
     return ++walk->passed < PASSED_MAX || walk->is_tick;
 }

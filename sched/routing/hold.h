@@ -17,8 +17,7 @@
  * The limits in the last column believe the better of the two replicas' ratings, unless a stream has lately confirmed the worse one. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
- * The caller walks its queue in order. Each stream that stays held for BACKLOG counts as queued at its best replica for those behind
- * it (hold_plan), so that a popular prefix still spreads. Pure; the streams' parts are embedded in their owner. */
+ * The caller walks its queue in order. Pure; the streams' parts are embedded in their owner. */
 #ifndef SHOAL_SCHED_ROUTING_HOLD_H
 #define SHOAL_SCHED_ROUTING_HOLD_H
 
@@ -28,7 +27,7 @@
 
 enum hold_reason { HOLD_NONE, HOLD_BACKLOG, HOLD_CACHES, HOLD_REASONS };
 
-enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_COMING = 4096, HOLD_CACHES_S = 240 /* by default */ };
+enum { HOLD_TAKEN_BACK_MAX = 3, HOLD_FORKS = 512, HOLD_CACHES_S = 240 /* by default */ };
 
 /* A stream without a token. */
 struct hold_stream {
@@ -44,12 +43,11 @@ struct hold_stream {
 
     enum hold_reason reason;
     uint64_t cached_tokens, tokens; /* at its best replica; the second are to be computed */
-    uint64_t coming_tokens;         /* that earlier prompts will have put into the cache by its turn */
     double answer_tokens;
-    uint64_t passed_us;          /* when it first passed an idle replica; 0: never */
-    bool is_surplus;             /* a replica has said so of its conversation */
-    bool has_forked, has_queued; /* it is counted in hold_prefixes */
-    struct list node;            /* once it is sent: in hold_replica.sent */
+    uint64_t passed_us; /* when it first passed an idle replica; 0: never */
+    bool is_surplus;    /* a replica has said so of its conversation */
+    bool has_forked;    /* it is counted in hold_prefixes */
+    struct list node;   /* once it is sent: in hold_replica.sent */
     uint64_t submit, sent_us, look_us;
     double predicted_s;
     double least_s, most_s; /* by the replica's own rating: for its prompt alone, and with all that was queued */
@@ -66,9 +64,6 @@ struct hold_replica {
     struct list sent;
     uint64_t served_us; /* when the newest stream was sent that has had its first token */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
-    struct hold_planned {
-        uint64_t streams, tokens, kv_tokens;
-    } planned; /* zero between two walks */
 };
 
 /* What a model's last prompts began with. A newer entry takes the slot of an older one. Zeroed at first. */
@@ -78,7 +73,6 @@ struct hold_prefixes {
     struct hold_fork {
         uint32_t place, count;
     } forks[HOLD_FORKS];
-    uint32_t coming[HOLD_COMING]; /* hashes of what was not cached yet, of those that met a queue */
 };
 
 /* One choice. The candidates are ready for route_pick, but for what `replicas` adds. */
@@ -111,7 +105,7 @@ struct hold_walk {
 /* Whether a held stream is worth another hold_pick. Only a few in each walk are that will not go. */
 bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream, const struct hold_replica *best);
 /* For each stream that stays held. False: the walk ends here. Only a tick's goes all along a long queue. */
-bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due);
+bool hold_pass(struct hold_walk *walk, const struct hold_stream *stream, bool was_due);
 
 void hold_sent(struct hold_replica *replica, struct hold_stream *stream, uint64_t submit, double predicted_s,
                uint64_t now_us);

@@ -47,19 +47,12 @@ static bool begins_conversation(const struct hold_question *question, uint64_t c
     return cached == 0 || (fork->place == place && fork->count >= FORK_STREAMS);
 }
 
-/* Growing conversations are all held just above the size that is small. That size drifts by up to a third, and would then let all
- * of them in at once. So a stream that is held must clear it by this factor. */
-static double margin_of(const struct hold_stream *stream)
-{
-    return stream->reason == HOLD_CACHES ? 1.5 : 1;
-}
-
 /* For a stream that adds so many tokens. Unless it is small, it needs more room than a small one, whatever its size. Otherwise new
  * conversations would always take the room before it suffices for an older and longer one. */
 bool hold_is_crowded(const struct hold_replica *replica, const struct hold_stream *stream, uint64_t tokens)
 {
     const struct working_set_report *set = &replica->working_set;
-    if (set->room_told == 0 || margin_of(stream) * (double)tokens <= (double)set->small_tokens) {
+    if (set->room_told == 0 || tokens <= set->small_tokens) {
         return false;
     }
     uint64_t unreported = 0;
@@ -101,8 +94,7 @@ void hold_find_crowded(const struct hold_question *question)
         const uint64_t turn_tokens = replica->working_set.turn_tokens;
         const bool lacks_much = turn_tokens > 0 && anywhere + 2 * turn_tokens < question->ids_count;
         /* A conversation that was let in because it was small needs room once it no longer is. */
-        const bool had_room =
-            !is_surplus && (double)anywhere > margin_of(question->stream) * (double)replica->working_set.small_tokens;
+        const bool had_room = !is_surplus && anywhere > replica->working_set.small_tokens;
         const uint64_t cached = had_room ? question->candidates[i].cached_tokens : 0;
         const bool is_there = !begins && cached == most;
         const uint64_t added = question->need->tokens - MIN_OF(cached, question->need->tokens);

@@ -1,5 +1,5 @@
 /* route: see route.h. A choice narrows the candidates down: who fits, who is of the best kind, whose score is within a
- * tie of the lowest, who has room in its batch, who alone has the most of the prompt, who has no other prompt, whom the hash names. */
+ * tie of the lowest, who has room in its batch, who alone has the most of the prompt, whom the hash names. */
 #include "sched/routing/route.h"
 
 #include <math.h>
@@ -166,19 +166,16 @@ void route_look_ahead(struct route_candidate *candidate, const struct route_load
     const uint64_t lacking = tokens - MIN_OF(candidate->cached_tokens, tokens);
     candidate->last.queued_kv_tokens = route_load_queued_kv(load);
     candidate->longer_tokens = route_load_longer(load, lacking);
-    candidate->unseen_tokens = route_load_unseen(load);
     candidate->overtaking = route_load_overtaking(load, lacking);
 }
 
 double route_predict(const struct route_candidate *candidate, const struct route_need *need)
 {
     const struct route_report *last = &candidate->last;
-    const uint64_t own = MIN_OF(uncached(candidate, need), need->tokens - candidate->coming_tokens),
-                   cached = need->tokens - own;
+    const uint64_t own = uncached(candidate, need), cached = need->tokens - own;
     const uint64_t step_tokens = MAX_OF(last->step_tokens, 1U);
-    const uint64_t queued = candidate->queued_tokens + candidate->unseen_tokens;
-    const uint64_t shorter = candidate->queued_tokens - MIN_OF(candidate->longer_tokens, candidate->queued_tokens) +
-                             candidate->unseen_tokens / 2;
+    const uint64_t queued = candidate->queued_tokens;
+    const uint64_t shorter = queued - MIN_OF(candidate->longer_tokens, queued);
     /* It passes the longer ones, but for the step under way. Shorter ones that come meanwhile pass it in turn. */
     const uint64_t under_way = MIN_OF(queued - shorter, step_tokens / 2);
     const uint64_t before =
@@ -291,18 +288,6 @@ void route_prefer_holders(struct route_candidate *candidates, size_t count, uint
     }
 }
 
-/* Another server computes its prompts in a row, so even a short one that is there delays the stream and all answers. */
-enum readiness { READY_WITHOUT_ROOM, READY_AFTER_A_PROMPT, READY_NOW };
-
-static enum readiness readiness_of(const struct route_candidate *candidate)
-{
-    if (!has_room(candidate)) {
-        return READY_WITHOUT_ROOM;
-    }
-    const bool has_prompt = !candidate->stale && route_is_in_order(&candidate->last) && queued_by_all(candidate) > 0;
-    return has_prompt ? READY_AFTER_A_PROMPT : READY_NOW;
-}
-
 /* Two of the equal ones by the hash; with seed 0 all of them take part. */
 struct draw {
     size_t first, second;
@@ -346,19 +331,17 @@ size_t route_pick(const struct route_candidate *candidates, size_t count, const 
         return ROUTE_NONE;
     }
     struct draw drawn = {.first = ROUTE_NONE, .second = ROUTE_NONE};
-    enum readiness best = READY_WITHOUT_ROOM;
+    bool some_have_room = false;
     for (size_t i = 0; i < count; i++) {
-        best = is_tied(&candidates[i], need, kind, lowest) ? MAX_OF(best, readiness_of(&candidates[i])) : best;
+        some_have_room |= is_tied(&candidates[i], need, kind, lowest) && has_room(&candidates[i]);
     }
     size_t holder = ROUTE_NONE; /* the only one of the equal ones that has most_cached */
     uint64_t most_cached = 0;
     for (size_t i = 0; i < count; i++) {
-        if (!is_tied(&candidates[i], need, kind, lowest) || (best != READY_WITHOUT_ROOM && !has_room(&candidates[i]))) {
+        if (!is_tied(&candidates[i], need, kind, lowest) || (some_have_room && !has_room(&candidates[i]))) {
             continue;
         }
-        if (readiness_of(&candidates[i]) == best) {
-            draw(&drawn, candidates, i, need);
-        }
+        draw(&drawn, candidates, i, need);
         if (candidates[i].cached_tokens >= most_cached) {
             holder = candidates[i].cached_tokens > most_cached ? i : ROUTE_NONE;
             most_cached = candidates[i].cached_tokens;

@@ -46,9 +46,7 @@ struct route_candidate {
     uint64_t queued_tokens;
     uint64_t longer_tokens;   /* of these, those of prompts longer than what it lacks of this one */
     uint64_t presumed_tokens; /* for the choice alone: route_allow_for_others */
-    uint64_t unseen_tokens;   /* for predictions alone: route_load_unseen */
-    double overtaking;        /* likewise: route_load_overtaking */
-    uint64_t coming_tokens;   /* likewise: so many will be cached by its turn */
+    double overtaking;        /* for predictions alone: route_load_overtaking */
     uint64_t streams;
     uint64_t batch_streams;   /* that it runs at once; 0: not known */
     uint64_t own_streams;     /* of this router */

@@ -28,14 +28,9 @@ static void forget_first(struct route_load *load, size_t count)
 
 void route_load_reported(struct route_load *load, const struct route_report *report)
 {
-    uint64_t known = load->report.queued_tokens;
     size_t counted = 0;
     while (counted < load->sent_count && load->sent[counted].submit < report->submits_end) {
-        known += load->sent[counted++].tokens;
-    }
-    if (counted > 0) {
-        memmove(load->company + 1, load->company, sizeof(load->company) - sizeof(*load->company));
-        load->company[0] = report->queued_tokens - MIN_OF(known, report->queued_tokens);
+        counted++;
     }
     load->report = *report;
     forget_first(load, counted);
@@ -84,7 +79,7 @@ uint64_t route_load_queued(const struct route_load *load)
     for (size_t i = 0; i < load->sent_count; i++) {
         sent += load->sent[i].tokens;
     }
-    return load->report.submits_end > 0 ? load->report.queued_tokens + sent : MAX_OF(load->report.queued_tokens, sent);
+    return load->report.queued_tokens + sent;
 }
 
 uint64_t route_load_queued_kv(const struct route_load *load)
@@ -121,18 +116,7 @@ double route_load_overtaking(const struct route_load *load, uint64_t tokens)
     return shorter > 0 ? shorter / all : 0;
 }
 
-/* The median, so that a single burst does not count. About half of those tokens arrive first. More than a step's worth
- * means long prompts, which let shorter ones pass. */
-uint64_t route_load_unseen(const struct route_load *load)
-{
-    _Static_assert(ROUTE_COMPANY_REPORTS == 3, "the median of three");
-    const uint64_t *last = load->company, low = MIN_OF(last[0], last[1]), high = MAX_OF(last[0], last[1]);
-    const uint64_t median = last[2] < low ? low : MIN_OF(last[2], high);
-    return MIN_OF(median / 2, load->report.step_tokens);
-}
-
 uint64_t route_load_streams(const struct route_load *load)
 {
-    return load->report.submits_end > 0 ? load->report.streams + load->sent_count
-                                        : MAX_OF(load->report.streams, load->sent_count);
+    return load->report.streams + load->sent_count;
 }

@@ -2,11 +2,9 @@
  *
  * A report says it for everybody's streams, at the moment when the engine made it. What this router has sent since is
  * missing there, and would be for 100 ms; so the router keeps its newest submits, and adds them until a report names a
- * later one. Engines of release 44adf0e don't say which submits they have counted: then the router's own unfinished
- * prompts are the least that there is. Bounded: of more than ROUTE_SENT_MAX submits the oldest count as one.
+ * later one. Bounded: of more than ROUTE_SENT_MAX submits the oldest count as one.
  *
- * For predictions it also keeps what the past says of streams that nobody has reported: how long this router's last
- * prompts there were, and how much other routers sent at the same time as they. Pure. */
+ * For predictions it also keeps how long this router's last prompts there were. Pure. */
 #ifndef SHOAL_SCHED_ROUTING_ROUTE_LOAD_H
 #define SHOAL_SCHED_ROUTING_ROUTE_LOAD_H
 
@@ -25,7 +23,7 @@ struct route_report {
     uint64_t decode_streams;              /* of them, in the batch */
     uint64_t decode_kv_tokens;            /* what one step of these reads */
     uint64_t step_tokens;                 /* prompt tokens that a step takes besides; 0: not told */
-    uint64_t submits_end;                 /* the first of the router's submits that is not counted above; 0: not told */
+    uint64_t submits_end;                 /* the first of the router's submits that is not counted above */
     uint64_t submits_unbegun; /* none of the router's submits from this one on is being computed yet; 0: not told */
     uint64_t intake_tokens;   /* so many queued_tokens keep it busy; 0: nobody knows how many do */
     struct cost_model cost;
@@ -37,7 +35,7 @@ struct route_report {
 bool route_is_in_order(const struct route_report *report);
 double route_step_s(const struct route_report *report); /* of a step without prompts */
 
-enum { ROUTE_SENT_MAX = 64, ROUTE_MIX_SUBMITS = 32, ROUTE_COMPANY_REPORTS = 3 };
+enum { ROUTE_SENT_MAX = 64, ROUTE_MIX_SUBMITS = 32 };
 
 struct route_load {
     struct route_report report;
@@ -48,7 +46,6 @@ struct route_load {
     } sent[ROUTE_SENT_MAX];
     size_t sent_count;
     double mix[BATCH_SIZES]; /* tokens of about the last ROUTE_MIX_SUBMITS submits, by the size of their prompts */
-    uint64_t company[ROUTE_COMPANY_REPORTS]; /* in the last reports that counted some of them: what else was new */
 };
 
 void route_load_reported(struct route_load *load, const struct route_report *report);
@@ -65,8 +62,6 @@ uint64_t route_load_longer(const struct route_load *load, uint64_t tokens);
 /* Of the prompt tokens that will come later, the share in prompts that are two sizes shorter than such a stream's, or
  * more: those go before it, and before its equals in the queue. 0 to 1. */
 double route_load_overtaking(const struct route_load *load, uint64_t tokens);
-/* Prompt tokens that other routers are likely to have sent since the report, and that go before this router's next. */
-uint64_t route_load_unseen(const struct route_load *load);
 /* Streams there, those under way included. */
 uint64_t route_load_streams(const struct route_load *load);
 

@@ -159,7 +159,6 @@ static enum proxy_next read_answer(struct proxy *proxy, struct entry *entry, uns
         }
         if (entry->first_end == 0) {
             proxy_note_first_ids(proxy, entry);
-            proxy_note_overtaken(proxy, entry);
         }
         fair_note_token(&entry->seat, stream->request.stream.ids_count + stream->image_tokens);
         intake_ids(&proxy->intake, &entry->intake, had + stream->image_tokens, stream->request.stream.ids_count - had,

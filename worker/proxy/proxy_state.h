@@ -62,19 +62,18 @@ struct entry {
     struct answer answer;
     struct intake_stream intake;
     struct fair_seat seat;
-    uint8_t priority;          /* that it came with */
-    uint64_t overtaken_tokens; /* of more important prompts that have passed it in the server's queue */
-    uint32_t found_tokens;     /* in the mirror, */
-    uint64_t found_us;         /* at that time */
-    bool had_no_queue;         /* no other prompt was being computed when it was sent */
-    bool shares_prompt;        /* with one that was */
-    uint32_t pulled_tokens;    /* of its cached ones, those that it is to pull */
-    bool has_progress;         /* its prompt has made way after the server had begun it, */
-    uint32_t kept_tokens;      /* and a server without KV events is thought to have kept so much */
-    uint32_t first_end;        /* the number of its ids after the first event that had some; 0: there was none */
-    uint64_t batch_tokens;     /* of all streams in the server, when it was sent */
-    uint64_t since_us;         /* of its fault, or of its last ids */
-    uint64_t heard_us;         /* when it was sent, or the last bytes came */
+    uint8_t priority;       /* that it came with */
+    uint32_t found_tokens;  /* in the mirror, */
+    uint64_t found_us;      /* at that time */
+    bool had_no_queue;      /* no other prompt was being computed when it was sent */
+    bool shares_prompt;     /* with one that was */
+    uint32_t pulled_tokens; /* of its cached ones, those that it is to pull */
+    bool has_progress;      /* its prompt has made way after the server had begun it, */
+    uint32_t kept_tokens;   /* and a server without KV events is thought to have kept so much */
+    uint32_t first_end;     /* the number of its ids after the first event that had some; 0: there was none */
+    uint64_t batch_tokens;  /* of all streams in the server, when it was sent */
+    uint64_t since_us;      /* of its fault, or of its last ids */
+    uint64_t heard_us;      /* when it was sent, or the last bytes came */
     struct error fault;
 };
 

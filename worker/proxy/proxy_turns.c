@@ -1,19 +1,12 @@
 /* proxy_turns: see proxy_turns.h. */
 #include "worker/proxy/proxy_turns.h"
 
-#include <string.h>
-
 #include "base/check.h"
 #include "sched/engine/pause.h"
 #include "sched/waiting.h"
 #include "worker/proxy/proxy_adapters.h"
 #include "worker/proxy/proxy_costs.h"
-
-#define STALLED_STEPS_LEAST 3.0
-#define STALLED_STEPS_MOST  30.0 /* a step that is all waste then costs 3 % of the server's time */
-#define STEP_WAIT_S         1.0
-#define LATELY_FULL_S       30.0
-#define ADAPTER_WAIT_S      30.0
+#include "worker/proxy/proxy_habits.h"
 
 static struct entry *entry_at(const struct fair_seat *seat)
 {
@@ -79,24 +72,6 @@ static bool has_all_spares(const struct proxy *proxy)
 
 /* ---- to the server */
 
-/* vLLM defers an adapter's prompts for as long as streams of the running adapters keep coming. A change of
- * adapters leaves slots empty while their streams end, so it is put off for longer than other turns. */
-static bool would_starve_adapter(const struct proxy *proxy, const struct entry *entry)
-{
-    const struct engine_request *own = &entry->stream.request;
-    if (proxy->intake.deferred_streams == 0 || own->adapter_path == NULL) {
-        return false;
-    }
-    LIST_FOR_EACH (node, &proxy->sent) {
-        const struct entry *other = entry_of(node);
-        if (other->intake.is_deferred && other->seat.claim.tier <= entry->seat.claim.tier &&
-            other->seat.served_s + ADAPTER_WAIT_S < entry->seat.served_s) {
-            return memcmp(other->stream.request.adapter, own->adapter, sizeof(own->adapter)) != 0;
-        }
-    }
-    return false;
-}
-
 static bool can_go(const struct fair_seat *seat, const void *context)
 {
     const struct proxy *proxy = context;
@@ -105,14 +80,13 @@ static bool can_go(const struct fair_seat *seat, const void *context)
     if (seat->state != FAIR_WAITS || is_held) {
         return false;
     }
-    return !proxy_lacks_adapter(proxy, entry_at(seat)) && !would_starve_adapter(proxy, entry_at(seat));
+    return !proxy_lacks_adapter(proxy, entry_at(seat)) && !proxy_would_starve_adapter(proxy, entry_at(seat));
 }
 
-/* The server goes by priority alone, so a stream that has its turn before a higher tier gets that one's priority. One whose
- * side holds less than an equal gets a better one, or it would be the first that the server preempts. */
+/* The server goes by priority alone, so a stream that has its turn before a higher tier gets that one's priority. */
 static uint8_t priority_of(const struct proxy *proxy, const struct entry *entry)
 {
-    uint8_t priority = entry->stream.request.stream.priority;
+    uint8_t priority = entry->priority;
     if (proxy->account.keys < 2 || entry->seat.claim.tier == FAIR_BATCH) {
         return priority;
     }
@@ -120,15 +94,8 @@ static uint8_t priority_of(const struct proxy *proxy, const struct entry *entry)
         const struct entry *other = LIST_ENTRY(node, struct entry, seat.node);
         const bool waits =
             other->seat.state == FAIR_WAITS || (other->seat.state == FAIR_STARTS && proxy->account.is_full);
-        if (entry->seat.is_paused && other->seat.is_paused && other->seat.state == FAIR_STARTS &&
-            other->seat.claim.tier < FAIR_FLEX) {
-            return MAX_OF(entry->priority, other->intake.priority); /* it may have been paused for that one */
-        }
         if (waits && other->seat.claim.tier < entry->seat.claim.tier) {
             priority = MIN_OF(priority, other->stream.request.stream.priority);
-        } else if (proxy->account.is_full && other->priority == entry->priority && entry->priority > 0 &&
-                   pause_outweighs(&other->seat, &entry->seat, 1)) {
-            priority = MIN_OF(priority, (uint8_t)(entry->priority - 1));
         }
     }
     return priority;
@@ -148,59 +115,6 @@ static bool is_turn_of_another(const struct proxy *proxy, const struct entry *en
     return other != NULL && fair_compete(other, &entry->seat) && fair_goes_before(other, &entry->seat, 0);
 }
 
-/* Prompts that were sent as cached may be evicted in the server's queue, which then takes far longer than its allowance.
- * A small holder does not wait for all that a large equal has there. */
-static bool passes_backlog(const struct proxy *proxy, const struct entry *entry)
-{
-    if (proxy->account.is_full || list_empty(&proxy->intake.prompts)) {
-        return false;
-    }
-    const struct entry *last = LIST_ENTRY(proxy->intake.prompts.prev, struct entry, intake.node);
-    const bool may_take_long = proxy->intake.is_blocked || last->intake.cached_tokens > last->intake.tokens;
-    if (!may_take_long || entry->priority == 0 || last->intake.priority != entry->priority) {
-        return false;
-    }
-    return fair_side(&entry->seat, &last->seat)->seats == 1 && fair_side(&last->seat, &entry->seat)->waiting > 2;
-}
-
-/* For how long prompts may keep the answers waiting. A step for the answers wastes the part of the batch that is empty. */
-static double stall_limit_s(const struct proxy *proxy, const struct cost_model *cost)
-{
-    const double slots = (double)proxy->intake.decoding_streams / MAX_OF(proxy_known_slots(proxy), 1U);
-    const double wasted = 1 - fmax(slots, proxy->intake.speed.last.of[SERVER_KV_USAGE]);
-    return cost->base_s * fmax(wasted * STALLED_STEPS_MOST, STALLED_STEPS_LEAST);
-}
-
-/* SGLang decodes only while it can compute no prompt. On its own, it does so once it is full, and between long prompts. shoal
- * would take those steps from the answers: the account lets prompts pass the one that finds no room, and routers fill every pause.
- * A prompt that is sent after all open prompts have ended arrives during a step for the answers. */
-static bool stalls_answers(const struct proxy *proxy, const struct entry *entry)
-{
-    const struct intake *intake = &proxy->intake;
-    const struct speed *speed = &intake->speed;
-    if (!speed->prefills_first || speed->uses_counters || intake->decoding_streams == 0 || speed->last.ranks > 1) {
-        return false;
-    }
-    const struct cost_model cost = intake_cost(intake);
-    const bool was_full = proxy->full_until_s > 0 && proxy->account.now_s <= proxy->full_until_s + LATELY_FULL_S;
-    if (!was_full && cost.token_s * entry->intake.tokens < STALLED_STEPS_MOST * cost.base_s) {
-        return false;
-    }
-    struct batch_load ahead = {0};
-    LIST_FOR_EACH (node, &intake->prompts) {
-        const struct intake_stream *prompt = LIST_ENTRY(node, struct intake_stream, node);
-        if (prompt->priority <= entry->stream.request.stream.priority) {
-            intake_count(intake, prompt, 0, &ahead);
-        }
-    }
-    const double stalled_s = (double)(proxy->now_us - MAX_OF(speed->stepped_us, intake->emptied_us)) / 1e6;
-    const double left_s = stall_limit_s(proxy, &cost) - stalled_s;
-    if (ahead.queued_tokens == 0) { /* a prompt that was cancelled is still computed to the end of its step */
-        return left_s < 0 && left_s > -STEP_WAIT_S;
-    }
-    return cost.token_s * (double)(ahead.queued_tokens + entry->intake.tokens) > left_s;
-}
-
 struct entry *proxy_take_turn(struct proxy *proxy)
 {
     if (proxy->may_hold_flex && !list_empty(&proxy->waiting)) {
@@ -218,17 +132,13 @@ struct entry *proxy_take_turn(struct proxy *proxy)
         proxy_batch(proxy, entry).beside > entry->stream.extras.beside_tokens) {
         return NULL;
     }
-    if (passes_backlog(proxy, entry)) {
-        request->stream.priority = MIN_OF(request->stream.priority, (uint8_t)(entry->priority - 1));
-    }
     if (proxy_knows_intake(proxy) && !intake_wants(&proxy->intake, request->stream.priority)) {
         return NULL;
     }
-    if (stalls_answers(proxy, entry)) {
+    if (proxy_would_stall_answers(proxy, entry)) {
         return NULL;
     }
     entry->intake.priority = request->stream.priority = priority_of(proxy, entry);
-    entry->overtaken_tokens = 0;
     /* Its cached prefix may be in use already. */
     fair_set(&entry->seat, FAIR_STARTS, entry->first_end > 0 ? entry->seat.tokens : entry->intake.tokens);
     fair_charge(&entry->seat, entry->seat.cost_s);
@@ -302,26 +212,6 @@ void proxy_note_progress(struct proxy *proxy)
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         struct entry *entry = LIST_ENTRY(node, struct entry, intake.node);
         waiting_set_prefill(&entry->seat, intake_share_left(&proxy->intake, &entry->intake) * entry->seat.cost_s);
-    }
-}
-
-void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead)
-{
-    for (struct list *node = proxy->sent.next; proxy->account.keys > 1 && node != &ahead->node;) {
-        struct entry *entry = entry_of(node);
-        node = node->next;
-        const bool is_behind = entry->intake.priority > ahead->intake.priority &&
-                               entry->seat.served_s <= ahead->seat.held_s &&
-                               (entry->seat.claim.tier > ahead->seat.claim.tier || entry->first_end == 0) &&
-                               entry->seat.claim.tier != FAIR_BATCH && entry->stream.held_end == NULL;
-        const bool may_run =
-            proxy->target->facts.slots > 0 || (entry->intake.state == INTAKE_DECODING && proxy->intake.paused == 0);
-        entry->overtaken_tokens =
-            is_behind && !may_run && proxy_can_go_on(entry) ? entry->overtaken_tokens + ahead->stream.call.from : 0;
-        if (entry->overtaken_tokens >= (uint64_t)FAIR_HIGHER * entry->stream.request.stream.ids_count) {
-            take_back(proxy, entry);
-            entry->stream.request.stream.priority = ahead->intake.priority;
-        }
     }
 }
 

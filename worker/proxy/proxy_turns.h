@@ -16,7 +16,5 @@ struct entry *proxy_take_turn(struct proxy *proxy); /* the stream to send now; N
 void proxy_note_progress(struct proxy *proxy); /* gives the prompts in the server the places of what is left of them */
 void proxy_make_way(struct proxy *proxy);      /* for the next one, if the server has enough prompts without it */
 bool proxy_make_room(struct proxy *proxy);     /* for the next one; false: no stream has left the server */
-/* `ahead` has got its first id. A stream that higher tiers have passed for too long is sent again, with their priority. */
-void proxy_note_overtaken(struct proxy *proxy, const struct entry *ahead);
 
 #endif

@@ -322,14 +322,11 @@ static void a_short_prompt_need_not_wait_for_long_ones(void **state)
     assert_seconds(&it, 2.1);
 }
 
-static void streams_that_nobody_has_reported_are_waited_for(void **state)
+static void shorter_prompts_that_will_come_are_waited_for(void **state)
 {
     (void)state;
     struct route_candidate it = idle("m/0");
     it.last.step_tokens = 500;
-    it.unseen_tokens = 500;
-    assert_seconds(&it, 2.5);
-    it.unseen_tokens = 0;
     it.overtaking = 0.1;
     assert_seconds(&it, 2); /* it begins at once */
     it.queued_tokens = 100000;
@@ -439,7 +436,7 @@ int main(void)
         cmocka_unit_test(who_names_a_time_gets_the_cheapest_that_meets_it),
         cmocka_unit_test(every_term_of_the_prediction_counts),
         cmocka_unit_test(a_short_prompt_need_not_wait_for_long_ones),
-        cmocka_unit_test(streams_that_nobody_has_reported_are_waited_for),
+        cmocka_unit_test(shorter_prompts_that_will_come_are_waited_for),
         cmocka_unit_test(what_was_sent_since_the_report_counts_for_each_router),
         cmocka_unit_test(a_choice_among_many_replicas_is_quick),
     };

@@ -39,22 +39,6 @@ static void what_is_computed_counts_no_longer(void **state)
     assert_int_equal(route_load_queued(&load), 250);
 }
 
-/* An engine of release 44adf0e: what it says has ours in it or not, nobody knows. */
-static void an_old_engines_report_is_never_less_than_our_own(void **state)
-{
-    (void)state;
-    struct route_load load = {0};
-    route_load_sent(&load, 1, 1000);
-    report(&load, 0, 0, 0);
-    assert_int_equal(route_load_queued(&load), 1000);
-    assert_int_equal(route_load_streams(&load), 1);
-    report(&load, 1500, 2, 0);
-    assert_int_equal(route_load_queued(&load), 1500);
-    route_load_done(&load, 1, 1000);
-    report(&load, 0, 0, 0);
-    assert_int_equal(route_load_queued(&load), 0);
-}
-
 static void a_burst_is_bounded_and_loses_no_token(void **state)
 {
     (void)state;
@@ -89,32 +73,6 @@ static void longer_prompts_are_told_apart(void **state)
     assert_int_equal(route_load_longer(&load, 6000), 9000);
     assert_int_equal(route_load_longer(&load, 40), 14100);
     assert_int_equal(route_load_longer(&load, 100000), 0);
-}
-
-/* One submit of 100 tokens to an idle replica, whose next report has so many more. */
-static void send_beside(struct route_load *load, uint64_t submit, uint64_t others_tokens)
-{
-    struct route_report next = {.step_tokens = 1000, .submits_end = submit};
-    route_load_reported(load, &next);
-    route_load_sent(load, submit, 100);
-    next.queued_tokens = 100 + others_tokens;
-    next.submits_end++;
-    route_load_reported(load, &next);
-}
-
-static void others_are_expected_where_they_came_as_a_rule(void **state)
-{
-    (void)state;
-    struct route_load load = {0};
-    send_beside(&load, 1, 50000);
-    assert_int_equal(route_load_unseen(&load), 0);
-    send_beside(&load, 2, 600);
-    assert_int_equal(route_load_unseen(&load), 300);
-    send_beside(&load, 3, 50000);
-    assert_int_equal(route_load_unseen(&load), 1000);
-    send_beside(&load, 4, 0);
-    send_beside(&load, 5, 0);
-    assert_int_equal(route_load_unseen(&load), 0);
 }
 
 static void later_prompts_are_like_the_last_ones(void **state)
@@ -153,10 +111,8 @@ int main(void)
         cmocka_unit_test(a_report_in_the_middle_of_a_burst_counts_no_prompt_twice),
         cmocka_unit_test(what_a_report_lacks_is_added_until_it_has_it),
         cmocka_unit_test(what_is_computed_counts_no_longer),
-        cmocka_unit_test(an_old_engines_report_is_never_less_than_our_own),
         cmocka_unit_test(longer_prompts_are_told_apart),
         cmocka_unit_test(a_burst_is_bounded_and_loses_no_token),
-        cmocka_unit_test(others_are_expected_where_they_came_as_a_rule),
         cmocka_unit_test(later_prompts_are_like_the_last_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -294,33 +294,6 @@ static void streams_wait_for_a_slot_by_priority_and_tenant(void **state)
     lab_close(&lab);
 }
 
-static void a_stream_that_others_keep_overtaking_is_sent_again_with_their_priority(void **state)
-{
-    (void)state;
-    serve("vllm");
-    struct engine_request request = lab_request(1, 2);
-    request.stream.priority = 6;
-    request.stream.claim.tier = FAIR_FLEX;
-    submit(request);
-    const uint64_t overtaken = lab.call;
-    for (uint32_t handle = 2; handle < 2 + 8; handle++) {
-        assert_true(lab.is_open[overtaken]);
-        request = lab_request(handle, 3);
-        request.stream.priority = 4;
-        submit(request);
-        struct engine_load load;
-        proxy_load(lab.proxy, &load);
-        assert_int_equal(load.batch.waiting, 1);
-        say("a");
-    }
-    assert_false(lab.is_open[overtaken]);
-    assert_string_equal(asked("max_tokens"), "2");
-    assert_string_equal(asked("priority"), "4");
-    say("bc");
-    assert_has(results(), "length/2");
-    lab_close(&lab);
-}
-
 static void embeddings_get_length_one(void **state)
 {
     (void)state;
@@ -685,7 +658,6 @@ int main(void)
         cmocka_unit_test(dropped_ids_of_invalid_text_are_fetched_unstreamed),
         cmocka_unit_test(tenants_have_their_own_salt_or_no_cache),
         cmocka_unit_test(streams_wait_for_a_slot_by_priority_and_tenant),
-        cmocka_unit_test(a_stream_that_others_keep_overtaking_is_sent_again_with_their_priority),
         cmocka_unit_test(a_server_gets_enough_prompts_and_tenants_take_turns_for_the_rest),
         cmocka_unit_test(embeddings_get_length_one),
         cmocka_unit_test(a_reranker_is_refused_at_the_start),
