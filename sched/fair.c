@@ -315,8 +315,10 @@ void fair_leave(struct fair_seat *seat)
     }
     account->freed_s = (seat->state & FAIR_HOLDS) != 0 ? account->now_s : account->freed_s;
     account->keys -= seat->key->seats == 1;
+    const double end_tokens = seat->tokens;
     fair_set(seat, FAIR_RESTS, 0);
     for (struct fair_holder *holder = seat->key; holder != NULL; holder = holder->parent) {
+        holder->end_tokens += seat->has_begun ? (end_tokens - holder->end_tokens) / (holder->streams + 1) : 0;
         if (--holder->seats > 0) {
             continue;
         }
@@ -345,8 +347,9 @@ static double price_s(const struct fair_holder *holder, const struct fair_seat *
 static double turn_s(const struct fair_holder *holder, const struct fair_seat *seat)
 {
     const struct fair *account = seat->account;
+    const double growth = fmax(holder->streams * holder->end_tokens - (double)holder->tokens, 0);
     const double held_s =
-        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens) : 0;
+        account->is_full ? account->lasts_s * share_of(account, holder->streams, (double)holder->tokens + growth) : 0;
     return holder->usage_s + held_s / holder->weight + (holder->is_lower ? price_s(holder, seat) : 0);
 }
 

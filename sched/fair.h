@@ -9,7 +9,7 @@
  *
  * A holder's *usage* is the time for which it has had what was short, over its weight. While the account is full, that is the larger of its
  * shares of slots and of KV memory. Otherwise it is the computation of prompts. Of those who wait, the sibling with the least usage goes
- * next. In a full account, what its seats hold counts too, for as long as seats usually last. A lower tier also counts the seat that it asks
+ * next. In a full account, what its seats hold or will grow to counts too, for as long as seats usually last. A lower tier also counts the seat that it asks
  * for, so it never delays a higher one that uses little.
  *
  * Among keys that want about the same, that order would only lengthen the longest waits. So a tenant's *light* keys go in order of arrival, and
@@ -59,6 +59,7 @@ struct fair_holder {
     bool is_lower;                    /* than its sibling's tier */
     uint32_t seats, waiting, streams; /* the last are those that hold, */
     uint64_t tokens;                  /* with so many tokens */
+    double end_tokens;                /* with which its streams usually end */
     uint32_t active;                  /* children that have seats */
     uint32_t key_streams;             /* as its last claim has told; 0: it is not a key */
     uint32_t lightest;                /* the fewest streams of any of its keys that waits */

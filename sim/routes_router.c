@@ -124,9 +124,13 @@ static void walk_queue(struct sim *sim, struct sim_router *router, struct hold_w
         struct pending *pending = PENDING_OF(node);
         const bool is_due = pending->hold.reason == HOLD_NONE || sim->held > HELD_MAX ||
                             hold_is_due(&walk, &pending->hold, &router->views[pending->best].hold);
-        if ((!is_due || !place(sim, pending)) && !hold_pass(&walk, &pending->hold, is_due)) {
+        if ((!is_due || !place(sim, pending)) &&
+            !hold_plan(&walk, &router->views[pending->best].hold, &pending->hold, is_due)) {
             break;
         }
+    }
+    for (size_t i = 0; !list_empty(&router->held) && i < router->replicas; i++) {
+        router->views[i].hold.planned = (struct hold_planned){0};
     }
 }
 

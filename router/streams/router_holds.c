@@ -109,12 +109,13 @@ bool holds_is_due(const struct router *router, const struct holds_walk *walk, co
 
 bool holds_pass(struct router *router, struct holds_walk *walk, struct stream *stream, bool was_due)
 {
-    if (stream_is_over(stream) || best_of(router, stream) == NULL) {
+    struct replica *best = stream_is_over(stream) ? NULL : best_of(router, stream);
+    if (best == NULL) {
         return true;
     }
-    if (!walk->has_places) {
+    if (!walk->has_plans) {
         walk->places = fleet_places(&router->fleet, walk->queue->model);
-        walk->has_places = true;
+        walk->has_plans = true;
     }
     const uint64_t admitted = walk->queue->admitted, free = walk->places.free - MIN_OF(admitted, walk->places.free);
     const bool may_admit = !stream->request->has_wait_limit || stream->hold.reason == HOLD_CACHES;
@@ -125,5 +126,14 @@ bool holds_pass(struct router *router, struct holds_walk *walk, struct stream *s
         walk->queue->admitted++;
         overload_placed(router, stream);
     }
-    return hold_pass(&walk->rules, &stream->hold, was_due);
+    return hold_plan(&walk->rules, &best->hold, &stream->hold, was_due);
+}
+
+void holds_end(struct router *router, const struct holds_walk *walk)
+{
+    if (walk->has_plans) {
+        FLEET_FOR_EACH (replica, &router->fleet, walk->queue->model) {
+            replica->hold.planned = (struct hold_planned){0};
+        }
+    }
 }

@@ -8,11 +8,11 @@
 
 #include "router/core/router_internal.h"
 
-/* One walk along a queue. */
+/* One walk along a queue, from holds_begin to holds_end. */
 struct holds_walk {
     struct hold_walk rules;
     struct queue *queue;
-    bool has_places;
+    bool has_plans;
     struct fleet_places places; /* once it has */
 };
 
@@ -29,5 +29,6 @@ struct holds_walk holds_begin(const struct router *router, struct queue *queue);
 bool holds_is_due(const struct router *router, const struct holds_walk *walk, const struct stream *stream);
 /* After each stream. False: the walk ends here. */
 bool holds_pass(struct router *router, struct holds_walk *walk, struct stream *stream, bool was_due);
+void holds_end(struct router *router, const struct holds_walk *walk);
 
 #endif

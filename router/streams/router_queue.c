@@ -425,9 +425,9 @@ static bool has_place(const struct router *router, const char *model, const char
 }
 
 /* True: the turn has come to the suspects, who wait. */
-static bool place_others(struct router *router, struct queue *queue, bool suspects_wait)
+static bool walk_others(struct router *router, struct holds_walk *walk, bool suspects_wait)
 {
-    struct holds_walk walk = holds_begin(router, queue);
+    const struct queue *queue = walk->queue;
     const char *full = NULL; /* the last region that has no place left: those behind need not ask */
     LIST_FOR_EACH (node, &queue->streams) {
         struct stream *stream = LIST_ENTRY(node, struct stream, queue.node);
@@ -436,7 +436,7 @@ static bool place_others(struct router *router, struct queue *queue, bool suspec
             (full != NULL && strcmp(full, within) == 0)) {
             continue;
         }
-        const bool is_due = holds_is_due(router, &walk, stream);
+        const bool is_due = holds_is_due(router, walk, stream);
         const uint64_t leaves = is_due ? places_left(router, stream) : 0;
         if (is_due && !has_place(router, queue->model, "", leaves)) {
             break;
@@ -446,7 +446,7 @@ static bool place_others(struct router *router, struct queue *queue, bool suspec
             continue;
         }
         const struct replica *replica = is_due ? place(router, stream) : NULL;
-        if (!holds_pass(router, &walk, stream, is_due)) {
+        if (!holds_pass(router, walk, stream, is_due)) {
             break;
         }
         if (suspects_wait && replica != NULL && replica->others_first == 0) {
@@ -454,6 +454,14 @@ static bool place_others(struct router *router, struct queue *queue, bool suspec
         }
     }
     return false;
+}
+
+static bool place_others(struct router *router, struct queue *queue, bool suspects_wait)
+{
+    struct holds_walk walk = holds_begin(router, queue);
+    const bool is_suspects_turn = walk_others(router, &walk, suspects_wait);
+    holds_end(router, &walk);
+    return is_suspects_turn;
 }
 
 /* A suspect closes its replica to the others until it is cleared; then some of them begin before the next suspect. So

@@ -109,6 +109,13 @@ bool hold_has_enough(const struct hold_replica *replica, const struct hold_strea
     return stream->is_impatient && count_own_waiters(replica, stream, SLOT_WAITERS_LEAST) >= SLOT_WAITERS_LEAST;
 }
 
+static void add_planned(struct route_candidate *candidate, const struct hold_planned *planned)
+{
+    candidate->streams += planned->streams;
+    candidate->queued_tokens += planned->tokens;
+    candidate->last.queued_kv_tokens += planned->kv_tokens;
+}
+
 /* An idle replica to take instead of waiting for the best; ROUTE_NONE: waiting is still better. */
 static size_t find_idle(const struct hold_question *question, size_t best)
 {
@@ -166,6 +173,7 @@ static void add_own_knowledge(const struct hold_question *question)
     const struct cost_model *fastest = NULL, *slowest = NULL; /* of the ratings that hold */
     for (size_t i = 0; i < question->count; i++) {
         struct route_candidate *it = &question->candidates[i];
+        add_planned(it, &question->replicas[i]->planned);
         it->overdue_s = hold_overdue_s(question->replicas[i], question->stream, question->now_us);
         if (bias_of(question, i) == HOLD_TRUE) {
             slowest = slowest == NULL || it->last.cost.token_s > slowest->token_s ? &it->last.cost : slowest;
@@ -236,8 +244,13 @@ bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream,
     return walk->offered != NULL && (may_look || walk->offered == best) && !hold_has_enough(walk->offered, stream);
 }
 
-bool hold_pass(struct hold_walk *walk, const struct hold_stream *stream, bool was_due)
+bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due)
 {
+    if (stream->reason == HOLD_BACKLOG) {
+        best->planned.streams++;
+        best->planned.tokens += stream->tokens;
+        best->planned.kv_tokens += cost_kv_tokens(stream->cached_tokens, stream->tokens);
+    }
     walk->looks[stream->reason] += was_due;
     return ++walk->passed < PASSED_MAX || walk->is_tick;
 }

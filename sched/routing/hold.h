@@ -17,7 +17,8 @@
  * The limits in the last column believe the better of the two replicas' ratings, unless a stream has lately confirmed the worse one. A rating that this router's
  * own streams contradict counts only as far as it lies among the other replicas'.
  *
- * The caller walks its queue in order. Pure; the streams' parts are embedded in their owner. */
+ * The caller walks its queue in order. Each stream that stays held for BACKLOG counts as queued at its best replica for those behind
+ * it (hold_plan), so that a popular prefix still spreads. Pure; the streams' parts are embedded in their owner. */
 #ifndef SHOAL_SCHED_ROUTING_HOLD_H
 #define SHOAL_SCHED_ROUTING_HOLD_H
 
@@ -64,6 +65,9 @@ struct hold_replica {
     struct list sent;
     uint64_t served_us; /* when the newest stream was sent that has had its first token */
     enum hold_bias { HOLD_TRUE, HOLD_TOO_FAST, HOLD_TOO_SLOW } bias; /* of its rating, by that stream */
+    struct hold_planned {
+        uint64_t streams, tokens, kv_tokens;
+    } planned; /* zero between two walks */
 };
 
 /* What a model's last prompts began with. A newer entry takes the slot of an older one. Zeroed at first. */
@@ -105,7 +109,7 @@ struct hold_walk {
 /* Whether a held stream is worth another hold_pick. Only a few in each walk are that will not go. */
 bool hold_is_due(const struct hold_walk *walk, const struct hold_stream *stream, const struct hold_replica *best);
 /* For each stream that stays held. False: the walk ends here. Only a tick's goes all along a long queue. */
-bool hold_pass(struct hold_walk *walk, const struct hold_stream *stream, bool was_due);
+bool hold_plan(struct hold_walk *walk, struct hold_replica *best, const struct hold_stream *stream, bool was_due);
 
 void hold_sent(struct hold_replica *replica, struct hold_stream *stream, uint64_t submit, double predicted_s,
                uint64_t now_us);
