@@ -20,7 +20,7 @@
 #include "hub/download.h"
 #include "hub/parallel.h"
 
-enum { READ_BYTES = 1 << 20, WAIT_STEP_MS = 50 };
+enum { READ_BYTES = 1 << 20, WAIT_STEP_MS = 50, WRITE_BACK_BYTES = 8 << 20 };
 
 struct fetch {
     struct hub_pace pace;
@@ -136,6 +136,14 @@ static bool begun(void *context, const struct hub_head *head)
     return body != HUB_BODY_USELESS && fetch->status == STATUS_OK;
 }
 
+/* The disk works while the rest arrives, so that the fsync at the end has little to wait for. That call reports any failure. */
+static void write_back(const struct fetch *fetch, size_t added)
+{
+    if (fetch->download.have % WRITE_BACK_BYTES < added) {
+        (void)sync_file_range(fetch->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    }
+}
+
 static bool received(void *context, struct bytes data)
 {
     struct fetch *fetch = context;
@@ -150,6 +158,7 @@ static bool received(void *context, struct bytes data)
         fetch->status = fail(fetch, "write");
         return false;
     }
+    write_back(fetch, data.length);
     tell(fetch);
     return true;
 }
