@@ -350,8 +350,28 @@ static bool apply_synonym(struct json *root, const struct synonym *synonym, stru
     return true;
 }
 
+/* Most requests have a few members and no synonym. Reading those is quicker than looking for each synonym. */
+static bool may_have_synonym(const struct json *root)
+{
+    void *at = NULL;
+    struct bytes name;
+    const struct json *value;
+    while (json_next(root, &at, &name, &value)) {
+        for (size_t i = 0; name.length > 0 && i < COUNT_OF(synonyms); i++) {
+            const char *path = synonyms[i].name;
+            if (path[0] == (char)name.data[0] && bytes_equal(name, bytes_of(path, strcspn(path, ".")))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 bool openai_synonyms_apply(struct openai_request *request, int where, struct openai_error *error)
 {
+    if (!may_have_synonym(request->root)) {
+        return true;
+    }
     for (size_t i = 0; i < COUNT_OF(synonyms); i++) {
         if ((synonyms[i].where & where) != 0 && !apply_synonym(request->root, &synonyms[i], error)) {
             return false;

@@ -396,10 +396,8 @@ void mirror_guess(struct mirror *mirror, const uint8_t cache_key[32], const uint
     struct route_chain chain = {0};
     route_chain_resume(&chain, mirror->chains, ids, ids_count, cache_key);
     const uint8_t(*hashes)[PREFIX_HASH_BYTES] = route_chain_of(&chain, ids, count, cache_key, mirror->cache_salt);
-    struct ours *last = NULL;
-    size_t held = count;
-    while (held > 0 && (last = find_guess(mirror, hashes[held - 1])) == NULL)
-        held--;
+    size_t held = count_guessed(mirror, &chain, count);
+    struct ours *last = held > 0 ? find_guess(mirror, hashes[held - 1]) : NULL;
     /* Each block goes in front of its parent, so that the oldest one never has children, as routers expect. */
     for (struct ours *block = last; block != NULL; block = block->parent) {
         touch(&mirror->recent_guesses, &block->recent);
