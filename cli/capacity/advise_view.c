@@ -378,9 +378,10 @@ void advise_print(const struct advised *advised)
     struct buf command;
     buf_init(&text, TEXT_BYTES);
     buf_init(&command, TEXT_BYTES);
-    printf("%s: %u replica%s, %s requests in the %.0f min since %s\n", (const char *)advised->model->name.data,
+    printf("%s: %u replica%s, %s request%s in the %.0f min since %s\n", (const char *)advised->model->name.data,
            advised->fleet.replicas, advised->fleet.replicas == 1 ? "" : "s", ADVISE_COUNT(advised->requests),
-           ceil(advised->period_s / 60), utc_text(advised->since_s, (char[UTC_BYTES]){0}));
+           advised->requests == 1 ? "" : "s", ceil(advised->period_s / 60),
+           utc_text(advised->since_s, (char[UTC_BYTES]){0}));
     if (advised->time.held_s > 0) {
         print_parts(advised);
     }
