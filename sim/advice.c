@@ -49,7 +49,6 @@ static void measure(struct search *search)
         computed += asked[i].prompt_tokens - got->cached_tokens;
         repeated += got->repeated_tokens - MIN_OF(got->cached_tokens, got->repeated_tokens);
     }
-    search->out->judged_s = asked[search->replay.end - 1].at_s - asked[search->replay.judged].at_s;
     search->out->measured = replay_measured(&search->replay, &search->fleet);
     search->out->repeated = repeated / fmax(computed, 1);
 }

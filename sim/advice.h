@@ -47,7 +47,7 @@ struct advice_change {
 struct advice {
     enum advice_verdict verdict;
     enum advice_limit limit;
-    double span_s, judged_s;
+    double span_s;
     struct replay_outcome measured;
     double repeated;         /* the share of the computed prompt tokens that earlier prompts had */
     double waits[SIM_WAITS]; /* shares of the requests' time, in the play */

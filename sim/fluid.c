@@ -9,12 +9,10 @@
 #include "base/mem.h"
 #include "sched/placement/scale.h"
 
-#define NOTHING         1e-9
-#define LEAVE_S         5.0
-#define STEP_LEAST_S    1e-5 /* of the histogram of steps, */
-#define STEP_BINS_PER_E 32.0 /* which has so many bins for each factor of e */
+#define NOTHING 1e-9
+#define LEAVE_S 5.0
 
-enum { TICKS_PER_S = 2, WAIT_TICKS = 60, MINUTE_TICKS = 120, STEP_BINS = 640, SIZES_MAX = 4096 };
+enum { TICKS_PER_S = 2, WAIT_TICKS = 60, MINUTE_TICKS = 120, SIZES_MAX = 4096 };
 enum { HPA_PERIOD_S = 15, HPA_WINDOW_S = 300, HPA_STEP_DOWN_S = 60 };
 enum { KNATIVE_PERIOD_S = 2, KNATIVE_STABLE_S = 60, KNATIVE_PANIC_S = 6 };
 enum { SHOAL_WINDOW_S = 300 };
@@ -75,7 +73,6 @@ struct fleet {
 
     double requests, late, paid_s, starts, turns, tokens, steps_s;
     double minute_prefill_s, minute_decode_s;
-    double waits[WAIT_TICKS + 1], steps[STEP_BINS];
 };
 
 static double prompts_s(const struct cost_model *cost, const struct fluid_tick *tick)
@@ -117,7 +114,6 @@ static void leave_queue(struct fleet *fleet, const struct fluid_tick *tick, doub
     fleet->head_left -= share;
     fleet->waiting -= requests;
     fleet->queued_s -= work_s;
-    fleet->waits[waited] += requests;
     if (is_refused) {
         fleet->late += requests;
         fleet->sample.refused += requests;
@@ -176,7 +172,6 @@ static double decode(struct fleet *fleet, double step_s, double prefill_s, struc
         fleet->minute_decode_s += work_s;
         fleet->tokens += made;
         fleet->steps_s += made * between_s;
-        fleet->steps[(size_t)fmin(fmax(STEP_BINS_PER_E * log(between_s / STEP_LEAST_S), 0), STEP_BINS - 1)] += made;
     }
     fleet->sample.streams = streams;
     fleet->sample.slots = streams / replica->slots;
@@ -344,31 +339,15 @@ static void steer(struct fleet *fleet)
 
 /* ---- runs -------------------------------------------------------------------------------------------------------- */
 
-/* The bin in which that share of the histogram's sum is reached. */
-static double quantile_bin(const double *bins, size_t count, double sum, double share)
-{
-    size_t bin = 0;
-    for (double seen = bins[0]; bin + 1 < count && seen < share * sum;) {
-        seen += bins[++bin];
-    }
-    return (double)bin;
-}
-
 static void summarise(const struct fleet *fleet, struct fluid_result *out)
 {
     const double span_s = fmax((double)fleet->load->count, 1) * FLUID_TICK_S;
-    const double left = fleet->requests - fmax(fleet->waiting, 0);
     out->replicas_mean = fleet->paid_s / span_s;
     out->in_time = fleet->requests > 0 ? fmax(0, 1 - fleet->late / fleet->requests) : 1;
-    out->wait_p50_s = FLUID_TICK_S * quantile_bin(fleet->waits, COUNT_OF(fleet->waits), left, 0.5);
-    out->wait_p90_s = FLUID_TICK_S * quantile_bin(fleet->waits, COUNT_OF(fleet->waits), left, 0.9);
-    out->wait_p99_s = FLUID_TICK_S * quantile_bin(fleet->waits, COUNT_OF(fleet->waits), left, 0.99);
     out->starts_per_h = fleet->starts * 3600 / span_s;
     out->turns_per_h = fleet->turns * 3600 / span_s;
     if (fleet->tokens > 0) {
         out->step_mean_s = fleet->steps_s / fleet->tokens;
-        out->step_p99_s =
-            STEP_LEAST_S * exp((quantile_bin(fleet->steps, STEP_BINS, fleet->tokens, 0.99) + 0.5) / STEP_BINS_PER_E);
     }
 }
 

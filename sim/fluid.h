@@ -70,9 +70,8 @@ struct fluid_config {
 struct fluid_result {
     double replicas_mean; /* that were paid for */
     uint32_t replicas_peak;
-    double in_time; /* share of the requests */
-    double wait_p50_s, wait_p90_s, wait_p99_s;
-    double step_mean_s, step_p99_s;   /* time between a stream's tokens, over all tokens */
+    double in_time;                   /* share of the requests */
+    double step_mean_s;               /* time between a stream's tokens, over all tokens */
     double starts_per_h, turns_per_h; /* of replicas; changes between growing and shrinking */
     double prefill_peak, decode_peak; /* the most work of any minute, in replicas: the token terms of sched/cost */
     double kv_peak, slots_peak;       /* the most that streams held, in replicas' worth */

@@ -17,13 +17,7 @@
 #include "hub/listing.h"
 #include "proto/files.h"
 
-enum {
-    ID_BYTES = PROTO_FILES_ID_BYTES / 2,
-    PART_BYTES = 512 << 10,
-    LISTEN_MS = 50,
-    OFFER_US = 1000000,
-    HEARD_US = 3000000
-};
+enum { ID_BYTES = PROTO_FILES_ID_BYTES / 2, PART_BYTES = 512 << 10, OFFER_US = 1000000, HEARD_US = 3000000 };
 
 struct given {
     char *model, *folder; /* its name; where its files lie */

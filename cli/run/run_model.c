@@ -11,8 +11,6 @@
 #include "cli/run/run.h"
 #include "worker/engine/drafter.h"
 
-enum { CHAT_IDS_MAX = 1 << 20 };
-
 static char *piece_of(const struct model_desc *desc, int64_t id)
 {
     const struct vocab_token *token = id < 0 || desc->vocab == NULL ? NULL : vocab_token(desc->vocab, (uint32_t)id);

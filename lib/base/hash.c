@@ -1,8 +1,6 @@
 /* hash: xxHash behind one function, and CRC-32C (polynomial 0x1EDC6F41, reflected 0x82F63B78; RFC 3720 appendix B.4).
  *
- * The CRC runs on SSE4.2's instruction where the CPU has it (looked up once), else byte by byte from a table. That
- * instruction takes three cycles and can begin in each, so long data is summed in three lanes side by side, which are
- * then joined: a sum's state is linear, so what LANE bytes of zeros make of it is looked up by its four bytes. */
+ * The CRC runs on SSE4.2's instruction where the CPU has it (looked up once), else byte by byte from a table. */
 #include "base/hash.h"
 
 #include <string.h>
@@ -51,16 +49,6 @@ static uint32_t crc_by_table(uint32_t crc, const uint8_t *data, size_t length)
 static uint32_t (*crc_run)(uint32_t crc, const uint8_t *data, size_t length) = crc_by_table;
 
 #if defined(__x86_64__)
-enum { LANE = 1024 };
-
-static uint32_t crc_past_lane[4][256];
-
-static uint64_t past_lane(uint64_t crc)
-{
-    return crc_past_lane[0][crc & 0xff] ^ crc_past_lane[1][crc >> 8 & 0xff] ^ crc_past_lane[2][crc >> 16 & 0xff] ^
-           crc_past_lane[3][crc >> 24 & 0xff];
-}
-
 static uint64_t word_at(const uint8_t *data)
 {
     uint64_t word; /* this CPU is little endian; a call per word would cost ten times the instruction */
@@ -71,33 +59,12 @@ static uint64_t word_at(const uint8_t *data)
 __attribute__((target("sse4.2"))) static uint32_t crc_by_sse42(uint32_t crc, const uint8_t *data, size_t length)
 {
     uint64_t wide = crc;
-    for (; length >= (size_t)3 * LANE; data += (size_t)3 * LANE, length -= (size_t)3 * LANE) {
-        uint64_t second = 0, third = 0;
-        for (size_t i = 0; i < LANE; i += 8) {
-            wide = _mm_crc32_u64(wide, word_at(data + i));
-            second = _mm_crc32_u64(second, word_at(data + LANE + i));
-            third = _mm_crc32_u64(third, word_at(data + (size_t)2 * LANE + i));
-        }
-        wide = past_lane(past_lane(wide) ^ second) ^ third;
-    }
     for (; length >= 8; data += 8, length -= 8)
         wide = _mm_crc32_u64(wide, word_at(data));
     crc = (uint32_t)wide;
     for (; length > 0; data++, length--)
         crc = _mm_crc32_u8(crc, *data);
     return crc;
-}
-
-static void make_past_lane(void)
-{
-    static const uint8_t zeros[LANE];
-    for (unsigned byte = 0; byte < 4; byte++) {
-        for (uint32_t value = 1; value < 256; value++) {
-            const uint32_t rest = value & (value - 1); /* without its lowest bit: made already */
-            crc_past_lane[byte][value] = rest != 0 ? crc_past_lane[byte][rest] ^ crc_past_lane[byte][value ^ rest]
-                                                   : crc_by_sse42(value << 8 * byte, zeros, LANE);
-        }
-    }
 }
 #endif
 
@@ -113,7 +80,6 @@ __attribute__((constructor)) static void crc_choose(void)
 #if defined(__x86_64__)
     __builtin_cpu_init();
     if (__builtin_cpu_supports("sse4.2")) {
-        make_past_lane();
         crc_run = crc_by_sse42;
     }
 #endif

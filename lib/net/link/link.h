@@ -83,8 +83,6 @@ struct link_config {
 };
 
 struct link_counters {
-    uint64_t messages_sent, messages_received, bytes_sent, bytes_received;
-    uint64_t gets, gets_failed;
     uint64_t late; /* chunks of gets that had ended */
     uint64_t refused[LINK_REFUSED_COUNT];
 };

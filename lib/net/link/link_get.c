@@ -143,7 +143,6 @@ static void end_get(struct link_get *get, enum status status)
     get->status = status;
     list_remove(&get->node);
     list_push_back(&link->gets_over, &get->node);
-    link->counters.gets_failed += status != STATUS_OK;
 }
 
 /* The next chunk of a get; those of one get are of about the same size. */
@@ -213,7 +212,6 @@ enum status link_get(struct link_peer *peer, uint64_t key, uint64_t offset, void
     if (deadline_us == 0)
         get->deadline_us = clock_mono_us() + peer->link->config.silence_us;
     list_push_back(&peer->gets, &get->node);
-    peer->link->counters.gets++;
     link_due_at(peer->link, get->deadline_us);
     peer->link->asking = true; /* in the wheel's next turn, with others' */
     if (out != NULL)

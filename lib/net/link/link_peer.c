@@ -219,7 +219,6 @@ enum link_refusal link_peer_check(const struct link_peer *peer, const struct lin
 void link_peer_take(struct link_peer *peer, const struct link_header *header, struct bytes payload)
 {
     peer->received = header->sequence;
-    peer->link->counters.messages_received++;
     if (peer->state == LINK_PEER_GREETING) {
         join(peer, header);
         return;

@@ -70,8 +70,6 @@ enum status link_out_send(struct link_peer *peer, const struct link_out_spec *sp
     struct link_out *out = out_new(peer, spec);
     list_push_back(&peer->sends, &out->node);
     peer->sends_count++;
-    peer->link->counters.messages_sent++;
-    peer->link->counters.bytes_sent += spec->data.length;
     if (!peer->blocked)
         link_socket_flush(peer);
     if (list_empty(&peer->sends))

@@ -392,7 +392,6 @@ static bool has_room(struct link_peer *peer)
 /* `count` more bytes are at in_end. */
 static void take(struct link_peer *peer, size_t count)
 {
-    peer->link->counters.bytes_received += count;
     peer->in_end += count;
     while (link_peer_lives(peer) && peer->in_first < peer->in_end) {
         if (peer->filling != NULL)

@@ -50,7 +50,7 @@ static void crc32c_paths_agree(void **state)
     }
 }
 
-/* Long data is summed in lanes: with every rest behind them, and from any state. */
+/* With every rest behind its words, and from any state. */
 static void crc32c_of_long_data(void **state)
 {
     (void)state;

@@ -105,7 +105,7 @@ void pulls_result_free(struct pulls_result *result);
 /* What happened since the start; any thread may read them. */
 struct pulls_counters {
     _Atomic uint64_t lends; /* under way; the head's: of all stages */
-    _Atomic uint64_t pulled_blocks, pulled_bytes, pulls, pulls_failed, damaged_blocks, lent_blocks, refused;
+    _Atomic uint64_t pulled_blocks, pulls, damaged_blocks, lent_blocks, refused;
     _Atomic uint64_t fabric_bytes; /* of good blocks that this stage read over the fabric */
 };
 

@@ -127,9 +127,7 @@ static void conclude(struct pulls *pulls, const struct pulling *pulling, uint64_
           (uint64_t)pulls->counters.fabric_bytes);
     if (strcmp(pulling->replica, PULLS_TIER) != 0) {
         pulls->counters.pulls++;
-        pulls->counters.pulls_failed += pulling->good < pulling->count;
         pulls->counters.pulled_blocks += pulling->good;
-        pulls->counters.pulled_bytes += bytes;
     }
     struct pulls_result *result = pulls_result_new(PULLS_PULLED, pulling->handle);
     result->good = pulling->good;
