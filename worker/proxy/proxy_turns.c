@@ -179,6 +179,14 @@ static bool can_make_way(const struct proxy *proxy)
     return !proxy->account.is_full && !intake->is_full;
 }
 
+/* Closing stops neither the step that runs nor the one that is planned. Where prompts have large steps of their own, that work is
+ * then lost, and the next prompt begins no sooner. */
+static bool is_worth_closing(const struct proxy *proxy, const struct entry *entry)
+{
+    const double left_tokens = intake_share_left(&proxy->intake, &entry->intake) * entry->intake.tokens;
+    return entry->seat.left_s > RATING_INTAKE_S && left_tokens > 2.0 * proxy->intake.prefill_step_tokens;
+}
+
 static void close_prompt(struct proxy *proxy, struct entry *entry)
 {
     const double done = 1 - intake_share_left(&proxy->intake, &entry->intake);
@@ -199,7 +207,7 @@ void proxy_make_way(struct proxy *proxy)
     LIST_FOR_EACH (node, &proxy->intake.prompts) {
         struct entry *entry = LIST_ENTRY(node, struct entry, intake.node);
         const double left_s = entry->seat.left_s;
-        if (can_resume_prompt(entry) && left_s > RATING_INTAKE_S &&
+        if (can_resume_prompt(entry) && is_worth_closing(proxy, entry) &&
             waiting_makes_way(&entry->seat, &next->seat, left_s)) {
             close_prompt(proxy, entry);
             proxy->account.urgent = &next->seat;

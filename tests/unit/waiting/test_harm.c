@@ -53,6 +53,17 @@ static void a_long_prompt_makes_way_for_short_ones_of_its_own_key(void **state)
     }
 }
 
+/* The documents are drawn up to two chunks long. */
+static void a_prompt_that_sglang_has_planned_whole_is_not_closed(void **state)
+{
+    (void)state;
+    struct load load = one_server((struct load_kind){"documents", 4 * WORLD_STEP_TOKENS / 3, 4, .per_s = 1.5},
+                                  (struct load_kind){"chats", 40, 20, .per_s = 2});
+    load.fleet.server_kind = SIMSERVER_SGLANG;
+    const struct harm harm = judge(&load);
+    assert_true(harm.shoal[0].mean_s < 1.1 * harm.direct[0].mean_s);
+}
+
 static void agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held(void **state)
 {
     (void)state;
@@ -344,6 +355,7 @@ int main(int count, char **words)
         cmocka_unit_test(an_sglang_that_gets_short_prompts_is_not_rated_slow_and_left_idle),
         cmocka_unit_test(nobody_waits_for_a_cache_in_which_all_turns_hit),
         cmocka_unit_test(a_long_prompt_makes_way_for_short_ones_of_its_own_key),
+        cmocka_unit_test(a_prompt_that_sglang_has_planned_whole_is_not_closed),
         cmocka_unit_test(agents_that_fit_a_host_tier_which_nobody_has_told_are_not_held),
         cmocka_unit_test(agents_whose_contexts_are_twice_the_cache_get_far_more_turns),
         cmocka_unit_test(a_batch_runs_beside_agents_that_use_half_of_the_cache),
