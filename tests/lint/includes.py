@@ -97,7 +97,7 @@ MODULES = {
     "router/calls": "gates parking tokenizers own golden shadows requests resume".split(),
     "router/endpoints": "models facts asks console capacity receipts batches files api".split(),
     "worker/proxy": """answer last_line pieces peers chat_probes spelling resume target proxy_stream proxy_request tokens passed
-        proxy_state hosted proxy_abilities proxy_adapters proxy_ranks proxy_costs proxy_decoding proxy_turns proxy sleeper""".split(),
+        proxy_state hosted proxy_abilities proxy_adapters proxy_ranks proxy_costs proxy_decoding proxy_habits proxy_turns proxy sleeper""".split(),
     "worker/proxy/shell": "foreign_remote foreign_transfer foreign_launch foreign_config foreign_state foreign_calls foreign_child foreign_reports foreign".split(),
 }
 FOLDER_FILES_MAX = 48

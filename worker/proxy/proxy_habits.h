@@ -1,6 +1,6 @@
 /* worker/proxy/proxy_habits: when a stream stays in the proxy although it is its turn, because of how a server schedules.
  *
- * These are no rules of waiting (sched/waiting). Each keeps one server from undoing them. */
+ * These are not rules of waiting (sched/waiting). Each keeps one server from undoing them. */
 #ifndef SHOAL_WORKER_PROXY_PROXY_HABITS_H
 #define SHOAL_WORKER_PROXY_PROXY_HABITS_H
 
