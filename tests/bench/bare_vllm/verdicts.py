@@ -53,8 +53,8 @@ def bill_rows(shoal, direct):
     yield "servers' count (prompt, cached, output)", cell(counted(shoal)), cell(counted(direct)), ""
     bills = {"usage in responses": [sum(one[name] for one in shoal["requests"] if not one["bypasses"]) for name in BILLED],
              "usage in `shoal cost`": [shoal["charged"][name] for name in BILLED]}
-    # vLLM counts a paused stream's prompt again, but it is billed as if it had run through.
-    has_pauses = shoal["counted"]["preemptions"] > 0
+    # A server counts a paused stream's prompt again, but it is billed as if it had run through. Only vLLM counts the pause itself.
+    has_pauses = shoal["counted"]["preemptions"] > 0 or counted(shoal)[0] > counted(direct)[0]
     # A prompt that has made way finds its own blocks, which earn no discount.
     resumed_max = sum(seconds for seconds in prefills_s(shoal["requests"]) if seconds > MAKES_WAY_S) / TOKEN_S
     for name, bill in bills.items():
