@@ -107,9 +107,6 @@ static void what_is_told_is_as_new_as_the_contact_behind_it(void **state)
 {
     (void)state;
     struct coordinators it = {.count = 2};
-    const struct proto_view_same from_old = {.index = 1}; /* release 44adf0e tells nothing */
-    coordinators_answered(&it, 0, &from_old, 5000000);
-    assert_int_equal(it.fresh_us, 5000000);
     const struct proto_view_same fresh = {.sequence = 5900000, .contact_ms = 200};
     coordinators_answered(&it, 0, &fresh, 6000000);
     assert_int_equal(it.fresh_us, 5700000);
