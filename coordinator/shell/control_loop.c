@@ -295,7 +295,6 @@ void shell_control_step(struct shell *shell)
     if (!shell->leading || shell->control_awaits > 0) {
         return;
     }
-    shell->control_has_acted = false;
     if (shell->fsm.coordinators_count == 0) {
         propose_cluster(shell);
         return;

@@ -50,7 +50,6 @@ static void proposed(struct replog_propose *propose, enum status status, uint64_
     }
     shell->control_awaits -= pending->own || pending->removes_node;
     if (pending->own) {
-        shell->control_has_acted |= status == STATUS_OK;
         if (status != STATUS_OK) {
             LOG_D("control", "command_without_effect", "status=%s index=%llu detail=%s", status_name(status),
                   (unsigned long long)index, log_quoted(detail));

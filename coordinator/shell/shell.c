@@ -21,10 +21,6 @@ static void raft_tick(struct loop_timer *timer)
     shell_follow_members(shell);
     shell_follow_coordinators(shell);
     shell_step_purses(shell);
-    if (shell->control_has_acted) { /* one command often allows the next: a node comes up, and gets a replica */
-        shell_look_for_sleep(shell);
-        shell_control_step(shell);
-    }
 }
 
 /* The others know our key no more. */

@@ -157,7 +157,6 @@ struct shell {
     uint64_t ticked_us;     /* the control timer's last time */
     uint64_t led_us;        /* the last message of the leader that this coordinator follows */
     size_t control_awaits;  /* proposals under way: its own, and removals of nodes */
-    bool control_has_acted; /* one of those has taken effect since its last step */
     uint64_t quorum_us;     /* when any coordinator last knew of a quorum; 0: not known */
     uint64_t quorum_lost_s; /* for how long there was none before this leader, until that is proposed */
     struct upkeep_clock clock;
