@@ -268,7 +268,8 @@ def test_a_first_budget_counts_its_whole_period(cluster):
     client = openai.OpenAI(base_url=cluster.url, api_key=cluster.shoal("key create", "--tenant", "search").stdout.strip(), max_retries=0)
     ask()
     ask()
-    wait_for("the usage", lambda: sum(row["requests"] for row in json.loads(cluster.shoal("cost", "--since", "1d", "-o", "json").stdout)["rows"]) == 2)
+    wait_for("the usage", lambda: sum(row["input_tokens"] + row["output_tokens"] for row in
+                                      json.loads(cluster.shoal("cost", "--since", "1d", "-o", "json").stdout)["rows"]) == 66)
     told = cluster.shoal("budget set", "--tenant", "search", "--tokens-total", 1000).stderr
     assert "already used 66 tokens" in told and "refused" not in told
     assert "already used 66.00 of --total, so its requests are refused" in cluster.shoal("budget set", "--tenant", "search", "--total", 50).stderr

@@ -181,11 +181,11 @@ def test_who_leaves_pays_for_what_came(cluster, used):
     def row():
         found = [row for row in cost(cluster, "--by", "key")["rows"] if row["label"] == "leaves"]
         sums = {name: sum(row[name] for row in found) for name in ("requests", "input_tokens", "output_tokens")}
-        return sums if sums["requests"] == requests else None
+        return sums if sums["requests"] == requests and sums["output_tokens"] >= ended["output_tokens"] + sum(left) else None
 
     sums = wait_for("everybody who left", row)
     assert sums["input_tokens"] == requests * next(client.usages[0] for client in used if client.usages).prompt_tokens
-    assert ended["output_tokens"] + sum(left) <= sums["output_tokens"] <= requests * TOKENS
+    assert sums["output_tokens"] <= requests * TOKENS
 
 
 def test_formats_agree(cluster, used):

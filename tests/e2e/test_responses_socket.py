@@ -67,11 +67,16 @@ def test_a_conversation_has_the_same_prompts_and_bills_as_over_http(cluster):
     prompts = [turn["prompt"] for turn in turns(cluster)[before:]]
     assert prompts[:5] == prompts[5:] and "STEP-4-DONE" in prompts[-1]
 
+    # A request is counted with its first token, so five requests alone don't say that the last one's bill is whole.
+    told = {"requests": 5, "input_tokens": sum(usage.input_tokens for usage in usages), "output_tokens": sum(usage.output_tokens for usage in usages),
+            "cached_tokens": sum(usage.input_tokens_details.cached_tokens for usage in usages)}
+
     def bills():
         rows = {row.pop("tenant"): row for row in json.loads(cluster.shoal("cost", "--by", "tenant", "-o", "json", "--since", "1d").stdout)["rows"]}
-        return [rows[name] for name in ("posts", "sockets")] if all(int(rows.get(name, {}).get("requests", 0)) == 5 for name in ("posts", "sockets")) else None
-    posts, sockets = ({name: row[name] for name in row if "tokens" in name or name == "charge"} for row in wait_for("both bills", bills))
-    assert posts == sockets and len(posts) >= 3
+        both = [rows.get(name, {}) for name in ("posts", "sockets")]
+        return both if all(told.items() <= row.items() for row in both) else None
+    posts, sockets = ({name: row[name] for name in row if "tokens" in name or name == "amount"} for row in wait_for("both bills", bills))
+    assert posts == sockets and float(posts["amount"]) > 0
 
 
 def test_a_turn_that_does_not_generate_fills_the_cache(cluster):
