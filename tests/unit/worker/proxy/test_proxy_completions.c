@@ -101,6 +101,18 @@ static void an_attached_server_without_our_flags_is_used_as_completions(void **s
     }
 }
 
+/* So the proxy closes none of its prompts, which would lose all of their work. */
+static void an_sglang_without_chunks_takes_any_prompt_in_one_step(void **state)
+{
+    (void)state;
+    lab_open_as(&lab, "sglang", true);
+    lab_start(&lab, 0);
+    refuse(200, "{\"version\":\"1.0.1\",\"max_req_input_len\":99,\"incremental_streaming_output\":true,"
+                "\"chunked_prefill_size\":-1}");
+    assert_int_equal(lab.target.facts.prefill_step_tokens, 100);
+    lab_close(&lab);
+}
+
 static void an_attached_server_needs_neither_metrics_nor_events(void **state)
 {
     static const uint32_t ids[40];
@@ -175,6 +187,7 @@ int main(void)
         cmocka_unit_test(text_becomes_ids_that_spell_it),
         cmocka_unit_test(an_end_id_that_was_left_out_counts_and_can_be_ignored),
         cmocka_unit_test(an_attached_server_without_our_flags_is_used_as_completions),
+        cmocka_unit_test(an_sglang_without_chunks_takes_any_prompt_in_one_step),
         cmocka_unit_test(an_attached_server_needs_neither_metrics_nor_events),
         cmocka_unit_test(an_attached_server_must_keep_listing_its_model),
         cmocka_unit_test(a_strict_server_gets_text_and_the_basic_fields),
