@@ -147,12 +147,12 @@ static uint8_t *put_id(uint8_t *to, uint32_t id)
 
 static void encode_ids(struct encoder *encoder, const struct proto_field *field, const void *object)
 {
-    enum { AT_ONCE = 512, ID_BYTES_MAX = 8 };
+    enum { FEW = 32, AT_ONCE = 512, ID_BYTES_MAX = 8 };
     size_t count = field_count(field, object);
     const uint32_t *ids = *(const uint32_t *const *)field_at(field, object);
     msgpack_pack_array(&encoder->packer, count);
     size_t i = 0;
-    for (; count < AT_ONCE && i < count; i++) {
+    for (; count < FEW && i < count; i++) {
         msgpack_pack_uint32(&encoder->packer, ids[i]);
     }
     /* That takes a call back for each, and prompts have thousands. */

@@ -202,10 +202,12 @@ struct bytes setting_word_at(const char *words, uint64_t position)
 
 int setting_word_position(const char *words, struct bytes word)
 {
-    for (uint64_t i = 0; setting_word_at(words, i).length > 0; i++) {
-        if (bytes_equal(setting_word_at(words, i), word)) {
-            return (int)i;
+    for (int position = 0; *words != '\0'; position++) {
+        const size_t length = strcspn(words, "|");
+        if (bytes_equal(bytes_of(words, length), word)) {
+            return position;
         }
+        words += length + (words[length] == '|');
     }
     return -1;
 }

@@ -9,7 +9,8 @@
 #include "base/format.h"
 #include "base/mem.h"
 
-enum { CAPACITY_FIRST = 64 };
+/* Enough for the head of an answer or a chunk of a stream, which would otherwise be moved three times. */
+enum { CAPACITY_FIRST = 512 };
 
 void buf_init(struct buf *buf, size_t max)
 {

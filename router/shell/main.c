@@ -1,4 +1,5 @@
 /* shoal-router: speaks the OpenAI HTTP API to clients and tokens to engines. */
+#include <malloc.h>
 #include <stddef.h>
 #include <stdio.h>
 
@@ -180,6 +181,8 @@ int main(int argc, char **argv)
     options.origin = (struct service_origin){&options_table, argc, argv};
     log_init((enum log_level)options.log_level, "router");
     log_queue_start();
+    /* Each request takes blocks of some kilobytes, and before each of those glibc would merge all of its fast bins. */
+    (void)mallopt(M_MXFAST, 0);
     static struct shell *shell; /* static: what a failed start leaves is the process's end to clear, and no leak */
     shell = mem_new(struct shell);
     const enum status status = shell_open(shell, &options, &error);
