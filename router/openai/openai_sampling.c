@@ -40,12 +40,6 @@ void openai_sampling_free(struct openai_sampling *sampling)
     *sampling = (struct openai_sampling){0};
 }
 
-bool openai_sampling_has_rules(const struct openai_sampling *sampling)
-{
-    return sampling->presence_penalty != 0 || sampling->frequency_penalty != 0 || sampling->repetition_penalty != 1 ||
-           sampling->min_tokens > 0 || sampling->biases_count > 0;
-}
-
 typedef bool field_read(struct openai_sampling *sampling, const char *name, const struct json *value,
                         struct openai_error *error);
 

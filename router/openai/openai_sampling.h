@@ -37,8 +37,6 @@ void openai_sampling_init(struct openai_sampling *sampling);
 /* The model's advice where the request said nothing. */
 void openai_sampling_settle(struct openai_sampling *sampling, const struct model_sampling *advice);
 void openai_sampling_free(struct openai_sampling *sampling);
-/* Something of it that engines of the first release don't know. */
-bool openai_sampling_has_rules(const struct openai_sampling *sampling);
 /* Reads the field of that name, which is one of the struct's. */
 bool openai_sampling_read(struct openai_sampling *sampling, const char *name, const struct json *value,
                           struct openai_error *error);

@@ -325,7 +325,6 @@ struct fleet_need stream_need(struct stream *stream)
         .first_s = stream_new_tokens(stream) == 0 ? stream->request->asked.first_token_ms / 1e3 : 0,
         .late_s = stream_new_tokens(stream) == 0 ? target_s : 0,
         .features =
-            (openai_sampling_has_rules(&stream->request->asked.sampling) ? PROTO_FEATURE_RULES : 0U) |
             (scores_of(&stream->request->asked) > 0 ? PROTO_FEATURE_SCORES : 0U) |
             (stream->request->asked.pipeline.keeps_norm ||
                      openai_pipeline_unpooled(stream->request->words, &stream->request->asked, stream->choice) > 0

@@ -502,8 +502,7 @@ void lab_up(struct lab *lab, size_t engine)
         .lacks = lab->lacks,
         .engine = bytes_of_text(lab->lacks != 0 ? "other" : ""),
         .stall_ms = lab->stall_ms,
-        .features = (lab->old_engines ? 0U : PROTO_FEATURE_RULES) |
-                    (lab->pass != NULL ? PROTO_FEATURE_PASSES | PROTO_FEATURE_RESUMES : 0U) |
+        .features = (lab->pass != NULL ? PROTO_FEATURE_PASSES | PROTO_FEATURE_RESUMES : 0U) |
                     (lab->sees ? PROTO_FEATURE_IMAGES : 0U) | (lab->takes_probes ? PROTO_FEATURE_PROBES : 0U) |
                     (lab->keeps ? PROTO_FEATURE_KEEPS | PROTO_FEATURE_SCORES : 0U)};
     lab_frame(lab, engine, PROTO_HELLO, &hello);

@@ -67,11 +67,11 @@ struct lab_engine {
     uint64_t receipt; /* the number in the last one */
     bool only_greets; /* lab_up ends with the hello */
     uint64_t kv_sequence;
-    uint64_t slots_now;         /* as its loads say */
-    uint64_t blocks;            /* of its pool, as its loads say */
-    uint64_t submits_end;       /* as its hellos and loads say; 0: as engines of release 44adf0e */
-    uint64_t submits_uncounted; /* as its loads say */
-    uint64_t idle_ms;           /* likewise */
+    uint64_t slots_now;                                     /* as its loads say */
+    uint64_t blocks;                                        /* of its pool, as its loads say */
+    uint64_t submits_end;                                   /* as its hellos and loads say; 0: no submit need wait */
+    uint64_t submits_uncounted;                             /* as its loads say */
+    uint64_t idle_ms;                                       /* likewise */
     uint64_t intake_tokens, queued_tokens, submits_unbegun; /* likewise */
     double step_base_s;                                     /* likewise */
     uint64_t fatal_tokens;
@@ -129,7 +129,6 @@ struct lab {
     bool is_anthropic;                 /* clients send that API's version */
     const char *timeout_ms;            /* their x-request-timeout-ms; NULL: none */
     const struct trace_context *trace; /* that their requests belong to; NULL: none */
-    bool old_engines;                  /* of the first release: they know no rules */
     bool keeps;                        /* engines that come keep streams for other routers */
     bool takes_probes;                 /* engines that come do */
     bool sees;                         /* engines that come take images */

@@ -370,21 +370,13 @@ static void a_client_may_go_while_its_body_is_read(void **state)
     lab_free(lab);
 }
 
-/* An engine of the first release would pass over them: the request waits for another one. */
-static void rules_go_to_engines_that_know_them(void **state)
+static void rules_reach_the_engine(void **state)
 {
     (void)state;
     struct lab *lab = lab_new(2);
     const uint64_t request = lab_complete(lab, "x", "\"presence_penalty\":1,\"stop_token_ids\":[98]");
     const struct lab_submit *submit = lab_last(lab, lab_where(lab, request));
     assert_true(submit->rules);
-    lab_client(lab, request, ROUTER_CLIENT_GONE);
-    lab->old_engines = true;
-    lab_up(lab, 0);
-    lab_up(lab, 1);
-    const uint64_t waits = lab_complete(lab, "x", "\"presence_penalty\":1"), goes = lab_complete(lab, "x", "");
-    assert_int_equal(lab_where(lab, waits), LAB_ENGINES);
-    assert_int_not_equal(lab_where(lab, goes), LAB_ENGINES);
     lab_free(lab);
 }
 
@@ -490,7 +482,7 @@ int main(void)
         cmocka_unit_test(keys_and_models_are_checked_first),
         cmocka_unit_test(heads_are_judged_before_bodies),
         cmocka_unit_test(unknown_members_are_named_in_the_head),
-        cmocka_unit_test(rules_go_to_engines_that_know_them),
+        cmocka_unit_test(rules_reach_the_engine),
         cmocka_unit_test(a_client_may_go_while_its_body_is_read),
         cmocka_unit_test(tenants_have_cache_keys_of_their_own),
         cmocka_unit_test(beyond_its_bound_a_router_refuses_at_once),

@@ -337,10 +337,11 @@ static void rules_for_tokens_are_read(void **state)
     assert_true(sampling->repetition_penalty == 1.1 && sampling->min_tokens == 3);
     assert_true(sampling->stop_ids_count == 2 && sampling->stop_ids[1] == 5);
     assert_true(sampling->biases_count == 2 && sampling->biases[0].id == 7 && sampling->biases[0].bias == -100);
-    assert_true(sampling->biases[1].id == 8 && openai_sampling_has_rules(sampling));
+    assert_true(sampling->biases[1].id == 8);
     openai_request_free(&request);
     assert_true(chat_with("\"presence_penalty\":0,\"repetition_penalty\":1,\"min_tokens\":0,\"logit_bias\":{}"));
-    assert_false(openai_sampling_has_rules(sampling));
+    assert_true(sampling->presence_penalty == 0 && sampling->repetition_penalty == 1);
+    assert_true(sampling->min_tokens == 0 && sampling->biases_count == 0);
     openai_request_free(&request);
 }
 
