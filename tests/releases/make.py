@@ -91,7 +91,7 @@ def fill(cluster, name):
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-warm --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--keep-warm 12h --replicas 1 --detach")
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-passed --from {WORK}/source --on gpu=h100 --engine vllm "
-                 "--pass chat --layout dp=4,nodes=2 --replicas 1 --detach")
+                 "--pass chat --layout dp=4,nodes=2 --together rack --may-lack resumption --client-specials text --replicas 1 --detach")
     say(cluster, f"model add /models/{name}/tiny.gguf --name {name}-offloaded --from {WORK}/source --on gpu=h100 --engine vllm "
                  "--kv-host-memory 4GiB --replicas 1..4 --detach")
     cluster.shoal("model set", f"{name}-offloaded", "--schedule", "Europe/Berlin mon-fri 08:00-18:00 2..4", "--detach")
@@ -180,6 +180,18 @@ def add_company(cluster: Cluster, signer: people.Signer, name: str) -> dict[str,
     say(cluster, f"person block {issuer}/oid-mal --also oid-mal-before --yes")
     return {service["secret"]: 200, eve["secret"]: 200, token("eve", "legal"): 200, ian["secret"]: 401, mal["secret"]: 401,
             token("mal", "legal"): 403, token("mal-before", "legal"): 403, gone["secret"]: 401}
+
+
+def add_providers(cluster: Cluster, name: str) -> None:
+    """No node may dial them, so their replicas stay without a place."""
+    for kind, setting in (("openai", "--max-output 2000"), ("anthropic", "--own on")):
+        model = f"{name}-{kind}"
+        say(cluster, f"model add {model} --engine {kind} --url https://{kind}.example.com/v1 --served-name theirs --context 256k "
+                     f"{setting} --alias {model}-* --detach")
+    say(cluster, f"price set {name}-openai --input 0.4 --cached 0.04 --output 1.6 --cache-write 0.5 --long-after 200k --long-input 0.8 --long-output 2.4")
+    say(cluster, f"budget set --model {name}-openai --total 2000 --yes")
+    say(cluster, f"limit set --model {name}-openai --streams 7")
+    say(cluster, f"tenant set {name} --providers on")
 
 
 def boot(cluster: Cluster, number: int) -> None:
@@ -319,6 +331,7 @@ def write(cluster, signer, out):
     say(cluster, "price set tiny --input 100 --cached 10 --output 400")
     say(cluster, f"budget set --alert-url {ALERT_URL} --yes")
     keys = fill(cluster, "early") | add_people(cluster, signer, "early") | add_company(cluster, signer, "early")
+    add_providers(cluster, "early")
     for number in range(FOLDS_AFTER_BOOTS):
         cluster.down()
         boot(cluster, 2 + number)
@@ -333,6 +346,7 @@ def write(cluster, signer, out):
     take_snapshot(cluster)
     cluster.up()
     keys |= fill(cluster, "late") | add_people(cluster, signer, "late") | add_company(cluster, signer, "late")
+    add_providers(cluster, "late")
     begin_rollout(cluster, "late")
     batches = run_batch(cluster)
     add_gpu_node(cluster)
