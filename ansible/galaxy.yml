@@ -1,7 +1,7 @@
 ---
 namespace: shoal
 name: fleet
-version: 0.9.0-dev
+version: 0.9.0
 readme: README.md
 authors:
   - the authors of shoal

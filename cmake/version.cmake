@@ -2,7 +2,7 @@
 # commits and the commit where there is a repository: 0.3.0-dev.981+g602297f. As of the last time that cmake ran: a commit alone
 # makes nobody compile again. tests/releases/README.md says how a release is made.
 # SHOAL_TIME: the commit's, in seconds since 1970; the start of 2026 without one.
-set(SHOAL_PRERELEASE -dev) # empty in the commit of a release
+set(SHOAL_PRERELEASE "") # empty in the commit of a release
 
 find_program(GIT git)
 set(SHOAL_VERSION ${PROJECT_VERSION}${SHOAL_PRERELEASE})
