@@ -7,7 +7,6 @@ import hashlib
 import os
 import re
 import subprocess
-from collections.abc import Iterable
 from pathlib import Path
 
 E2E = {"e2e", "unprivileged", "long-e2e", "asan-e2e", "tsan-e2e"}
@@ -54,8 +53,8 @@ def is_input(part: str, path: str) -> bool:
     return part in READ_ALL or next((part in parts for pattern, parts in READERS.items() if re.match(pattern, path)), True)
 
 
-def digests(root: Path, names: Iterable[str]) -> dict[str, str]:
-    """For each name, such as "fleet:1/3". There are none outside a git checkout."""
+def digests(root: Path, unread: dict[str, set[str]]) -> dict[str, str]:
+    """For each name, such as "fleet:1/3", without the test files that only other pieces run. There are none outside a git checkout."""
     listed = subprocess.run(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root, capture_output=True, check=False)
     files, pages = {}, {}
     for path in sorted(set(map(os.fsdecode, listed.stdout.split(b"\0")))):
@@ -64,9 +63,9 @@ def digests(root: Path, names: Iterable[str]) -> dict[str, str]:
             files[path] = f"{path} {os.access(root / path, os.X_OK)} {hashlib.sha256(content).hexdigest()}"
             pages[path] = list(map(os.fsdecode, PAGE.findall(content))) if path.startswith("tests/") else []
 
-    def digest(part: str) -> str:
-        own = [path for path in files if is_input(part, path)]
+    def digest(name: str) -> str:
+        own = [path for path in files if is_input(name.partition(":")[0], path) and path not in unread[name]]
         lines = [files.get(one, "") for path in own for one in (path, *pages[path])]
         return hashlib.sha256(os.fsencode("\0".join(lines))).hexdigest()
 
-    return {name: digest(name.partition(":")[0]) for name in names} if files else {}
+    return {name: digest(name) for name in unread} if files else {}

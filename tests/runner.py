@@ -397,6 +397,10 @@ class Part:
 
 Chosen = list[tuple[str, Part, Shard]]  # with their names
 RELEASE, ASAN = "release build", "asan build"
+FILES_OF_PARTS: dict[str, Callable[[], list[str]]] = {
+    "fleet": lambda: files_of("tests/fleet"),
+    "engines": lambda: [*files_of("tests/engines"), "tests/conformance/test_failover.py"],
+}
 PARTS = {
     "unit": Part([RELEASE], lambda results, shard: ctest(results, shard, "release", "-LE", "long")),
     "e2e": Part([RELEASE, "ONNX Runtime"], lambda results, shard: e2e(results, shard, "release", "-m", "not long")),
@@ -404,9 +408,8 @@ PARTS = {
     "unprivileged": Part([RELEASE], unprivileged),
     "long-e2e": Part([RELEASE, "ONNX Runtime", "tools of long tests"], long_e2e),
     "fleet": Part([RELEASE, "root of hosts", "older releases", "package of Ubuntu"],
-                  lambda results, shard: fleet(results, *shard.of(files_of("tests/fleet")))),
-    "engines": Part([RELEASE, "real servers"], lambda results, shard: engines(
-        results, *shard.of([*files_of("tests/engines"), "tests/conformance/test_failover.py"]))),
+                  lambda results, shard: fleet(results, *shard.of(FILES_OF_PARTS["fleet"]()))),
+    "engines": Part([RELEASE, "real servers"], lambda results, shard: engines(results, *shard.of(FILES_OF_PARTS["engines"]()))),
     "conformance": Part([RELEASE, "servers to conform to"], conformance),
     "yardstick": Part([RELEASE, "real servers"], lambda results, _: script(
         results, "yardstick", sys.executable, "tests/bench/bare_vllm/compare.py", passes=(0, SLOW_HOST))),
@@ -512,8 +515,18 @@ def keeps_results(options: argparse.Namespace) -> bool:
     return bool(options.kept or options.only) and not (options.repeat or options.no_build or options.ci)
 
 
+def files_of_other_pieces(name: str) -> set[str]:
+    """No test file of these parts imports another, so the mend of a test repeats only the piece that runs it."""
+    part = name.partition(":")[0]
+    if part not in FILES_OF_PARTS:
+        return set()
+    files, ((_, _, shard),) = FILES_OF_PARTS[part](), parse_parts(name)
+    return set(files) - set(shard.of(files))
+
+
 def journal_of(names: Sequence[str]) -> Journal:
-    return Journal(ROOT / "build/results.json", ROOT / inputs.SHARED_RESULTS, names, lambda some: inputs.digests(ROOT, some))
+    return Journal(ROOT / "build/results.json", ROOT / inputs.SHARED_RESULTS, names,
+                   lambda some: inputs.digests(ROOT, {name: files_of_other_pieces(name) for name in some}))
 
 
 def kept_run(names: Sequence[str]) -> Run:

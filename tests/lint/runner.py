@@ -285,6 +285,18 @@ class Releasing(unittest.TestCase):
         (self.root / "docs/concepts.md").unlink()
         self.assertEqual(self.play("--all"), (0, always))
 
+    def test_the_mend_of_a_slow_test_repeats_only_its_piece(self):
+        self.commit(dict.fromkeys((f"tests/fleet/test_{name}.py" for name in "abc"), "\n"))
+        self.play("--release")
+        for path, pieces in {"tests/fleet/test_b.py": 1, "tests/fleet/machines.py": runner.PIECES["fleet"]}.items():
+            self.commit({path: "other"})
+            self.play("--release")
+            self.assertEqual(self.ran.count("fleet"), pieces, path)
+
+    def test_no_slow_test_imports_another(self):
+        for path in (path for folder in ("fleet", "engines", "conformance") for path in (REAL_ROOT / "tests" / folder).glob("*.py")):
+            self.assertNotRegex(path.read_text(), r"(?m)^\s*(from|import) tests\.(fleet|engines|conformance)\b.*\btest_", path.name)
+
     def test_rules_name_real_parts_and_files(self):
         paths = [str(path.relative_to(REAL_ROOT)) for top in ("tests", "lib", "worker", "ansible", "docs", "tools") for path in (REAL_ROOT / top).rglob("*")]
         self.assertLessEqual(set(inputs.OWN_CODE).union(inputs.READ_ALL, *inputs.READERS.values()), set(runner.PARTS))
