@@ -88,7 +88,7 @@ class Server:
         if self.kind == "vllm":
             return [f"{ROOT}/tests/engines/paced/vllm", "serve", str(self.model), *both, "--middleware=__main__.Control", "--enable-auto-tool-choice",
                     "--enable-scale-out", "--enable-prompt-tokens-details", "--scheduling-policy=priority", "--no-enable-prefix-caching",
-                    "--no-async-scheduling", "--disable-uvicorn-access-log"]
+                    "--enable-prompt-token-ids", "--no-async-scheduling", "--disable-uvicorn-access-log"]
         return [f"{ROOT}/tests/engines/paced_sglang/sglang", "serve", f"--model-path={self.model}", *both, "--incremental-streaming-output",
                 "--enable-cache-report", "--disable-radix-cache", "--disable-overlap-schedule", "--chunked-prefill-size=-1", "--log-level=warning"]
 

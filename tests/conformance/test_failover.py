@@ -126,3 +126,4 @@ def test_no_kill_gives_a_wrong_answer_with_any_parser(kills):
     """Tokens come singly, because several parsers' answers depend on where a group ends, even without a kill."""
     found = kills(lambda server: server.setups, 1000, 12, [[1]])
     assert not found["early", "wrong"] + found["late", "wrong"]
+    assert len(found["early", "equal"]) > len(found["early", "interrupted"]), "few streams went on, so few could be wrong"
