@@ -14,6 +14,7 @@ from tests.e2e.tools import fetched_tool
 from tests.fleet.sandboxed import ADDRESS, sh, start
 
 IMAGE = "registry.example/shoal:VERSION"
+VOLUMES = 7  # one for each coordinator, router and worker of the chart
 HOME = Path("/var/lib/kubernetes")
 CONTAINERD = f"""version = 2
 disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.v1.aufs"]
@@ -36,7 +37,10 @@ def import_image():
     files = {f"/usr/bin/{name}": BIN / name for name in ("shoal", "shoal-coordinator", "shoal-router", "shoal-worker", "shoal-engine")}
     files |= {f"/bin/{name}": shutil.which(name) for name in ("sh", "sleep", "cat", "mv", "cut", "grep", "od", "tr", "date", "kubectl")}
     curl = re.search(r"/\S+/libcurl\.so\.4", sh("ldconfig -p"))[0]
-    files |= {path: path for path in [curl, *re.findall(r"(/\S+) \(0x", sh(f"ldd {curl} {' '.join(map(str, files.values()))} || true"))]}
+    needed = sh(f"ldd {curl} {' '.join(map(str, files.values()))} || true")
+    # The image has no ld.so.conf, through which this machine may find a compiler's own libstdc++.
+    files |= {f"/usr/lib/{Path(path).name}": path for path in [curl, *re.findall(r"=> (/\S+) \(0x", needed)]}
+    files |= {loader: loader for loader in re.findall(r"(?m)^\s(/\S+) \(0x", needed)}
     files["/usr/share/shoal/kubernetes/bootstrap"] = ROOT / "packaging/kubernetes/bootstrap"
     with tarfile.open(HOME / "layer.tar", "w", dereference=True) as layer:
         for name, path in files.items():
@@ -96,5 +100,5 @@ def start_kubernetes():
     run("kube-proxy", "--kubeconfig=config --oom-score-adj=0 --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 "
         "--conntrack-tcp-timeout-close-wait=0")
     run("coredns", "")
-    sh("kubectl create -f -", "".join(json.dumps(volume(number)) for number in range(6)))
+    sh("kubectl create -f -", "".join(json.dumps(volume(number)) for number in range(VOLUMES)))
     wait_for("the node", lambda: " Ready " in sh("kubectl get nodes"), every=2)

@@ -15,7 +15,7 @@ from tests.fleet.machines import PAGER_KEY, Machines
 from tests.support.scripted_server import TEXT
 
 GROUPS = {"coordinators": ["h1"], "routers": ["h1"], "workers": ["h1"]}
-MODULES = ("scripted_server.py", "scripted_rank.py", "scripted_passing.py", "frames.py", "gbnf.py")
+MODULES = ("scripted_server.py", "scripted_agent.py", "scripted_rank.py", "scripted_passing.py", "frames.py", "gbnf.py")
 PROGRAM = """
 import multiprocessing, os, pathlib, shutil, subprocess, sys, tempfile
 from vllm import scripted_server
