@@ -120,6 +120,7 @@ struct kind_facts {
     double host_pools;          /* how many times as much its prefix cache holds in host memory; 0: it has none there */
     uint32_t lockstep_ranks;    /* data-parallel ones that make their steps together; 0: not told */
     uint32_t prefill_step_tokens; /* the most of a step, if prompts have steps of their own; 0: not told */
+    bool has_no_chunks;           /* it computes each prompt in one step */
     uint32_t block_tokens;        /* in its KV events; 0: not told */
     uint32_t slots;               /* requests that it takes at once; 0: it has a queue that knows priorities */
     uint64_t progress;            /* changes whenever it computes, and only then */

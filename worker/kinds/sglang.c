@@ -193,9 +193,8 @@ static enum status read_about(const struct json *answer, struct kind_facts *fact
     facts->context_tokens = prompt_tokens + 1;
     facts->pool_tokens = parts_read_count(json_get(answer, "max_total_num_tokens"));
     facts->block_tokens = parts_read_count(json_get(answer, "page_size"));
-    const uint32_t chunk_tokens = parts_read_count(json_get(answer, "chunked_prefill_size"));
-    /* With -1 it has no chunks, and one step takes any prompt whole. */
-    facts->prefill_step_tokens = chunk_tokens > 0 ? chunk_tokens : facts->context_tokens;
+    facts->prefill_step_tokens = parts_read_count(json_get(answer, "chunked_prefill_size"));
+    facts->has_no_chunks = json_integer(json_get(answer, "chunked_prefill_size"), 0) < 0;
     facts->lockstep_ranks = parts_read_count(json_get(answer, "attn_dp_size"));
     if (is_on(answer, "enable_hierarchical_cache")) {
         facts->host_pools = fmin(host_pools_of(answer), HOST_POOLS_MAX);

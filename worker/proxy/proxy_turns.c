@@ -183,6 +183,9 @@ static bool can_make_way(const struct proxy *proxy)
  * then lost, and the next prompt begins no sooner. */
 static bool is_worth_closing(const struct proxy *proxy, const struct entry *entry)
 {
+    if (proxy->target->facts.has_no_chunks) {
+        return false;
+    }
     const double left_tokens = intake_share_left(&proxy->intake, &entry->intake) * entry->intake.tokens;
     return entry->seat.left_s > RATING_INTAKE_S && left_tokens > 2.0 * proxy->intake.prefill_step_tokens;
 }

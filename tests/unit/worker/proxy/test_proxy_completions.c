@@ -109,7 +109,8 @@ static void an_sglang_without_chunks_takes_any_prompt_in_one_step(void **state)
     lab_start(&lab, 0);
     refuse(200, "{\"version\":\"1.0.1\",\"max_req_input_len\":99,\"incremental_streaming_output\":true,"
                 "\"chunked_prefill_size\":-1}");
-    assert_int_equal(lab.target.facts.prefill_step_tokens, 100);
+    assert_true(lab.target.facts.has_no_chunks);
+    assert_int_equal(lab.target.facts.prefill_step_tokens, 0); /* a larger one would let more prompts in */
     lab_close(&lab);
 }
 
